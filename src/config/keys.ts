@@ -34,7 +34,10 @@ export const ENVIRONMENT: Naming = {
 export interface KnownEntries {
   /** Returns the names of the entries of the map at `path`. */
   names(path: Path): string[]
-  /** Returns the options of the entry at `path`, which may depend on its type. */
+  /**
+   * Returns the allowed options of one entry in a configuration map or list, such as a listener. They may depend on the
+   * entry's `type`.
+   */
   options(spec: MapOption | RecordsOption, path: Path): OptionTable
 }
 

@@ -83,8 +83,8 @@ export class SessionOwnership {
   }
 
   /**
-   * Call this when the cluster has marked a node as failed (fenced it). Any session that it held may now be free, so
-   * this wakes every connection that waits to take over a session from another node.
+   * Wakes every connection that is waiting to take over a session from another node. Call this when the cluster has
+   * declared a node failed (fenced it), because that node's sessions may now be free.
    */
   fenced(): void {
     for (const name of this.#waiting.keys()) this.freed(name)
@@ -122,8 +122,8 @@ export class SessionOwnership {
     const { ranges } = this.#options
     const { owners, incarnation } = leases
     const nodeIncarnation = owners.remove(command.connection)?.nodeIncarnation ?? incarnation
-    // A session that an earlier process of this node attached needs no detach command. The range detaches all sessions
-    // of that process when it marks the process as failed (fenced).
+    // No detach command is needed if the session was attached under an earlier incarnation of this node. The range
+    // detaches all sessions of that incarnation when it declares the incarnation failed (fences it).
     if (nodeIncarnation < incarnation) return 'done'
     try {
       if (leases.holds(command.key)) return await ranges.mutate(command.key, command, { deadlineMs: DEADLINE_MS })
@@ -186,8 +186,8 @@ export class SessionOwnership {
   }
 
   /**
-   * Ends a clean session held by a node that appears to be dead, without waiting until that node is fenced. Returns
-   * true if it ended the session. A refused TCP connection is no proof that the node is dead, so a session with stored
+   * Ends a clean session whose node appears to be dead, without waiting for the cluster to declare that node failed.
+   * Returns true if the session was ended. The evidence is only a refused TCP connection, so a session with stored
    * subscriptions or an expiry interval is never ended this way.
    */
   async #endIfAbandoned(key: Uint8Array): Promise<boolean> {
@@ -247,8 +247,8 @@ class Signal {
 }
 
 /**
- * Builds the command that detaches a session again when its CONNECT is rejected after the session was attached. The
- * command discards the will.
+ * Builds the command that undoes attaching a session, for a CONNECT that is rejected after its session was attached.
+ * The command discards the will.
  */
 function undoAttach({ key, connection }: Pick<AttachCommand, 'key' | 'connection'>): DetachCommand {
   return { type: 'detach', key, incarnation: 0, connection, expirySeconds: null, discardWill: true, sentUpTo: 0 }

@@ -31,7 +31,8 @@ export async function runConnect(context: Context): Promise<Measured> {
   meter.enter('warm-up')
   const clients = Promise.all(Array.from({ length: spec.inFlight }, client))
   const stopProgress = meter.progress(context.report)
-  // `clients` settles early only if a client fails. Racing against it ends the benchmark with that error.
+  // The promise `clients` rejects if a client fails, and otherwise runs until the end. Racing the sleep against it ends
+  // the benchmark on the first error.
   await Promise.race([sleep(spec.warmup * 1000), clients])
   meter.open()
   await Promise.race([sleep(spec.seconds * 1000), clients])

@@ -31,8 +31,8 @@ export class CircuitBreaker {
   }
 
   /**
-   * Returns true if the circuit breaker allows the call. After `openMs`, an open circuit lets one trial call through at
-   * a time until one succeeds.
+   * Returns true if the circuit breaker allows the call. Once the circuit has been open for `openMs`, trial calls are
+   * allowed one at a time until one succeeds.
    */
   allows(nowMs: number, subject = ''): boolean {
     if (!this.open) return true

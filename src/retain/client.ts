@@ -6,7 +6,7 @@ import type { ServiceDefinition, ServiceHost, Stub } from '../rpc/index.ts'
  * caller gets the real error instead of a timeout.
  */
 const DEADLINE_MS = 15_000
-/** Expire scans all of a tenant's retained messages. */
+/** The deadline of the `Expire` call. It is long because that call scans all of a tenant's retained messages. */
 const EXPIRE_DEADLINE_MS = 300_000
 
 const READ = { tenantField: 'tenant', idempotent: true, deadlineMs: DEADLINE_MS } as const

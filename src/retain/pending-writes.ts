@@ -18,8 +18,8 @@ interface Calls {
   /** Sequence numbers of the unfinished retained message writes, in ascending order. */
   readonly open: Set<number>
   /**
-   * The reads that wait for earlier retained message writes, sorted by `before`. A read is notified once all writes
-   * numbered below its `before` have finished.
+   * The reads that wait for earlier writes of retained messages. Writes are numbered, and a read is notified once all
+   * writes with a number below its `before` have finished. Sorted by `before`.
    */
   readonly waiting: Fifo<{ before: number; notify: () => void }>
 }

@@ -13,8 +13,8 @@ const RANGES_MAX = 1_024
 
 interface RangeUsage extends Usage {
   /**
-   * The version of the range's key boundaries (which changes on a split or merge) when its retained message usage was
-   * last queried.
+   * The range's boundary version at the time when this usage was queried. The version changes with every split or
+   * merge.
    */
   version: number
 }
@@ -27,11 +27,11 @@ interface TenantUsage {
 }
 
 /**
- * Computes the share of a tenant's quota that one range may use: the limit minus the usage of the tenant's other
- * ranges.
+ * Computes how much of a tenant's retained message quota one range may use: the limit minus what the tenant stores in
+ * other ranges.
  *
- * A range counts its own messages exactly. If a tenant spans several ranges, the usage of the others is refreshed only
- * periodically, so concurrent writers can exceed the quota by what they write between two refreshes.
+ * A range counts its own messages exactly, but the counts of other ranges are refreshed only periodically. Concurrent
+ * writers can therefore exceed the quota by what they write between two refreshes.
  */
 export class RetainQuota {
   readonly #ranges: RetainRanges

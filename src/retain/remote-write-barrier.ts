@@ -36,8 +36,8 @@ export class RemoteWriteBarrier {
   readonly #peers: Peers
   #nodes: readonly string[] = []
   /**
-   * Pending requests that wait for other nodes to finish storing a tenant's retained messages, by tenant. New
-   * subscriptions in the same event loop turn share these requests.
+   * For each tenant, the pending request that waits until other nodes have finished storing its retained messages.
+   * Subscriptions made in the same event loop turn share one request.
    */
   readonly #requests = new Map<TenantId, Promise<unknown>>()
 
@@ -69,8 +69,8 @@ export class RemoteWriteBarrier {
   }
 
   #request(node: NodeId, tenant: TenantId): Promise<void> {
-    // Do not wait for an unreachable node. The wait is only for retained messages that the other node has just
-    // forwarded to this one, and an unreachable node cannot have forwarded any.
+    // Do not wait for an unreachable node. Waiting matters only if that node has just forwarded a retained message to
+    // this one, which it cannot do while it is unreachable.
     if (this.#peers.linkState(node, STORED.kind) === 'waiting') return Promise.resolve()
     return new Promise((resolve) => {
       this.#peers.request(node, STORED, Buffer.from(tenant), { deadlineMs: WAIT_MS }, () => resolve())

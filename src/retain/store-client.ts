@@ -44,9 +44,9 @@ export class RetainStoreClient implements Retain {
     const key = keyOf(tenant, message.topic)
     checkLimits(options)
     const ended = this.#pendingWrites.begin(tenant)
-    // Of two retained messages for a topic, the one with the later timestamp wins. So delay the acknowledgement until
-    // the other nodes' clocks have passed this message's timestamp. A publish sent after the acknowledgement then wins
-    // on any node. This wait runs in parallel with the commit.
+    // A later publish must replace this retained message, whichever node receives it. The message with the higher
+    // timestamp wins, so delay the acknowledgement until all nodes' clocks have passed this message's timestamp. This
+    // wait runs in parallel with the commit.
     const propagated = this.#clocks?.propagate() ?? null
     let hasFailed = false
     let { received } = options

@@ -53,8 +53,8 @@ export function planDrainTargets(nodes: readonly NodeLoad[], from: NodeId): Redi
   if (others.length === 0) return null
   const mean = nodes.reduce((sum, { connections }) => sum + connections, 0) / others.length
   return others.flatMap(({ reference, connections }) => {
-    // Give every target node a weight of at least 1, even if it has more connections than the mean. Clients that
-    // connect to the draining node later must also be redirected somewhere.
+    // Give every target node a weight of at least 1, even one that already has more connections than the mean. The node
+    // being drained needs a target for the clients that connect to it later, too.
     return reference === null ? [] : [{ reference, count: Math.max(1, Math.round(mean - connections)) }]
   })
 }

@@ -93,8 +93,8 @@ export interface UnderlayDriverOptions {
    */
   userData: boolean
   /**
-   * Wipes the single-node cluster that this node founded, so that it can join an older one. Resolves with false if
-   * there is user data, in which case both clusters are kept.
+   * Deletes the single-node cluster that this node founded, so that the node can join an older cluster. If the node
+   * holds user data, nothing is deleted, the two clusters stay separate, and the result is false.
    */
   dissolve: () => Promise<boolean>
   /**

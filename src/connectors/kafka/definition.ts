@@ -8,7 +8,7 @@ import { eventPlaceholders, recordPlaceholders } from './placeholders.ts'
 const BROKERS_MAX = 16
 const HEADERS_MAX = 32
 export const TOPIC_NAME_RULE = '1 to 249 letters, digits, ".", "_" and "-"'
-/** The value of `key` for records without a key. */
+/** The value of the `key` option that means that Kafka records get no key. */
 export const NO_KEY = 'none'
 
 const KEY_SENTENCE = `Template of the record key, or ${NO_KEY}.`

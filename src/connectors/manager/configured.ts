@@ -37,13 +37,13 @@ export class ConfiguredConnectors {
   }
 
   /**
-   * Returns the keys of the connectors whose record in the cluster must still be updated from this node's
-   * configuration.
+   * Returns the keys of the connectors for which this node's configuration file has not yet been copied to the cluster
+   * metadata.
    */
   pending(): string[] {
     const { records } = this.#catalog
-    // A connector that was stored may have to be stored again. Its record is lost if this node founded a cluster and
-    // then abandoned it to join an older one.
+    // Also include connectors that were saved earlier but whose record has disappeared. That happens when this node
+    // abandons a cluster that it founded, in order to join an older one.
     const unstored = [...this.#declarations.keys()].filter((key) => {
       const outcome = this.#outcomes.get(key)
       return outcome === undefined || (outcome === 'stored' && !records.has(key))

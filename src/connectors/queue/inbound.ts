@@ -41,7 +41,10 @@ export class InboundPublisher {
    * That lasts until no publish is pending.
    */
   #failure: Error | null = null
-  /** The last temporary failure that was reported to a caller. Later pending messages fail with the same error. */
+  /**
+   * The last temporary error with which a publish was rejected. The messages that are pending behind that publish are
+   * rejected with the same error.
+   */
   #reported: Error | null = null
 
   /** @param onIdle called when no message is pending any more; the publisher is then discarded */
@@ -97,8 +100,9 @@ export class InboundPublisher {
       this.#throttledSinceMs ??= clock.monotonic()
       if (hasCode(error, 'QUOTA_EXCEEDED') && clock.monotonic() - this.#throttledSinceMs < THROTTLE_MS_MAX) return false
       this.#fail(pending, error as Error)
-      // Settle asynchronously, so that further messages published in this event loop turn fail too. Settling now could
-      // leave no message pending, which would discard this publisher together with its recorded failure.
+      // Reject this message asynchronously, so that the messages published after it in this event loop turn fail too.
+      // This object is discarded as soon as no message is pending, so rejecting now could lose the record of the
+      // failure.
       queueMicrotask(() => this.#settle())
       return true
     }

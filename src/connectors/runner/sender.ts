@@ -27,8 +27,8 @@ export interface SenderListener {
   /** Called when the connector's remote system has responded to a batch of messages. */
   progressed(): void
   /**
-   * Called when sending a batch fails or times out. The listener must then take the remote connection away from the
-   * sender.
+   * Called when sending a batch to the remote system fails or times out. The listener must then detach the sender from
+   * its connection.
    */
   sendFailed(error: unknown): void
   readFailed(error: unknown): void
@@ -57,7 +57,7 @@ export class Sender {
   readonly #deadLetters: DeadLetters
   readonly #messageRate: RateLimit
   readonly #byteRate: RateLimit
-  /** All messages that were read and not yet acknowledged to the queue, in queue order. */
+  /** The messages that were read from the connector's queue and not yet acknowledged, in queue order. */
   readonly #window = new Fifo<Entry>()
   #windowBytes = 0
   /**

@@ -105,8 +105,8 @@ export class MatchCache {
     topics.entries.set(entry.topic, entry)
     this.#count++
     this.#bytes += entry.bytes
-    // Evict only after the new entry is added, so that the tenant's root node in the trie is not freed when all its
-    // other entries are evicted.
+    // Add the new entry first and evict afterwards. Otherwise evicting the tenant's last entry would free the tenant's
+    // root node in the trie, which the new entry needs.
     this.#evict(entry)
   }
 

@@ -25,8 +25,8 @@ export interface FeedSchedulerOptions {
   undelivered: (key: InboxKey, count: number) => void
   closed: (feed: RunningFeed) => void
   /**
-   * Adds `count`, which may be negative, to the number of shared subscription consumers that are still closing: they
-   * have stopped locally, but their close command is not committed yet.
+   * Adjusts, by `count`, the number of shared subscription consumers that are still closing. Such a consumer has
+   * stopped on this node, but its close command is not committed yet.
    */
   countClosing: (count: number) => void
   /** Whether the connection is consuming from the queue of the given shared subscription. */
@@ -87,8 +87,8 @@ export class FeedScheduler {
   }
 
   /**
-   * Subscribes a feed (the sender of one stored queue's messages to a client) to its queue's updates, from a local
-   * replica if there is one and otherwise from the range leader.
+   * Subscribes a feed to the updates of its queue. A feed sends one stored queue's messages to a client. The updates
+   * come from the local replica if there is one, and otherwise from the range leader.
    */
   listen(feed: WatchingFeed): void {
     const { watches, covers } = this.#options

@@ -57,8 +57,8 @@ export class SessionFeed implements Feed, WatchingFeed {
    */
   #window = 0
   /**
-   * The number of queue entries by which the send window (the limit on what may be sent to the client) was last
-   * extended. It starts small, because most new sessions receive few messages.
+   * Queue entries may be sent to the client only up to a sequence number limit, which is raised in steps. This is the
+   * size of the last step. It starts small, because most new sessions receive few messages.
    */
   #width = 0
   #floor = 1
@@ -66,8 +66,8 @@ export class SessionFeed implements Feed, WatchingFeed {
   readonly #ahead = new Fifo<Grown>()
   #reading = false
   /**
-   * The highest sequence number of a queue entry that the range leader on another node may send to this node for the
-   * session (flow control).
+   * The flow control limit granted to the node that leads the session's range. That node may send queue entries to this
+   * one up to this sequence number.
    */
   #allowed = 0
   /** Size in bytes of each queue entry that the client has not acknowledged, in ascending order of sequence number. */
@@ -116,8 +116,8 @@ export class SessionFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Acknowledged queue entries are deleted by numbered trim commands. Returns the number of the trim command that
-   * covers the latest acknowledgement. That command may not have been sent yet.
+   * A trim is a numbered command that deletes acknowledged messages from the session's queue. Returns the number of the
+   * trim that deletes the most recently acknowledged message, even if that trim has not been sent yet.
    */
   get nextTrim(): number {
     return this.#acknowledged.length > 0 ? this.#trims + 1 : this.#trims
@@ -224,16 +224,16 @@ export class SessionFeed implements Feed, WatchingFeed {
    */
   run(): void {
     if (this.#state === 'opening') {
-      // The state of the stored queue is not loaded yet, so QoS 0 messages must wait. Send only those that exceed the
-      // memory limit for waiting messages.
+      // The stored queue may hold earlier messages, and its state is not loaded yet. So QoS 0 messages must wait in
+      // memory. Send only those that exceed the memory limit.
       this.#release(-1)
       return this.#deliver()
     }
     if (this.#state !== 'open') return
     this.#pump()
-    // To keep the order, QoS 0 messages normally wait until the earlier queue entries have been sent. They stop waiting
-    // when flow control blocks those entries. The exception is a queue that may itself hold QoS 0 messages, which must
-    // not be overtaken.
+    // A QoS 0 message in memory normally waits until the earlier messages of the stored queue have been sent, to keep
+    // the order. If flow control blocks the stored queue, send it without waiting. But keep waiting if the stored queue
+    // may hold QoS 0 messages too, because those must not be overtaken.
     this.#release(this.#hasCredit() || this.#queuesQos0 ? this.#next - 1 : Number.POSITIVE_INFINITY)
     this.#deliver()
     if (this.remote) this.#allow()
@@ -283,8 +283,8 @@ export class SessionFeed implements Feed, WatchingFeed {
     this.#width = response.window - response.head + 1
     this.#sentUpTo = response.sentUpTo
     this.#queuesQos0 = response.queueQos0
-    // Discard the buffered queue entries that, according to the stored session, were already sent. A lagging replica
-    // can report entries as new after the client has acknowledged them.
+    // Discard the buffered queue entries that the stored session records as already sent. A lagging replica may have
+    // reported them as new, even though the client has acknowledged them.
     this.#forget(response.sentUpTo)
     this.#lookahead = lookaheadOf(response.messagesMax, this.#options.credit)
     this.run()
@@ -307,8 +307,8 @@ export class SessionFeed implements Feed, WatchingFeed {
       this.#scheduler.release(first.bytes)
       if (first.entry.sequence === this.#next) this.#push(first.entry, first.bytes)
     }
-    // Queue entries may be sent only up to the sequence number `#window`. Raising that limit takes a Raft commit, so
-    // request it before delivery reaches the limit.
+    // Queue entries may be sent to the client only up to the sequence number `#window`. Raising that limit takes a Raft
+    // commit, so request the increase early to avoid a pause in delivery.
     const left = this.#window - this.#next + 1
     const isNarrow = this.#width < this.#lookahead && this.#tail > this.#window
     if (isNarrow || left < Math.min(this.#width, this.#lookahead) / 2) this.#trimNow()
@@ -330,8 +330,8 @@ export class SessionFeed implements Feed, WatchingFeed {
     const { sequence, message } = entry
     this.#release(sequence - 1)
     this.#next = sequence + 1
-    // Skip expired messages, except a retained message that was queued for a new subscription (`standing`). The
-    // connection waits for such a message, so pass it on. The connection then drops the expired message itself.
+    // Skip expired messages. The exception is a retained message queued for a new subscription (`standing`), because
+    // the connection is waiting for it. The connection drops that message itself if it has expired.
     const skips = sequence > this.#sentUpTo && !entry.standing
     if (skips && message !== null && message.expirySeconds >= 0 && this.#isExpired(message)) {
       this.#scheduler.expired(this.owner, 1)
@@ -414,9 +414,9 @@ export class SessionFeed implements Feed, WatchingFeed {
     const { incarnation, connection } = this.owner
     const acknowledged = this.#acknowledged
     const first = this.#outstanding.size === 0 ? this.#next : this.#outstanding.keys().next().value!
-    // `floor` tells the session store that all queue entries below it are acknowledged and deleted. During close, an
-    // earlier delete command can still be in flight and may yet fail. So `floor` must not pass the first entry of that
-    // command.
+    // `floor` promises the session store that all queue entries below it are acknowledged and deleted. While the
+    // session closes, an earlier delete command may still be in flight and could fail. So keep `floor` at or below the
+    // first entry that this earlier command deletes.
     const floor = Math.min(first, this.#trim?.ranges[0] ?? first)
     const command: TrimCommand = {
       type: 'trim',

@@ -39,8 +39,8 @@ const OFFLINE = { node: '', nodeIncarnation: 0, credit: 0, assigned: 0, waiting:
  */
 const TRANSIENT_MEMBERS_MAX = 1_000
 /**
- * Neutral subscription options, which leave a message's QoS and flags unchanged. They are stored for the clean-session
- * members of a shared subscription. The real options are applied later, by the node that the client is connected to.
+ * Placeholder subscription options for a clean session in a shared subscription. They leave a message's QoS and flags
+ * unchanged. The node that the client is connected to applies the real options later.
  */
 const UNCHANGED = { qos: 2, noLocal: false, retainAsPublished: true, subscriptionId: 0 } as const
 
@@ -185,8 +185,8 @@ export function trimMember(txn: InboxTxn, command: MemberTrimCommand): Response 
 }
 
 /**
- * Records the packet id of a shared group's queue entry before the entry is sent to a member, or records that the
- * member has sent its PUBREC.
+ * Records the delivery progress of a message in a shared subscription's queue. It stores the packet id before the
+ * message is sent to a client, and later that the client has sent PUBREC.
  */
 export function bind(txn: InboxTxn, command: Extract<Command, { type: 'member-bind' }>): Response {
   const found = findMember(txn, command)

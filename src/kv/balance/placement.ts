@@ -67,8 +67,8 @@ export function chooseVoters(view: PlacementView, range: RangeView): VoterTarget
   const wanted = view.voterCount(range)
   const size = nextCount(now.length, wanted)
   let chosen = fill(view, range, keepable(view, range, now, size), size)
-  // A range's voters are normally reduced over several configuration changes. If too few nodes are available for the
-  // intermediate voter count, go straight to the final count.
+  // The number of voters is normally reduced in several steps. If there are too few nodes for the next step's number,
+  // go straight to the final number.
   if (chosen.length < size && wanted < size) chosen = fill(view, range, keepable(view, range, now, wanted), wanted)
   if (chosen.length < Math.min(size, wanted)) {
     return { voters: now, waits: `more nodes: ${counted(size, 'voter')} needed, ${chosen.length} possible` }
@@ -77,8 +77,8 @@ export function chooseVoters(view: PlacementView, range: RangeView): VoterTarget
 }
 
 /**
- * Returns the next size of a range's voter set on the way from `now` voters to `wanted`. The size changes in small
- * steps, and intermediate sizes are odd.
+ * A range's number of voters changes in small steps. Returns the next number on the way from `now` to `wanted`.
+ * Intermediate numbers are odd.
  */
 function nextCount(now: number, wanted: number): number {
   const size = Math.min(Math.max(wanted, now - SIZE_STEP_MAX), now + SIZE_STEP_MAX)
@@ -88,7 +88,7 @@ function nextCount(now: number, wanted: number): number {
 
 /**
  * Chooses up to `size` of the range's current voters to keep. One configuration change can add only {@link
- * ADDED_VOTERS_MAX} new voters. If more need replacing, the rest are kept until a later change.
+ * ADDED_VOTERS_MAX} new voters, so some voters that should be replaced may have to stay until a later change.
  */
 function keepable(view: PlacementView, range: RangeView, now: readonly string[], size: number): string[] {
   const kept = now.filter((id) => view.keeps(id, range))
@@ -143,8 +143,8 @@ function fill(view: PlacementView, range: RangeView, kept: readonly string[], si
 }
 
 /**
- * Completes a replica move by choosing a learner in place of one voter. The voter must be dead, or the swap must
- * improve the balance. Learners that are not chosen are removed later.
+ * Completes the move of a replica to another store, by choosing the learner there to replace a current voter. It does
+ * so only if that voter is dead or the swap improves the balance. Learners that are not chosen are removed later.
  */
 function exchange(view: PlacementView, range: RangeView, chosen: readonly string[]): readonly string[] {
   const { service } = range.descriptor
@@ -168,8 +168,8 @@ function exchange(view: PlacementView, range: RangeView, chosen: readonly string
 }
 
 /**
- * Returns the write load that the service's other ranges put on a store. Returns 0 if `range` is balanced by voter
- * count instead of write load.
+ * Returns the write load that competes with `range` on a store: the load from the other ranges of the same service.
+ * Returns 0 if `range` is placed by counting voters instead of by load.
  */
 function competingLoad(view: PlacementView, range: RangeView, store: string): number {
   return view.weight(range) > 0 ? view.voterLoads.of(store, range.descriptor.service) : 0

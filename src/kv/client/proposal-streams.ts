@@ -14,8 +14,8 @@ export class ProposalStreams<Command, Response> {
   /** For each range id, the ordered stream through which this client proposes new commands to that range. */
   readonly #open = new Map<string, ProposalStream<Command, Response>>()
   /**
-   * The queues of commands that were pending during a range split or merge, oldest first. They finish sending those
-   * commands and accept no new ones.
+   * The command queues left over from a range split or merge, oldest first. They send the commands that were pending at
+   * that time, and accept no new ones.
    */
   #draining: ProposalStream<Command, Response>[] = []
   #ages = 0
@@ -49,7 +49,8 @@ export class ProposalStreams<Command, Response> {
   }
 
   /**
-   * Returns the command queues that must wait until `stream` is empty. These are the newer queues for the same range.
+   * Returns the newer command queues of the same range as `stream`. To keep commands in order, they must not send until
+   * `stream` is empty.
    */
   behind(stream: ProposalStream<Command, Response>): ProposalStream<Command, Response>[] {
     if (stream.age === 0) return []
@@ -74,8 +75,8 @@ export class ProposalStreams<Command, Response> {
   }
 
   /**
-   * After a split or merge, moves each pending command to a stream of the range that now holds its key. The commands
-   * keep their order and sequence numbers.
+   * After a range split or merge, moves each pending command to a queue for the range that now holds the command's key.
+   * The commands keep their order and sequence numbers.
    */
   reroute(rangeCache: RangeCache): void {
     const current = newest(rangeCache.list())
@@ -88,9 +89,8 @@ export class ProposalStreams<Command, Response> {
       arrived.push(...this.#moved(stream, rangeCache, age))
       if (own === undefined && stream.length === 0 && stream.age === 0) this.#close(stream)
     }
-    // A split or merge has moved pending commands to the ranges in `arrived`. New commands for these ranges must not
-    // overtake the moved ones. So close each range's current queue to new commands, which will start a new queue that
-    // is sent last.
+    // A split or merge has moved pending commands to other ranges, and newer commands must not overtake them. So close
+    // the current queue of each receiving range. Newer commands then start a new queue, which is sent last.
     for (const { descriptor } of arrived) {
       const taking = this.#open.get(descriptor.id)
       if (taking === undefined || taking.length === 0) continue

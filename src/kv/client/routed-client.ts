@@ -189,9 +189,9 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   /**
-   * Whether a new command must be rejected because the range's queue of pending commands is full. The queue also counts
-   * as full while an earlier rejection has not reached its caller. This stops a smaller command from overtaking the
-   * rejected one, which the caller will retry.
+   * Whether a new command must be rejected because the range's queue of pending commands is full. After a rejection,
+   * the queue counts as full until the caller has received that rejection. Otherwise a smaller, later command could be
+   * accepted and overtake the caller's retry.
    */
   #isFull(stream: ProposalStream<Command, Response>, bytes: number): boolean {
     const { commandsMax, bytesMax } = this.#limits
@@ -209,8 +209,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   /**
-   * Retries routing the commands that could not be assigned to a range when they were submitted. They keep their order
-   * and go ahead of newer commands. Those that wait for the same range time out together.
+   * Tries again to queue the commands that could not be assigned to a range when they were submitted. These commands
+   * keep their order and go ahead of newer ones. Commands that wait for the same range time out together.
    */
   #routeUnrouted(nowMs: number): void {
     if (this.#unrouted.length === 0) return
@@ -367,14 +367,14 @@ export class RoutedClient<Command, Response, Query, QueryResult>
       for (const call of failed) this.#finish(call, error, null)
       this.#release(stream)
     } else if (error.code === 'SEQUENCE_GAP') {
-      // To detect duplicates, a range remembers the last applied sequence number of each stream of commands. Here it
-      // reports a lower number than it has already acknowledged, so it has forgotten this stream. None of the pending
-      // commands was applied, so it is safe to resend them as a new stream.
+      // A client numbers its commands within a stream, and the range remembers the last number that it applied, to
+      // detect duplicates. If the range now reports a lower number than it acknowledged earlier, it has forgotten this
+      // stream. None of the pending commands was applied, so it is safe to resend them as a new stream.
       const { applied } = (error.hint ?? {}) as { applied?: number }
       if (applied !== undefined && applied < answered) stream.renew(this.#newStream())
     }
-    // Resend without backoff if the error brought new routing information or reported a full disk. In the second case,
-    // only commands that need no disk space are still pending.
+    // Resend without backoff if the error brought new routing information. Do the same after a "disk full" error,
+    // because the commands that are still pending need no disk space.
     const learned = this.#learn(error) || growth
     if (!learned) this.#leaders.tryNextReplica(stream.descriptor, error)
     this.#retry(stream, learned)
@@ -440,8 +440,9 @@ export class RoutedClient<Command, Response, Query, QueryResult>
 
   #reroute(): void {
     this.#proposalStreams.reroute(this.#rangeCache)
-    // Callers get their responses in call order, so an unanswered call blocks the responses behind it. A split or merge
-    // may have just moved such a call to another range's queue, so deliver any responses that are now unblocked.
+    // Responses are passed to callers in call order, so an unanswered call holds up the later ones in its queue. A
+    // split or merge may just have moved that call to another range's queue. Pass on the responses that it no longer
+    // holds up.
     for (const stream of [...this.#proposalStreams.all()]) this.#release(stream)
     for (const stream of this.#proposalStreams.all()) this.#markDirty(stream)
   }
@@ -454,8 +455,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     for (const stream of [...this.#proposalStreams.all()]) {
       if (stream.length === 0) continue
       const isCutOff = this.#queries.isCutOff(stream.descriptor, nowMs - stream.answeredMs)
-      // Extend the calls' deadline while the range keeps responding to earlier calls. Failing calls that are about to
-      // be served would only cause retries.
+      // While the range keeps responding to earlier commands, extend the deadline of the queued ones. They will be
+      // served soon, so failing them would only cause retries.
       const isProgressing = stream.servedMs > 0 && nowMs - stream.servedMs < this.#limits.attemptMs
       const dueMs = isProgressing ? nowMs - 2 * this.#limits.deadlineMs : nowMs
       if (isCutOff || stream.overdue(dueMs))
@@ -468,8 +469,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
         this.#retry(stream, false)
       }
     }
-    // Decide only now whether another timer tick is needed. The code above may have moved pending commands between the
-    // ranges' queues.
+    // Restart the timer if any range still has pending commands. Check this last, because the code above may have moved
+    // commands from one range's queue to another.
     for (const stream of this.#proposalStreams.all()) if (stream.length > 0) busy = true
     // A callback above may have made a new call and so already restarted the timer.
     if (busy && !this.#closed) this.#stopTick ??= this.#options.clock.after(TICK_MS, () => this.#tick())
@@ -484,8 +485,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   /**
-   * Fails all commands in a range's queue after a timeout. Commands in other queues that wait for this one fail too.
-   * Otherwise they could overtake the callers' retries of the failed commands.
+   * After a timeout, fails all commands in one of a range's queues, and in the range's newer queues too. Otherwise the
+   * newer commands could overtake the callers' retries of the failed ones.
    */
   #expire(stream: ProposalStream<Command, Response>, code: ErrorCode): void {
     const message = `A command on range "${stream.descriptor.id}" timed out: ${stream.lastError?.message ?? 'no response'}`

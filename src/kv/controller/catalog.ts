@@ -145,8 +145,8 @@ export class RangeCatalog {
       try {
         return [decodeDescriptor(value)]
       } catch {
-        // Another node's gossip about a leaderless range uses the format of a later release. Ignore it, so that the
-        // range is reported as a gap in the key space.
+        // This gossiped report on a leaderless range cannot be decoded, because it comes from a later release. Ignore
+        // it. The range's keys are then reported as belonging to no known range.
         return []
       }
     })

@@ -220,7 +220,10 @@ function caughtUp({ lag }: RangeLeaderReport): string {
     .join()
 }
 
-/** True if `now` differs from `before` by more than that `fraction` of it, and by more than the absolute minimum `least`. */
+/**
+ * True if a value has changed significantly. The change must exceed both the absolute amount `least` and `fraction`
+ * times the old value.
+ */
 function differs(before: number, now: number, least: number, fraction: number): boolean {
   return Math.abs(before - now) > Math.max(least, before * fraction)
 }

@@ -79,8 +79,8 @@ export class LeaseGrants {
     if (grants.length === 0 && !this.#byHolder.has(holder) && this.#byHolder.size >= this.options.holdersMax)
       return null
     const grant = { index, endMs: nowMs + onLeadersClock(forMs, this.options) }
-    // Keep the holder's list of leases short. An earlier lease is redundant if the new one lasts at least as long and
-    // needs no higher applied log index to become valid.
+    // Drop this node's earlier leases that the new lease makes redundant, to keep the list short. A lease is redundant
+    // if the new one ends no earlier and becomes valid at the same or a lower log index.
     const kept = grants.filter((other) => other.index < index || other.endMs > grant.endMs)
     this.#byHolder.set(holder, bounded([...kept, grant]))
     return forMs
@@ -106,8 +106,8 @@ export class LeaseGrants {
   }
 
   /**
-   * Returns the earliest time at which either a granted lease expires or the leases of earlier leaders are certain to
-   * have expired. Returns null if neither is pending.
+   * Returns the next time at which a lease expires, or null if none is outstanding. This covers the leases that this
+   * leader granted, and the time by which all leases of earlier leaders must have expired.
    */
   nextMs(nowMs: number): number | null {
     const ends = this.holders(nowMs).flatMap((holder) => this.#unexpired(holder, nowMs).map(({ endMs }) => endMs))

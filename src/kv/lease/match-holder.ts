@@ -13,8 +13,8 @@ export class MatchHolder {
   readonly #requests: PendingLeaseRequests
   #applied: number
   /**
-   * Leases that are granted but not yet valid, because this replica has not applied the log index that each one
-   * requires.
+   * Leases that have been granted to this replica but are not valid yet. Each becomes valid once the replica has
+   * applied the Raft log up to its `index`.
    */
   #pending: { index: number; untilMs: number }[] = []
   #untilMs = Number.NEGATIVE_INFINITY
@@ -47,9 +47,8 @@ export class MatchHolder {
   }
 
   /**
-   * Records the log index that this replica has applied, and returns a message that reports it to the leader. The
-   * leader waits for these reports only from replicas that hold a lease. So this returns null if the replica has no
-   * valid or pending lease.
+   * Records that this replica has applied the Raft log up to `index`, and returns a progress report for the leader.
+   * Returns null if the replica has no valid or pending lease, because the leader waits only for lease holders.
    */
   applied(index: number, nowMs: number): AppliedReport | null {
     this.#applied = Math.max(this.#applied, index)

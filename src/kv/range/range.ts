@@ -140,8 +140,8 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
 
   /**
    * Whether the next log entry may be applied before it is committed, an optimization for ranges with a single voter.
-   * To hide such uncommitted writes, queries then read only the storage engine. So this is false while any committed
-   * write has not reached the engine, because queries would miss it.
+   * Queries must not see uncommitted writes, so meanwhile they skip the in-memory writes and read only the storage
+   * engine. That is correct only if all committed writes have already reached the engine.
    */
   get mayApplyAhead(): boolean {
     return this.settled || this.#aheadIndex === this.#applied.index
@@ -262,9 +262,9 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
     if (this.#halted !== null) return this.#emptyOutcome(runs, this.#haltedError())
     const isOld = entry.epochVersion !== this.#descriptor.epoch.version
     if (this.#merge.frozen !== null && (isOld || entry.type !== 'thaw')) {
-      // This range is frozen until it is merged into its neighbour. Reject the log entry and leave the range's
-      // timestamp unchanged. All replicas then have the same state at the merge, however many entries each has applied
-      // since the freeze.
+      // This range is frozen, because its neighbour is about to absorb it in a merge. Reject the log entry without
+      // changing anything, not even the range's timestamp. All replicas then have the same state at the merge, even if
+      // some have applied more entries than others.
       return this.#advance(this.#emptyOutcome(runs, this.#frozenError()), this.#applied.nowMs)
     }
     const nowMs = Math.max(entry.nowMs, this.#applied.nowMs)
@@ -317,8 +317,8 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
   checkQuery(epochVersion: number, key: Uint8Array, linearizable = true): BrokerError | null {
     const { descriptor } = this.#published
     if (epochVersion !== descriptor.epoch.version || !within(key, descriptor)) return this.#epochError()
-    // A range frozen for a merge rejects linearizable reads, because the absorbing range may already have accepted
-    // newer writes to its keys.
+    // A range is frozen while its neighbour absorbs it in a merge. The neighbour may already have accepted newer writes
+    // to these keys, so reject linearizable reads.
     if (linearizable && this.#merge.frozen !== null) return this.#frozenError()
     return this.#halted === null ? null : this.#haltedError()
   }

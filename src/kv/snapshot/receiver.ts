@@ -24,8 +24,8 @@ export interface ReceiverOptions {
    */
   offer: SnapshotOffer
   /**
-   * The key spans that the replica covered before this snapshot, including those of an earlier unfinished snapshot.
-   * Their data is deleted when the snapshot is installed.
+   * The key intervals whose old data must be deleted when the snapshot is installed. These are the replica's previous
+   * key boundaries, and those of any earlier snapshot that was only partly installed.
    */
   boundaries: readonly Bounds[]
   /**
@@ -87,8 +87,8 @@ export class SnapshotReceiver {
     this.#recordBounds = { start: prefix, end: afterPrefix(prefix) }
     const marker = { replica: to, snapshot, boundaries: [...boundaries, { start, end }] }
     this.#batches = [{ writes: [...emptyRange(descriptor, marker), ...firstWrites], sync: true }]
-    // Deleting this replica's old data may take long, so respond to the snapshot's sender now to keep it from timing
-    // out. The response grants no flow control credit, so no data is sent yet.
+    // Respond to the snapshot's sender now, so that it does not time out while this replica deletes its old data. The
+    // response grants no flow control credit, so the sender does not send data yet.
     this.#answers.push({ type: 'credit', stream: offer.stream, upTo: 0 })
     this.#lastActivityMs = nowMs
   }

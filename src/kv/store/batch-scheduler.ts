@@ -12,7 +12,7 @@ import { emptyWriteBatch, hasWrites, mayWait, type WriteBatch } from './write-ba
  */
 const LAZY_MS = 20
 
-/** Is notified of the result of each write batch. `StoreLoop` implements it. */
+/** Receives the result of each write batch. `StoreLoop` implements this interface. */
 export interface BatchListener {
   /** Called when a batch is on disk. `callbacks` are the functions that were waiting for that batch. */
   onBatchWritten(callbacks: readonly (() => void)[]): void

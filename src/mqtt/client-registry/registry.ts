@@ -18,16 +18,13 @@ export const REGISTRY: RegistryOptions = {
 /** Interval at which the driver must call {@link ClientRegistry.tick}. */
 export const TICK_MS = 100
 
-/**
- * The client id registry's decisions about this node's connections (accept, refuse or close), which the registry's
- * driver must carry out.
- */
+/** What this node must do with its connections so that each client id has only one: accept, refuse or close them. */
 export interface RegistryOutcomes<Token> {
   /** Connections whose claim on their client id was granted, so that their CONNECT may be accepted. */
   granted: Token[]
   /**
-   * Connections whose CONNECT must be refused, because a later CONNECT won the client id. The driver must then release
-   * their claims on the id.
+   * Connections whose CONNECT must be refused, because a later CONNECT has taken the same client id. The caller must
+   * then call `release` for each.
    */
   refused: Token[]
   /**
@@ -75,7 +72,8 @@ export class ClientRegistry<Token> {
   }
 
   /**
-   * Number of connections, on any node, that are registered here because hashing assigns their client ids to this node.
+   * The number of connections in the whole cluster whose client id this node manages. Hashing assigns each client id to
+   * one managing node.
    */
   get owned(): number {
     return this.#directory.claims
@@ -102,7 +100,10 @@ export class ClientRegistry<Token> {
     this.#deliverToSelf(nowMs)
   }
 
-  /** Withdraws a closed connection's claim. Does nothing if a newer local connection has replaced it. */
+  /**
+   * Releases the client id that a closed connection had registered. Does nothing if a newer connection on this node has
+   * taken the id.
+   */
   release(key: string, token: Token, nowMs: number): void {
     this.#claimant.release(key, token)
     this.#deliverToSelf(nowMs)

@@ -49,8 +49,8 @@ export class FlushQueue {
   }
 
   /**
-   * Called after a connection has handled one socket read. Flushes all write buffers immediately if the load is low or
-   * they are too full.
+   * Called after a connection has handled one socket read. Flushes all write buffers immediately if the load is low, or
+   * if together they hold too many bytes.
    */
   readEnded(): void {
     this.#reads++

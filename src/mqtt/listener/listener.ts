@@ -186,7 +186,10 @@ export class OpenListener implements Listener {
     return this.type === 'tcp' || this.type === 'unix'
   }
 
-  /** The fallback accept path, used when Node's internals are not available. */
+  /**
+   * Accepts a connection through the public `net.Socket` API. Used when the undocumented Node.js internals are not
+   * available.
+   */
   #onConnection(socket: Socket): void {
     if (!this.#admit(socket)) {
       socket.destroy()

@@ -69,8 +69,9 @@ export class SharedAckTimeout {
   }
 
   /**
-   * Stops giving this unresponsive client messages of its ordered shared subscriptions, and redelivers its pending ones
-   * to other members. This runs again at every timeout check, because other nodes learn of the suspension late.
+   * Suspends this unresponsive client in its ordered shared subscriptions, and redelivers its unacknowledged messages
+   * to other clients in those groups. Other nodes learn of the suspension late, so this is repeated at every timeout
+   * check.
    */
   async #suspend(acknowledged: number): Promise<void> {
     const { tenant, clientId, session } = this.#client
@@ -99,8 +100,8 @@ export class SharedAckTimeout {
   }
 
   /**
-   * Whether a shared subscription group has another active member. If not, this client keeps its unacknowledged
-   * messages.
+   * Whether the shared subscription has an active member besides this client. If it has none, the client's
+   * unacknowledged messages cannot be redelivered elsewhere.
    */
   async #hasOthers(key: GroupKey): Promise<boolean> {
     const { tenant } = this.#client

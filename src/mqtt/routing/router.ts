@@ -195,10 +195,11 @@ export class Router {
   }
 
   /**
-   * Routes a message to all receivers, and calls `done` once. By default, `done` waits until the writes to session
-   * queues and to the retained store are committed. Without such writes it is called synchronously. The tenant's
-   * `durability` setting can make it wait only until a quorum has the writes in memory, or not wait at all, as for QoS
-   * 0.
+   * Routes a message to all receivers, and calls `done` once. By default, `done` is called when the writes to session
+   * queues and the retained store are committed, or synchronously if there are no such writes.
+   *
+   * The tenant's `durability` setting can shorten the wait: until a quorum has the writes in memory, or no wait at all,
+   * as for QoS 0.
    */
   publish(
     tenant: TenantId,
@@ -395,14 +396,14 @@ export class Router {
     const message = publication.message()
     const received = waiter.early ? () => void settle(null) : undefined
     const { inboxes, groups } = entry
-    // Slow the publisher down for pending storage writes only if its message goes through the Raft log. QoS 0 messages
-    // normally do not, so an unavailable range does not block their publisher.
+    // Apply storage backpressure to the publisher only if its message is written to the Raft log. QoS 0 messages
+    // normally are not, so an unavailable range does not block their publisher.
     const isLogged = message.qos > 0 || this.#parts.settings.of(tenant).queueQos0
     const stored = isLogged ? waiter.storing(this.#backlog, tenant, targets.length, publication.payloadBytes) : null
     const { receipts } = this.#parts
-    // Normally the publisher is acknowledged only after other nodes confirm that they have received the message. That
-    // wait is skipped for an `early` acknowledgement, which is sent before the message is on disk. The nodes to wait
-    // for, those of the QoS 0 subscribers, may not be known that early.
+    // QoS 0 copies of the message may be forwarded to other nodes, and the publisher's acknowledgement normally waits
+    // until those nodes confirm receipt. Skip that wait if the acknowledgement is `early`, that is, sent before the
+    // message is on disk. At that point it may not be known which nodes get a copy.
     const confirms = receipts !== undefined && waiter.waits && !waiter.early
     const sentTo = confirms ? (node: string) => receipts.wait(node, waiter.expect()) : undefined
     this.#parts.inbox.insert(tenant, { message, targets, dedup, received, sentTo }, (error, results) => {

@@ -12,8 +12,8 @@ const SHARED_MAX = 1_024
  */
 const ALONE_MAX = 32_768
 /**
- * A tenant counts as the only writer once it has written this much (commands plus payload KiB) with no write by another
- * tenant in between. That takes a few seconds at full speed.
+ * How much a tenant must write, with no other tenant writing in between, to count as this node's only writer. Each
+ * command counts 1, plus 1 per KiB of payload. Reaching this takes a few seconds at full speed.
  */
 const ALONE_AFTER = 262_144
 

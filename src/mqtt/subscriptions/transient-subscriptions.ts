@@ -83,8 +83,8 @@ export class TransientSubscriptions implements Subscriptions {
   }
 
   /**
-   * Resolves immediately, because a clean session can close without waiting for its pending subscription changes. The
-   * cluster's routing table points to nodes, not to individual clean sessions, which each node tracks in its own
+   * Resolves immediately: a clean session can close without waiting for its pending subscription changes. The cluster's
+   * routing table records only which nodes have subscribers. The individual clean sessions are tracked in this node's
    * memory.
    */
   async settled(): Promise<void> {}

@@ -152,8 +152,8 @@ function readLimit(reader: BinaryReader): number {
 }
 
 /**
- * Returns the approximate size in bytes of a command on retained messages, which counts against the size limits of
- * batches and queues.
+ * Estimates the size in bytes of a command for the retained message store. Command batches and queues are limited by
+ * this size.
  */
 export function commandBytes(command: RetainCommand): number {
   switch (command.type) {

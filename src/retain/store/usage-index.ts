@@ -36,7 +36,7 @@ export interface UsageUpdate {
 }
 
 interface Head {
-  /** The end key that the range had when its index of retained message usage was built, or null if unbounded. */
+  /** The range's end key at the time when this usage index was built. Null if the range had no upper bound. */
   end: Uint8Array | null
   /**
    * The progress of rebuilding the index of retained messages: only topics before this key are indexed. Null if the

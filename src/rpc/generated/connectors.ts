@@ -2,7 +2,11 @@
 
 import type { CallContext, ProtoService } from '../services/contract.ts'
 
-/** One node's part of the status of the connectors. Nodes with the role `mqtt` serve it, because they run the partitions. */
+/**
+ * Reports the status of the connectors on one node. A connector bridges to a remote system (an MQTT broker, Kafka or an
+ * HTTP endpoint), and its work is divided into partitions. Nodes with the role `mqtt` run the partitions and serve this
+ * service.
+ */
 export interface ConnectorsRpc {
   /** Lists the connector partitions that run on this node. */
   listLocalPartitions(request: ListLocalPartitionsRequest, call: CallContext): Promise<ListLocalPartitionsResponse>
@@ -17,9 +21,9 @@ export const CONNECTORS_PROTO: ProtoService<ConnectorsRpc> = {
 }
 
 export interface ListLocalPartitionsRequest {
-  /** Selects the connectors of this tenant. Absent: all tenants. */
+  /** Lists only the connectors of this tenant. If absent, all tenants are included. */
   tenant: string | null
-  /** Selects the connectors with this name. Absent: all names. */
+  /** Lists only the connectors with this name. If absent, all connectors are included. */
   name: string | null
 }
 
@@ -27,7 +31,10 @@ export interface ListLocalPartitionsResponse {
   partitions: readonly ConnectorPartition[]
 }
 
-/** A running partition of a connector. Its counters start at 0 whenever it starts on a node. */
+/**
+ * A running partition of a connector, which handles a share of the connector's messages. The counters restart at 0
+ * whenever the partition starts on a node.
+ */
 export interface ConnectorPartition {
   tenant: string
   /** The name of the connector. */
@@ -40,20 +47,20 @@ export interface ConnectorPartition {
   sinceMs: number
   /** The most recent failure. Absent if there was none. */
   lastError: ConnectorFailure | null
-  /** Messages that the other side has acknowledged. */
+  /** The number of outbound messages that the connector's remote system has acknowledged. */
   sent: number
-  /** Messages received from the other side. */
+  /** The number of messages received from the connector's remote system. */
   received: number
-  /** Messages that the other side has rejected permanently. */
+  /** The number of messages that the connector's remote system has rejected permanently. */
   deadLetters: number
-  /** Failures after which the partition tried again. */
+  /** The number of failures that were followed by a retry. */
   retries: number
 }
 
 /** A failure of a connector partition. */
 export interface ConnectorFailure {
-  /** The cause. It may quote the other side, so escape it before display. */
+  /** The error message. It may contain text from the connector's remote system, so escape it before display. */
   message: string
-  /** When it occurred, as Unix time in ms. */
+  /** When the failure occurred, as Unix time in ms. */
   timeMs: number
 }

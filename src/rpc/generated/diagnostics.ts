@@ -3,8 +3,8 @@
 import type { CallContext, ProtoService } from '../services/contract.ts'
 
 /**
- * One node's part of the client traces and of the tenant list. Every node serves it, because any node may emit events
- * and lead ranges. Only nodes may call it: the HTTP API merges their responses.
+ * Gives access to the client traces and the tenants stored on one node. Every node serves it, because any node may emit
+ * events and lead ranges. Only nodes may call it. The HTTP API merges the responses of all nodes.
  */
 export interface DiagnosticsRpc {
   /** Starts recording a trace on this node. Fails with RESOURCE_EXHAUSTED if the node has 16 traces and cannot evict one. */
@@ -15,7 +15,7 @@ export interface DiagnosticsRpc {
   endTrace(request: EndTraceRequest, call: CallContext): Promise<EndTraceResponse>
   /** Lists a tenant's traces on this node. */
   listTraces(request: ListTracesRequest, call: CallContext): Promise<ListTracesResponse>
-  /** Lists the tenants that have data in the ranges that this node leads, or an entry in its settings. */
+  /** Lists the tenants that have their own settings, or have data in the ranges that this node leads. */
   listStoredTenants(request: ListStoredTenantsRequest, call: CallContext): Promise<ListStoredTenantsResponse>
 }
 
@@ -123,7 +123,7 @@ export interface ListStoredTenantsRequest {
 
 export interface ListStoredTenantsResponse {
   tenants: readonly StoredTenant[]
-  /** The last tenant of this page if more follow. */
+  /** The name of the last tenant on this page. Present only if more pages follow. */
   until: string | null
 }
 

@@ -4,7 +4,7 @@ import type { CallContext, ProtoService } from '../services/contract.ts'
 
 /** Dist reads the subscription routes of the cluster. A route maps a topic filter to a receiver. */
 export interface DistRpc {
-  /** Returns the receivers of a topic, as a publish on the responding node would find them. */
+  /** Returns the receivers that would get a message published to the topic on the responding node. */
   match(request: MatchRequest, call: CallContext): Promise<MatchResponse>
   /** Lists a tenant's routes page by page, ordered by filter. */
   listRoutes(request: ListRoutesRequest, call: CallContext): Promise<ListRoutesResponse>
@@ -37,7 +37,7 @@ export interface MatchRequest {
 export interface MatchResponse {
   /** The id of the node whose route table was searched. */
   nodeId: string
-  /** False if that node cannot confirm that its route table is current. Receivers may then be missing. */
+  /** False if the responding node cannot confirm that its route table is current. Receivers may then be missing. */
   complete: boolean
   nodes: readonly MatchedNode[]
   sessions: readonly MatchedSession[]
@@ -51,7 +51,7 @@ export interface MatchResponse {
 /** A connector with matching outbound rules. */
 export interface MatchedConnector {
   name: string
-  /** The partition that queues the topic's messages, from 0. */
+  /** A connector's topics are divided among its partitions. This is the number of this topic's partition, from 0. */
   partition: number
   subscriptions: readonly MatchedSubscription[]
 }
@@ -68,7 +68,7 @@ export interface MatchedSession {
   subscriptions: readonly MatchedSubscription[]
 }
 
-/** One matching subscription of a persistent session, or rule of a connector. */
+/** A topic filter that matches the topic. It belongs to a persistent session's subscription or to a connector's rule. */
 export interface MatchedSubscription {
   filter: string
   qos: number
@@ -79,16 +79,19 @@ export interface MatchedGroup {
   group: string
   /** The topic filter, without the $share/group/ prefix. */
   filter: string
-  /** True for $oshare. */
+  /** True for an ordered shared subscription ($oshare), which sends all messages of one publisher to the same client. */
   ordered: boolean
   members: readonly GroupMember[]
 }
 
-/** The clean-session members of a shared subscription on one node, or the queue that its persistent members share. */
+/**
+ * One destination of a shared subscription's messages. It is either a node with subscribed clean sessions, or the
+ * stored queue that all subscribed persistent sessions share.
+ */
 export interface GroupMember {
-  /** The id of the node. Absent for the queue. */
+  /** The id of the node with the clean sessions. Absent if this destination is the persistent sessions' queue. */
   nodeId: string | null
-  /** The number of members on the node. 0 for the queue. */
+  /** The number of subscribed clean sessions on the node. 0 if this destination is the persistent sessions' queue. */
   count: number
 }
 
@@ -117,25 +120,31 @@ export interface WatchRoutesRequest {
   tenant: string
 }
 
-/** One step of a watch. Apply the changes in order. A change made during the snapshot may be reported again after it. */
+/**
+ * One batch of route changes in the WatchRoutes stream. Apply the changes in order. A change made while the initial
+ * snapshot is being sent may be reported again afterwards.
+ */
 export interface WatchRoutesResponse {
   changes: readonly RouteChange[]
-  /** True in the one response that ends the snapshot. */
+  /** True in the response that ends the initial snapshot of the routes, and false in all others. */
   snapshotComplete: boolean
 }
 
 /** A route that was added, replaced or removed. */
 export interface RouteChange {
   route: Route
-  /** False if the route was added or replaced, or is part of the snapshot. */
+  /** True if the route was removed. False if it was added or replaced, or is part of the initial snapshot. */
   removed: boolean
 }
 
-/** A topic filter with one receiver. */
+/** Maps a topic filter to one receiver of the matching messages. */
 export interface Route {
   /** The topic filter, without the $share/group/ prefix. */
   filter: string
-  /** The version of the receiver. Of two changes to a route, the one with the higher incarnation wins. */
+  /**
+   * Distinguishes successive instances of the same receiver, such as the sessions of one client id. Of two changes to a
+   * route, the one with the higher incarnation wins.
+   */
   incarnation: number
   node: NodeReceiver | null
   session: SessionReceiver | null
@@ -144,7 +153,10 @@ export interface Route {
   connector: ConnectorReceiver | null
 }
 
-/** One partition of a connector. Every partition has a route for each filter, and receives its share of the topics. */
+/**
+ * One partition of a connector to a remote system. Every partition has a route for each of the connector's filters, but
+ * receives only its own share of the matching topics.
+ */
 export interface ConnectorReceiver {
   name: string
   partition: number
@@ -169,7 +181,7 @@ export interface SessionReceiver {
 /** A member of a shared subscription. */
 export interface GroupReceiver {
   group: string
-  /** True for $oshare. */
+  /** True for an ordered shared subscription ($oshare), which sends all messages of one publisher to the same client. */
   ordered: boolean
   member: GroupMember
 }

@@ -3,7 +3,10 @@
 import type { CallContext, ProtoService } from '../services/contract.ts'
 import type { StoredMessage } from './message.ts'
 
-/** Inbox reads and changes persistent sessions, online or offline. Clean sessions are not stored: see Mqtt. */
+/**
+ * Inbox reads and changes persistent sessions, online or offline. Clean sessions are not stored, and are managed
+ * through the Mqtt service.
+ */
 export interface InboxRpc {
   /** Returns one session, or fails with NOT_FOUND. */
   getSession(request: GetSessionRequest, call: CallContext): Promise<Session>
@@ -47,7 +50,7 @@ export const INBOX_PROTO: ProtoService<InboxRpc> = {
 /** A persistent session. */
 export interface Session {
   clientId: string
-  /** Tells this session from earlier and later sessions of the same client id. */
+  /** A number that distinguishes this session from earlier and later sessions of the same client id. */
   incarnation: number
   /** The connection that owns the session. Absent while the session is offline. */
   connection: SessionConnection | null
@@ -110,7 +113,7 @@ export interface PeekMessagesRequest {
 
 export interface PeekMessagesResponse {
   messages: readonly QueuedMessage[]
-  /** The cursor of the next page, which may be empty. Absent after the last page. */
+  /** The cursor of the next page. That page may have no messages. Absent after the last page. */
   next: number | null
 }
 
@@ -203,7 +206,7 @@ export interface GetGroupQueueRequest {
   group: string
   /** The topic filter, without the $share/group/ prefix. */
   filter: string
-  /** True for $oshare. */
+  /** True for an ordered shared subscription ($oshare), which sends all messages of one publisher to the same client. */
   ordered: boolean
 }
 

@@ -162,7 +162,7 @@ export interface Subscription {
   filter: string
   /** The maximum QoS: 0, 1 or 2. */
   qos: number
-  /** Whether the client's own messages are withheld. */
+  /** The No Local option: if true, the client does not receive the messages that it publishes itself. */
   noLocal: boolean
   /** Whether messages keep the RETAIN flag that they were published with. */
   retainAsPublished: boolean
@@ -204,7 +204,10 @@ export type UnsubscribeResponse = Record<string, never>
 
 export interface PublishRequest {
   tenant: string
-  /** The message. The No Local subscriptions of its `client_id` do not receive it. */
+  /**
+   * The message to publish. Its `client_id` counts as the publisher, so that client's No Local subscriptions do not
+   * receive it.
+   */
   message: Message
 }
 
@@ -245,7 +248,7 @@ export interface GetLocalClientResponse {
 
 export interface ListLocalClientsResponse {
   clients: readonly Client[]
-  /** The last client id of this page if more follow. */
+  /** The last client id on this page. Present only if more pages follow. */
   until: string | null
 }
 
@@ -286,7 +289,7 @@ export interface ListLocalSubscribersResponse {
 export interface Subscribers {
   /** The number of sessions. */
   total: number
-  /** The first client ids. */
+  /** The client ids of the sessions, up to the requested limit. */
   clients: readonly string[]
 }
 
@@ -299,7 +302,7 @@ export interface ListLocalTenantsRequest {
 
 export interface ListLocalTenantsResponse {
   tenants: readonly TenantConnections[]
-  /** The last tenant of this page if more follow. */
+  /** The name of the last tenant on this page. Present only if more pages follow. */
   until: string | null
 }
 

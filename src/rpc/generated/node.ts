@@ -80,7 +80,7 @@ export const NODE_PROTO: ProtoService<NodeRpc> = {
 }
 
 export interface NodeRequest {
-  /** The node. Empty means the called node. */
+  /** The name or id of the node to act on. Empty means the node that receives the call. */
   node: string
 }
 
@@ -100,18 +100,18 @@ export interface NodeStatus {
   name: string
   /** The node's id. */
   hostId: string
-  /** The program version. The build id follows a +. */
+  /** The FlockMQ version. A build id, if any, follows after a `+`. */
   version: string
   /** The number of MQTT connections. */
   connections: number
-  /** The tags by which traffic rules select nodes. */
+  /** The node's tags. Traffic rules use them to direct a tenant's clients to particular nodes. */
   tags: readonly string[]
   cluster: ClusterSummary
   listeners: readonly Listener[]
   health: Health
-  /** Absent for a node of an older release. */
+  /** Absent if the node runs an older release that does not report it. */
   tolerance: FailureTolerance | null
-  /** Absent for a node of an older release. */
+  /** Absent if the node runs an older release that does not report it. */
   balancing: BalancingProgress | null
 }
 
@@ -128,7 +128,7 @@ export interface ClusterSummary {
 }
 
 export interface Listener {
-  /** The name in the configuration, or `api`, `cluster` or `rpc`. */
+  /** The listener's name in the configuration. The node's other ports are named `api`, `cluster` and `rpc`. */
   name: string
   /** The transport, such as `tcp` or `grpc`. */
   type: string
@@ -163,15 +163,18 @@ export interface FailureTolerance {
 
 /** Whether the range balancers have finished. */
 export interface BalancingProgress {
-  /** No range is being changed or waits for a change. */
+  /** True if the balancers have no range change in progress or planned. */
   finished: boolean
-  /** How many ranges are being changed or wait for a change. */
+  /** The number of ranges for which a change is in progress or planned. */
   pendingRanges: number
-  /** The ids of those ranges, at most 10. */
+  /** The ids of up to 10 ranges for which a change is in progress or planned. */
   pending: readonly string[]
 }
 
-/** One node's gauges, and its counters since it started. Stored data is counted in the ranges that the node leads. */
+/**
+ * One node's current values, and its counters since it started. The values for stored data cover only the ranges that
+ * the node leads.
+ */
 export interface Statistics {
   uptimeSeconds: number
   /** Open MQTT connections. */
@@ -197,14 +200,14 @@ export interface Statistics {
   messageBytesSent: number
   /** Dropped messages. */
   dropped: number
-  /** The node has the $SYS topics enabled. */
+  /** True if the node has the $SYS topics enabled. */
   publishes: boolean
 }
 
 export interface ListRangesRequest {
-  /** One of `cluster`, `dist`, `inbox` and `retain`. Empty means all. */
+  /** Lists only the ranges of this service: `cluster`, `dist`, `inbox` or `retain`. Empty means all services. */
   service: string
-  /** The `next` of the previous page. */
+  /** The `next` cursor of the previous page. Empty for the first page. */
   after: string
   /** Maximum ranges, up to 1,000. 0 means 1,000. */
   limit: number
@@ -254,20 +257,20 @@ export type RaftRole =
   | 'RAFT_ROLE_LEARNER'
   | 'RAFT_ROLE_CANDIDATE'
 
-/** A shard of one service's key space, merged from the reports of all nodes. */
+/** A shard of one service's key space. Its description combines the reports of all nodes. */
 export interface Range {
   id: string
   service: string
   /** The first key, in hexadecimal. Absent means unbounded. */
   start: string | null
-  /** The key after the last, in hexadecimal. Absent means unbounded. */
+  /** The exclusive end key, in hexadecimal. Absent means unbounded. */
   end: string | null
   epoch: Epoch
   term: number
   leader: RangeLeader | null
   /** A change of the replica set (joint consensus) is in progress. */
   joint: boolean
-  /** The size and the loads are absent until the leader has reported them. */
+  /** The range's size. This field, `write_load` and `query_load` are absent until the leader has reported them. */
   sizeBytes: number | null
   /** Writes per second. */
   writeLoad: number | null
@@ -287,7 +290,7 @@ export interface RangeLeader {
 export interface Replica {
   /** The name of the node that holds the replica. */
   node: string
-  /** The id of that node. */
+  /** The id of the node that holds the replica. */
   id: string
   /** The replica's id in its Raft group. */
   replica: number
@@ -327,7 +330,7 @@ export interface ChangeRangeRequestTransfer {
 export interface ChangeRangeRequestMove {
   /** The node that gives up its replica. */
   from: string
-  /** The node that receives it. */
+  /** The node that receives the replica. */
   to: string
 }
 
@@ -342,7 +345,7 @@ export interface ChangeRangeResponse {
 }
 
 export interface StartDrainRequest {
-  /** The node. Empty means the called node. */
+  /** The name or id of the node to act on. Empty means the node that receives the call. */
   node: string
   /** Clients to disconnect per second, from 1 to 100,000. Default: the node's `mqtt.rebalance.perSecond`. */
   perSecond: number | null
@@ -385,7 +388,7 @@ export type ListLogLevelsRequest = Record<string, never>
 
 export interface SetLogLevelRequest {
   level: LogLevel
-  /** The node. Empty means all nodes. */
+  /** The name or id of the node to act on. Empty means all nodes. */
   node: string
 }
 
@@ -404,7 +407,7 @@ export interface LogLevelsEntry {
 
 /** Absent fields take their values from the called node's `mqtt.rebalance` configuration. */
 export interface RebalanceRequest {
-  /** How far above the mean a node's connections may be, from 0 to 10,000. */
+  /** The percentage by which a node's connection count may exceed the mean, from 0 to 10,000. */
   spreadPercent: number | null
   /** Connections that each node closes per second, from 1 to 100,000. */
   perSecond: number | null
@@ -425,9 +428,9 @@ export interface RebalanceEntry {
   /** Absent if the node did not respond. */
   connections: number | null
   moving: MoveProgress
-  /** The connections that the plan moves off the node. */
+  /** The number of connections that the rebalance is to move off the node. */
   excess: number
-  /** Why the node takes no part in the rebalance. Absent if it does. */
+  /** Why the node is excluded from the rebalance. Absent if the node takes part. */
   error: string | null
 }
 
@@ -449,7 +452,7 @@ export interface Quota {
   name: string
   /** True for a rate per second, and false for a total. */
   rate: boolean
-  /** Absent if the ranges that count the resource do not respond. */
+  /** The tenant's current usage. Absent if it must be read from storage ranges that do not respond. */
   used: number | null
   /** Absent if there is no limit. */
   limit: number | null
@@ -468,11 +471,14 @@ export interface ListLocalReplicasRequest {
 
 export interface ListLocalReplicasResponse {
   ranges: readonly ReplicaReport[]
-  /** The list continues on a further page. */
+  /** True if the list continues on a further page. */
   more: boolean
 }
 
-/** What one replica knows about itself and its range. Fields mean the same as in Range and Replica. */
+/**
+ * One replica's report on its own Raft state and on its range. The messages `Range` and `Replica` document the fields
+ * of the same names.
+ */
 export interface ReplicaReport {
   id: string
   service: string
@@ -507,18 +513,18 @@ export interface ReplicaReportMember {
 export interface RedirectTarget {
   /** The Server Reference that the clients receive. */
   reference: string
-  /** How many clients it should get. */
+  /** The number of clients to redirect to this node. */
   count: number
 }
 
-/** Without an action, the request only reads the progress. */
+/** Starts or cancels the drain of the called node. If `action` is not set, the request only reads the drain's progress. */
 export interface UpdateLocalDrainRequest {
   start: UpdateLocalDrainRequestStart | null
   cancel: UpdateLocalDrainRequestCancel | null
 }
 
 export interface UpdateLocalDrainRequestStart {
-  /** As in StartDrainRequest. */
+  /** Clients to disconnect per second. Default: the node's `mqtt.rebalance.perSecond`. */
   perSecond: number | null
   to: readonly RedirectTarget[]
 }
@@ -550,14 +556,17 @@ export interface Load {
 export interface MoveLocalConnectionsRequest {
   /** Maximum connections to close. 0 stops the current move. */
   count: number
-  /** The move ends when only this many connections are left. */
+  /** The node stops closing connections when only this many are left. */
   keep: number
   perSecond: number
-  /** At most 256 targets. */
+  /** The nodes to redirect the clients to, at most 256. */
   to: readonly RedirectTarget[]
 }
 
 export interface Usage {
-  /** The current total or the rate over the last second, by the resource's name as in Quota. */
+  /**
+   * The tenant's usage by resource name, such as `connections`. Each value is a current total, or a rate over the last
+   * second.
+   */
   used: Readonly<Record<string, number>>
 }

@@ -9,7 +9,10 @@ export interface RetainRpc {
   get(request: GetRequest, call: CallContext): Promise<StoredMessage>
   /** Lists the retained messages that match a filter page by page, in topic order. */
   match(request: MatchRequest, call: CallContext): Promise<MatchResponse>
-  /** Like Match, but without payloads and properties, so the role `read` is enough. */
+  /**
+   * Lists the retained messages that match a filter, without their payloads and properties. Unlike Match, it needs only
+   * an API token with the role `read`.
+   */
   list(request: MatchRequest, call: CallContext): Promise<MatchResponse>
   /** Stores a retained message under the tenant's rules and quotas for a PUBLISH. An empty payload deletes it. */
   set(request: SetRequest, call: CallContext): Promise<SetResponse>

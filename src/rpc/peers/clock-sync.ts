@@ -54,8 +54,8 @@ const CLOCK: RequestChannel<ClockReport, ClockReport> = {
  */
 const SYNC_MS = 1_000
 /**
- * Maximum time in ms to wait for the other nodes to confirm that they have seen this node's latest timestamp. After
- * that time their own clocks have passed the timestamp, so no confirmation is needed.
+ * Maximum time in ms to wait for the other nodes to confirm that they have seen this node's latest timestamp. Waiting
+ * longer is unnecessary, because by then their own clocks have passed that timestamp.
  */
 const ROUND_MS_MAX = 100
 
@@ -162,8 +162,8 @@ export class ClockSync {
 
   #observe(report: ClockReport): void {
     this.#clock.observe(report)
-    // Advance the hybrid logical clock to the peer's timestamp only if both nodes' clocks have the same rank. With
-    // different ranks, the lower-ranked node is about to adopt the other node's time anyway.
+    // Advance the hybrid logical clock to the peer's timestamp only if both nodes follow the same cluster time, as
+    // shown by equal clock ranks. Otherwise the lower-ranked node is about to adopt the other node's time anyway.
     if (report.rank === this.#clock.rank) this.#clock.hlc.observe(report.timestamp)
   }
 }

@@ -93,8 +93,9 @@ export class TenantQuotaUsage {
   }
 
   /**
-   * Adds one client's memory use to its tenant's total. The total is recomputed in passes over all clients, and `round`
-   * identifies the pass. A pass's total starts to count against the quota when the next pass begins.
+   * Adds one client's memory use to its tenant's total. A periodic scan calls this for every client, and `round`
+   * numbers the scan. When a new scan begins, the previous scan's total becomes the usage that counts against the
+   * quota.
    */
   addMemory(bytes: number, round: number): void {
     if (round !== this.#memoryRound) {

@@ -104,8 +104,8 @@ export class LwwSync {
       const hints = byBucket.get(bucket) ?? []
       const size = hints.reduce((sum, hint) => sum + hintBytes(hint), 1)
       more = bytes + size > reply.freeBytes
-      // If even the first differing hash bucket is too large for the reply, send as many of its entries as fit. Leave
-      // it out of `buckets`, because listing a bucket asks the peer to send back its own entries for it.
+      // If the first differing hash bucket alone is too large for the reply, send as many of its entries as fit. Do not
+      // list that bucket in `buckets`, because the peer responds to each listed bucket with its own entries.
       if (more && buckets.length === 0) bytes += this.#addFitting(hints, reply.freeBytes - bytes, pushed)
       if (more) break
       bytes += size

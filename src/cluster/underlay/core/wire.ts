@@ -25,7 +25,7 @@ import { type Header, KNOWN_MAX, MESSAGE_BYTES_MAX, type Message, type Packet } 
 export const WIRE_VERSION = 1
 /** Maximum size of a TCP frame. It holds 1,024 member records of the largest size. */
 export const FRAME_BYTES_MAX = 1_048_576
-/** Size of a message's type and length fields. */
+/** Size in bytes of the header of a SWIM message: its type and its length. */
 export const MESSAGE_OVERHEAD_BYTES = 3
 
 const TYPE = {
@@ -201,8 +201,8 @@ function readState(body: BinaryReader): Message {
   const incarnation = readIncarnation(body)
   const ageSeconds = body.u32()
   const record = readRecord(body)
-  // The message reports a member's state (such as suspect) at some incarnation, and includes the member's record. It is
-  // malformed if that record has a higher incarnation than the state.
+  // The message carries two incarnation numbers: one for the reported SWIM state (such as suspect), and one in the
+  // node's member record. The message is malformed if the record's number is the higher one.
   if (incarnation < record.incarnation) body.bad = true
   return { type: 'state', state: state ?? 'alive', incarnation, ageSeconds, record }
 }

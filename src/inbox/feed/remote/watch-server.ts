@@ -19,7 +19,9 @@ export interface FeedWatchServerOptions {
   onQos0: (request: ForwardedQos0) => void
 }
 
-/** The session store's notifications that are forwarded to the other nodes that deliver its queues to clients. */
+/**
+ * The changes to a stored session queue that are forwarded to another node, when the queue's client is connected there.
+ */
 export type ForwardedEffect = Extract<Effect, { type: 'grown' | 'assigned' | 'attached' | 'ended' }>
 
 /** Another node's request to be notified of changes to one stored message queue. */
@@ -54,12 +56,12 @@ const HEARTBEAT_MS = 1_000
 const WATCHES_MAX = 1_000_000
 
 /**
- * Sends other nodes the updates of the inboxes whose ranges this node leads. There, a feed (the reader of one inbox's
- * queue) delivers the messages to the client.
+ * Streams changes of session queues (inboxes) from the node that leads their range to the nodes where their clients are
+ * connected.
  *
- * A feed subscribes to its inbox (a watch), waits for the confirmation `watching`, and then queries the queue state, so
- * it misses no update. If flow control forces updates to be skipped, `watching` is sent again, which makes the feed
- * query again.
+ * On the receiving node, a feed reads one queue and delivers its messages to the client. The feed subscribes to the
+ * queue's changes, waits for the confirmation `watching`, and then queries the queue's state, so it misses no update.
+ * If flow control forces this server to skip updates, it sends `watching` again, and the feed repeats its query.
  *
  * Hot path: a queue entry is encoded once, into a buffer that is sent at the end of the event loop turn.
  */
@@ -100,7 +102,10 @@ export class FeedWatchServer {
     }
   }
 
-  /** Called when this node stops leading a range. Cancels other nodes' watches on the session queues in that range. */
+  /**
+   * Called when this node stops leading a range. Other nodes' subscriptions to updates of that range's session queues
+   * are cancelled.
+   */
   follows(range: RangeDescriptor): void {
     if (this.#ranges.delete(range.id)) this.#lose((key) => within(key, range))
   }
@@ -230,8 +235,8 @@ export class FeedWatchServer {
 }
 
 /**
- * The RPC stream of session queue updates to one other node. While flow control blocks it, updates are dropped instead
- * of buffered. It records which watchers missed some, and notifies them when it resumes.
+ * The RPC stream that sends session queue updates to one other node. While flow control blocks the stream, updates are
+ * dropped instead of buffered. When the stream resumes, the queue readers that missed updates are notified.
  */
 class Stream {
   readonly number: number
@@ -239,10 +244,7 @@ class Stream {
   readonly watches = new Set<Watch>()
   readonly #peers: Peers
   readonly #writer: FeedUpdateWriter
-  /**
-   * For each session queue, the newest entry that was not sent because it is above the receiving node's flow control
-   * limit.
-   */
+  /** For each session queue, the newest entry that was withheld from the other node for lack of flow control credit. */
   readonly #tails = new Map<string, { sequence: number; incarnation: number }>()
   readonly #missed = new Set<Watch>()
   #stalled = false
@@ -348,9 +350,9 @@ class Stream {
   }
 
   /**
-   * Sends the buffered session queue updates to the watching node. While flow control blocks the RPC stream, the
-   * updates stay in the buffer. During that time only control messages (`lost`, `watching`) are added to the buffer,
-   * and new updates are skipped.
+   * Sends the buffered session queue updates to the other node. If flow control blocks the RPC stream, they stay in the
+   * buffer. Until the stream resumes, new updates are skipped, and only control messages (`lost`, `watching`) are
+   * buffered.
    */
   #send(): void {
     if (this.#ended) return

@@ -31,8 +31,8 @@ export class WriteGroup {
   readonly familyBytes = FAMILIES.map(() => 0)
   sync = false
   /**
-   * A value that many keys share is stored only once, under an id. This is the last such id that these write batches
-   * store, or 0 if they store none.
+   * The highest id of a deduplicated value that these write batches store, or 0 if there is none. A deduplicated value
+   * is stored once, and many keys refer to it by id.
    */
   sharedId = 0
   readonly waiters: { resolve: () => void; reject: (error: Error) => void }[] = []

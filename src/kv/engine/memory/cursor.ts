@@ -19,7 +19,10 @@ export class TreeCursor implements Cursor {
   readonly #childIndexes: number[] = []
   #leaf: Leaf | null = null
   #index = 0
-  /** The index after the current B+tree leaf's last entry that is within the cursor's key range. */
+  /**
+   * The exclusive upper bound of the cursor's position in the current B+tree leaf. Entries from this index on are
+   * outside the cursor's key range.
+   */
   #limit = 0
   #fresh = true
 

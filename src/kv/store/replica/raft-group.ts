@@ -27,8 +27,8 @@ export interface RaftGroupOptions {
   /** The lowest replica id that has never been used. */
   nextReplica: number
   /**
-   * The log position of a snapshot that this replica started to install but did not finish. The replica's old data is
-   * already deleted. See {@link RaftOptions.emptiedFor}.
+   * Set if this replica deleted its data to install a snapshot, and the install did not finish. It holds that
+   * snapshot's log index and term. See {@link RaftOptions.emptiedFor}.
    */
   emptiedFor?: { index: number; term: number } | null
   /** Index of the last entry applied. */
@@ -61,10 +61,7 @@ export class RaftGroup {
   readonly replica: number
   readonly log: RangeLog
   nextReplica: number
-  /**
-   * True if a Raft message has arrived for this replica since the last periodic check for stale replicas, which clears
-   * the flag.
-   */
+  /** Set whenever this replica receives a Raft message. The periodic check for stale replicas reads and clears it. */
   receivedMessage = false
   /** Receives the group's leadership and commit events. */
   watcher: ReplicaWatcher | null = null
@@ -72,8 +69,8 @@ export class RaftGroup {
   readonly #stores = new Map<number, string>()
   readonly #pendingRequests = new Map<number, (result: RaftRequestResult) => void>()
   /**
-   * In a single-replica group, Raft log writes are deferred. This holds the Raft output with the deferred entries, from
-   * {@link take} until {@link write}.
+   * Raft output whose log entries have not been written yet. Only a group with a single replica defers these writes:
+   * {@link take} stores the output here, and {@link write} consumes it.
    */
   #unwritten: Ready | null = null
   #config: ConfState
@@ -249,8 +246,8 @@ export class RaftGroup {
   }
 
   /**
-   * Appends to `writes` the Raft log writes that {@link take} deferred, which it does only in a single-replica group.
-   * If all the entries are already applied (index at most `applied`), they are not written to the log. That is safe,
+   * In a group with a single replica, {@link take} defers the Raft log writes. This method appends them to `writes`. If
+   * all deferred entries are already applied (index at most `applied`), they are left out of the log. That is safe,
    * because no other replica needs them, and their results are in this write batch or an earlier one.
    */
   write(writes: Write[], applied: number): void {
@@ -305,8 +302,8 @@ export class RaftGroup {
   }
 
   /**
-   * Returns the Raft log index up to which all replicas have the log, for the leader to announce to its followers.
-   * Returns 0 if there is nothing new to announce.
+   * Returns the highest Raft log index that all replicas are known to have, so that the leader can announce it to its
+   * followers. Returns 0 if there is nothing new to announce.
    */
   takeReplicatedIndex(): number {
     const index = Math.min(this.#replicatedIndex, this.log.firstIndex() - 1)
@@ -353,17 +350,17 @@ export class RaftGroup {
   }
 
   /**
-   * Marks the Raft log as committed up to `index` without waiting for the leader. Used for a range that is being merged
-   * into its left neighbour. It is safe because the merge commits only after all replicas of this range have those
-   * entries.
+   * Marks the Raft log as committed up to `index` without waiting for the leader. Used when this range is merged into
+   * its left neighbour. This is safe, because the merge commits only after every replica of this range has the log up
+   * to `index`.
    */
   learnCommitted(index: number, term: number): void {
     this.#raft.step({ type: 'committed', index, term })
   }
 
   /**
-   * Controls whether an idle Raft group may stop its heartbeats. Heartbeats must continue during a merge, so that a
-   * leader failure is detected, and while leases are outstanding, because heartbeats renew them.
+   * Forbids (`held` is true) or allows this Raft group to stop its heartbeats while idle. A range merge needs
+   * heartbeats to detect a failed leader. Leases need them because heartbeats renew leases.
    */
   keepAwake(held: boolean, why: 'merge' | 'match leases' | 'node leases' = 'merge'): void {
     if (held === this.#awake.has(why)) return

@@ -58,8 +58,9 @@ export class UninitializedReplica implements ReplicaHandle {
     if (this.#closed) return
     const writes: Write[] = []
     const { persisted, messages, afterPersist } = this.group.take(writes)
-    // `writeBatch.last` is written after the rest of the batch, and may delete an earlier replica of this range. That
-    // deletion would also erase the new Raft term and vote. So if `last` is not empty, write them at its end.
+    // The new Raft term and vote must not be erased by a pending deletion of this range's previous replica. Such a
+    // deletion would be in `writeBatch.last`, which is written after the rest of the batch. So if `last` is not empty,
+    // append the Raft writes to it.
     if (writeBatch.last.length === 0) writeBatch.raft.push(...writes)
     else writeBatch.last.push(...writes.map((write) => ({ family: 'raft' as const, write })))
     for (const message of messages) this.#send(message)
@@ -93,7 +94,7 @@ export class UninitializedReplica implements ReplicaHandle {
   }
 }
 
-/** Returns the write that records an uninitialized replica on disk. */
+/** Returns the disk write that records that a replica exists but has no data yet (is uninitialized). */
 export function uninitializedRecord(
   descriptor: RangeDescriptor,
   replica: number,

@@ -16,7 +16,7 @@ export interface HeldResponse {
 }
 
 /**
- * An observer of one replica's Raft events. It receives them in order, and before the replica processes any later
+ * An observer of one replica's Raft events. Events are reported in order, each before the replica processes its next
  * message.
  */
 export interface ReplicaWatcher {

@@ -68,7 +68,10 @@ export class TlsProcess {
   #cancelTimer = () => {}
   #resolve: (error: Error | null) => void = () => {}
 
-  /** Starts the process, or throws if the system cannot create one. `program` is the path of the built `main.ts`. */
+  /**
+   * Starts the TLS child process, or throws if the system cannot create a process. `program` is the path of its
+   * compiled entry point, `main.ts`.
+   */
   constructor(program: string, clock: Clock) {
     this.#clock = clock
     this.ended = new Promise((resolve) => {

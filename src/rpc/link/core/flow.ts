@@ -58,8 +58,9 @@ export class Flow {
   /** The highest sequence number of a frame written so far, on the current connection or an earlier one. */
   #writtenMax = 0
   /**
-   * Sequence number of the newest queued frame at the time of the last connection failure. This frame and all earlier
-   * ones are sent with the `late` flag. The flag lets the receiver drop requests whose callers may have timed out.
+   * Sequence number of the last frame that was queued before the connection last failed. Frames up to this one were
+   * delayed by the failure, so they are sent with the `late` flag. The receiver can then drop requests whose callers
+   * may have timed out.
    */
   #brokenAt = 0
   #queuedEnd = 0
