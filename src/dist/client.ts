@@ -18,9 +18,8 @@ export const DIST_SERVICE: ServiceDefinition<DistRpc> = {
 export type DistClient = ServiceClient<DistRpc>
 
 /**
- * Creates a client of the Dist (subscription routing) service. If this node does not run the service, calls go to nodes
- * with the `mqtt` role, which hold the whole route table. A node with only the `dist` role would just forward the call
- * to them.
+ * Creates a client of the Dist (subscription routing) service. Remote calls go to nodes with the `mqtt` role, because
+ * those hold the whole routing table. A node with only the `dist` role would have to forward the call.
  */
 export function createDistClient(host: ServiceHost, legacy: LegacyAdapter<DistRpc>): DistClient {
   return host.client({ ...DIST_SERVICE, role: 'mqtt' }, legacy)

@@ -20,11 +20,11 @@ const SUBSCRIPTION_ID_MAX = 268_435_455
 const COUNT_MAX = 0xffff_ffff
 
 /**
- * The client of the `dist` service, which stores subscription routes. It sends route changes to the ranges that store
- * them, and matches topics against this node's copy of the route table.
+ * The client of the `dist` service, which stores the subscription routing table. It writes route changes to the ranges,
+ * and matches topics against this node's copy of the table.
  *
- * A change resolves once its range has applied it. In a cluster, it also waits for every node that holds a lease to
- * match topics against its own copy.
+ * A change resolves once its range has applied it. Other nodes may hold a lease to route from their own copies of the
+ * table. A change also waits until those copies have it.
  */
 export class DistStoreClient implements Dist {
   readonly #ranges: RouteRanges
@@ -125,8 +125,8 @@ export class DistStoreClient implements Dist {
   }
 
   /**
-   * Removes the routes of earlier incarnations of `node`, whose subscribers no longer exist, and resolves with their
-   * count. Call it once {@link ready} is true and before the node adds routes of its own.
+   * Removes the subscription routes that earlier incarnations of `node` left behind, whose subscribers no longer exist.
+   * Resolves with the number removed. Call it after {@link ready} is true and before the node adds new routes.
    */
   async fence(node: string, incarnation: number): Promise<number> {
     let count = 0

@@ -41,8 +41,8 @@ interface Cause {
  */
 const TENANTS_MAX = 100
 /**
- * In one rate limit period, all tenants together may log this many times `linesMax` lines for one event type and
- * reason. After that, each tenant gets only one line.
+ * Each tenant may log `linesMax` lines per period for one event type and reason. All tenants together may log this
+ * multiple of `linesMax`. Beyond that, each tenant gets only one line.
  */
 const FULL_WINDOWS_MAX = 5
 /** Maximum length of a text field in a log line. A client id, user name or topic can have 65,535 bytes. */

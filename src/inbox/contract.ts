@@ -19,9 +19,10 @@ export interface Inbox {
   /** Resolves when no will of the client id is being published any more, or after `msMax`. Never rejects. */
   whenWillPublished(key: InboxKey, msMax: number): Promise<void>
   /**
-   * Atomically creates, resumes or replaces a stored session and makes `connection` its owner. `cleanStart` deletes the
-   * old session with its queue, subscriptions and will; the result lists the deleted topic filters, so that the caller
-   * can remove their routes. Resolves after the new will is committed.
+   * Atomically creates, resumes or replaces a stored session and makes `connection` its owner. Resolves after the new
+   * will is committed.
+   * With `cleanStart`, the old session is deleted with its queue, subscriptions and will. The result then lists the
+   * deleted topic filters, and the caller removes them from the routing table.
    */
   attach(request: AttachRequest): Promise<Attached>
   /**
@@ -48,8 +49,8 @@ export interface Inbox {
    */
   subscribe(owner: SessionHandle, subscriptions: readonly InboxSubscription[]): Promise<SubscribeOutcome[]>
   /**
-   * Records in the background that these subscriptions' routes were added and their retained messages sent, so that
-   * neither step is repeated when the client reconnects.
+   * Marks subscriptions as complete: their routes were added and their retained messages sent. Neither step is then
+   * repeated when the client reconnects. The write happens in the background.
    */
   confirm(owner: SessionHandle, filters: readonly string[]): void
   /** Removes subscriptions from the session. The result is false for each filter that was not subscribed. */
@@ -75,9 +76,9 @@ export interface Inbox {
   open(owner: SessionHandle, options: FeedOptions, sink: FeedSink): Feed
 
   /**
-   * Records an inbound QoS 2 PUBLISH before it is routed, and assigns it a per-client sequence number (the publish
-   * number) by which receivers drop duplicates. `digest` is the message's hash if DUP is set, and null for a first
-   * transmission.
+   * Records an inbound QoS 2 PUBLISH before it is routed, and gives it the client's next sequence number. Subscribers'
+   * queues use that number to drop duplicates.
+   * @param digest the message's hash if DUP is set; null for a first transmission
    */
   receive(owner: SessionHandle, packetId: number, digest?: number | null): Promise<PublishNumber>
   /**
@@ -151,9 +152,9 @@ export interface Inbox {
    */
   readonly lease: LeaseWatch
   /**
-   * Releases this node's leases on the session store's ranges at shutdown, so that their leaders need not wait for the
-   * leases to expire. Call it after all sessions have been detached, and before {@link close}. Resolves when the wills
-   * in flight are published, or after `msMax`; unfinished wills are retried later.
+   * Releases this node's leases on the session store at shutdown, so that range leaders need not wait for them to
+   * expire. Call it after detaching all sessions and before {@link close}.
+   * Resolves when the will messages in flight are published, or after `msMax`. Unfinished wills are retried later.
    */
   leave(msMax: number): Promise<void>
   /**
@@ -201,14 +202,16 @@ export interface ConnectorInboxSetup {
   limits: InboxLimits
   /** The wanted subscriptions, each filter once. */
   subscriptions: readonly InboxSubscription[]
-  /** Whether the routing table matches `subscriptions`. False before the routes are updated, and true afterwards. */
+  /** True if the routing table has already been updated to match `subscriptions`. */
   routed: boolean
 }
 
 export interface ConnectorInboxState {
   version: number
   incarnation: number
-  /** The stored subscriptions. Unwanted ones are included until their routes have been removed. */
+  /**
+   * The stored subscriptions. A subscription that the connector no longer wants stays here until its route is removed.
+   */
   subscriptions: InboxSubscription[]
 }
 
@@ -243,8 +246,8 @@ export interface InboxPage {
 export interface SessionHandle extends InboxKey {
   incarnation: number
   /**
-   * A connection id that is never reused: the node incarnation and a counter. {@link NO_CONNECTION} is used to edit the
-   * subscriptions of an offline session.
+   * A connection id that is never reused, made of the node's incarnation and a counter. To edit an offline session's
+   * subscriptions, pass {@link NO_CONNECTION}.
    */
   connection: string
   /**
@@ -253,8 +256,8 @@ export interface SessionHandle extends InboxKey {
    */
   attachment?: number
   /**
-   * The last sequence number in the session's queue when the connection attached, if known. Messages that this
-   * connection queues have higher numbers.
+   * The last sequence number in the session's queue when the connection attached, if known. Messages queued after that
+   * have higher numbers.
    */
   tailAtAttach?: number
 }
@@ -370,13 +373,13 @@ export interface Insert {
   message: Message
   targets: readonly InsertTarget[]
   /**
-   * The publisher and publish number by which queues drop duplicates. Set for wills and for QoS 2 publishes of a
+   * Identifies the publish, so that subscribers' queues can drop duplicates. Set for wills and for QoS 2 publishes of a
    * persistent session.
    */
   dedup: Dedup | null
   /**
-   * Called once if queueing the message succeeds, as soon as a majority of each affected range's replicas has received
-   * it, possibly only in memory. Always called before the completion callback.
+   * An early acknowledgement. Called once, when a Raft quorum of every affected range has the message, possibly only in
+   * memory. It is called only on success, and always before the completion callback.
    */
   received?: (() => void) | undefined
   /**
@@ -412,9 +415,10 @@ export interface InsertTarget {
 }
 
 /**
- * The result of inserting a message into one session's queue. `absent`: the session is gone or has a newer incarnation,
- * so the route is stale. `dropped`: the queue is full and the drop policy chose this message. `full`: a connector's queue
- * applies backpressure, so the message must not be acknowledged.
+ * The result of inserting a message into one session's queue.
+ * - `absent`: the session was deleted or replaced, so the route to it is stale.
+ * - `dropped`: the queue is full, and its drop policy discarded this message.
+ * - `full`: a connector's queue is full and refused the message. The publish must not be acknowledged.
  */
 export type InsertResult = 'ok' | 'absent' | 'dropped' | 'repeated' | 'full'
 
@@ -454,9 +458,10 @@ export interface FeedOptions {
 export interface FeedEntry {
   sequence: number
   /**
-   * The MQTT packet id for delivering this entry, which stays the same when the session resumes. A session's own queue
-   * uses 1 to 32,767 (1 + sequence mod 32,767), and the MQTT layer uses 32,768 to 65,535 for all other messages. It is
-   * 0 for QoS 0, and for shared group entries that have no id yet ({@link FeedOptions.packetIds}).
+   * The MQTT packet id for delivering this entry. It stays the same when the session resumes.
+   * - 1 to 32,767 (1 + sequence mod 32,767): entries of the session's own queue.
+   * - 32,768 to 65,535: all other messages. The MQTT layer allocates these.
+   * - 0: QoS 0, or a shared group entry that has no id yet ({@link FeedOptions.packetIds}).
    */
   packetId: number
   qos: QoS
@@ -491,9 +496,9 @@ export interface Feed {
    */
   acknowledge(sequence: number): void
   /**
-   * Records that the client sent a successful PUBREC. `done` is called once that record is committed, and PUBREL may be
-   * sent only then. The write is retried until it succeeds or delivery to this connection stops. `packetId` is stored
-   * too, for shared group messages whose id the MQTT layer chose.
+   * Stores that the client sent a successful PUBREC. PUBREL may be sent only after this write commits, which `done`
+   * reports. The write is retried until it succeeds or delivery to this connection stops.
+   * `packetId` is stored too, because the id of a shared subscription's message cannot be derived from `sequence`.
    */
   received(sequence: number, packetId: number, done: (error: Error | null) => void): void
   /**
@@ -566,8 +571,8 @@ export interface InboxHead extends InboxKey {
 /** Identifies the client that set a will message. */
 export interface WillOwner extends InboxKey {
   /**
-   * The user whose permission must be checked before the will is published. Null if no check is needed, because the
-   * will was just authorized at disconnection or this is a retry.
+   * The user who must be authorized to publish the will. Null skips that check: either the will was just authorized at
+   * disconnection, or this is a retry.
    */
   user: string | null
 }
@@ -604,8 +609,8 @@ export interface WillPublisher {
    */
   nodeGone(node: string, incarnation: number): Promise<void>
   /**
-   * Called when this node lost its lease on its sessions (was fenced) and continues under a new incarnation. The
-   * cluster removes the subscription routes of a fenced node, so the callback adds them again and then resolves.
+   * Called when this node has lost the lease on its sessions and continues under a new incarnation. The cluster removes
+   * the subscription routes of such a node. The callback must add them again before it resolves.
    */
   renewed(incarnation: number): Promise<void>
   /**
@@ -654,8 +659,8 @@ export interface InboxStats {
   drops: number
   willsFired: number
   /**
-   * A client can be connected to one node while another node supplies the messages of its stored queue. `watching`
-   * counts the queues that this node receives from other nodes. `watched` counts those that it supplies to other nodes.
+   * A session's queue may be stored on a different node than the one its client is connected to. `watching` counts the
+   * remote queues of this node's clients. `watched` counts the local queues of other nodes' clients.
    */
   watching: number
   watched: number
@@ -673,8 +678,8 @@ export interface InboxStats {
   /** Number of times that this node learned that it had been fenced, that is, had lost its lease on its sessions. */
   selfFenced: number
   /**
-   * How many nodes lost their session lease (were fenced) in the ranges that this node led, and how many sessions were
-   * marked offline as a result.
+   * `fences` counts the nodes whose lease on their sessions ended, in the ranges that this node led. `fencedSessions`
+   * counts the sessions that were marked offline as a result.
    */
   fences: number
   fencedSessions: number

@@ -151,8 +151,8 @@ export class InboxUsageScan {
   /** The id of the range whose per-tenant totals receive this scan's counts, or null if that range has been closed. */
   #range: string | null
   /**
-   * If the scanned range was just split off from another range, the id of that parent; otherwise null. The scanned
-   * usage is subtracted from the parent's totals.
+   * The id of the parent range if the scanned range was just split off from it, and otherwise null. The usage that the
+   * scan finds is subtracted from the parent's totals.
    */
   #from: string | null
   #more: boolean

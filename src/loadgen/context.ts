@@ -38,7 +38,10 @@ const connectConcurrency = 64
 
 type Role = 'publisher' | 'subscriber'
 
-/** Returns the options of a client. Its role and index select the node. */
+/**
+ * Returns the connection options of one benchmark client. The broker node that it connects to depends on its role
+ * (publisher or subscriber) and its index `i`.
+ */
 export function linkOptions(context: Context, name: string, role: Role = 'publisher', i = 0): LinkOptions {
   return optionsAt(context, nodeOf(context, role, i), name)
 }

@@ -70,7 +70,7 @@ export interface LinkOptions {
 export interface LinkSupervisor {
   /** Resolves when this benchmark client may connect to the broker, and rejects if it may not. */
   admit(link: Link): Promise<void>
-  /** Called when an admitted link's connection has ended. */
+  /** Called when a benchmark client that was allowed to connect has lost or closed its connection. */
   release(link: Link): void
 }
 

@@ -13,7 +13,7 @@ export interface Plan {
   reach: 'one' | 'all' | 'any'
 }
 
-/** Returns the levels with which every topic of a run begins. */
+/** Returns the prefix of all topics in one benchmark run. */
 export function topicRoot({ topicPrefix }: Spec, run: string): string {
   return `${topicPrefix}/${run}`
 }
@@ -60,7 +60,7 @@ function wildcardPlan(spec: Spec, run: string): Plan {
   return { publishers, subscribers, reach: 'one' }
 }
 
-/** The i-th filter, and a topic that this filter alone matches. */
+/** Returns the i-th topic filter of the wildcard benchmark, and a topic that no other filter matches. */
 export function wildcard(i: number, run: string): { filter: string; topic: string } {
   const n = pad(i)
   switch (i % 4) {

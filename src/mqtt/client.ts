@@ -85,7 +85,10 @@ export class MqttServiceClient {
     })
   }
 
-  /** Returns one node's clean sessions for each filter, or null if the node did not respond. */
+  /**
+   * Returns, for each topic filter, the clean-session subscribers on one node. `subscribers` is null if the node did
+   * not respond.
+   */
   async subscribers(
     node: NodeId,
     tenant: TenantId,

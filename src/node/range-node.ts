@@ -420,8 +420,8 @@ export class RangeNode implements MetricSource {
   }
 
   /**
-   * Returns the balancer rules with each `preSplit` key (a configured range boundary) moved to the nearest key at which
-   * its service allows a split.
+   * Returns the balancer rules with valid `preSplit` keys. These are range boundaries that the operator configured. A
+   * service cannot be split at every key, so each one is moved to a nearby key where it can.
    */
   #withValidSplitKeys(rules: Rules): Rules {
     const services = Object.entries(rules.services).map(([service, own]) => {

@@ -32,8 +32,8 @@ export const CHANNEL = {
   /** Streams a persistent session's queued messages to the node that its client is connected to. */
   inboxFeed: 11,
   /**
-   * Carries requests to which the receiving node responds once it has stored its pending retained messages. A new
-   * subscription waits for the responses, so that it misses no retained message.
+   * Carries requests to finish storing pending retained messages. A new subscription waits for the other nodes'
+   * responses, so that it misses no retained message.
    */
   retained: 12,
   /**

@@ -56,14 +56,13 @@ const EMPTY_CHECKS = 5
  */
 const MEMBERS_MANY = META_LIMITS.membersMax / 2
 /**
- * How long a member must be missing from gossip before it is removed from the cluster. Being missing normally means
- * that it has been dead for a day. But a leader that has just started also knows few other nodes, so it must wait
- * before it concludes that.
+ * How long a member must be missing from gossip before it is removed from the cluster. Gossip forgets a member after it
+ * has been dead for a day. The wait protects live members that a newly started leader has not learned about yet.
  */
 const FORGOTTEN_MS = 3_600_000
 /**
- * Once the cluster has this many members, dead members without replicas are removed after only DEAD_MS. The list can
- * fill up quickly, for example if a container without a volume joins as a new node on every restart.
+ * From this many members on, a member without replicas is removed once it has been dead for DEAD_MS. The member list
+ * can fill up quickly, for example if a container without a volume joins as a new node on every restart.
  */
 const MEMBERS_TOO_MANY = META_LIMITS.membersMax * 0.875
 const DEAD_MS = 600_000
@@ -132,8 +131,8 @@ export class Decommissioner {
     if (refusal !== null) throw new BrokerError('CONFLICT', refusal)
     if (info.state === 'leaving') return info
     await this.#write({ type: 'leave', host: id, leaving: true }, info.node)
-    // Two concurrent decommissions may each have passed the safety check without seeing the other. So repeat the check
-    // after this decommission is committed. The one that committed later then sees both.
+    // Repeat the safety check now that this decommission is committed. Two concurrent decommissions may both have
+    // passed the first check without seeing each other. The later one sees both in the second check.
     await this.#waitWhile(() => this.#options.state().members.get(id)?.leaving === false)
     const conflict = refusalOf(await this.#afterElections(nameOrId, unreachable), yes)
     if (conflict === null) return { ...info, state: 'leaving' }

@@ -134,8 +134,8 @@ export function mergePages(
   for (const report of gossiped) {
     if (matches(report.descriptor, query)) groupOf(report.descriptor.id).gossiped = report
   }
-  // Omit a range that is known only from gossip if all of its nodes responded and none has a replica of it. Such a
-  // range has been merged into another.
+  // Gossip may still list a range that has been merged away. Omit a range if all of its nodes responded and none of
+  // them has a replica of it.
   const exists = ({ reports, gossiped: hint }: CollectedRange) =>
     reports.size > 0 || hint?.descriptor.replicas.some(({ store }) => !pages.has(store))
   const all = [...groups.values()].filter(exists).sort((a, b) => compareUtf16(a.id, b.id))

@@ -28,8 +28,8 @@ export interface SubscriptionsOptions {
 }
 
 /**
- * Maximum attempts to change a client's subscriptions. Retries are needed because, during a connect or disconnect, the
- * stored session may briefly be marked as connected although no node reports the client.
+ * Maximum attempts to change a client's subscriptions. An attempt can fail while the client connects or disconnects:
+ * its stored session is then marked as online, but no node has its connection.
  */
 const ATTEMPTS = 5
 const RETRY_MS = 100

@@ -18,7 +18,7 @@ export interface ConnectorsOptions
   queues: Pick<ConnectorQueues, 'ensure' | 'remove' | 'backlog' | 'setConnectors'>
 }
 
-/** Builds the manager of one node, and the operations that it offers to the admin layer. */
+/** Creates this node's connector manager, and the connector operations that the admin API calls. */
 export function createConnectors(options: ConnectorsOptions): { manager: ConnectorManager; control: ConnectorControl } {
   const catalog = new ConnectorCatalog(options)
   const configured = new ConfiguredConnectors(options.definitions, catalog, options.self, options.log)

@@ -107,8 +107,8 @@ export class ConnectorManager {
    */
   start(): void {
     this.#state = 'running'
-    // Other nodes ran this node's connector partitions while it was down. Treat every partition as a takeover, so that
-    // its previous owner has time to stop.
+    // Other nodes ran this node's connector partitions while it was down. Delay the start of every partition, so that
+    // those nodes have time to stop it.
     for (const { id, definition } of this.#options.catalog.records.values()) {
       if (this.#options.nodes().length < 2) break
       for (let partition = 0; partition < definition.partitions; partition++)
@@ -189,8 +189,8 @@ export class ConnectorManager {
   }
 
   /**
-   * Stops a running connector partition. Its entry stays in `#running` until the stop completes. Otherwise this node
-   * could start the partition again too early, and the new instance would fence the old one.
+   * Stops one partition of a connector on this node. Its entry stays in `#running` until the stop completes. That
+   * prevents an early restart, which would take the partition's queue away from the instance that is still stopping.
    */
   #stopRunner(key: string): Promise<void> {
     const running = this.#running.get(key)!
@@ -208,8 +208,8 @@ export class ConnectorManager {
   #wantedTasks(pending: readonly string[], nodes: readonly NodeId[]): Map<string, WantedTask> {
     const { catalog, configured, self } = this.#options
     const wanted = new Map<string, WantedTask>()
-    // The node assigned to a connector's first partition finishes that connector's incomplete changes. It does so even
-    // while the connector is paused.
+    // Returns whether this node must finish a connector's incomplete changes. That is the job of the node assigned to
+    // the connector's first partition, even while the connector is paused.
     const isResponsible = (record: ConnectorRecord) => (this.#ownersOf(record, nodes)[0] ?? self) === self
     for (const key of pending) wanted.set(`store ${key}`, { delayMs: 0, run: () => configured.store(key) })
     for (const record of catalog.records.values()) {
@@ -257,7 +257,10 @@ export class ConnectorManager {
     this.#options.log.warn({ task: name, reason }, 'Connector change is not in effect yet: retrying')
   }
 
-  /** The assignment is cached, because it is checked twice a second and rarely changes. */
+  /**
+   * Returns the node assigned to each of a connector's partitions. The result is cached, because it is needed twice a
+   * second and rarely changes.
+   */
   #ownersOf(record: ConnectorRecord, nodes: readonly NodeId[]): (NodeId | null)[] {
     const cached = this.#assignments.get(record)
     const key = nodes.join()

@@ -114,12 +114,12 @@ export class ClientEventFeed {
     this.#waiting.delete(partition)
   }
 
-  /** Resolves to false if the insert must be retried. */
+  /** Appends one client event to a connector's queue. Resolves to false if that must be retried. */
   #insert(key: InboxKey, message: Message, number: number, floor: number): Promise<boolean> {
     const { inbox } = this.#parts
     if (inbox.connectors.isFull(key)) return Promise.resolve(false)
-    // In a session's queue, the `standing` flag marks a retained message. Connector queues hold no retained messages,
-    // so they reuse the flag to mark a client event.
+    // `standing: true` marks this entry as a client event. In a session's queue that flag marks a retained message, but
+    // a connector's queue holds none, so the flag is free for this use.
     const target: InsertTarget = {
       inbox: key.inbox,
       incarnation: 0,

@@ -14,8 +14,8 @@ import { ensurePartition, removePartition } from './setup.ts'
 export class InboxConnectorQueues implements ConnectorQueues {
   readonly #parts: QueueParts
   /**
-   * The objects that publish a connector's inbound messages, by connector id. Only those with pending messages are
-   * kept.
+   * One publisher per connector id, for the messages that the connector receives from its remote system. A publisher is
+   * kept only while it has pending messages.
    */
   readonly #publishers = new Map<string, InboundPublisher>()
   /** The buffers of client events that are not yet stored in a connector's queue, by connector id. */

@@ -80,8 +80,8 @@ export class GroupFeed implements Feed, WatchingFeed {
   #cancelHold: (() => void) | null = null
   readonly #onOpen: (() => void)[] = []
   /**
-   * Messages that were assigned to this subscriber while its request to open the shared subscription (`member-open`)
-   * was still in flight. They wait for the response, which carries older messages that must be delivered first.
+   * Messages that arrived before the response to this member's `member-open` request, which opens the shared
+   * subscription. They are buffered because that response carries older messages, which must be delivered first.
    */
   #early: FeedEntry[] = []
   /**
@@ -104,9 +104,9 @@ export class GroupFeed implements Feed, WatchingFeed {
    */
   #left = false
   /**
-   * A QoS 2 message's packet id is committed through Raft before the message is sent. If the outcome of such a proposal
-   * is unknown, the assignment waits here for a retry. Later assignments queue behind it, so that they commit in order.
-   * All these packet ids stay reserved until they commit.
+   * QoS 2 packet id assignments that wait to be proposed again. An id is committed through Raft before its message is
+   * sent, and a proposal with an unknown outcome is retried. Later assignments also wait here, to keep the order. The
+   * ids stay reserved until they commit.
    */
   #retrying: Binding[] = []
 
@@ -170,8 +170,8 @@ export class GroupFeed implements Feed, WatchingFeed {
       else if (response === 'conflict') this.lost('taken-over')
       else if (response === 'quota') this.lost('removed')
       else {
-        // This shared subscription could not be opened. End it, because the connection's other shared subscriptions
-        // wait until every one is either open or ended.
+        // Opening this shared subscription failed, so mark it as ended. The connection's other shared subscriptions are
+        // blocked until this one has opened or ended.
         this.#end()
         if (!isTransientMember(this))
           this.#scheduler.refused(this, 'the session is not a member of the shared subscription group')
@@ -215,8 +215,8 @@ export class GroupFeed implements Feed, WatchingFeed {
       if (error !== null && this.#state !== 'closed') {
         return this.#scheduler.retry(this, () => this.received(sequence, packetId, done), error)
       }
-      // For a clean-session client, failing to record the PUBREC is not an error. Its messages are deleted from the
-      // shared subscription's queue anyway when it leaves the group.
+      // Ignore a rejected PUBREC record for a clean-session client. Its messages are deleted from the shared
+      // subscription's queue anyway when it leaves the group.
       if (error === null && isTransientMember(this)) return done(null)
       done(error === null && response === 'conflict' ? conflict(this.member) : error)
     })
@@ -243,8 +243,8 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Removes the packet ids from QoS 2 entries that were never sent to the client, so that the group can reassign those
-   * entries to other members.
+   * Frees the packet ids of QoS 2 messages that were never sent to the client. A message with a packet id is tied to
+   * this member; without one, it can be reassigned.
    */
   #unbindUnsent(): void {
     for (const { qos, dup, sequence } of this.#batch) {
@@ -308,8 +308,8 @@ export class GroupFeed implements Feed, WatchingFeed {
     this.#unwatch = this.#scheduler.after(silenceMs, () => {
       this.#unwatch = null
       if (this.#state !== 'open' || this.#outstanding.size === 0) return
-      // Treat the client as unresponsive unless it has acknowledged a message since the timer started. Also give it
-      // more time if one of its messages is still unsent or is being deleted from the queue.
+      // The client is unresponsive if it has acknowledged nothing since the timer started. But restart the timer if one
+      // of its messages is still unsent or is being deleted from the queue.
       if (this.#hasAcknowledged || this.#known.size > this.#outstanding.size) this.#watchClient()
       else this.#fallSilent()
     })
@@ -350,8 +350,9 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * QoS 0 messages are held back so that they do not overtake earlier queued messages. Releases those that were waiting
-   * for queued messages up to the sequence number `takenUpTo`.
+   * Releases the held QoS 0 messages whose turn has come. A QoS 0 message is held so that it does not overtake earlier
+   * messages in the stored queue.
+   * @param takenUpTo the sequence number up to which queued messages no longer need to be waited for
    */
   #release(takenUpTo: number): void {
     if (this.#held.length === 0 || this.#state !== 'open') return
@@ -444,9 +445,9 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Adds an acknowledged message to the next batch of deletions from the shared subscription's queue. The client gets
-   * further messages in place of these only after the deletion commits. To keep messages flowing, a large batch is
-   * proposed immediately instead of waiting for the timer.
+   * Schedules the deletion of an acknowledged message from the shared subscription's queue. Deletions are batched on a
+   * timer. A large batch is proposed immediately, because the client's in-flight slots are freed only when the deletion
+   * commits.
    */
   #queueForTrim(sequence: number): void {
     this.#acknowledged.push(sequence)

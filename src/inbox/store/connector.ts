@@ -51,8 +51,8 @@ export function configure(txn: InboxTxn, command: ConfigureCommand): Response {
 }
 
 /**
- * Deletes the queue. Its connector record stays as a tombstone, so that a node with an outdated list of connectors
- * cannot create the queue again. Nothing would drain that queue, and it would refuse publishers once it was full.
+ * Deletes a connector's queue and leaves a tombstone. Without the tombstone, a node with an outdated list of connectors
+ * could create the queue again. That queue would have no reader, so it would fill up and refuse publishers.
  */
 export function retire(txn: InboxTxn, key: Uint8Array): Response {
   const inbox = txn.inbox(key)

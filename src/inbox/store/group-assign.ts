@@ -56,7 +56,8 @@ function assignAny(txn: InboxTxn, opened: GroupContext, online: readonly GroupMe
     group.returned--
     if (assignEntry(txn, opened, member, sequenceOf(key))) left--
   }
-  // Messages that were taken back from a member must all be reassigned before any new message, to keep the queue order.
+  // Messages that a member left unacknowledged go back to the queue. To keep the order, assign no new message until all
+  // of those are reassigned.
   if (group.returned > 0) return
   while (left > 0 && queue.window < queue.tail) {
     const sequence = queue.window + 1

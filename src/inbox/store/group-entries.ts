@@ -1,6 +1,6 @@
 /**
- * Tracks which member of a shared subscription each message in the subscription's queue is assigned to. `group.ts` has
- * the commands.
+ * Tracks the assignment of a shared subscription's queued messages to its members. The commands that change it are in
+ * `group.ts`.
  */
 
 import type { FeedEntry } from '../contract.ts'
@@ -117,8 +117,8 @@ export function returnedEntries(
 }
 
 /**
- * Makes space in a shared subscription's full queue by dropping the oldest message that a member returned
- * unacknowledged. Returns false if there is none.
+ * Makes space in a shared subscription's full queue. Among the messages that members left unacknowledged and that await
+ * reassignment, it drops the oldest. Returns false if there is none.
  */
 export function dropReturned(txn: InboxTxn, opened: GroupContext): boolean {
   const { inbox, queue, group } = opened

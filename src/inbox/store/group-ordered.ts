@@ -137,9 +137,10 @@ export function dropOldestFromBacklog(txn: InboxTxn, opened: GroupContext): bool
 }
 
 /**
- * Makes space in the full queue of an ordered shared subscription, under the drop policy `newest`. The member with the
- * most waiting messages loses its newest one. Returns false without dropping anything if the incoming message's member
- * would then have the most, or as many. The caller then drops the incoming message.
+ * Makes space in the full queue of an ordered shared subscription, under the drop policy `newest`. It drops the newest
+ * message of the member with the longest backlog.
+ * Returns false if the incoming message would make its own member's backlog the longest, or equally long. The caller
+ * then drops the incoming message instead.
  */
 export function dropNewestFromBacklog(txn: InboxTxn, opened: GroupContext, publisher: string): boolean {
   const longest = longestBacklog(opened.group)

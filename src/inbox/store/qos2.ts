@@ -60,8 +60,8 @@ export function refuse(txn: InboxTxn, command: Extract<Command, { type: 'refuse'
 }
 
 /**
- * Returns the lowest sequence number that is still in use by a client's unfinished QoS 2 publish or unpublished will.
- * Messages with lower numbers are never sent again.
+ * A client's QoS 2 publishes and wills are numbered for deduplication. Returns the lowest number whose message is
+ * unfinished and may still be sent again.
  */
 function floorOf(numbers: PublishNumbers): number {
   const received = numbers.received[0]?.number ?? numbers.next

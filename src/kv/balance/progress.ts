@@ -9,7 +9,7 @@ export interface BalancingProgress {
   finished: boolean
   /** How many ranges are being changed or wait for a change. */
   pendingRanges: number
-  /** The ids of those ranges, at most 10. */
+  /** The ids of up to 10 ranges that are being changed or wait for a change. */
   pending: string[]
 }
 

@@ -43,8 +43,9 @@ export function membershipStep(view: ClusterView, range: RangeView): Step | null
 }
 
 /**
- * Returns the step that updates a range's learners. It adds one on each store in `fresh` (future voters without a
- * replica) and wherever a placement rule requires one, and removes those that are no longer needed.
+ * Returns the step that adds and removes a range's learners. Learners are added on future voters and wherever a
+ * placement rule requires one. Learners that are no longer needed are removed.
+ * @param fresh the stores that will become voters and have no replica yet
  */
 function setLearners(
   view: ClusterView,

@@ -34,9 +34,8 @@ export interface Rules {
    */
   coolDownMs: number
   /**
-   * Time in ms that balancers wait after changing a range before they change it again to spread load. The wait lets
-   * them measure the range's new load. If the operator has set `coolDownMs` but not this rule, `coolDownMs` is used
-   * instead.
+   * Time in ms after a range changes before balancers may change it again to spread load. The range's new load is
+   * measured in that time. If this rule is unset, an explicitly set `coolDownMs` applies.
    */
   loadCoolDownMs: number
   /** Time in ms for which two adjacent ranges must stay cold and keep their boundaries before they may be merged. */
@@ -71,8 +70,8 @@ export interface ServiceRules {
   /** Size threshold in bytes. A larger range is split in the middle. */
   splitBytes: number
   /**
-   * A range with more commands and queries per second than this is split at the key that halves its load. If this is
-   * set explicitly, ranges are no longer split according to the number of nodes.
+   * Load threshold, in commands and queries per second. A busier range is split at the key that halves its load.
+   * Setting this rule turns off the default policy, which derives the number of ranges from the number of nodes.
    */
   splitLoad: number
   /** Maximum number of ranges of this service, regardless of size and load. 1 disables splitting. */

@@ -67,8 +67,8 @@ export class ProposalStream<Command, Response> {
   /** Whether a retry is waiting for its backoff timer. */
   waiting = false
   /**
-   * True if the client already waited for a backoff delay before the current attempt to send the commands. If the
-   * attempt is redirected to another leader, the client does not wait again.
+   * True if the current attempt to send the commands followed a backoff delay. A redirect to another leader is then
+   * followed without a second delay.
    */
   waited = false
   /** Whether this range's pending commands are already scheduled for the range client's next flush. */
@@ -87,19 +87,19 @@ export class ProposalStream<Command, Response> {
   servedMs = 0
   bytes = 0
   /**
-   * The number of overload errors that have yet to be delivered to callers. Each is for a command that was rejected
-   * because too many were pending for the range.
+   * The number of rejected commands whose callers have not received the error yet. A command is rejected when too many
+   * are pending for its range.
    */
   refusals = 0
   /**
-   * Orders the command queues for sending after a range split or merge: the lowest value is sent first. It is 0 for a
-   * normal queue, and positive for a queue of commands that were moved from another range.
+   * The send order of the command queues after a range split or merge, lowest first. A normal queue has 0. A queue of
+   * commands that were moved from another range has a positive value.
    */
   age = 0
   closed = false
   /**
-   * All per-range command queues that share this queue's stream id, including this one. Null if no other queue does.
-   * Queues come to share an id when a range split or merge moves pending commands to another range.
+   * The command queues that have the same stream id as this one, including itself; null if there are no others. A range
+   * split or merge creates them: it moves pending commands to a new queue, which keeps the id.
    */
   #forks: Set<ProposalStream<Command, Response>> | null = null
   #next = 1
@@ -116,8 +116,8 @@ export class ProposalStream<Command, Response> {
   }
 
   /**
-   * Creates a proposal stream (per-range command queue) with the same id, for pending commands that now belong to
-   * another range. It inherits the last acknowledged sequence number.
+   * Creates a command queue for pending commands that a split or merge has moved to another range. The new queue
+   * inherits this queue's stream id and last acknowledged sequence number.
    */
   fork(descriptor: RangeDescriptor, age: number): ProposalStream<Command, Response> {
     const fork = new ProposalStream<Command, Response>(descriptor, this.stream)
@@ -220,8 +220,8 @@ export class ProposalStream<Command, Response> {
   }
 
   /**
-   * Takes a new stream id and renumbers the pending commands from 1, because the range has evicted its deduplication
-   * state for the old id.
+   * Restarts the command stream under a new id, and renumbers the pending commands from 1. Used when the range has
+   * forgotten the old id and can no longer detect its duplicates.
    */
   renew(stream: string): void {
     this.#detachFromForks()

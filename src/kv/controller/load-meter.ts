@@ -100,8 +100,8 @@ export class LoadMeter {
     const own = this.#histories.get(id)
     if (own !== undefined) return scaled(own, end !== undefined && within(end, own.descriptor) ? 0.5 : 1)
     if (start === undefined) return IDLE
-    // This range is the right half of a split, so assume half the load of the original range. If the original's history
-    // already shows it as the left half, its load is already halved and is used as it is.
+    // Estimate the load of a range that was just split off as half of its parent's load. A history that still covers
+    // `start` is from before the split, so halve it. One that ends at `start` is already halved.
     for (const other of this.#histories.values()) {
       const { descriptor } = other
       if (descriptor.service !== service) continue

@@ -23,8 +23,8 @@ export class RaftState {
   quiescent = false
   leaseHeld = false
   /**
-   * Installing a snapshot clears this replica's log. If an installation did so and never finished, this is that
-   * snapshot's log position. Otherwise index and term are 0. See {@link RaftOptions.emptiedFor}.
+   * The log position of an unfinished snapshot installation that has already cleared this replica's log. Index and term
+   * are 0 if there is none. See {@link RaftOptions.emptiedFor}.
    */
   readonly floor: { index: number; term: number }
 

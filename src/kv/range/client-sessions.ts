@@ -247,16 +247,18 @@ function countApplied(mark: Mark, run: Run): number {
 }
 
 /**
- * Adds a batch of commands (`run`) to a client's record of applied sequence numbers (`mark`), and returns the new
- * record. The first `repeated` commands of the batch are duplicates.
+ * Returns an updated record of which of a client's commands have been applied.
+ * @param mark the record so far
+ * @param run the batch of commands to add
+ * @param repeated how many commands at the start of the batch are duplicates
  */
 function advanced(mark: Mark, run: Run, repeated: number, nowMs: number): Mark {
   const last = run.first + run.count - 1
   const number = Math.max(mark.number, last)
   if (mark.open === undefined && run.apart === undefined) return { number, nowMs }
   const from = repeated === 0 ? run.previous + 1 : run.first + repeated
-  // A client may skip the sequence numbers of commands that it has abandoned. Record skipped numbers as applied, unless
-  // the client reports that their commands are pending on another range.
+  // A client's sequence numbers may have gaps. A gap normally means that the client abandoned those commands, so they
+  // count as applied. The exception is `run.apart`, the commands that are pending on another range.
   const apart = repeated === 0 ? intersect(run.apart ?? NO_INTERVALS, [[from, run.first - 1]]) : NO_INTERVALS
   const between = intersect(apart, notApplied(mark, number))
   const open = join(without(without(mark.open ?? NO_INTERVALS, from, last), 0, run.answered), between)
@@ -270,7 +272,7 @@ function mergeMarks(a: Mark, b: Mark): Mark {
   return open.length === 0 ? mark : { number, nowMs: mark.nowMs, open }
 }
 
-/** Returns the sequence numbers, up to `to`, of one client's commands that this range has not applied, as intervals. */
+/** Returns which of a client's commands this range has not applied, as intervals of sequence numbers up to `to`. */
 function notApplied({ number, open = NO_INTERVALS }: Mark, to: number): Intervals {
   if (to <= number) return open
   const above: Interval = [number + 1, to]

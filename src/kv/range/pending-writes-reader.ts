@@ -21,7 +21,7 @@ export class PendingWritesReader implements Reader {
   /** The writes of applied log entries that are not in the storage engine yet, grouped by entry, oldest first. */
   #entries: { index: number; writes: readonly Write[] }[] = []
   /**
-   * How many of the buffered log entries, oldest first, have had their writes added to the lookup table. The rest are
+   * The number of buffered log entries whose writes are indexed in `#pending`. Indexing is lazy: newer entries are
    * added on the next read.
    */
   #indexed = 0

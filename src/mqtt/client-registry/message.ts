@@ -24,15 +24,15 @@ export type ClientMessage =
    * registers them again.
    */
   | { type: 'reset' }
-  // The following client registry messages go from the node that tracks a client id (the owner) to the node that holds
-  // the client's connection.
+  // Each client id is tracked by one node, which keeps the id unique in the cluster. That node sends the following
+  // messages to the node that the client is connected to.
   /** The CONNECT may be accepted: all other connections with this client id are closed, or did not respond in time. */
   | { type: 'granted'; key: string; time: number }
   /** A later CONNECT with the same client id has taken over, so this connection must be closed. */
   | { type: 'close'; key: string; time: number }
   /**
-   * Rejects a new connection's claim to a client id, because clock skew gave an older connection a later timestamp,
-   * `by`. The receiving node must claim the client id again with a timestamp after `by`.
+   * Rejects a new connection's claim to a client id. Because of clock skew, an older connection has the later timestamp
+   * `by`. The receiving node must repeat the claim with a timestamp after `by`.
    */
   | { type: 'behind'; key: string; time: number; by: number }
   /**

@@ -48,8 +48,8 @@ import { RefusedPublishes } from './refused-publishes.ts'
 const REMOTE_RUN_BYTES_MAX = 16 * 1024
 
 /**
- * The node counts as backlogged when the unacknowledged publish bytes of all its clients exceed this multiple of one
- * client's limit. The node then lowers each client's limit.
+ * Each client has a limit on its unacknowledged publish bytes. When the total of all clients exceeds this multiple of
+ * that limit, the node lowers every client's limit.
  */
 const NODE_BACKLOG_FACTOR = 4
 
@@ -98,8 +98,8 @@ export class Inbound implements PublishHandler, PublishOrder {
   /** Tracks the client's failed publishes, to keep later ones in order. Allocated when the first publish fails. */
   #refusals: RefusedPublishes | null = null
   /**
-   * Set after this node waited in vain for the lease that proves its routing table current. Until `untilMs`, new
-   * publishes fail immediately with the same error.
+   * Routing needs a lease that proves this node's routing table is current. This is set when the wait for that lease
+   * fails. New publishes then fail immediately with `error` until `untilMs`.
    */
   #noLease: { error: Error; untilMs: number } | null = null
   /** The topic aliases that the client has set. An alias maps to null if its topic name was refused. */
@@ -173,8 +173,8 @@ export class Inbound implements PublishHandler, PublishOrder {
   }
 
   /**
-   * The limit on this client's pending payload bytes. It shrinks when the node is backlogged, so that accepted
-   * publishes finish before they time out.
+   * The limit on the payload bytes of this client's unfinished publishes. It is lower while the whole node has a large
+   * backlog, so that accepted publishes finish before they time out.
    */
   get #pendingBytesMax(): number {
     const { inFlightBytesMax } = this.#services.limits
@@ -308,9 +308,9 @@ export class Inbound implements PublishHandler, PublishOrder {
     const { qos, packetId } = view
     const { router } = this.#services
     const type = qos === 1 ? PACKET.PUBACK : PACKET.PUBREC
-    // A resent QoS 2 publish of a persistent session skips the lease wait below, which could refuse it. Its first
-    // attempt may have stored a deduplication number with the packet id, and a refusal here would never release that
-    // number.
+    // Do not make a resent QoS 2 publish of a persistent session wait for the routing lease, because a failed wait
+    // refuses the publish. The first attempt may have stored a deduplication record for the packet id, and that refusal
+    // would leak the record.
     const isNumbered = qos === 2 && view.dup && this.#client.persistent
     if (qos > 0 && !isNumbered && !router.hasMatchLease(this.#client.tenant)) return this.#awaitRoutes(slot)
     if (qos > 0 && this.#refusals?.affects(packetId, slot.entry.topic)) {
@@ -445,8 +445,8 @@ export class Inbound implements PublishHandler, PublishOrder {
   }
 
   /**
-   * Routes a publish that was delayed. It may have waited for authorization, for an up-to-date routing table, or behind
-   * a refused publish.
+   * Routes a publish that had to wait: for authorization, for an up-to-date routing table, or until the refusal of an
+   * earlier publish was stored.
    * @param hasLease true if a lease has just confirmed that this node's routing table is current
    */
   #publishLate(message: Message, packetId: number, dup: boolean, hasLease: boolean): void {
@@ -548,8 +548,8 @@ export class Inbound implements PublishHandler, PublishOrder {
     const aliases = this.#aliases
     if (view.topicStart < view.topicEnd) {
       const slot = this.#findSlot()
-      // A refused topic name also replaces the topic alias sent with it, so that the alias no longer maps to its old
-      // topic (MQTT 5.0 3.3.2.3.4).
+      // Update the topic alias even if the topic name was refused, so that the alias no longer maps to its old topic
+      // (MQTT 5.0 3.3.2.3.4).
       if (aliases?.set(view.topicAlias, slot) || slot === null) return slot
     } else {
       const known = aliases?.get(view.topicAlias)
@@ -567,7 +567,7 @@ export class Inbound implements PublishHandler, PublishOrder {
     return null
   }
 
-  /** Looks up the subscribers of a topic alias's topic again, after the subscriptions that match it have changed. */
+  /** Refreshes the cached subscribers of a topic alias, after the matching subscriptions have changed. */
   #renew(slot: TopicSlot): TopicSlot {
     const fresh = { ...slot, entry: this.#services.router.match(this.#client.tenant, slot.entry.topic) }
     this.#aliases!.set(view.topicAlias, fresh)
@@ -653,8 +653,8 @@ export class Inbound implements PublishHandler, PublishOrder {
     const client = this.#client
     if (packetIds.length === 0 || client.session.state !== 'open') return
     if (client.version === 5) return this.#ensureRefusals().inherit(packetIds)
-    // The session was resumed over MQTT 3.x, which has no negative acknowledgements, so delete the stored records of
-    // the publishes that were refused over MQTT 5.
+    // Delete the stored records of publishes that were refused while the client used MQTT 5. It has now resumed the
+    // session with MQTT 3.x, which cannot refuse a publish.
     const store = refusalStore(this.#services.inbox, client.owner!)
     for (const packetId of packetIds) store.remove(packetId).catch((error: unknown) => client.closeOnError(error))
   }
@@ -706,9 +706,9 @@ export class Inbound implements PublishHandler, PublishOrder {
   }
 
   /**
-   * Handles a publish for which the authorizer gave no decision. A QoS 0 message is dropped. A QoS 1 or 2 message must
-   * not be acknowledged, even as denied, so the connection is closed to make the client resend it. The caller has
-   * paused reads.
+   * Handles a publish whose authorization failed with neither an allow nor a deny. The caller has paused reads. QoS 0
+   * is dropped. For QoS 1 and 2, the connection is closed without an acknowledgement, so that the client resends the
+   * message.
    */
   #authorizerFailed({ topic, qos, payload }: Message): void {
     const { tenant, clientId } = this.#client

@@ -49,8 +49,8 @@ export class Publication {
   timestamp = 0
   publisher = ''
   /**
-   * True if this shared-subscription message was already rerouted once, because the node that it was sent to had no
-   * member of the group. If that happens again, the message is dropped.
+   * True if this shared subscription message was rerouted because it reached a node without a group member. A message
+   * is rerouted only once; the second time it is dropped.
    */
   redirected = false
   readonly #templates = [new Template(), new Template(), new Template(), new Template()]

@@ -49,8 +49,8 @@ export interface DirectoryLock {
 export const LOCK_FILE = 'flockmq.pid'
 export const KERNEL_LOCK_FILE = 'flockmq.lock'
 /**
- * The lock files of the storage engines. Older releases do not lock the data directory itself, so only these locks show
- * that such a release is using the directory from another container.
+ * The lock files of the storage engines. They reveal an older FlockMQ release that uses the data directory from another
+ * container. Such a release takes no lock on the directory itself.
  */
 const ENGINE_LOCK_FILES = ['store/rocksdb/LOCK', 'store/lmdb/lock.mdb']
 /**

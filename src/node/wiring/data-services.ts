@@ -37,8 +37,8 @@ export function startDist({ roles, cluster, services }: DataServiceParts): DistC
 }
 
 /**
- * Serves Inbox on a node with the `inbox` role, or with the `mqtt` role, which enforces the tenants' quotas. Returns its
- * client.
+ * Starts the Inbox (persistent session) service and returns its client. Nodes with the `inbox` role serve it. Nodes
+ * with the `mqtt` role serve it too, because they enforce the tenants' quotas.
  */
 export function startInbox({ roles, cluster, services, settings, clock }: DataServiceParts): InboxClient {
   const { inbox, routes, table } = services.parts

@@ -144,8 +144,8 @@ export class OutgoingLink {
   }
 
   /**
-   * Closes the link's current TCP connection. If the link will reconnect, a TCP reset discards the unsent frames, so
-   * that they cannot arrive later on the old connection. They are resent on the new one with the `late` flag.
+   * Closes the link's current TCP connection. Before a reconnect it uses a TCP reset, so that unsent frames cannot
+   * still arrive on the old connection. Those frames are resent on the new connection, marked as `late`.
    */
   #hangUp(ends: boolean): void {
     if (ends) this.#wire?.close()

@@ -28,7 +28,7 @@ import {
 export const EVERY_NODE = 'node'
 
 const BROADCAST_DEADLINE_MS = 1_500
-/** Maximum instances that one call tries. */
+/** Maximum number of nodes that one service call tries. */
 const ATTEMPTS_MAX = 3
 
 export interface ClientParts {

@@ -25,7 +25,10 @@ export interface ProtoService<Server> {
 export interface MethodPolicy<Request = Record<string, unknown>> {
   /** The least API role that may call the method, or `node` if only other nodes may. */
   access: ApiRole | 'node'
-  /** The request field that names the tenant. Without it, a token that is restricted to a tenant is refused. */
+  /**
+   * The request field that names the tenant. If this is unset, an API token that is restricted to one tenant cannot
+   * call the method.
+   */
   tenantField?: keyof Request & string
   /** True if the call may be repeated on another instance when its outcome is unknown. */
   idempotent: boolean
@@ -38,7 +41,10 @@ type ResultOf<Method> = Method extends (request: never, call: CallContext) => in
 
 export interface ServiceDefinition<Server> {
   proto: ProtoService<Server>
-  /** The node role that serves the service, which is also its name on the overlay. Null if every node serves it. */
+  /**
+   * The role that a node needs to serve this service. Service discovery uses the same name. Null if every node serves
+   * it.
+   */
   role: string | null
   methods: { readonly [Method in keyof Server]: MethodPolicy<RequestOf<Server[Method]>> }
 }
@@ -57,10 +63,10 @@ export type Stub<Server> = {
   ) => ResultOf<Server[Method]>
 }
 
-/** Implements methods for a node that predates the gRPC services, by using the JSON control channel. */
+/** Implements a service's methods as JSON requests, for calls to a node whose older release has no gRPC services. */
 export type LegacyAdapter<Server> = (node: NodeId) => Partial<Server>
 
-/** A node that did not respond to a call to all instances. */
+/** A node that did not respond to a call that was broadcast to all nodes of a service. */
 export interface UnreachableNode {
   node: string
   error: string
@@ -82,9 +88,12 @@ export interface BroadcastOptions {
 export interface ServiceClient<Server> {
   /** The id of the local node. */
   readonly self: NodeId
-  /** Calls the local instance if there is one, and otherwise an instance that is not draining, with failover. */
+  /**
+   * Calls the service on this node if it runs here. Otherwise it calls another node that is not draining, and fails
+   * over to the next.
+   */
   readonly any: Stub<Server>
-  /** Like {@link any}, but never calls the local instance. A server uses it to forward a call. */
+  /** Like {@link any}, but always calls another node. A server uses it to forward a call. */
   readonly remote: Stub<Server>
   /** Calls the instance on one node. */
   on(node: NodeId): Stub<Server>

@@ -9,8 +9,8 @@ export interface QuotaAllocatorOptions {
   /** Asks the throttle plugin whether the tenant may use more of a resource. Null if there is no such plugin. */
   allows: ((tenant: TenantId, resource: Resource) => boolean) | null
   /**
-   * Called by the periodic quota check for each resource whose limit has refused or delayed one of the tenant's
-   * requests since the previous check.
+   * Reports that a tenant has hit a quota. The periodic check calls it for each resource whose limit refused or delayed
+   * a request since the previous check.
    */
   exceeded(tenant: TenantId, resource: Resource, limit: number): void
   /** Requests that the tenant's quota usage be sent to the other nodes now, ahead of the next periodic report. */
@@ -51,13 +51,13 @@ const SCAN_SLICE = 64
 /** A live node that has sent no usage report for this long is assumed to use an equal share of each quota. */
 const REPORT_STALE_MS = 3_000
 /**
- * A node does not report quota usage below `quota / nodes / REPORT_THRESHOLD_DIVISOR` to the other nodes. So little
- * usage fits in the minimum share that {@link fairShare} gives every node anyway.
+ * A node reports its usage of a quota to the other nodes only from `quota / nodes / REPORT_THRESHOLD_DIVISOR` upwards.
+ * Less needs no report, because {@link fairShare} grants every node at least that much.
  */
 const REPORT_THRESHOLD_DIVISOR = 40
 /**
- * The nodes' shares of a tenant's quota add up to this multiple of the quota. Some nodes always leave part of their
- * share unused, so without the surplus the tenant could never reach its quota.
+ * A tenant's quota is divided among the nodes, and overbooked by this factor. Some nodes always leave part of their
+ * share unused, so otherwise the tenant could never reach its quota.
  */
 const OVERBOOKED = 1.02
 /** A tenant's quota state is discarded after this many consecutive periodic scans without activity. */
@@ -86,8 +86,8 @@ export class QuotaAllocator {
   #reallocatedAtMs = 0
   #scanAtMs = 0
   /**
-   * The periodic scan of all tenants that is in progress: the remaining tenants, the number scanned, and the time since
-   * the previous scan.
+   * The state of the running periodic scan over all tenants. `rest` yields the remaining tenants, `seen` counts the
+   * scanned ones, and `elapsedMs` is the time since the previous scan.
    */
   #scan: { rest: Iterator<TenantQuotaUsage>; seen: number; elapsedMs: number } | null = null
   #polledAtMs = 0
@@ -112,15 +112,15 @@ export class QuotaAllocator {
   }
 
   /**
-   * Updates the quota accounting of a tenant's stored data. Call it when the tenant's limits change, and when its usage
-   * changes in a range that this node leads.
+   * Recounts a tenant's stored data against its quotas. Call it after the tenant's limits change, or after the tenant's
+   * data changes in a range that this node leads.
    */
   storedChanged(tenant: TenantId): void {
     const known = this.#uses.get(tenant)
     if (known !== undefined) return this.#addStored(known)
     const limits = this.#options.limitsOf(tenant)
-    // Start tracking the tenant even if it has no clients on this node. The nodes that serve its clients need this
-    // node's report of how much it stores here.
+    // Track the tenant even if it has no clients on this node. Other nodes enforce its storage quotas, and need to know
+    // how much of its data is stored here.
     if (STORED.some((name) => limitOf(limits, name) < Number.POSITIVE_INFINITY)) this.of(tenant)
   }
 
@@ -230,8 +230,8 @@ export class QuotaAllocator {
       const lines = reports.map((report) => report[use.tenant])
       for (const name of use.limitedRates) {
         const rate = use.rates[name]
-        // Compute this node's part of each quota from the demand that it last reported, not from its current demand, so
-        // that all nodes use the same input.
+        // Every node computes the split of a tenant's quota by itself, so all must use the same input. Use the demand
+        // that this node last reported to the others, not its current demand.
         const wanted = [rate.wanted, ...lines.map((line) => line?.[name] ?? 0)]
         rate.setShare(fairShare(rate.limit * given, wanted, 0))
         rate.estimateDemand(elapsedMs, rate.limit / this.#nodes)
@@ -282,8 +282,8 @@ export class QuotaAllocator {
   }
 
   /**
-   * Drops the stale quota usage reports of nodes that store data but serve no clients. If such a node fails, the new
-   * leaders of its ranges report the same usage, which would otherwise be counted twice.
+   * Drops stale quota usage reports from storage-only nodes. When such a node fails, other nodes take over its ranges
+   * and report their usage. Keeping the old report would count that usage twice.
    */
   #dropStaleReports(nowMs: number): void {
     for (const [node, { atMs }] of this.#reports) {

@@ -298,9 +298,9 @@ export class ClusterBootstrap {
     if (known === undefined && this.#discoveredNodes.size >= DISCOVERED_NODES_MAX) return
     let { echo } = hello
     if (known !== undefined && known.generation === header.generation) {
-      // Ignore a discovery message that arrived out of order. `echo` is the last sequence number that the sender
-      // received from this node. Keep the highest one seen, because a message sent to another address of this node may
-      // lack it.
+      // Ignore a discovery message that arrived out of order.
+      // `echo` acknowledges this node's own discovery messages by sequence number. Keep the highest value, because a
+      // message sent to another address of this node may carry none.
       if (known.hello.seq > hello.seq) return
       echo = Math.max(echo, known.hello.echo)
     }

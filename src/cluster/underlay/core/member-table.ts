@@ -31,19 +31,19 @@ export interface Member {
   /** The time at which this member is next pinged while it is dead, to detect that it has come back. */
   reprobeAtMs: number
   /**
-   * When this node last sent the member a message about the member itself: a suspicion, a death notice or its stored
-   * record. Such messages are limited to one per second.
+   * When this node last sent this member a notice about the member's own status: a suspicion, a death notice or its
+   * stored record. At most one such notice is sent per second.
    */
   notifiedAtMs: number
 }
 
 /**
- * The table of all other members, and the rules for applying updates to it. Each member has two monotonic registers:
- * its record, ordered by incarnation, and its state, ordered by {@link overrides}. All tables therefore converge
- * regardless of message order. Every change is gossiped on.
+ * The SWIM member list, without this node, and the rules for updating it. A member has a record (address and metadata)
+ * and a state (such as alive or suspect). The record with the higher incarnation wins, and {@link overrides} decides
+ * which state wins. All nodes therefore converge regardless of message order. Every change is gossiped on.
  *
- * Source: SWIM 4.2; memberlist, state.go. Unlike in memberlist, a suspicion that arrives before the record that it
- * refers to does not suppress that record.
+ * Source: SWIM 4.2; memberlist, state.go. Unlike in memberlist, a member's record is accepted even if a suspicion of
+ * that member arrived first.
  */
 export class MemberTable {
   readonly suspects = new Set<Member>()

@@ -47,8 +47,8 @@ export interface MemberRecord {
 export interface UnderlayMember extends MemberRecord {
   readonly state: MemberState
   /**
-   * The incarnation at which the member's current state was reported. It is higher than the incarnation in the member's
-   * record if this node missed an update of the record.
+   * The SWIM incarnation that `state` refers to. It can be higher than the incarnation of the member's record (address
+   * and metadata), if this node missed an update of that record.
    */
   readonly stateIncarnation: number
   /** Set if the state is `dead` because the node announced a clean stop, not because it failed. */

@@ -17,7 +17,10 @@ export interface SwimOptions {
    * timeouts.ts has the formula.
    */
   suspicionMultiplier: number
-  /** The suspicion timeout without confirmations, as a multiple of the shortest timeout. */
+  /**
+   * The longest SWIM suspicion timeout, as a multiple of the shortest. It applies while no other member has confirmed
+   * the suspicion.
+   */
   suspicionMaxMultiplier: number
   /** Upper limit of the local health multiplier. The health score ranges from 0 to this minus 1. */
   healthMultiplierMax: number

@@ -243,8 +243,8 @@ export class Underlay {
         break
       case 'dissolved':
         this.#form(input, now)
-        // SWIM was stopped so that this node could wipe its own cluster and join another. If the driver decided to keep
-        // the cluster instead, restart SWIM.
+        // A single-node cluster stops SWIM before it wipes its data to join another cluster. Restart SWIM if that wipe
+        // did not happen.
         if (this.#swim === null && this.#forming.cluster !== null) this.#startSwim(null, now)
         break
       default:
@@ -435,8 +435,8 @@ export class Underlay {
   }
 
   /**
-   * Returns the peer addresses to persist. Live members come first. Dead members are included, because a partitioned
-   * node sees all others as dead, and so are previously persisted addresses. Only members that left are dropped.
+   * Returns the peer addresses to persist: live members first, then dead members and previously persisted addresses.
+   * Dead members are kept because a partitioned node sees all others as dead. Only members that left are dropped.
    */
   #peersNow(): Address[] {
     const addresses = (accept: (state: MemberState) => boolean) =>

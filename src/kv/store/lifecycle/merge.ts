@@ -102,8 +102,8 @@ export class Merger {
     if (taking === null || this.#proposing || !this.#replica.group.established) return null
     this.#sinceMs ??= nowMs
     const { version, stores, cancelled } = taking
-    // A merge freezes the right-hand range, so a cancelled merge ends only when that range is unfrozen. Unfreezing
-    // increments the range's `epoch.version`, which is how it is detected here.
+    // A cancelled merge is over once the right-hand range serves requests again (is unfrozen). A higher `epoch.version`
+    // shows that, because unfreezing increments it.
     const isOver = cancelled && right !== undefined && right.range.descriptor.epoch.version > version
     if (isOver) this.#decide('merge-end', '')
     else if (!cancelled && nowMs - this.#sinceMs >= ATTEMPT_MS_MAX) {
@@ -208,8 +208,8 @@ export class Merger {
   }
 
   /**
-   * Returns `step` (a log entry for a range merge) after checking that the range's key bounds are still at `version`.
-   * Throws if they have changed, which happens when a split was proposed first.
+   * Returns the merge log entry `step` unchanged, or throws if the range's key bounds are no longer at `version`. They
+   * change if a split was proposed before the merge.
    */
   #ifVersionUnchanged(version: number, left: string, step: MergeProposal): MergeProposal {
     const { id, epoch } = this.#replica.range.latest

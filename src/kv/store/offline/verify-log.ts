@@ -66,7 +66,8 @@ export function verifyLogs(
   }
   for (const range of applied.keys()) {
     if (logs.has(range)) continue
-    // A data directory written by a version without Raft logs has no log for any range, which is not damage.
+    // Report a missing log only if other ranges have logs. Early versions wrote no Raft logs at all, which is not
+    // damage.
     if (logs.size > 0) report.damage(stateKey(range), `Range "${range}" has no log`)
   }
 }

@@ -41,8 +41,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   readonly applier: Applier
   readonly merger: Merger = new Merger(this)
   /**
-   * While this range is being merged into its left-hand neighbour, the local replica of that neighbour. It is woken
-   * whenever this replica makes progress.
+   * During a merge, the local replica of the left-hand range that is absorbing this one. That replica waits for this
+   * one, and is woken whenever this one makes progress.
    */
   awaitedBy: ReplicaHandle | null = null
   readonly #context: StoreContext
@@ -193,8 +193,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   }
 
   /**
-   * All versions of this range's descriptor that are in use: the one that clients see, and any newer ones that are not
-   * on disk yet. A merge followed by a split, for example, leaves two newer ones.
+   * The range's descriptors that are in use: the one that clients see, and newer ones that are not on disk yet. There
+   * can be several newer ones, for example after a merge followed by a split.
    */
   get boundaries(): ReadonlySet<RangeDescriptor> {
     return new Set([this.descriptor, ...this.applier.pendingDescriptors(), this.range.latest])
@@ -231,15 +231,15 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   get #inFlightMax(): number {
     const { batchFull, wantsEarlyAck } = this.#proposals
     if (!this.group.singleVoter) return batchFull || wantsEarlyAck ? ENTRIES_IN_FLIGHT_MAX : 1
-    // With a single voter, allow a second log entry in flight if enough commands are queued to fill it. One entry can
-    // then be applied while the other is written to disk. They must be proposed in different loop iterations, or they
-    // would share one disk write and nothing would overlap.
+    // With a single voter, pipeline two log entries if a full batch of commands is queued. One entry is applied while
+    // the other is written to disk. Propose them in different event loop iterations, because otherwise they would share
+    // one disk write.
     return this.#submitted === 0 && batchFull ? 2 : 1
   }
 
   /**
-   * Returns the error with which this replica must reject a request. Returns null if it can serve requests, because it
-   * is open and is the leader or the only voter.
+   * Returns null if this replica can serve requests, and otherwise the error to reject them with. To serve requests, it
+   * must be open, and be the leader or the only voter.
    */
   #refusal(): BrokerError | null {
     if (this.#closed !== null) return this.#closed
@@ -309,8 +309,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     }
     this.#scheduled.stop()
     const error = this.#refusal()
-    // There is no error if this replica is the only voter. It is re-elected immediately, so its pending requests need
-    // not fail.
+    // `error` is null if this replica is the only voter. Such a replica is re-elected immediately, so keep its pending
+    // requests.
     if (error === null) return
     this.#proposals.failQueued(error)
     this.merger.leadershipLost(error)
