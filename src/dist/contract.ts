@@ -166,8 +166,8 @@ export interface MatchedInbox {
   /** The highest QoS among the matching subscriptions. */
   qos: QoS
   /**
-   * True if any subscription has No Local set. The subscriptions must then be filtered by the publisher's client id
-   * first.
+   * True if any matching subscription has the No Local option. Such subscriptions must be ignored for messages that
+   * this session's own client published.
    */
   noLocal: boolean
   retainAsPublished: boolean

@@ -146,8 +146,8 @@ export class MatchBarrier {
   #holds(tenant: TenantId, nowMs: number): boolean {
     if (this.#suspensions > 0) return false
     if (nowMs < (this.#tenants.get(tenant) ?? Number.NEGATIVE_INFINITY) || this.#checkLeases(tenant, nowMs)) return true
-    // No valid lease confirms that the local subscriptions are up to date. Request one and check again immediately,
-    // because a range with a single voter grants its own lease synchronously.
+    // This node needs a lease to be sure that its copy of the subscriptions is current, and has none. Request one, then
+    // check again immediately: a range with a single voter grants the lease synchronously.
     this.#options.leases.want()
     return this.#checkLeases(tenant, nowMs)
   }

@@ -15,8 +15,8 @@ import { inboxStart, nameOf, parseStart } from './store/schema.ts'
 import { InboxUsageScan, InboxUsageTracker } from './tenant-usage.ts'
 
 /**
- * Maximum number of session store notifications to buffer until {@link InboxObserver.start} is called. Dropping one
- * loses no will message, because the will's timer repeats its notification.
+ * Maximum number of session notifications that are buffered before {@link InboxObserver.start} is called. Dropping a
+ * notification cannot lose a will, because a timer announces each due will again.
  */
 const EARLY_MAX = 10_000
 
@@ -234,8 +234,8 @@ export class InboxObserver implements RangeObserver<Effect> {
   }
 
   /**
-   * Resubscribes the readers of one range's session queues to queue updates. The updates come from the local replica if
-   * there is one, and otherwise from the range leader.
+   * Makes the queue readers on this node subscribe again to updates of their queues in `range`. The updates come from
+   * the local replica if there is one, and otherwise from the range leader.
    */
   #resubscribe(range: RangeDescriptor): void {
     for (const feed of [...this.feeds.values()]) if (within(feed.key, range)) this.#scheduler!.listen(feed)
@@ -334,9 +334,9 @@ export class InboxObserver implements RangeObserver<Effect> {
 }
 
 /**
- * Given a notification that a connection has attached to a session, returns whether it takes the session over from
- * `owner`. A delayed notification from before `owner` attached is not a takeover. Older releases do not number their
- * attachments, so their notifications count as newer than `owner`.
+ * Whether the connection in a notification has taken over the session from `owner`. False if the notification was
+ * delayed and is about an older connection. Notifications from older releases have no connection number, and count as
+ * newer.
  */
 function displaces({ connection, incarnation, attachment }: Claim, owner: SessionHandle): boolean {
   if (connection === owner.connection) return false
@@ -344,7 +344,7 @@ function displaces({ connection, incarnation, attachment }: Claim, owner: Sessio
   return attachment === undefined || attachment >= (owner.attachment ?? 0)
 }
 
-/** Whether this notification about a persistent session must also be sent to the queue readers on other nodes. */
+/** Whether this kind of session event must be forwarded to other nodes that deliver the session's queued messages. */
 function isForwarded(effect: Effect): effect is ForwardedEffect {
   return effect.type === 'grown' || effect.type === 'assigned' || effect.type === 'attached' || effect.type === 'ended'
 }

@@ -47,8 +47,8 @@ export interface Qos0RouterOptions {
 /** Maximum number of times that a QoS 0 message is forwarded between nodes on the way to its session. */
 const HOPS_MAX = 2
 /**
- * Maximum bytes of one tenant's QoS 0 messages that may wait for the lookup of their session's node. Further messages
- * are dropped.
+ * A QoS 0 message waits while this node looks up where its target session is connected. This limits the bytes of such
+ * waiting messages per tenant. Further messages are dropped.
  */
 const WAITING_BYTES_MAX = 64 * 1024 * 1024
 /** Approximate bytes of memory that a waiting QoS 0 message takes per target session, not counting the payload. */
@@ -57,8 +57,8 @@ const MESSAGE_BYTES = 250
 type ResultCallback = (error: Error | null, result: InsertResult | null) => void
 
 /**
- * A group of QoS 0 messages: those accepted between two calls of {@link Qos0Router.whenSent}. `waiting` counts the ones
- * that are still unsent, and `callbacks` wait for all of them to be sent.
+ * Tracks the QoS 0 messages that were accepted between two calls of {@link Qos0Router.whenSent}. `waiting` is the
+ * number still unsent. `callbacks` run once all have been sent.
  */
 interface Generation {
   waiting: number
@@ -84,8 +84,8 @@ interface WaitingInsert {
   type: 'insert'
   publisher: string
   /**
-   * Proposes the delayed write of a QoS 1 or 2 message to a session's queue, or fails that write with the given error.
-   * Null once it has been called.
+   * Starts the delayed write to the session's queue. If it is passed an error, it fails the write instead. Null after
+   * it has been called.
    */
   start: ((error: Error | null) => void) | null
 }
@@ -99,8 +99,8 @@ interface WaitingInbox extends Lookup {
    */
   covered: number
   /**
-   * Number of waiting QoS 0 messages for this session that other nodes forwarded here. While there are any, newly
-   * forwarded messages must wait too, to keep the order.
+   * Number of this session's waiting QoS 0 messages that came from other nodes. While it is above 0, new messages from
+   * other nodes must wait too, to keep the order.
    */
   forwarded: number
 }
@@ -162,8 +162,8 @@ export class Qos0Router implements InsertLog {
   }
 
   /**
-   * Called when a message could not be stored in a session's queue. Fails the same publisher's later QoS 1 and 2
-   * messages that are still waiting, because they must not be stored before the publisher has resent the failed one.
+   * Called when a message could not be stored in a session's queue. The publisher will resend it, and its later
+   * messages must not be stored first. So this fails the publisher's QoS 1 and 2 messages that are still waiting.
    */
   failed(tenant: TenantId, message: Message, error: Error): void {
     const publisher = publisherKey(tenant, message)
@@ -241,8 +241,8 @@ export class Qos0Router implements InsertLog {
   }
 
   #located(inbox: WaitingInbox, location: Location | null): void {
-    // Handling a waiting QoS 0 message may write it to the session's queue. Count those writes, and start the next
-    // lookup of the session's node only after all have committed. Otherwise later messages could overtake them.
+    // Waiting QoS 0 messages may end up being written to the session's queue. Later messages must not overtake them. So
+    // count the pending writes, and handle the later messages only after all have committed.
     let storing = 1
     const stored = () => {
       if (--storing === 0) this.#continue(inbox)

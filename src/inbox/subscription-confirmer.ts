@@ -12,8 +12,8 @@ interface Waiting {
   owner: SessionHandle
   filters: string[]
   /**
-   * The serial number of the command that deletes acknowledged messages from the session's queue. The session's new
-   * subscriptions may be marked as fully set up only after that command has committed.
+   * The serial number of the deletion that must commit before these subscriptions are confirmed. That deletion removes
+   * acknowledged messages from the session's queue.
    */
   trim: number
 }
@@ -52,8 +52,8 @@ export class SubscriptionConfirmer implements DelayedWriter {
   }
 
   /**
-   * Proposes the connection's delayed subscription confirmations to Raft now. A confirmation marks a new subscription
-   * as fully set up. Call this before the connection changes its subscriptions or detaches from its session.
+   * Immediately proposes the delayed commands that mark this connection's new subscriptions as fully set up. Call this
+   * before the connection changes its subscriptions or detaches from its session.
    */
   flush({ connection }: SessionHandle): void {
     const waiting = this.#waiting.get(connection)

@@ -7,7 +7,7 @@ import { Link, type LinkOptions } from './link.ts'
 const clearsInFlightMax = 256
 const stallMs = 5000
 
-/** What {@link cleanUp} could not remove, and the first error that prevented it. */
+/** The numbers of sessions and retained messages that {@link cleanUp} failed to remove, and the first error. */
 export interface Remaining {
   sessions: number
   retained: number

@@ -110,8 +110,8 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   const services = startNodeServices(core, clientsLog)
   stops.push(() => services.stop())
   ranges.start()
-  // If the disk has lost writes, the data directory holds a record of that loss. The store removes the affected
-  // replicas with its first synced write. Clear the record only after that write.
+  // The data directory has a marker if the disk has lost writes. The store's first synced write removes the affected
+  // replicas. Only then may the marker be cleared.
   if (lossy) void ranges.store.flushed().then(settled)
   open(ranges)
   const connectors = openConnectors({ ...core, services, log })
@@ -154,8 +154,8 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   const { left, depart } = leaveSignalOf(cluster)
   const rangeAdmin = createRangeAdminServices(cluster, ranges, { clock, log, depart })
   const rebalance = startRebalance({ cluster, mqtt, health, settings: config.mqtt.rebalance, clock, log })
-  // This shutdown step matters only if start-up fails partway. In a normal shutdown, another step (registered below)
-  // stops the rebalancer first.
+  // Stop the connection rebalancer if start-up fails partway. A normal shutdown stops it earlier, in a step that is
+  // registered below.
   stops.push(async () => rebalance.stop())
   const parts = { config, cluster, ranges, rangeAdmin, services, plugins, mqtt, clock, log }
   const maintenanceRoutes = serveNodeService({ ...parts, rebalance, status })

@@ -8,8 +8,8 @@ const RETRY_MS = 1_000
 const SWEEP_MS = 20_000
 
 /**
- * Manages the subscription routes of whole nodes: removes the routes of dead node incarnations, and recreates this
- * node's routes after its lease expired.
+ * Maintains the subscription routes that point to nodes. It removes the routes left by dead node processes. It also
+ * recreates this node's own routes after the node has lost its lease.
  */
 export class NodeRouteGc {
   readonly #parts: { dist: DistService; table: LocalTable; clock: Clock; log: Logger }

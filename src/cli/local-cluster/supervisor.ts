@@ -97,7 +97,7 @@ export class Supervisor {
   }
 }
 
-/** Prints a line of the supervisor's own, aligned with the lines of the nodes `n1` to `n8`. */
+/** Prints a status message, aligned with the log lines of the nodes `n1` to `n8`. */
 function print(text: string): void {
   process.stdout.write(`   | ${text}\n`)
 }

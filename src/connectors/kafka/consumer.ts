@@ -41,7 +41,7 @@ const FETCH_WAIT_MS = 500
 /** Maximum size of a response. Kafka exceeds it only for a single larger batch. */
 const FETCH_BYTES_MAX = 1 << 20
 const PARTITION_BYTES_MAX = 256 << 10
-/** Maximum unacknowledged records per leader. */
+/** Maximum number of records from one Kafka broker that may wait for FlockMQ's acknowledgement. */
 const DELIVERIES_MAX = 1000
 const READ_COMMITTED = 1
 const NO_EPOCH = -1
@@ -57,7 +57,7 @@ export interface ConsumerSettings {
   logger: Logger
   /** Resolves once FlockMQ has acknowledged the records. */
   deliver(records: readonly ConsumedRecord[]): Promise<unknown>
-  /** Reports the first failure. The consumer has then stopped. */
+  /** Called once, with the error that stopped the consumer. */
   lost(error: Error): void
 }
 
@@ -173,7 +173,7 @@ export class KafkaConsumer {
     this.#reading = this.#reading.then(() => this.#read(membership)).catch((error) => this.#fail(error))
   }
 
-  /** Reads the assigned partitions until the generation ends. */
+  /** Reads the Kafka partitions assigned to this consumer, until the consumer group rebalances. */
   async #read(membership: Membership): Promise<void> {
     const { assignments } = membership
     if (this.#membership !== membership || assignments.length === 0) return

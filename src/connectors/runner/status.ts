@@ -9,7 +9,7 @@ const ERROR_LENGTH_MAX = 1_000
 const LOG_BURST = 3
 const LOGS_PER_SECOND = 1 / 60
 
-/** Keeps a partition's status and writes its rate-limited log lines. */
+/** Tracks the status of one partition of a connector, and logs its problems at a limited rate. */
 export class StatusRecorder {
   readonly current: PartitionStatus
   readonly #definition: Connector['definition']

@@ -74,9 +74,11 @@ export class TopicTrie {
   /** The stack of a trie search: pairs of (trie node, depth) that remain to be visited. */
   readonly #stack: number[] = []
   /**
-   * Tells the search where it can jump from each level of the filter: to the remaining literal level that has the
-   * fewest trie nodes. Each filter level has two elements here. The first is the id of that literal's node list, or 0
-   * if only wildcards remain. The second is the literal's depth.
+   * Shortcuts for the search. For each level of the filter, this names the rarest remaining literal: the one that the
+   * fewest trie nodes equal.
+   *
+   * Each level takes two array elements. The first is the id of the literal's list of nodes, or 0 if only wildcards
+   * remain. The second is the literal's depth.
    */
   readonly #rarest: number[] = []
   /** Number of trie nodes visited by the current search. */
@@ -221,8 +223,8 @@ export class TopicTrie {
   }
 
   /**
-   * Continues the trie search at a `+` wildcard. Normally it visits all children of `node`. If fewer trie nodes equal a
-   * later literal level of the filter, it jumps to those nodes and checks their ancestors instead.
+   * Continues the trie search at a `+` wildcard, by the cheaper of two methods. One visits all children of `node`. The
+   * other jumps to the nodes that equal a later literal of the filter, and checks their ancestors.
    */
   #pushAny(node: number, depth: number): void {
     const nodes = this.#nodes
@@ -238,9 +240,8 @@ export class TopicTrie {
   }
 
   /**
-   * Speeds up the search at a `+` wildcard by jumping to a later literal level of the filter. `peers` lists the trie
-   * nodes at `peerDepth` that equal this literal. Each of them is searched further if its path from `node` (at `depth`)
-   * matches the filter.
+   * Handles a `+` wildcard by skipping ahead to a later literal level of the filter. `peers` lists the trie nodes that
+   * equal this literal at `peerDepth`. The search continues from those whose path up to `node` also matches the filter.
    */
   #pushPeers(peers: number, peerDepth: number, node: number, depth: number): void {
     const nodes = this.#nodes

@@ -7,13 +7,13 @@ import { TenantFairQueue } from '../../base/fair-queue.ts'
  */
 const ROUND_ENTRIES = 128
 /**
- * The overhead of one storage read, counted as this many queue entries. It is added to the size of each read when the
- * scheduler checks its limit on entries per round.
+ * The scheduler limits how many queue entries it reads per round. Each read also has a fixed cost, which counts as this
+ * many extra entries.
  */
 const READ_ENTRIES = 4
 /**
- * Maximum time in ms that a round of queue reads waits for its responses before the next round starts, because a range
- * may be remote or have no leader.
+ * Queue reads are started in rounds. This is the longest time in ms that the next round waits for the previous one to
+ * finish. A read can be slow if its range is remote or has no leader.
  */
 const ROUND_MS = 4
 /**

@@ -34,8 +34,8 @@ export type Command =
   | (Fenced & { type: 'received'; sequence: number })
   | (Fenced & { type: 'receive'; packetId: number })
   /**
-   * Records that a client resent a QoS 2 PUBLISH (DUP is set). `digest` is a hash of the message. It is used to check
-   * whether the broker rejected this same message earlier.
+   * Records that a client resent a QoS 2 PUBLISH (DUP is set). `digest` is a hash of the message, which shows whether
+   * the broker has already rejected this same message.
    */
   | (Fenced & { type: 'again'; packetId: number; digest: number })
   /** Records that the broker rejected the client's QoS 2 PUBLISH with this packet id. */
@@ -128,8 +128,8 @@ export interface DetachCommand extends Fenced {
   expirySeconds: number | null
   discardWill: boolean
   /**
-   * Set if the connection's node has died and another node detaches the session for it. The client's permission to
-   * publish its will is then checked again.
+   * Set if the client's node has died, so that a surviving node sends this command. The client's permission to publish
+   * its will is then checked again.
    */
   abandoned?: true
   sentUpTo: number
@@ -178,8 +178,8 @@ export interface TrimCommand extends Fenced {
 export interface MemberOpenCommand extends Member {
   type: 'member-open'
   /**
-   * The incarnation of the group member's session. With `attachment`, the session's connection counter, it tells which
-   * of a member's connections is newer. An old connection thus cannot replace a newer one in the shared subscription.
+   * The incarnation of the member's session. Connections are ordered by this number and then by `attachment`, which
+   * counts the session's connections. The order keeps an old connection from replacing a newer one.
    */
   incarnation: number
   attachment: number
@@ -220,7 +220,9 @@ export interface DueCommand {
 
 export type Response =
   | InsertResult
-  /** Success. For `release` and `remove`, it also means that the target existed. */
+  /**
+   * The command succeeded. For the commands `release` and `remove`, it also means that there was something to delete.
+   */
   | 'done'
   /** The session or other record that the command refers to does not exist, so nothing changed. */
   | 'none'
@@ -277,8 +279,8 @@ export interface Receiver {
 }
 
 /**
- * The connected clients that can receive a QoS 0 message for a session or shared subscription. If none takes the
- * message, it is stored only if `queue` is true.
+ * Where to deliver a QoS 0 message for a session or shared subscription. `receivers` lists the connected clients.
+ * `queue` says whether to store the message if none of them takes it.
  */
 export type Location = 'absent' | { receivers: Receiver[]; queue: boolean }
 
@@ -309,8 +311,8 @@ export type InboxQueryResult =
   | InboxHead
   | FeedStart
   /**
-   * A page of a session's queued messages, encoded. The page contains every requested message with a sequence number up
-   * to `examined`.
+   * A page of a session's queued messages, encoded. `examined` is the last sequence number that the page covers: no
+   * requested message up to it is missing.
    */
   | { type: 'entries'; sequences: number[]; values: Uint8Array[]; examined: number }
   | 'absent'
@@ -357,8 +359,8 @@ export type Effect =
   /** An entry of a shared group's queue was assigned to a member that is connected and reading the queue. */
   | { type: 'assigned'; name: string; member: string; connection: string; entry: FeedEntry }
   /**
-   * A new connection has attached to the session or is waiting to attach. `attachment` numbers the session's
-   * connections. Every other connection whose number is not higher must release the session.
+   * A new connection has taken the session, or is waiting to take it. `attachment` is its serial number among the
+   * session's connections. Any other connection with the same or a lower number must release the session.
    */
   | { type: 'attached'; name: string; incarnation: number; attachment: number; connection: string }
   /** The session was detached from its connection and is now offline. */
@@ -417,8 +419,8 @@ export interface EndedEffect {
   name: string
   incarnation: number
   /**
-   * Why the session ended. `replaced` means that a new session took its place, in which case the node of the new
-   * connection removes the old session's routes.
+   * Why the session ended. `replaced` means that the client connected and got a new session. The client's new node then
+   * removes the old session's subscription routes.
    */
   reason: 'expired' | 'removed' | 'replaced'
   subscriptions: InboxSubscription[]

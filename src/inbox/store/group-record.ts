@@ -27,8 +27,8 @@ export interface GroupMember {
    */
   connection: string
   /**
-   * Each new connection of a session gets a higher attachment number. This is the number of the connection that last
-   * started receiving for this member. A command with a lower number comes from an older connection.
+   * The serial number of this member's latest connection. Each new connection of a session gets a higher number, so a
+   * command with a lower number is outdated.
    */
   attachment: number
   /** The id of the node to which this shared subscription member is connected. */
@@ -45,9 +45,8 @@ export interface GroupMember {
   waiting: number
   waitsFrom: number
   /**
-   * An exclusive upper bound on the sequence numbers of the queue entries reserved for this shared subscription member.
-   * It is set when the member's newest entries are dropped, to shorten the scans of later commands in the same batch.
-   * It is not persisted.
+   * All queue entries reserved for this member have sequence numbers below this one. It is an in-memory hint that
+   * shortens scans for the rest of the command batch. It is set when the member's newest entries are dropped.
    */
   waitsBefore?: number | undefined
 }
@@ -97,8 +96,8 @@ export function decodeGroup(bytes: Uint8Array): SharedGroupRecord {
       waitsFrom: 0,
     })
   }
-  // These trailing fields are optional, because earlier releases did not store them. If they are absent, queue entries
-  // that were waiting for a particular member are treated as unassigned.
+  // Records from earlier releases lack these trailing fields. Such a record has no queue entries that are reserved for
+  // a particular member.
   if (reader.left > 0) for (const member of group.members) member.nodeIncarnation = reader.varint()
   if (reader.left > 0) {
     for (const member of group.members) {

@@ -26,8 +26,8 @@ export interface Session {
   /** The number of times that a connection has attached to this session. */
   attachment: number
   /**
-   * The Session Present flag for the current connection's CONNACK, stored so that a retried attach command gets the
-   * same result.
+   * The Session Present flag of the current connection's CONNACK. It is stored so that a retry of the command that
+   * opened the session returns the same flag.
    */
   resumed: boolean
   node: string
@@ -104,14 +104,14 @@ export interface QueueState {
   /** The sequence number of the last entry added to the queue, or 0 if none was added yet. */
   tail: number
   /**
-   * The send window: the highest sequence number that the connection may push to its client. The connection raises it
-   * before it sends further entries. Entries up to it may be in flight and are therefore never dropped; entries above
-   * it have never been sent.
+   * The send window: the highest sequence number that may be sent to the client. The connection raises the window
+   * before it sends more. Entries within the window may be in flight, so they are never dropped. Entries above it have
+   * never been sent.
    */
   window: number
   /**
-   * The highest sequence number that was dropped because the queue was full. An entry counts as dropped if `window` <
-   * its sequence number <= `droppedTo`. Entries up to `window` are kept, because they may already have been sent.
+   * The highest sequence number that was dropped because the queue was full. The dropped entries are those above
+   * `window` and up to this number. Entries up to `window` are kept, because they may already have been sent.
    */
   droppedTo: number
   /**
@@ -218,7 +218,10 @@ export function decodeQueueState(bytes: Uint8Array): QueueState {
   }
 }
 
-/** What a connector's queue stores in addition to its session. */
+/**
+ * A connector's queue is stored like a persistent session. This record holds the extra fields that only connectors
+ * need.
+ */
 export interface ConnectorRecord {
   /** The version of the connector's definition that the queue was last configured with. */
   version: number
@@ -281,8 +284,8 @@ export interface ReceivedId {
   packetId: number
   number: number
   /**
-   * A hash of the message if the QoS 2 publish was rejected, otherwise null. It identifies a resend by a client that
-   * missed the rejection.
+   * A hash of the message if the broker rejected this QoS 2 publish, and otherwise null. A client that missed the
+   * rejection resends the message, and the hash identifies it.
    */
   refused: number | null
 }

@@ -95,9 +95,9 @@ export function startOf(key: Uint8Array): Buffer | null {
 }
 
 /**
- * Returns a key near `key` at which the range may be split. The result always has the form of a session's key prefix,
- * even if no such session exists. A range stores its metadata under its start key, and this form keeps that metadata
- * from being mistaken for session data.
+ * Returns a key near `key` at which the range may be split. The result has the form of a session's key prefix, even if
+ * no such session exists. The new range stores its metadata under this key. With any other form, that metadata could be
+ * mistaken for session data.
  */
 export function cutNear(key: Uint8Array): Buffer | null {
   const [tenant, inbox] = nameOf(key).split('\0')
@@ -256,7 +256,10 @@ export function nodeKey(rangeStart: Uint8Array | undefined, node: string): Buffe
  */
 export const GROUP_MARK = '\u0001'
 
-/** Whether a stored session can have this client id. Other names would address a group's queue or part of a key. */
+/**
+ * Whether `name` is a valid client id for a stored session. An invalid one could collide with the storage keys of
+ * another session or of a shared subscription.
+ */
 export function isSessionName(name: string): boolean {
   return name !== '' && !name.startsWith(GROUP_MARK) && !name.includes('\0') && Buffer.byteLength(name) <= 65_535
 }

@@ -23,8 +23,8 @@ import { fireAgain, numbersOf, settleWill, type WillMoment } from './will.ts'
 const FIRST_CREDIT = 32
 
 /**
- * Returns how many unsent queue entries a connection reserves for sending. A full queue cannot drop reserved entries,
- * so at most a quarter of the queue limit is reserved.
+ * Returns how many queued messages a connection may reserve for sending in advance. Reserved messages cannot be dropped
+ * when the queue is full, so at most a quarter of the queue's limit is reserved.
  * @param credit the connection's limit of unacknowledged messages
  */
 export function lookaheadOf(messagesMax: number, credit: number): number {
@@ -68,16 +68,16 @@ function claim(
 }
 
 /**
- * Whether the session is held by another node that has not been fenced (treated as failed). That node must release the
- * session, or be fenced, before a new connection can attach to it.
+ * Whether another node still has the right to serve this session. A new connection must then wait until that node
+ * releases the session or is fenced (treated as failed).
  */
 function isElsewhere(txn: InboxTxn, { node, nodeIncarnation }: Session, by: AttachCommand): boolean {
   return node !== by.node && !isFenced(txn, node, nodeIncarnation)
 }
 
 /**
- * Whether a connecting client must get a new session instead of its stored one. The stored session's expiry is judged
- * by the log entry's time, whether or not its timer has fired.
+ * Whether a connecting client must get a new session instead of its stored one. A session that has expired by `nowMs`
+ * is not resumed, even if its expiry timer has not fired yet.
  */
 function isOver(session: Session, command: AttachCommand, nowMs: number): boolean {
   return command.cleanStart || session.expirySeconds === 0 || sessionEndMs(session) <= nowMs

@@ -85,8 +85,8 @@ export function indexSlice(txn: InboxTxn): 'done' {
 }
 
 /**
- * Returns the writes that combine two ranges' indexes of session timers when the ranges merge. The index of `right` is
- * deleted. The timers of its sessions are added to this range's index later.
+ * Returns the writes that update the indexes of session timers when this range absorbs the range `right`. The index of
+ * `right` is deleted. Its timers are added to this range's index later.
  */
 export function mergeIndexes(reader: Reader, { start }: Bounds, right: Bounds): Write[] {
   const [own, other] = [start, right.start].map((each) => {

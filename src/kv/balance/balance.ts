@@ -106,8 +106,8 @@ const ALL: readonly Balancer[] = [
   balancer('size-split', sizeSplitStep),
   balancer('load-split', loadSplitStep),
   balancer('zones', zoneStep),
-  // Balance load by transferring leadership before moving replicas. Transfers are cheap, and each replica move would
-  // delay them by another cool-down period.
+  // Try leadership transfers before replica moves, because transfers are cheap. If moves came first, each would start a
+  // cool-down period that delays the transfers.
   balancer('leader-spread', (view, range) => (view.weight(range) > 0 ? leaderStep(view, range) : null)),
   balancer('range-spread', spreadStep, (view, ranges) => fullestFirst(view, ranges, false)),
   balancer('leader-spread', leaderStep, (view, ranges) => fullestFirst(view, ranges, true)),

@@ -9,10 +9,7 @@ export interface DecommissionPlan {
   store: string
   /** The reasons why the store cannot be decommissioned, one sentence each. Empty if it can. */
   refused: readonly string[]
-  /**
-   * The dead stores that a range needs to regain its quorum. The decommission is refused until these stores are
-   * restarted.
-   */
+  /** Dead stores that must be restarted before the decommission is allowed. Without them, some range has no quorum. */
   restart: readonly string[]
   /** Warnings about how fault tolerance will be lower after the store is decommissioned. */
   warnings: readonly string[]

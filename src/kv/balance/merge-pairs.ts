@@ -68,8 +68,8 @@ function canFollow(view: MergeView, left: RangeView, right: RangeView): boolean 
 }
 
 /**
- * Plans one replica move that brings the range `right` closer to having the same stores as `left`, so that they can
- * merge. Returns the new list of stores for `right`'s voters. The leader's replica is moved last.
+ * Two ranges can merge only if their replicas are on the same stores. This plans the next move of a replica of `right`
+ * to a store of `left`, and returns the resulting voter stores of `right`. The leader's replica is moved last.
  */
 export function votersTowards(view: MergeView, left: RangeView, right: RangeView): readonly string[] {
   const [target, now] = [storesOf(left, 'voter'), storesOf(right, 'voter')]

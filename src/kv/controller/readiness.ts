@@ -96,8 +96,8 @@ export class Readiness implements MetricSource {
     const living = liveMembers(this.#options.underlay).map(identityOf)
     for (const service of STATEFUL_ROLES) {
       if (living.some(({ roles }) => roles.includes(service))) continue
-      // In a new cluster, a service's ranges stay on the founding node until a node with the service's role joins.
-      // Until then, a starting node reports not ready.
+      // No live node has the role for this service. In a new cluster the service still has a quorum, because the
+      // founding node holds its ranges for now. A starting node reports not ready in that case.
       const reasons = this.#starting && availability.hasQuorum(service) ? blocking : impairing
       reasons.push({ part: service, message: `No live node has "${service}" in its node.roles: start one` })
     }

@@ -47,8 +47,8 @@ export function rulesFromTexts(replication: Replication | null, texts: readonly 
     // Every node has a replica of the range that stores the cluster metadata, so that it can read the metadata from
     // memory.
     ['services.cluster.learnersOn', ROLES.join()],
-    // Every node that routes publishes has a replica of the subscriptions, because subscribers are looked up where a
-    // message is received. Session queues need no local replica, because their leader pushes messages.
+    // Give a replica of the subscriptions to every node that routes publishes, so that it can look up subscribers
+    // locally. Session queues need no local replica, because their range leader pushes messages to the client's node.
     ['services.dist.learnersOn', MATCHING],
   ]
   const rules = rulesFrom([...configured, ...own, ...texts])

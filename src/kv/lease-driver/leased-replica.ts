@@ -34,8 +34,8 @@ interface Held {
 }
 
 /**
- * Maximum number of Raft log entries per range whose responses the leader holds back. It holds the response to a
- * subscription change until every node with a lease has applied the change. One entry can carry many changes.
+ * The leader delays its response to a subscription change until every lease holder has applied the change. This is the
+ * maximum number of log entries per range whose responses may be delayed. One entry can carry many changes.
  */
 const HELD_MAX = 10_000
 /**
@@ -56,8 +56,8 @@ export class LeasedReplica implements ReplicaWatcher {
   /** The term in which this replica leads, or null if it is not the leader. */
   #ledTerm: number | null = null
   /**
-   * The monotonic time at which this replica is last known to have been the leader: a quorum acknowledged a heartbeat
-   * that was sent after that time.
+   * The latest monotonic time at which this replica was certainly the leader. The proof is a later heartbeat that a
+   * quorum acknowledged.
    */
   #confirmedMs = Number.NEGATIVE_INFINITY
   #confirming = false
@@ -91,9 +91,9 @@ export class LeasedReplica implements ReplicaWatcher {
   }
 
   /**
-   * The id of the left neighbour that this range is being merged into, or null if this range is not frozen for a merge.
-   * The merge may already have happened on the neighbour. So this range's subscriptions may be used for routing only
-   * with a valid lease on both ranges.
+   * The id of the range that is absorbing this one in a merge, or null if this range is not frozen for a merge. The
+   * absorbing range may already have taken over this range's subscriptions. Routing from them therefore needs a valid
+   * lease on both ranges.
    */
   get left(): string | null {
     return this.#frozen?.left ?? null
@@ -203,8 +203,8 @@ export class LeasedReplica implements ReplicaWatcher {
   }
 
   /**
-   * Handles a lease request on the leader. A lease starts at the last time a quorum confirmed the leadership, so an old
-   * confirmation is renewed first.
+   * Handles a lease request on the leader. A lease is counted from the last time that a quorum confirmed the
+   * leadership. If that was too long ago, the request waits for a new confirmation.
    */
   #onLeaseRequest(grant: (nowMs: number) => void, nowMs: number): void {
     if (nowMs - this.#confirmedMs < this.#context.lease.renewMs) {

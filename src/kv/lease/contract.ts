@@ -15,8 +15,8 @@ export interface LeaseRequest {
    */
   applied: number
   /**
-   * The version of the range's key boundaries, as known to the requester. It is set only when a node requests the lease
-   * to serve the range's sessions, and is 0 for other leases.
+   * In a request for a lease to serve sessions: the version of the range's key boundaries that the requester knows. In
+   * other requests: 0.
    */
   version: number
 }

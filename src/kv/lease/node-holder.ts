@@ -37,12 +37,15 @@ interface RangeLease {
 }
 
 /**
- * The holder's side of node leases, for all `inbox` ranges in which this node has sessions.
+ * Tracks this node's leases on the ranges that store its clients' sessions. A lease is the right to serve those
+ * sessions for a limited time.
  *
- * The node stops serving a range's sessions `closeMs` before the lease expires, and closes their connections in that
- * time. The leader waits for the full lease, so it never fences a node that is still serving. If any range fences the
- * node, it closes the sessions of all ranges, takes a new incarnation, and registers everything again before it
- * acknowledges anything.
+ * The node stops serving a range's sessions `closeMs` before the lease expires, which leaves time to close their
+ * connections. The range leader waits for the whole lease before it fences (bars) the node, so a fenced node is never
+ * still serving.
+ *
+ * If any range fences the node, the node closes the sessions of all ranges and takes a new incarnation number. It
+ * acknowledges nothing until it has registered its sessions and routes again.
  */
 export class NodeHolder {
   readonly #host: string
@@ -141,8 +144,8 @@ export class NodeHolder {
   }
 
   /**
-   * Handles a range leader's response to a lease request, and returns the ranges whose connections must close. Check
-   * {@link state} afterwards, because the response may say that this node has lost the right to hold sessions.
+   * Handles a range leader's response to a lease request. Returns the ids of the ranges whose sessions must now be
+   * disconnected. Check {@link state} afterwards, because this node may have lost the right to hold sessions.
    */
   handleResponse(range: string, answer: LeaseResponse, nowMs: number): string[] {
     const held = this.#ranges.get(range)
@@ -156,8 +159,8 @@ export class NodeHolder {
   }
 
   /**
-   * Call this when a range reports that it has fenced this incarnation of the node. Returns the ids of the ranges whose
-   * sessions must be disconnected.
+   * Called when a range has fenced this incarnation of the node, which bars it from serving sessions. Returns the ids
+   * of the ranges whose sessions must be disconnected.
    */
   fence(incarnation: number): string[] {
     if (incarnation !== this.#incarnation || this.#state === 'fenced') return []
@@ -200,9 +203,9 @@ export class NodeHolder {
   }
 
   /**
-   * Returns the time until which this node may serve the clients whose sessions are stored in `range`. This is before
-   * the node's lease expires, because the range's leader may revoke the lease early (see `takeover.ts`). In between,
-   * the connections stay open but are neither read nor written.
+   * Returns the time until which this node may exchange packets with the clients whose sessions are stored in `range`.
+   * The time is earlier than the lease's expiry, because the range's leader may revoke the lease early (see
+   * `takeover.ts`). From this time until the expiry, the connections stay open but are paused.
    */
   activeUntilMs(range: string): number {
     const untilMs = this.#ranges.get(range)?.untilMs ?? Number.NEGATIVE_INFINITY
@@ -210,8 +213,8 @@ export class NodeHolder {
   }
 
   /**
-   * Drops all leases because the clock may have stalled, as after a suspend. Returns the ranges whose connections must
-   * close.
+   * Drops all leases, because they may have expired unnoticed while the clock was stalled, as during a machine suspend.
+   * Returns the ids of the ranges whose sessions must be disconnected.
    */
   clockStalled(): string[] {
     const open = [...this.#ranges].filter(([, held]) => held.open).map(([range]) => range)

@@ -37,9 +37,10 @@ export const NODE_LEASE: LeaseOptions = {
 }
 
 /**
- * Returns the longest lease that may be granted, in ms. It is shorter than `leaseMs` to allow for clock drift, both on
- * the leader's clock and on the holder's. Even if those clocks run slow and another node's runs fast, the lease expires
- * before that node has counted `leaseMs`:
+ * Returns the longest lease that may be granted, in ms. It is shorter than `leaseMs` to allow for clock drift.
+ *
+ * In the worst case, the clocks of the leader and the lease holder run slow, and a third node's clock runs fast. The
+ * lease must still expire before the third node has counted `leaseMs`:
  *
  *     grantMax / (1 - drift) = leaseMs / (1 + drift)
  */

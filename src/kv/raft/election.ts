@@ -94,8 +94,8 @@ export function yieldsToRival(replica: RaftState, rival: VoteRequest): boolean {
 }
 
 /**
- * Whether the candidate's log is at least as up to date as this replica's, also counting the log it had before it was
- * cleared for a snapshot. Source: Raft paper, 5.4.1.
+ * Whether the candidate's log is at least as up to date as this replica's. If this replica has cleared its log to
+ * install a snapshot, the cleared log counts too. Source: Raft paper, 5.4.1.
  */
 function isCandidateUpToDate({ log, floor }: RaftState, { lastIndex, lastTerm }: VoteRequest): boolean {
   const aboveFloor = lastTerm > floor.term || (lastTerm === floor.term && lastIndex >= floor.index)
@@ -122,9 +122,10 @@ export function learnCommit(
 }
 
 /**
- * Tells the leader that the log is committed up to a snapshot that this replica did not finish installing. This
- * prevents a deadlock. The replica rejects older snapshots, and the leader may be unable to commit that far without
- * this replica's acknowledgement.
+ * Sends the leader this replica's commit position, which includes any snapshot that it did not finish installing.
+ *
+ * This prevents a deadlock. The replica rejects snapshots older than the unfinished one. But the leader may be unable
+ * to commit far enough for a newer snapshot without this replica's acknowledgement.
  */
 export function reportFloor(replica: RaftState, to: ReplicaId): void {
   const { id: from, out, term } = replica

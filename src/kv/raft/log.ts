@@ -30,7 +30,7 @@ export class RaftLog {
   #persisted: number
   /** The last log index that has been handed to the driver to write to disk. */
   #issued: number
-  /** The sequence number of the last disk write that was handed to the driver. */
+  /** Disk writes of the log are numbered in order. This is the number of the latest one that was requested. */
   #write = 0
   /**
    * Completions of disk writes up to this sequence number are ignored, because a new leader has overwritten their log

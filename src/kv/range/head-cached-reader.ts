@@ -13,7 +13,10 @@ import type { Reader } from './coprocessor.ts'
 export class HeadCachedReader implements Reader {
   readonly below: Reader
   #start: Uint8Array | undefined
-  /** The cached first key of the scanned key span: no key exists between `#start` and it. Undefined if unknown. */
+  /**
+   * The first key at or after `#start`, as far as earlier scans have shown. No key exists between `#start` and this
+   * one. Undefined if unknown.
+   */
   #head: Uint8Array | undefined
   /** True if the cached first key (`#head`) is known to exist in storage. */
   #headExists = false
@@ -27,8 +30,8 @@ export class HeadCachedReader implements Reader {
   }
 
   /**
-   * Opens a cursor that starts at the cached first key without reading storage. It takes its storage snapshot only when
-   * it moves past that key, and could see writes made until then. Use it only within one event loop iteration.
+   * Opens a cursor. Its first key comes from the cache, and it takes a storage snapshot only when it moves on. It may
+   * therefore see writes made after this call. Use it only within one event loop iteration.
    */
   cursor(bounds: Bounds = {}): Cursor {
     const { start, end } = bounds

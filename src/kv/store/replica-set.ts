@@ -48,8 +48,8 @@ import { RESPONSE_CODEC } from './transport/response-codec.ts'
 const LOSS = 'the disk has lost writes'
 const FULL: Bounds = {}
 /**
- * An interrupted snapshot install can leave partial data in a key span, which the next install must clear. At most this
- * many such spans are remembered, because the on-disk record of an install can hold only a few.
+ * Maximum number of key spans that are remembered as holding partial data from interrupted snapshot installs. The next
+ * install must clear these spans. The limit exists because their on-disk record has little space.
  */
 const BOUNDARIES_KEPT_MAX = 3
 
@@ -163,8 +163,8 @@ export class ReplicaSet implements ReplicaOwner {
   }
 
   /**
-   * Handles a range descriptor sent by another store, and creates an uninitialized replica if the descriptor lists this
-   * store. If the listed replica has already been destroyed here, returns its id. Otherwise returns 0.
+   * Handles a range descriptor from another store. If it says that this store should have a replica, an uninitialized
+   * one is created. Returns 0, or the replica's id if that replica has already been destroyed here.
    */
   handleDescriptor(descriptor: RangeDescriptor): ReplicaId | 0 {
     const { engine, storeId } = this.#context
@@ -172,7 +172,7 @@ export class ReplicaSet implements ReplicaOwner {
     if (own === undefined) return 0
     const here = this.replica(descriptor.id)
     if (here !== undefined) {
-      // If the range descriptor lists this store with a higher replica id, the existing local replica must have been
+      // The descriptor gives this store a newer replica id than its existing replica has. So the existing replica was
       // removed from the Raft group.
       if (here.group.replica < own.replica) this.remove(here)
       return 0
@@ -184,8 +184,8 @@ export class ReplicaSet implements ReplicaOwner {
     for (const each of absorbedBy(this.#initialized.values(), descriptor, [])) this.remove(each, proof)
     if (this.#covering(descriptor).length > 0) return 0
     if (own.role === 'voter' && (this.#context.lossy || hasLostWrites(engine))) {
-      // The range descriptor lists this store as a voter, so the store must once have held a replica. That replica is
-      // missing, so the disk has lost it. A replica that has lost its state must not vote again.
+      // The descriptor lists this store as a voter, but the store has no replica. The disk must have lost it. A replica
+      // that has lost its state must not vote again.
       this.#dropUntrusted(descriptor, own.replica, LOSS)
       return own.replica
     }
@@ -239,9 +239,12 @@ export class ReplicaSet implements ReplicaOwner {
   }
 
   /**
-   * A range merge first freezes the right-hand range, and then the left-hand range (`by`) absorbs it. Returns the
-   * right-hand range's local replica if it has applied the freeze, or null if this store has no such replica. Otherwise
-   * returns 'waits', and `by` is woken whenever the right-hand replica makes progress.
+   * Finds the local replica of the range that `by` absorbs in a merge. That range must first be frozen by an entry in
+   * its own log.
+   *
+   * - Returns the frozen range once its replica has applied that entry.
+   * - Returns 'waits' until then. `by` is woken whenever the replica makes progress.
+   * - Returns null if this store has no replica of the range.
    */
   rightOf(by: ReplicaHandle, { right, index, term }: MergeCommitEntry): FrozenRange | 'waits' | null {
     const localReplica = this.#initialized.get(right.id)
@@ -249,9 +252,9 @@ export class ReplicaSet implements ReplicaOwner {
       return this.replica(right.id) === undefined && !this.#isInstalling(right.id) ? null : 'waits'
     const isFrozen = localReplica.range.merge.frozen?.index === index
     if (isFrozen && localReplica.applier.settled && localReplica.range.settled) return localReplica.range
-    // The range being absorbed already has the log entry that freezes it on disk, so tell its replica that the entry is
-    // committed. Wake that replica only once: it wakes the absorbing replica in turn, so the two could otherwise wake
-    // each other forever.
+    // A merge waits for the absorbed range to apply its freeze entry. That entry is already on disk, so tell the
+    // range's replica that it is committed.
+    // Wake that replica only once. It wakes the absorbing replica in turn, so repeated wake-ups would never end.
     localReplica.group.learnCommitted(index, term)
     if (localReplica.awaitedBy !== by) this.#context.runQueue.wake(localReplica)
     localReplica.awaitedBy = by
@@ -292,14 +295,14 @@ export class ReplicaSet implements ReplicaOwner {
       return { refused: 'the snapshot predates the target replica' }
     }
     if (!localReplica.group.wants(snapshot, term)) {
-      // An uninitialized replica may have deleted its data for a newer snapshot than this one. It cannot use this
-      // snapshot but still needs one, so it responds "too old" instead of "not needed".
+      // An uninitialized replica may already have deleted its data to install a newer snapshot. It still needs a
+      // snapshot, just not this one. So it responds "too old" instead of "not needed".
       return localReplica instanceof UninitializedReplica ? { refused: 'the snapshot is too old' } : 'needless'
     }
     if (localReplica instanceof Replica && !localReplica.applier.settled)
       return { refused: 'the replica is still writing applied entries' }
-    // Refuse a snapshot taken before the range was split. A snapshot may overlap other local replicas only if their
-    // ranges have been merged into this one. The snapshot then includes their data, so those replicas are obsolete.
+    // Refuse a snapshot that was taken before the range split. The snapshot's keys may overlap another local replica in
+    // only one case: that replica's range was merged into this one. That replica is then obsolete.
     if (isOutgrown(descriptor, this.#uninitialized.values())) return { refused: 'the snapshot predates a split' }
     const absorbed = absorbedBy(this.#initialized.values(), descriptor, [localReplica])
     if (this.#covering(descriptor, [localReplica, ...absorbed]).length > 0) {
@@ -393,8 +396,8 @@ export class ReplicaSet implements ReplicaOwner {
   }
 
   /**
-   * Destroys a replica that may have lost votes or acknowledged entries, and so must not vote. The range's leader then
-   * replaces the replica.
+   * Destroys a replica whose disk may have lost votes or acknowledged entries. Such a replica must not vote again. The
+   * range's leader will replace it.
    */
   #dropUntrusted(descriptor: RangeDescriptor, replica: ReplicaId, reason: string): void {
     const message = 'Replica dropped: it will be rebuilt from the other replicas'

@@ -3,8 +3,8 @@ import type { Latency } from '../spec.ts'
 
 const intervalMs = 1000
 /**
- * Minimum length of a recorded benchmark interval, because the rates of a shorter one would be mostly noise. An
- * interval that is the benchmark's measurement window is always recorded.
+ * Benchmark intervals shorter than this are not recorded, because their rates would be mostly noise. The benchmark's
+ * main measurement is recorded however short it is.
  */
 const intervalMsMin = 100
 const samplesMax = 20_000

@@ -176,9 +176,9 @@ export class ClientClaimant<Token> {
   }
 
   #restamp(key: string, own: LocalClaim<Token>, by: number): void {
-    // The node responsible for this client id has refused the registration, because it knows a newer one. If the
-    // CONNECT is still waiting, register again with a later timestamp. Otherwise the CONNECT was already accepted after
-    // a timeout. Close that connection, because it cannot prove that it is the newer one.
+    // The node responsible for this client id refused the registration, because it knows a newer connection with the
+    // id. If our CONNECT is still waiting, register again with a later timestamp. If it was already accepted after a
+    // timeout, close the connection, which may be the older of the two.
     if (!own.awaitsGrant || ++own.restamps > RESTAMPS_MAX) return this.#close(key, own)
     this.#withdraw(key, own)
     own.time = by + 1
@@ -207,8 +207,8 @@ export class ClientClaimant<Token> {
   #withdraw(key: string, own: LocalClaim<Token>): void {
     const { at } = own
     own.at = null
-    // Skip the withdrawal if the client id's registration is already gone. That happens when the node that stored it
-    // has left, or has discarded this node's registrations after a `reset` message.
+    // There is nothing to withdraw if the client id is no longer registered. The node that stored the registration may
+    // have left, or may have discarded it after a `reset` message.
     if (at === null || this.#claims.get(at.owner) !== at) return
     at.count--
     at.hash = (at.hash ^ hashClaim(key, own.time)) >>> 0

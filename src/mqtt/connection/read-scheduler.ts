@@ -1,8 +1,8 @@
 import { TenantFairQueue } from '../../base/fair-queue.ts'
 
 /**
- * A new connection is handled immediately only if the event loop turn began less than this many ms ago. The value is
- * less than the time to process one CONNECT.
+ * A new connection is handled immediately only during the first FRESH_MS of an event loop turn. This is shorter than it
+ * takes to process one CONNECT.
  */
 const FRESH_MS = 0.1
 /**
@@ -25,10 +25,7 @@ export class ReadScheduler {
   readonly #monotonic: () => number
   readonly #defer: (callback: () => void) => void
   #startMs = 0
-  /**
-   * New connections wait in a queue for their turn to be processed. This is the monotonic time at which the scheduler
-   * finished processing the latest one.
-   */
+  /** The monotonic time at which the scheduler last finished processing a queued new connection. */
   #openedAtMs = 0
   #running = false
   readonly #waiting = new TenantFairQueue<Resumable>()

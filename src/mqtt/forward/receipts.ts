@@ -23,12 +23,15 @@ export interface ReceiptPorts {
 }
 
 /**
- * Confirms that another node has passed forwarded messages to its subscribers. The PUBACK waits for this receipt.
- * Otherwise the client's next message could take another path through the cluster and arrive first.
+ * Obtains delivery receipts from other nodes. A receipt confirms that a node has passed the forwarded messages to its
+ * subscribers. The publisher's PUBACK waits for the receipt. Otherwise its next message could take another path through
+ * the cluster and arrive first.
  *
- * To get a receipt, this node sends an empty batch after the messages on the same ordered link, and waits for the
- * response. It does so once per node and event loop turn. If a node misses the deadline, publishers stop waiting for it
- * until it responds in time again. A stalled node thus delays them only once.
+ * To get a receipt, this node sends an empty batch after the messages, on the same ordered link. The response to that
+ * batch is the receipt. One such batch is sent per node and event loop turn.
+ *
+ * A stalled node delays publishers only once. After it misses a deadline, its receipts are not awaited until it
+ * responds in time again.
  */
 export class Receipts implements DeliveryReceipts {
   readonly #ports: ReceiptPorts

@@ -73,12 +73,12 @@ const MESSAGE_BYTES = 400
 const scratch = new Publication()
 
 /**
- * Dispatches QoS 1 and 2 messages of unordered shared groups to members on other nodes. A message is offered to one
- * node, which picks a member with capacity. If it has none, the next node is tried. If no member has capacity, one is
- * forced to take it.
+ * Sends QoS 1 and 2 messages of unordered shared subscriptions to group members on other nodes. A message is offered to
+ * one node at a time, until a node has a member with free capacity. If all members are full, one is forced to take the
+ * message.
  *
- * If the outcome is unknown because the node died or timed out, QoS 1 goes to another node, since it allows duplicates.
- * QoS 2 is dropped and counted [MQTT-4.8.2-5].
+ * The outcome of an offer is unknown if the node dies or times out. A QoS 1 message is then offered to another node,
+ * because duplicates are allowed. A QoS 2 message is dropped and counted [MQTT-4.8.2-5].
  */
 export class SharedDispatcher {
   refused = 0

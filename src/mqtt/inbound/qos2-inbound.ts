@@ -42,8 +42,8 @@ interface PendingPublish {
 interface Failure extends PendingPublish {
   error: Error
   /**
-   * True if the failed publish's deduplication number stays stored under its packet id. A retransmission then gets the
-   * same number, so that subscribers' queues can recognize it as a duplicate.
+   * True if the deduplication number of this failed publish stays stored. A retransmission then reuses the number, so
+   * that subscribers' queues can detect the duplicate.
    */
   keepsNumber: boolean
 }
@@ -106,16 +106,16 @@ export class Qos2Inbound {
           )
         })
       },
-      // The number that identifies this QoS 2 publish for deduplication may be stored despite the error, by this
-      // attempt or an earlier one. Keep it, so that a retransmission gets the same number.
+      // Despite the error, this attempt or an earlier one may have stored a deduplication number for the publish. Keep
+      // the number, so that a retransmission reuses it.
       (error: Error) => fail(error, true),
     )
   }
 
   /**
-   * Records that a negative PUBREC is being sent. If the PUBREC is lost, the client retransmits the publish. The
-   * publish's deduplication number therefore stays stored, with a hash of the message by which the retransmission is
-   * recognized.
+   * Records that a QoS 2 publish is being refused with a negative PUBREC. If that PUBREC is lost, the client
+   * retransmits the publish. To recognize the retransmission, the session stores a hash of the message with its
+   * deduplication number.
    */
   refusalSent(owner: SessionHandle, packetId: number): void {
     const failure = this.#failed.get(packetId)
@@ -173,8 +173,8 @@ export class Qos2Inbound {
 }
 
 /**
- * An unsigned 32-bit hash of topic and payload, which tells a retransmission from a new message with the same packet
- * id.
+ * Returns an unsigned 32-bit hash of topic and payload. It distinguishes a retransmission from a new message that
+ * reuses the packet id.
  */
 export function digestOf({ topic, payload }: Message): number {
   return (hashText(topic) ^ hashBytes(payload, 0, payload.length)) >>> 0

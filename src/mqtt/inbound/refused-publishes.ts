@@ -1,16 +1,22 @@
 /**
  * Keeps a client's messages in order when one of its publishes fails.
  *
- * A client retransmits a publish whose negative acknowledgement it never received, and the broker cannot tell whether it was
- * received. If a later publish on the topic was routed meanwhile, the retransmission would arrive out of order. Two rules prevent that:
+ * The broker refuses a failed publish with a negative acknowledgement, but cannot tell whether the client received it.
+ * If it was lost, the client retransmits the publish. The retransmission could then be routed after later publishes on
+ * the same topic. Two rules prevent that:
  *
- * 1. A publish fails too if an earlier one on its topic fails while it waits, or has failed and its acknowledgement is not sent yet.
- *    That is enough for MQTT 3.x, where a failure closes the connection, and for clean sessions, which never retransmit.
- * 2. In a persistent MQTT 5 session, the refusal is stored in the session before a later publish on the topic is routed. A
- *    retransmission of that packet id is then refused again, on any node.
+ * 1. When a publish fails, later publishes on its topic fail too, until the negative acknowledgement is sent.
+ *    This is enough for MQTT 3.x, where a failure closes the connection.
+ *    It is also enough for clean sessions, which never retransmit.
+ * 2. A persistent MQTT 5 session stores the refused packet id before a later publish on the topic is routed.
+ *    Any node then refuses a retransmission with that id.
  *
- * A refusal is forgotten once the client has proved that it received it: by reusing the packet id, by sending Receive Maximum
- * further publishes, or by not retransmitting it after it reconnects. That also bounds the number of refusals kept.
+ * A refusal is forgotten once the client has evidently received it, which bounds the number kept. Any of these is
+ * proof:
+ *
+ * - The client reuses the packet id.
+ * - The client sends as many further publishes as Receive Maximum allows.
+ * - The client reconnects and does not retransmit the publish.
  */
 import { BrokerError } from '../../base/errors.ts'
 
@@ -30,13 +36,13 @@ interface Refusal {
   /** The sequence number of the refused publish among all publishes of its connection. */
   readonly position: number
   /**
-   * True while new publishes on this refused publish's topic must fail too, which is until its negative acknowledgement
-   * is sent. Always false if this publish was refused only because an earlier one was.
+   * True while this refusal makes new publishes on the same topic fail. That lasts until the negative acknowledgement
+   * is sent. A refusal that was itself caused by an earlier refusal never has this effect.
    */
   blocksNew: boolean
   /**
-   * True if this refused publish's packet id has possibly been written to the persistent session. If so, it must be
-   * deleted there when the refusal is forgotten.
+   * True if the refused packet id may have been stored in the persistent session. It must then be deleted from there
+   * when this refusal is forgotten.
    */
   written: boolean
 }
@@ -95,9 +101,9 @@ export class RefusedPublishes {
   }
 
   /**
-   * Persists the packet ids of the publishes that were refused on `topic` in the session. The next publish on the topic
-   * must wait for this. Returns null if there is nothing to persist. The promise never rejects: after a failed write,
-   * the topic stays blocked.
+   * Saves the packet ids of the refused publishes on `topic` to the stored session. The next publish on the topic must
+   * wait for the returned promise. Returns null if there is nothing to save. The promise never rejects. If the write
+   * fails, publishes on the topic keep failing.
    */
   store(topic: string): Promise<void> | null {
     const store = this.#store
@@ -124,8 +130,9 @@ export class RefusedPublishes {
 
   failed(packetId: number, topic: string, position: number, error: Error): void {
     const written = this.#retransmitted.delete(packetId)
-    // A failed publish makes later publishes on its topic fail, to keep their order. Those later failures must not
-    // block the topic in turn, or a client that publishes steadily would never succeed again.
+    // To keep the order, a failed publish blocks its topic: later publishes on the topic fail too. Only the original
+    // failure may do this. If each resulting failure also did, a client that publishes steadily would never succeed
+    // again.
     const blocksNew = !written && this.errorFor(packetId, topic, position) !== error
     const refusal: Refusal = { packetId, topic, error, position, blocksNew, written }
     const earlier = this.#all.get(packetId)
@@ -146,8 +153,8 @@ export class RefusedPublishes {
   }
 
   /**
-   * Forgets the refused publishes that the client will no longer retransmit. A new PUBLISH can prove this, by showing
-   * that the client has received their negative acknowledgements.
+   * Called for each incoming PUBLISH. It may prove that the client has received the negative acknowledgements of
+   * earlier publishes. The client will not retransmit those, so they are forgotten.
    */
   #forgetReceived(packetId: number, dup: boolean, position: number): void {
     if (dup && this.#inherited.delete(packetId)) this.#retransmitted.add(packetId)

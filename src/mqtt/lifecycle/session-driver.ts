@@ -260,8 +260,8 @@ export class SessionDriver implements SessionHandler, AttachingClient {
   step(input: Input): void {
     const session = this.#session
     const effects = session.step(input, this.#services.clock.monotonic())
-    // If output was suspended when this connection closed, another connection may own the session by now. In that case,
-    // drop the buffered output and send only the DISCONNECT.
+    // The connection may have closed while its output was suspended. Another connection may then own the session by
+    // now. So drop the suspended output and send only the DISCONNECT.
     if (session.state === 'closed') this.#connection.output.discardSuspended()
     for (const effect of effects) {
       if (effect.type !== 'send') this.#perform(effect)

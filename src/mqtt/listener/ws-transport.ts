@@ -35,7 +35,7 @@ export class WsTransport implements Transport {
   /** True once the WebSocket has closed. `onClose` is deferred while the transport is paused. */
   #wsClosed = false
 
-  /** @param socket the socket that carries `ws` */
+  /** @param socket the underlying socket of the WebSocket */
   constructor(ws: WebSocket, socket: Socket) {
     this.#ws = ws
     this.#socket = socket

@@ -218,8 +218,8 @@ export class Outbound {
   }
 
   /**
-   * Removes and returns, in order, the unacknowledged and queued messages of the shared subscription groups that the
-   * predicate `of` selects. Null selects all groups and empties the whole send queue, for a closed connection.
+   * Removes and returns, in order, the shared subscription messages that are unsent or unacknowledged. `of` selects the
+   * groups. For a closed connection, pass null: this selects all groups and also empties the whole send queue.
    */
   unfinished(of: ((group: GroupKey) => boolean) | null = null): UnackedSharedMessage[] {
     const unfinished = this.#sharedInFlight?.take(of) ?? []
@@ -236,8 +236,8 @@ export class Outbound {
   }
 
   /**
-   * Sends messages that were read from a stored queue. Those that flow control holds back wait in memory. The queue's
-   * reader limits how many it hands over unacknowledged.
+   * Sends messages that were read from a stored queue. Messages that flow control blocks wait in memory. Their number
+   * is bounded, because the caller limits its unacknowledged messages.
    */
   deliverEntries(feed: Feed, entries: readonly FeedEntry[]): void {
     if (this.#entries === NO_ENTRIES) this.#entries = new Map()
@@ -302,9 +302,9 @@ export class Outbound {
       this.#extraPubrels--
       return 0
     }
-    // After a session resumes, the client may still send a PUBACK for a QoS 1 message of a shared subscription from the
-    // earlier connection. The broker does not store those packet ids, so a new QoS 2 message may have the same id. Such
-    // a PUBACK is not an error.
+    // Tolerate a PUBACK that belongs to the session's previous connection. It can arrive for a QoS 1 message of a
+    // shared subscription. The broker does not store the packet ids of those, so it may have reused the id for a QoS 2
+    // message.
     return type === PACKET.PUBACK && this.#mayAckEarlierConnection && id >= OTHER_IDS ? 0 : expected
   }
 
@@ -406,8 +406,8 @@ export class Outbound {
 
   #mustWait(entry: FeedEntry): boolean {
     if (this.inFlight >= this.#options.clientReceiveMaximum) return true
-    // A queued message whose packet id was chosen on an earlier connection must wait if this connection is already
-    // using the same id for another message.
+    // A queued message may already have a packet id from an earlier connection. It must wait while another message is
+    // using that id.
     if (entry.packetId === 0 ? this.#ids.full : this.#entries.has(entry.packetId)) return true
     return entry.message !== null && this.#isFull(entry.message.payload.length)
   }

@@ -9,8 +9,8 @@ import { BrokerError, isTemporary } from '../../base/errors.ts'
 import { REASON } from '../codec/index.ts'
 
 /**
- * Minimum time between a client's request and closing its connection for a temporary failure, so that a client without
- * backoff cannot reconnect in a tight loop.
+ * A request that fails temporarily closes the client's connection, but no sooner than this long after the request. The
+ * delay keeps a client without backoff from reconnecting in a tight loop.
  */
 export const RETRY_DELAY_MS = 1_000
 

@@ -7,8 +7,8 @@ export interface UnackedSharedMessage {
   group: GroupKey
   message: Message
   /**
-   * True if the message has not been delivered to any member of the shared subscription yet, because it was routed to a
-   * node where the last member had already left.
+   * True if no subscriber has received the message yet. It was routed to a node that no longer had a member of the
+   * shared subscription.
    */
   redirected?: boolean
 }
@@ -32,9 +32,9 @@ export function keptBytes({ payload, topic, properties }: Message): number {
 }
 
 /**
- * A clean session's unacknowledged QoS 1 shared-subscription messages, by packet id. They go to another member if this
- * one leaves. QoS 2 messages are not kept, because they must not go to another member once delivery has begun
- * [MQTT-4.8.2-5].
+ * Keeps the QoS 1 messages that a clean-session client received through shared subscriptions and has not acknowledged.
+ * If the client leaves, they are sent to another member of the group. QoS 2 messages are not kept, because they must
+ * not go to another member once delivery has begun [MQTT-4.8.2-5].
  */
 export class SharedInFlight {
   bytes = 0

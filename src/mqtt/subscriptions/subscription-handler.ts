@@ -27,7 +27,10 @@ export type SubscriptionServices = PersistentServices &
   TransientServices &
   Services<'auth'> & { clientEvents: Pick<ClientEvents, 'subscribed' | 'unsubscribed'> }
 
-/** A client whose session state machine can be given the results of its SUBSCRIBE and UNSUBSCRIBE packets. */
+/**
+ * A client as the subscription handler sees it. `step` passes the results of SUBSCRIBE and UNSUBSCRIBE to the client's
+ * session state machine.
+ */
 interface SubscribingClient extends Client {
   step(input: Extract<Input, { type: 'subscribe' | 'subscribed' | 'unsubscribed' }>): void
 }

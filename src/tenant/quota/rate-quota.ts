@@ -53,13 +53,13 @@ export class RateQuota {
   readonly #allows: () => boolean
   readonly #waiters = new Fifo<Waiter>()
   /**
-   * Requests for rate limit tokens that got none by their deadline, oldest first. They keep waiting for a while, but
-   * get only tokens that newer requests do not need.
+   * Low-priority queue of requests that waited for the rate limit past their deadline, oldest first. They get only the
+   * tokens that newer requests leave over.
    */
   readonly #standby: Waiter[] = []
   /**
-   * The number of token bucket refills since the tenant's rate limit was last redistributed among the nodes, and the
-   * number of those in which a request was refused or delayed.
+   * `#ticks` counts the refills of the token bucket since this node last estimated the tenant's demand. `#starvedTicks`
+   * counts the refill intervals in which the tenant was throttled.
    */
   #ticks = 0
   #starvedTicks = 0

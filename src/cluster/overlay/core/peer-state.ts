@@ -45,11 +45,11 @@ export interface Change {
 export type Rejection = 'stale' | 'gap' | 'refused'
 
 /**
- * This node's copy of the key-value entries that one process of another node publishes through gossip.
+ * This node's copy of the key-value entries that another node publishes through gossip. Each run of that node has its
+ * own copy.
  *
- * If a tombstone was purged before this copy received it, the copy cannot know which key was deleted. It then fetches
- * all entries again into a second map, which replaces the first once it has reached the sender's version. Only the
- * complete map is read and forwarded.
+ * The copy can miss a deletion, if the tombstone is purged before it arrives here. All entries are then fetched again
+ * into a second map. The old map is still read and forwarded until the new one is complete.
  */
 export class PeerState implements Source {
   readonly host: NodeId
@@ -58,8 +58,8 @@ export class PeerState implements Source {
   entries = new VersionedMap()
   rounds = 0
   /**
-   * The highest version of the other node's gossip entries that has been requested so far. The request is not repeated
-   * to another peer before `requestedUntilMs`. The initial value is 1, so that a newly seen node's entries get
+   * The highest version of the other node's gossip entries that this node has requested. It does not repeat the request
+   * to another peer before `requestedUntilMs`. The version starts at 1, so that the entries of a newly seen node are
    * requested.
    */
   requestedVersion = 1
@@ -88,8 +88,8 @@ export class PeerState implements Source {
     const contained =
       resync === null ? this.entries.version : Math.max(resync.entries.version, resync.entries.purgedVersion)
     if (delta.purgedVersion > contained) return this.#beginResync(delta)
-    // This node is fetching all gossip entries of another node again. The entries fetched so far already reflect some
-    // deletions. Ignore a sender that has not seen those deletions, because it could bring the deleted keys back.
+    // This node is fetching a fresh copy of another node's gossip entries. Ignore a sender that has missed deletions
+    // which the fresh copy already includes. Its data could bring the deleted keys back.
     if (resync !== null) return delta.last < resync.entries.purgedVersion ? 'stale' : this.#continueResync(delta)
     const changes = extend(this.entries, delta)
     if (typeof changes !== 'string') this.entries.forget(delta.purgedVersion)

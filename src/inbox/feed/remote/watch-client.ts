@@ -35,7 +35,10 @@ export interface FeedWatchClientOptions {
   done: () => void
 }
 
-/** One local queue reader's subscription to the updates of a session queue whose range leader is on another node. */
+/**
+ * A subscription to the updates of one session's queue. The queue is read on this node, but its range leader is on
+ * another node.
+ */
 interface Watch {
   feed: WatchingFeed
   /**

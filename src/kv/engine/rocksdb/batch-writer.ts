@@ -44,9 +44,7 @@ export class RocksBatchWriter implements BatchWriter {
   /** The RocksDB binary for macOS is built without F_FULLFSYNC, so its syncs do not flush the drive's cache. */
   readonly leavesDriveCache = process.platform === 'darwin'
 
-  /**
-   * @param state the shared-memory counter that makes reading threads wait while a batch is written in several steps
-   */
+  /** @param state a seqlock in shared memory, which makes readers wait while a batch is partly written */
   constructor(database: Database, columns: { internal: Column; families: readonly Column[] }, state: Int32Array) {
     this.#database = database
     this.#internal = { column: columns.internal }
@@ -161,8 +159,9 @@ export class RocksBatchWriter implements BatchWriter {
   }
 
   /**
-   * Writes a batch with a large deleteRange: stores the whole batch as a recovery record, then executes it in steps.
-   * Earlier batches of the same group commit are written together with that record.
+   * Writes a batch that contains a large deleteRange, which takes several steps. The whole batch is first saved as a
+   * record, so that it can be finished after a crash. That first write also includes the earlier batches of the group
+   * commit.
    */
   #writePending(batch: Uint8Array, number: number, sync: boolean): void {
     binding.batch_put(this.#batch, PENDING_KEY, batch, this.#internal)
@@ -213,7 +212,8 @@ export class RocksBatchWriter implements BatchWriter {
 const NO_RANGES: Uint8Array[][] = []
 
 /**
- * Yields the keys within a deleteRange that earlier writes of the same group commit have put.
+ * Yields the keys that a deleteRange must remove although they are not stored yet, because they were put earlier in the
+ * same group commit.
  * @param from the offset of the first batch to search
  * @param to the offset of the deleteRange
  */

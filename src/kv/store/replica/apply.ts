@@ -113,24 +113,24 @@ export class Applier {
   }
 
   /**
-   * Whether the Raft configuration may be about to change. True while a configuration change is uncommitted. Also true
-   * while committed entries wait for a range merge to be applied, because one of them could be such a change.
+   * Whether a change of the Raft configuration may be pending. True if one is uncommitted. Also true if committed
+   * entries are held up by a range merge, because they could include such a change.
    */
   get mayChangeConfig(): boolean {
     return this.#changes.size > 0 || this.#backlog.length > 0
   }
 
   /**
-   * Whether the observers and clients of all applied entries have been notified. If so, no range split is still waiting
-   * to be written.
+   * True if observers and clients have been notified of every applied entry. This implies that any range split has been
+   * written to storage.
    */
   get settled(): boolean {
     return this.#uncompleted.length === 0
   }
 
   /**
-   * Returns one range descriptor for each applied log entry whose observers have not been notified yet. Each is the
-   * descriptor that resulted from that entry.
+   * Returns the range's descriptor as it was after each recently applied log entry. Only entries that observers have
+   * not been notified of yet are included.
    */
   pendingDescriptors(): RangeDescriptor[] {
     return this.#uncompleted.map(({ outcome }) => outcome.descriptor)
@@ -176,8 +176,8 @@ export class Applier {
   }
 
   /**
-   * Applies the newly committed entries in Raft's output, after any earlier entries that were held back until a range
-   * merge could be applied.
+   * Applies committed entries in log order. The backlog comes first: entries that had to wait for a range merge. The
+   * newly committed entries in `ready` follow.
    */
   applyCommitted(ready: Ready, writeBatch: WriteBatch): void {
     while (this.#backlog.length > 0 && this.#tryApplyCommitted(this.#backlog[0]!, writeBatch)) this.#backlog.shift()
@@ -352,8 +352,8 @@ export class Applier {
   }
 
   /**
-   * Notifies the service's observer, the replica's watcher and the merge protocol of an applied log entry, and rechecks
-   * when scheduled commands are due.
+   * Announces an applied log entry to the components that track this range: the service's observer, the replica's
+   * watcher and any merge in progress. Also rechecks when the range's timed commands are due.
    */
   #observe(outcome: ErasedResult): void {
     this.#notifyObserver(outcome)
@@ -401,8 +401,8 @@ export function sendEarlyAcks(
   index: number,
   completions: Completion[],
 ): void {
-  // Send no early (before disk) acknowledgements until the leader has committed an entry in its own term, because
-  // uncommitted entries from earlier terms could include a range split.
+  // An early acknowledgement is sent before the entry is on disk. Send none until the leader has committed an entry in
+  // its own term. Until then, an uncommitted entry from an earlier term could still split the range.
   if (!group.established) return
   /** For each client of the range, the highest command sequence number in the log entries visited so far. */
   const before = new Map<string, number>()

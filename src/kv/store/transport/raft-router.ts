@@ -115,8 +115,8 @@ export class RaftRouter implements ReplicaOpenListener {
   #onMessageDuringInstall(store: string, range: string, message: Message, snapshotTerm: number): void {
     const { type, from: to, to: from, term } = message
     if (type === 'vote-request') {
-      // A vote request suggests that the leader that is sending this replica a snapshot has died. Keep the request, and
-      // abort the snapshot if its sender has gone silent, so that this replica can vote.
+      // This replica is receiving a snapshot, and a vote request suggests that the sending leader has died. Buffer the
+      // request. If the sender has gone silent, abort the snapshot so that this replica can vote.
       this.#bufferVote(store, range, message)
       this.#context.snapshots.abortIfSenderSilent(range)
     }
