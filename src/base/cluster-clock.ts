@@ -42,9 +42,11 @@ export const TOLERANCE_MS = 1_000
 /**
  * Cluster time: the time base of every expiry, will delay and message timestamp.
  *
- * It starts from the wall clock of the node that founds the cluster. From then on it advances with the monotonic clock, so
- * a step of any wall clock changes no duration and no order. Nodes agree on it by exchanging {@link ClockSample}s. A sample
- * is never ahead of its sender when it arrives, so adopting the later of two times does not make the time run fast.
+ * It starts from the wall clock of the node that founds the cluster, and then advances with the monotonic clock. A jump
+ * of a wall clock therefore affects no duration and no order.
+ *
+ * Nodes synchronize by exchanging {@link ClockSample}s and adopting the later time. This cannot make the clock run
+ * fast, because network delay only makes a sample older.
  *
  * `now` is on the hot path of every PUBLISH: it reads one system clock and allocates nothing.
  */
@@ -166,9 +168,9 @@ export class ClusterClock implements Clock {
   }
 
   /**
-   * Makes this node's time the authoritative time of the cluster, if so far it came only from the wall clock or an
-   * estimate. Nodes that reconnect later must adopt it. Called when this node leads the metadata range, because it has
-   * then compared clocks with a quorum.
+   * Declares this node's time to be the cluster's authoritative time, which reconnecting nodes must adopt. This only
+   * affects a time that came from the wall clock or from an estimate. Called when this node leads the metadata range,
+   * because a leader has compared clocks with a quorum.
    */
   establish(): void {
     this.countSuspend()
@@ -192,9 +194,9 @@ export class ClusterClock implements Clock {
     // Leave the clock untouched if it already shows this time, because setting it would drop the fraction of the
     // current millisecond.
     if (jumpMs !== 0 || this.#rank === 0) this.#baseMs = timeMs - this.system.monotonic()
-    // The hybrid logical clock may have issued timestamps that are ahead of the new time, so reset it if necessary.
-    // That happens if the time moves back. It also happens if this node was following its own wall clock (rank 0),
-    // which may have been ahead at some point.
+    // Reset the hybrid logical clock if its timestamps may be ahead of the new time. That is possible when the time
+    // moves back. It is also possible when this node has so far followed its own wall clock (rank 0), which may have
+    // run ahead.
     if (this.#rank === 0 || jumpMs < 0) this.hlc.forgetAfter(timeMs + TOLERANCE_MS)
     this.#rank = rank
     if (isNew || Math.abs(jumpMs) > TOLERANCE_MS) for (const listener of this.#listeners) listener()

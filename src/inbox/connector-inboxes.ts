@@ -101,8 +101,8 @@ export class ConnectorInboxClient implements ConnectorInboxes {
   }
 
   async #probe(key: InboxKey): Promise<void> {
-    // If the queue's range does not respond, stop treating the queue as full. The next insert then goes to the
-    // range and fails with the real cause.
+    // If the check of the queue's backlog fails, stop treating the queue as full. The next insert is then attempted, so
+    // its caller sees the real error instead of "queue full".
     const backlog = await this.backlog(key).catch(() => null)
     if (backlog?.refuses) this.#probeLater(key)
     else this.#full.delete(nameOf(key))

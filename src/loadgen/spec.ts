@@ -27,8 +27,8 @@ export const scenarioNames = [
 export const brokerNames = ['flockmq', 'mosquitto', 'aedes', 'external', 'ceiling'] as const
 
 /**
- * The benchmark scenarios in which the broker uses the disk and the CPU at the same time. The broker may then use the
- * load generator's CPU core as well as its own, so the generator sleeps when it is idle.
+ * The benchmark scenarios in which the broker may also use the load generator's CPU core, because it does disk and CPU
+ * work in parallel. In these scenarios the generator sleeps when it is idle.
  */
 export const sharingScenarios: readonly (typeof scenarioNames)[number][] = ['offline-acks', 'offline-fan-out', 'long']
 

@@ -12,8 +12,8 @@ export interface Tracker {
   outOfOrder: number
   accept(sequence: number, member: number): number
   /**
-   * Stops waiting for the messages with sequence numbers under `below`, so that a publisher that waits for their
-   * delivery can continue. Returns how many were missing.
+   * Gives up on all missing messages with a sequence number less than `below`, and returns their count. This unblocks a
+   * publisher that is waiting for their delivery.
    */
   giveUp(below: number): number
   /** Returns how many messages never arrived, given that `sent` were published. */
@@ -105,7 +105,9 @@ export class SharedTracker implements Tracker {
   received = 0
   duplicated = 0
   outOfOrder = 0
-  /** Every message with a lower sequence number has arrived or was counted as lost. */
+  /**
+   * The start of the tracking window. All messages with a lower sequence number have arrived or were counted as lost.
+   */
   #base = 0
   readonly #window: Uint8Array
   readonly #highest: Float64Array
@@ -170,8 +172,8 @@ export class CopyCounter {
   }
 
   /**
-   * Records that subscriber number `copy` has received, or given up on, its next `count` messages. Returns how many
-   * more messages all subscribers are now done with.
+   * Advances subscriber number `copy` by `count` messages, which it has received or counted as lost. Returns how many
+   * of those messages are now finished for every subscriber.
    */
   settle(copy: number, count: number): number {
     const mask = this.#counts.length - 1

@@ -70,7 +70,8 @@ export class MqttServer implements MetricSource {
   /** Bytes buffered for all clients, as measured at the server's last timer tick. */
   #heldBytes = 0
   /**
-   * Counts timer ticks, so that the per-tenant memory accounting can tell one pass over the connections from the next.
+   * Counts timer ticks. Each tick scans all connections to total each tenant's memory use, and this number identifies
+   * the scan. It also schedules the retries of routing table updates.
    */
   #round = 0
   readonly #memory: MemoryGuard
@@ -194,8 +195,8 @@ export class MqttServer implements MetricSource {
     const ownBytesMax = this.#options.processBytesMax - (this.#offload?.residentBytes ?? 0)
     const { heldBytesMax, heapBytesMax = Number.POSITIVE_INFINITY } = this.#options
     this.#overload = this.#memory.check(ownBytesMax)
-    // `heldBytesMax` is sized for the total memory, but queued messages also use the JavaScript heap, which can be much
-    // smaller. So when the heap is full, reduce the budget for client buffers.
+    // Lower the budget for client buffers while the JavaScript heap is full. Queued messages use the heap too, and it
+    // can be much smaller than the total memory for which `heldBytesMax` is sized.
     const budget = this.#memory.heapFull ? Math.min(heldBytesMax, heapBytesMax / 4) : heldBytesMax
     if (heldBytes <= budget) return
     this.#overload ??= 'its buffers for clients are above mqtt.limits.heldBytesMax'

@@ -51,9 +51,9 @@ export class Wills implements WillPublisher {
   async publishWill(owner: WillOwner, will: Message, dedup: Dedup): Promise<void> {
     const { tenant, inbox: client } = owner
     if (this.#isDenied(owner, will)) return
-    // Give the will the current time as its timestamp, because its Message Expiry Interval counts from publication
-    // [MQTT 5.0 3.1.3.2.4]. If the will is late, use a time shortly after it was due instead. Otherwise it could
-    // overwrite a retained message that the client has published since, because the newest timestamp wins.
+    // A will's Message Expiry Interval counts from publication [MQTT 5.0 3.1.3.2.4], so stamp the will with the current
+    // time. Cap the timestamp at shortly after the will was due. Among retained messages the newest timestamp wins, so
+    // a late will could otherwise overwrite a message that the client has published since.
     const timestamp = Math.min(this.#hlc.next(this.#clock.now()), will.timestamp + LATE_MS * 1_024)
     const message = { ...will, timestamp }
     try {

@@ -144,8 +144,8 @@ export function mergeTenants(pages: readonly TenantParts[], limit: number): Omit
 }
 
 /**
- * Returns the key at which a merged page must end: the smallest last key among the source pages that have more results
- * after them. Returns null if no source has more.
+ * Finds where to cut a page that is merged from several sources. `ends` has the last key of each source's page, or null
+ * if that source has no more results. Returns the smallest of these keys, or null if there is none.
  */
 function earliest(ends: readonly (string | null)[]): string | null {
   return ends.filter((end) => end !== null).sort(compareUtf8)[0] ?? null

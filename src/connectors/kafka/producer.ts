@@ -39,8 +39,8 @@ interface Topic {
   metadata: TopicMetadata
   loadedMs: number
   /**
-   * Kafka may refuse writes to a topic that it has just created, so {@link CREATION_ERRORS} are retried until this
-   * time. It is 0 unless this producer waited for the topic to be created.
+   * The time until which {@link CREATION_ERRORS} are retried, because Kafka may briefly refuse writes to a new topic. 0
+   * if this producer did not wait for the topic to be created.
    */
   creatingUntilMs: number
   /**
@@ -166,7 +166,7 @@ export class KafkaProducer {
   }
 }
 
-/** Whether the topic's metadata looks as it does while Kafka creates it. */
+/** True if the topic's metadata has one of the errors that Kafka reports while it is still creating a topic. */
 export function mayAppear({ error }: TopicMetadata): boolean {
   return error === 'UNKNOWN_TOPIC_OR_PARTITION' || error === 'LEADER_NOT_AVAILABLE'
 }

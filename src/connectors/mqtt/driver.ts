@@ -54,8 +54,8 @@ async function open(context: Context): Promise<RemoteConnection> {
 function connectionOf(context: Context, client: MqttClient): RemoteConnection {
   const sender = new Sender(client, context.connector, context.clock, memoryOf(context).retry)
   let closed = false
-  // Report the lost connection one event loop turn later, because the report causes this connection to be closed. The
-  // code that sends messages must see the disconnect first, to work out which message caused it.
+  // Delay the report of a lost connection by one event loop turn, because the report triggers the connection's cleanup.
+  // Before that, the sender must see the disconnect, so that it can work out which message caused it.
   void client.ended.then((error) => {
     setImmediate(() => {
       if (!closed && error !== null) context.lost(error)

@@ -4,7 +4,7 @@ import { describeReasonCode, type MqttClient } from '../../mqtt-client/client.ts
 import type { Connector } from '../contract.ts'
 import { type MqttDefinition, remoteFilter } from './definition.ts'
 
-/** AWS IoT Core accepts no more filters in one SUBSCRIBE. */
+/** Maximum topic filters per SUBSCRIBE packet. This is the limit of AWS IoT Core. */
 const FILTERS_PER_PACKET_MAX = 8
 /** Upper bounds on the bytes of a SUBSCRIBE besides its filters, and on the bytes that frame each filter. */
 const HEADER_BYTES = 8

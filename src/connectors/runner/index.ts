@@ -33,8 +33,8 @@ export interface RunnerOptions {
 }
 
 /**
- * One period during which this runner has exclusive use of its message queue. Callbacks from an earlier period are
- * ignored.
+ * Represents one period in which this runner is the only consumer of the connector's queue. Each period gets a new
+ * object, so that late callbacks from an earlier period can be recognized and ignored.
  */
 interface Ownership {
   opened: { queue: PartitionQueue; sender: Sender } | null
@@ -64,9 +64,9 @@ class Runner implements PartitionRunner {
   #ownership: Ownership | null = null
   #attempt: Attempt | null = null
   /**
-   * The connection to the remote system whose incoming messages this runner may publish locally. Unlike `#attempt`, it
-   * stays set while the connection closes, so that the connection can still publish its state. It is cleared when the
-   * runner loses ownership of its message queue.
+   * The remote connection that is allowed to publish messages into this broker. Unlike `#attempt`, this stays set while
+   * the connection closes, so that a final status message can be published. Cleared when the runner loses ownership of
+   * the connector's queue.
    */
   #receiver: Attempt | null = null
   /**

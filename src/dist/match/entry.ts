@@ -104,8 +104,8 @@ class RouteMerger {
   readonly #routes: RouteLists
   readonly #topic: string
   /**
-   * The persistent sessions that earlier filters matched, by name, used to merge a session's overlapping subscriptions.
-   * It stays null until a later filter needs it, because one filter never lists a session twice.
+   * The persistent sessions matched so far, by name. Used to merge the subscriptions of a session that several filters
+   * match. Created lazily, because a single filter cannot match a session twice.
    */
   #byInbox: Map<string, MergedInbox> | null = null
 

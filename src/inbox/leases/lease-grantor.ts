@@ -13,8 +13,8 @@ export interface InboxLeaseGrantorOptions {
   defer: (callback: () => void) => void
   log: Logger
   /**
-   * Removes from the routing table the subscriptions of a node that was fenced (lost its lease), up to the given
-   * incarnation of that node. See `WillPublisher`.
+   * Called after a node has lost its lease. Removes that node's subscriptions from the routing table, except those made
+   * by incarnations later than `incarnation`. See `WillPublisher`.
    */
   nodeGone: (node: string, incarnation: number) => Promise<void>
   /**
@@ -33,8 +33,9 @@ interface Leadership {
   /** The pending Raft commands by which this leader fences nodes, that is, revokes their leases. */
   readonly proposed: Set<string>
   /**
-   * The nodes that lost their lease (were fenced) and whose subscriptions are still in the routing table, each with its
-   * highest fenced incarnation. Only the leader of the first session range (`inbox`) does this cleanup.
+   * When a node loses its lease, its subscriptions must be removed from the routing table. This maps each node that
+   * still awaits the removal to its newest incarnation that lost a lease. Only the leader of the first session range
+   * (`inbox`) does this cleanup.
    */
   readonly owed: Map<string, { incarnation: number; inFlight: boolean; retryAtMs: number }>
 }
@@ -72,8 +73,8 @@ export class InboxLeaseGrantor {
   }
 
   /**
-   * The callback through which the store registers each local replica of a session range (`inbox`). It returns the
-   * handlers for that replica's leader changes, splits and merges.
+   * The store calls this for each local replica of a range that stores sessions (`inbox`). Returns the handlers for
+   * that replica's leader changes, splits and merges.
    */
   readonly watch: WatchReplicas = (watched) => {
     const replica: Replica = { watched, led: null }
@@ -197,7 +198,8 @@ export class InboxLeaseGrantor {
   }
 
   /**
-   * Updates the state from which a replica grants leases to nodes, after its leadership or key boundaries have changed.
+   * A range leader grants leases that let nodes serve the range's sessions. This updates its lease state after the
+   * range's leader or key boundaries have changed.
    */
   #syncReplica(replica: Replica, nowMs: number): void {
     const { group, range } = replica.watched
@@ -246,9 +248,8 @@ export class InboxLeaseGrantor {
       const name = `${node} ${incarnation}`
       if (led.proposed.has(name)) continue
       led.proposed.add(name)
-      // Propose the command that fences a node (revokes its lease) directly on this replica, so that it fails if
-      // leadership changes. The range client would retry it at the new leader, which may have renewed the node's lease
-      // by then.
+      // Revoke the node's lease by proposing directly on this replica, so that the proposal fails if leadership
+      // changes. The range client would instead retry at the new leader, which may have renewed the lease by then.
       watched.propose({ type: 'fence', key, node, incarnation } satisfies Command, () => led.proposed.delete(name))
     }
     for (const [node, owed] of led.owed) {

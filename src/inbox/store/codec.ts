@@ -447,8 +447,8 @@ function readOptional(reader: RecordReader): number | null {
 }
 
 /**
- * Value of the detach command's `discardWill` byte which means that the connection's node has died. Sent only while the
- * feature gate `fast-takeover` is open.
+ * A special value of the `discardWill` byte in an encoded detach command. It means that the session goes offline
+ * because its client's node has died. Sent only while the feature gate `fast-takeover` is open.
  */
 const DETACH_ABANDONED = 2
 

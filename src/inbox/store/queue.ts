@@ -31,8 +31,8 @@ const REFUSING_MS = 250
 export function insert(txn: InboxTxn, command: InsertCommand): Response {
   const inbox = txn.inbox(command.key)
   const queue = inbox.queue.get()
-  // A queue can be deleted and created again under the same name. Comparing incarnation numbers keeps a message for the
-  // old queue out of the new one. Connector queues skip this check, because their names are never reused.
+  // A queue can be deleted and created again under the same name, with a new incarnation number. Reject a message that
+  // was addressed to the old queue. Connector queues need no such check, because their names are never reused.
   if (queue === null || (queue.incarnation !== command.incarnation && !inbox.isConnector)) return 'absent'
   const { message, qos, retain, standing, subscriptionIds } = command
   if (qos === 0 && !queue.limits.queueQos0) return 'dropped'
@@ -74,14 +74,14 @@ function refuse(txn: InboxTxn, inbox: InboxState, queue: QueueState): boolean {
  */
 function makeSpace(txn: InboxTxn, inbox: InboxState, bytes: number, publisher: string): boolean {
   const queue = inbox.queue.get()!
-  if (inbox.isConnector && queue.limits.dropNewest) return true // `refuse` has already checked that this queue has space.
+  if (inbox.isConnector && queue.limits.dropNewest) return true // Already checked for space by `refuse`.
   const { messagesMax, bytesMax } = queue.limits
   const bytesBefore = queue.bytes
   let dropped = 0
   let fits = bytes <= bytesMax
   while (fits && (queue.messages >= messagesMax || queue.bytes + bytes > bytesMax)) {
-    // Limit the work for one new message: stop after DROPS_MAX drops, once they have freed as many bytes as the message
-    // takes. A queue far above its limit, because the limit was just lowered, therefore shrinks over several messages.
+    // Bound the work for one new message. Stop when DROPS_MAX entries were dropped and enough bytes were freed for the
+    // message. If the queue's limit was just lowered, the queue therefore shrinks gradually, over several inserts.
     if (dropped >= DROPS_MAX && queue.bytes + bytes <= bytesBefore) break
     const gone = dropOne(txn, inbox, queue, publisher)
     if (gone === null) fits = false

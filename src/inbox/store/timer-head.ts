@@ -16,8 +16,8 @@ export interface IndexHead {
    */
   incarnation: number
   /**
-   * The progress of rebuilding the timer index: the sessions whose keys sort below this key are indexed. Null if the
-   * index is complete.
+   * The progress of rebuilding the index of session timers, such as expiries. Sessions are indexed in key order, and
+   * this key is the first that is not covered yet. Null if the index is complete.
    */
   covered: Uint8Array | null
   /**
@@ -42,8 +42,8 @@ export function setSweeping(txn: InboxTxn, sweeping: boolean): void {
 }
 
 /**
- * Format version of the timer index's header. A version 1 index lacks the records needed to detach the sessions of a
- * node whose lease expired, so it is rebuilt to create them.
+ * Format version of the header of the session timer index. An index with version 1 is rebuilt on upgrade. It lacks the
+ * records that are needed to mark a node's sessions offline when the node's lease expires.
  */
 const HEAD_VERSION = 2
 const COMPLETE = 1

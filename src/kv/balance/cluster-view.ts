@@ -21,13 +21,13 @@ export class ClusterView implements MergeView {
   readonly voters = new ReplicaCounts()
   readonly leaders = new ReplicaCounts()
   /**
-   * For each store, the writes per second that it applies as a voter. Only ranges that are balanced by write load
-   * count.
+   * The total writes per second of the ranges in which each store is a voter. Excludes ranges that are balanced by
+   * replica count instead of by write load.
    */
   readonly voterLoads = new ReplicaCounts()
   /**
-   * For each store, the writes per second of the ranges that it leads. Only ranges that are balanced by write load
-   * count.
+   * The total writes per second of the ranges that each store leads. Excludes ranges that are balanced by replica count
+   * instead of by write load.
    */
   readonly leaderLoads = new ReplicaCounts()
   readonly loads: ServiceLoads
@@ -151,11 +151,11 @@ export class ClusterView implements MergeView {
   }
 
   /**
-   * Returns how many voters the range should have. This is the configured count, capped at the number of live stores
-   * and rounded down to an odd number.
+   * Returns how many voters the range should have: the configured count, capped at the number of live stores and
+   * rounded down to an odd number.
    *
-   * Node failures alone never reduce it below three. If only two nodes survive, a quorum then needs both, so
-   * acknowledged writes are still on two disks.
+   * Node failures alone never reduce the count below three. With two surviving nodes, a write then needs both for a
+   * quorum, so it still reaches two disks.
    */
   voterCount(range: RangeView): number {
     const now = storesOf(range, 'voter').length
@@ -190,7 +190,7 @@ export class ClusterView implements MergeView {
   }
 
   /**
-   * True if a learner of the range on this store is only temporary: no placement rule requires it, so it is about to be
+   * True if the store `id` is not meant to keep a learner of this range permanently. A learner there is about to be
    * promoted or removed.
    */
   isTransitionalLearner(range: RangeView, id: string): boolean {
@@ -258,13 +258,13 @@ export class ClusterView implements MergeView {
     return this.loads.isBusy(range.descriptor.service) ? this.rules.loadCoolDownMs : null
   }
 
-  /** Counts a planned move of one of the range's voters. */
+  /** Updates the per-store voter counts and loads as if a planned move of a voter had already happened. */
   moveVoter(range: RangeView, from: string, to: string): void {
     this.voters.move(from, to, range.descriptor.service)
     this.voterLoads.move(from, to, range.descriptor.service, this.weight(range))
   }
 
-  /** Counts a planned transfer of the range's leadership. */
+  /** Updates the per-store leader counts and loads as if a planned leadership transfer had already happened. */
   moveLeader(range: RangeView, to: string): void {
     this.leaders.move(range.leaderStore!, to, range.descriptor.service)
     this.leaderLoads.move(range.leaderStore!, to, range.descriptor.service, this.weight(range))
@@ -351,9 +351,9 @@ export class ClusterView implements MergeView {
   }
 
   /**
-   * Chooses the stores that should hold each range's voters. Ranges that need no change keep their stores, and the
-   * others are placed one by one. A second pass places them again, now that all other choices are known. Without it,
-   * the next planning round would undo some choices.
+   * Chooses the stores that should hold each range's voters. Ranges that need no change keep their stores. The other
+   * ranges are placed one by one, in two passes. The second pass revises each choice with all others known, so that the
+   * next planning round does not undo it.
    */
   #setGoals(): void {
     const moving: RangeView[] = []

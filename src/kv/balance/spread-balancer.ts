@@ -25,8 +25,9 @@ export function zoneStep(view: ClusterView, range: RangeView): Step | null {
 }
 
 /**
- * Evens out the writes that each store applies. For ranges that are placed by count, it evens out the number of voters
- * instead, first per service and then in total. It never worsens the spread over zones.
+ * Plans the next step in balancing a range's voters across stores. A range with a write load weight is moved to even
+ * out the stores' writes per second. Other ranges are moved to even out the number of voters, first per service and
+ * then in total. No move worsens the spread over zones.
  */
 export function spreadStep(view: ClusterView, range: RangeView): Step | null {
   const coolDownMs = view.moveCoolDownMs(range)
@@ -70,8 +71,8 @@ function spreadByCount(view: ClusterView, range: RangeView): Step | null {
 }
 
 /**
- * Returns all moves of a voter between stores that the predicate `better` accepts. A voter on a dead store is not moved
- * for balance, since the store may return soon.
+ * Lists the possible moves of one of the range's voters to another store, filtered by the predicate `better`. Voters on
+ * dead stores are not moved, because those stores may return soon.
  */
 function swapsOf(
   view: ClusterView,

@@ -22,9 +22,9 @@ interface Scan {
 }
 
 /**
- * The ranges of a column family are scanned to measure their sizes only if the family has at least this many bytes. In
- * a smaller family, each range's size is estimated as the size of the whole family. That does not prevent merges: two
- * such estimates add up to less than the default `mergeBytes`.
+ * Minimum size of a column family for its ranges to be measured by scanning. In a smaller family, each range is assumed
+ * to be as large as the whole family. This overestimate does not block range merges, because twice this size is below
+ * the default `mergeBytes`.
  */
 const SCAN_BYTES_MIN = 32 * 2 ** 20
 const UNMEASURED: RangeSize = { bytes: 0, middle: null }
@@ -86,9 +86,9 @@ export class SizeEstimator {
   }
 
   /**
-   * Returns an upper bound on a range's size. For a range that has not been scanned yet, {@link of} returns 0, but this
-   * returns the size of the whole column family. That keeps the balancers from merging a large range as if it were
-   * empty.
+   * Returns an upper bound on a range's size. A range that has not been scanned yet counts as being as large as its
+   * whole column family. {@link of} returns 0 for such a range, which could make the balancers merge a large range as
+   * if it were empty.
    */
   upperBoundOf(descriptor: RangeDescriptor): RangeSize {
     const size = this.of(descriptor)

@@ -286,10 +286,10 @@ export class Leader {
   }
 
   /**
-   * Checks the leader's disk, and returns false if the leader must step down. With a slow disk, the leader transfers
-   * leadership to a voter with a fast disk, and steps down if the transfer times out. If every voter's disk is slow,
-   * the leader stays, because an election would wait for the same disks. With a hung disk, the leader always gives up
-   * leadership.
+   * Checks the leader's disk, and returns false if the leader must step down.
+   * - Slow disk: transfers leadership to a voter with a fast disk, and steps down if the transfer times out.
+   * - Slow disks on all voters: stays leader, because an election would wait for the same disks.
+   * - Hung disk: always gives up leadership.
    */
   #checkDisk(): boolean {
     const { diskStalled, writes, limits } = this.#replica

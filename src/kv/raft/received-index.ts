@@ -41,16 +41,16 @@ export class ReceivedIndexTracker {
   }
 
   /**
-   * Forgets which entries a follower has received, because it rejected an append or was removed and may have lost its
-   * in-memory entries.
+   * Forgets which log entries a follower holds in memory. Called when the follower rejects an append or is removed,
+   * because it may have lost those entries.
    */
   forget(from: ReplicaId): void {
     this.#marks.delete(from)
   }
 
   /**
-   * Returns the highest log index that a quorum has received in memory, so that proposals up to it can be acknowledged
-   * early. Returns 0 if the index has not advanced, or if no proposal up to it wants an early acknowledgement.
+   * Returns the highest log index that a quorum has received in memory. Proposals up to that index can be acknowledged
+   * early, before they are on disk. Returns 0 if there is no new proposal to acknowledge in this way.
    * @param stored returns a replica's match index
    */
   takeQuorumIndex(quorum: Quorum, stored: (id: ReplicaId) => number): number {

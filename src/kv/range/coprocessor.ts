@@ -33,9 +33,9 @@ export interface Coprocessor<Command, Response, Query, QueryResult, Effect> {
    */
   cutNear?(key: Uint8Array): Uint8Array | null
   /**
-   * Called by the leader before it proposes commands in an entry with the timestamp `nowMs`. Clamps the commands'
-   * timestamps once for all replicas, because the sender's clock may be ahead. If omitted, commands are proposed
-   * unchanged.
+   * Caps the commands' timestamps, because the node that sent them may have a fast clock. `nowMs` is the timestamp of
+   * their log entry. The leader calls this before proposing, so all replicas get the same values. If omitted, commands
+   * are proposed unchanged.
    */
   clampTimestamps?(commands: readonly Command[], nowMs: number): readonly Command[]
   mutate(commands: readonly Command[], reader: Reader, context: MutateContext): Mutation<Response, Effect>
@@ -52,8 +52,9 @@ export interface Coprocessor<Command, Response, Query, QueryResult, Effect> {
    */
   due(reader: Reader, nowMs: number, limit: number, boundary: Bounds): Command[]
   /**
-   * Returns the writes that update the range's own records after it has absorbed the keys of `right`. `boundary` is the
-   * merged boundary. Must be deterministic, like {@link mutate}. If omitted, a merge writes nothing.
+   * Called when the range has merged with its right neighbour `right`. Returns the writes that update the service's
+   * per-range metadata. `boundary` is the key span after the merge. Must be deterministic, like {@link mutate}. If
+   * omitted, a merge writes nothing.
    */
   merge?(reader: Reader, boundary: Bounds, right: Bounds): Write[]
   /**

@@ -2,8 +2,8 @@ import type { NodeId } from '../../base/ids.ts'
 import { CHANNEL, type Codec, type MessageChannel, type Peers } from '../../rpc/index.ts'
 
 /**
- * Identifies a batch of range commands: the globally unique id of its sender's command stream, and the number that the
- * sender gave the batch.
+ * Identifies a batch of commands sent to a range. `stream` is the globally unique id of the sender's sequence of
+ * batches, and `number` is the number that the sender gave this batch.
  */
 interface Receipt {
   stream: string

@@ -30,8 +30,8 @@ export interface Marker {
   replica: ReplicaId
   snapshot: { index: number; term: number }
   /**
-   * The key spans to delete before the snapshot is installed: those that the replica covered before, and the span of
-   * the snapshot.
+   * The key spans to delete before the snapshot is installed. They cover the replica's old key range and the snapshot's
+   * key range.
    */
   boundaries: readonly Bounds[]
 }

@@ -15,16 +15,16 @@ export interface StoreOptions {
   clock: Clock
   /**
    * Reports the timestamp of each replica's last applied log entry, so that the node can advance its clock to it.
-   * Timestamps in a range never decrease. With a clock that is behind them, deadlines would stall and new messages
-   * would look older than stored ones.
+   * Timestamps in a range never decrease. If the node's clock lagged behind them, deadlines would stall and new
+   * messages would look older than stored ones.
    */
   observeTime?: (timeMs: number) => void
   random: Random
   storeId: string
   log: Logger
   /**
-   * Set if the disk has lost acknowledged writes. Replicas of replicated ranges are then dropped and rebuilt. Default
-   * false.
+   * True if the disk has lost acknowledged writes. The store then drops and rebuilds each replica whose range has other
+   * replicas. Default false.
    */
   lossy?: boolean
   /** Schedules an iteration of the store loop. Default setImmediate. */

@@ -52,7 +52,10 @@ export class RaftTicker {
     }
   }
 
-  /** Tells followers how far they can compact their logs. A lost packet is superseded by the next one. */
+  /**
+   * Sends followers the index up to which they may compact their logs. Lost packets are not resent, because the next
+   * announcement replaces them.
+   */
   #announceReplicatedIndex({ id, group }: ReplicaHandle): void {
     const index = group.takeReplicatedIndex()
     if (index === 0) return

@@ -28,8 +28,8 @@ export interface WriteBatch {
   /** Callbacks that run in order once the batch is readable and, if it was synced, durable. */
   onPersisted: (() => void)[]
   /**
-   * The callbacks to run once this batch's writes are readable, for the log entries that it applies. First all
-   * `observe` callbacks notify the services of the changes. Then all `answer` callbacks respond to the clients.
+   * Callbacks for the log entries that this batch applies. They run once the batch's writes are readable, in two
+   * passes. Every `observe` notifies its service of the changes, and then every `answer` responds to its client.
    */
   completions: Completion[]
 }

@@ -31,8 +31,8 @@ interface Claimant {
   count: number
   hash: number
   /**
-   * The number of the other node's client ids that were not recorded here, because `claimsMax` was reached. While it is
-   * above zero, the two nodes' checksums of those ids cannot match, so a mismatch is ignored.
+   * How many of the other node's client ids could not be recorded, because the directory had reached `claimsMax`. The two
+   * nodes compare checksums of the registered ids. A mismatch is expected and ignored while this count is above zero.
    */
   unstored: number
   /**
@@ -46,8 +46,8 @@ interface Claim {
   readonly claimant: Claimant
   readonly time: number
   /**
-   * True if this connection has already been granted its client id, either here or by the node that managed the id
-   * before. Such a connection counts as older than any CONNECT that arrives now.
+   * True if this connection's use of its client id is already approved. The approval may come from a node that was
+   * responsible for the id earlier. In a takeover, an approved connection counts as older than any new CONNECT.
    */
   settled: boolean
   /** True while this connection's CONNECT waits for other connections with the same client id to close. */
@@ -61,9 +61,11 @@ interface Claim {
 type Emit = (to: string, message: ClientMessage) => void
 
 /**
- * The directory side of the client registry. Each client id is assigned to one node, which records the connections that
- * claim that id. Of several claims the latest wins, ordered by CONNECT timestamp and then by node id. The nodes of the
- * losing connections are sent `close` until they withdraw their claims.
+ * Enforces one connection per client id across the cluster. Each client id is assigned to one node, where this class
+ * records every connection that uses the id (a claim).
+ *
+ * The claim with the latest CONNECT timestamp wins, and the node id breaks ties. The nodes of the other connections are
+ * sent `close` until they withdraw their claims.
  */
 export class ClientDirectory {
   claims = 0
@@ -161,8 +163,8 @@ export class ClientDirectory {
     }
     const latest = this.#latest(key)!
     if (latest !== claim && fresh && latest.settled) {
-      // The competing connection was granted the client id before this CONNECT arrived, so this CONNECT is the later
-      // one, whatever the timestamps show.
+      // Another connection already held this client id when the CONNECT arrived. The CONNECT is therefore the newer of
+      // the two, even if its timestamp is older.
       claim.notifiedMs = nowMs
       this.#emit(claimant.node, { type: 'behind', key, time, by: latest.time })
       return

@@ -198,12 +198,12 @@ export class WriteBuffer {
   }
 
   /**
-   * If writing to the client is suspended, drops the buffered output and lifts the suspension, so that only a final
-   * DISCONNECT is sent.
+   * Prepares a suspended connection for its final DISCONNECT: drops the buffered output and allows writing again. Does
+   * nothing if writing is not suspended.
    */
   discardSuspended(): void {
-    // A DISCONNECT must not be sent without a CONNACK before it. So keep writing suspended if the CONNACK is still in
-    // the buffer.
+    // The client must get its CONNACK before a DISCONNECT. If the CONNACK is still buffered, leave the buffer and the
+    // suspension as they are.
     if (!this.#suspended || (this.writtenBytes === 0 && this.pendingBytes > 0)) return
     this.#suspended = false
     this.#queue.pendingBytes -= this.pendingBytes

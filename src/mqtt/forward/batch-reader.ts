@@ -24,7 +24,9 @@ export class BatchReader {
    */
   start = 0
   end = 0
-  /** The topic of the current record, as an index into the topics that this batch of forwarded messages defines. */
+  /**
+   * A batch of forwarded messages lists each topic once. This is the index of the current record's topic in that list.
+   */
   topic = 0
   timestamp = 0
   /**

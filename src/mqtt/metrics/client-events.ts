@@ -177,8 +177,8 @@ export interface PublishedMessage {
 const REASON_BY_INITIATOR = { client: 'by-client', network: 'connection-lost' } as const
 
 /**
- * Adjusts an event's reason when the broker closed the connection. Reason code 0x80 normally means a lost connection,
- * but from the broker it means an internal error.
+ * Corrects the disconnect reason of an event when the broker closed the connection. Reason code 0x80 is normally
+ * reported as `connection-lost`. When the broker itself uses that code, it means `internal`.
  */
 function brokerReason<Reason extends string>(reason: Reason): Reason | 'internal' {
   return reason === 'connection-lost' ? 'internal' : reason

@@ -15,7 +15,10 @@ import { failureReason, RETRY_DELAY_MS } from '../session/refusals.ts'
 /** Page size for reading retained messages, small enough that a read does not delay other clients. */
 const PAGE_MESSAGES = 256
 const PAGE_BYTES = 128 * 1024
-/** Maximum retained messages in a persistent session's queue at a time. */
+/**
+ * Retained messages of QoS 1 and 2 reach a persistent session through its stored queue. At most this many may wait
+ * there for delivery.
+ */
 const QUEUED_MAX = 128
 /**
  * While a client receives retained messages, the broker tracks its live messages by topic, so that an older retained
@@ -85,8 +88,8 @@ export class RetainedStream {
   readonly #jobs = new Map<string, SubscriptionOptions>()
   readonly #live = new Map<string, number>()
   /**
-   * Retained messages that were written to the persistent session's queue and have not been read back from it for
-   * delivery yet, in order. A message appears once for each subscription that matched it.
+   * The retained messages that wait in the persistent session's stored queue for delivery, in queue order. A message
+   * appears once for each subscription that matched it.
    */
   readonly #waiting: Queued[] = []
   /**
@@ -173,16 +176,18 @@ export class RetainedStream {
       if (isSkipped) feed.acknowledge(sequence)
       return !isSkipped
     })
-    // Check again whether all retained messages have been sent. The last one may have arrived just now, after its write
-    // to the session's queue was confirmed. That order is possible when another node leads the queue.
+    // Check again whether all retained messages have been sent. When another node leads the session's queue, the last
+    // message can be read back after its write was confirmed. The check made at that confirmation was then too early.
     this.#idle()
     return left
   }
 
   /**
-   * Called when a retained message is read from the session's queue for delivery. Returns true if this connection put
-   * it there. Also stops waiting for retained messages that were queued before it: the queue is ordered, so they must
-   * have been dropped because it was full.
+   * Called when a retained message is read from the session's queue for delivery. Returns true if this connection
+   * queued the message.
+   *
+   * The queue delivers in order, so earlier retained messages that are still awaited must have been dropped from a full
+   * queue. They are no longer awaited.
    */
   #arrived(name: string): boolean {
     const at = this.#waiting.findIndex((queued) => queued.name === name)
@@ -315,7 +320,7 @@ export class RetainedStream {
     const { clientId, persistent, session } = this.#client
     const { permissions } = session.identity!
     if (this.#isOld(message)) return true
-    if (job.options.noLocal && message.publisher === clientId) return true // [MQTT-3.8.3-3]
+    if (job.options.noLocal && message.publisher === clientId) return true // No Local [MQTT-3.8.3-3]
     if (!permissions.all && !permissions.receive(message.topic)) return true
     const qos = message.qos < job.options.qos ? message.qos : job.options.qos
     const ids = job.options.subscriptionId === 0 ? [] : [job.options.subscriptionId]

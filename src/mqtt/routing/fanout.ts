@@ -76,8 +76,9 @@ export class Fanout {
    */
   readonly wide: boolean
   /**
-   * The stored queues to which a message on this topic is written, cached for each combination of QoS and RETAIN. Null
-   * if shared groups or No Local make the list vary by message.
+   * A cache of the stored queues that receive this topic's messages, with one list for each combination of QoS and
+   * RETAIN. Null if the list cannot be cached, because shared subscriptions or No Local make it differ between
+   * messages.
    */
   readonly inserts: (readonly InsertTarget[] | null)[] | null
   /** The connector queues that receive this topic's messages, or null if there are none. */

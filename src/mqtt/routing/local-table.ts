@@ -6,9 +6,9 @@ import { NO_QUOTAS, type QuotaIndex, type RateQuota } from '../../tenant/index.t
 import { type LocalTarget, type Subscriber, toTarget } from './subscriber.ts'
 
 /**
- * Returns the first version number for the subscription routes of a node incarnation (one run of the node). Every run
- * uses higher versions than all earlier runs, whatever the clock says. Earlier FlockMQ releases used hybrid timestamps
- * as versions, and those are lower too.
+ * Returns the first version number that a node uses for its subscription routes after a start. It is derived from the
+ * node's incarnation and not from a clock, so it exceeds all versions used before the restart. It also exceeds the
+ * timestamps that earlier FlockMQ releases used as versions.
  */
 export function firstRouteOf(nodeIncarnation: number): number {
   return 2 ** 51 + nodeIncarnation * 2 ** 32
@@ -75,12 +75,11 @@ interface TenantTable {
 }
 
 /**
- * The clean-session subscriptions on this node: the subscribers of each filter, and the node's route for it in the
- * cluster's routing table.
+ * The clean-session subscriptions on this node. For each topic filter, it holds the local subscribers and maintains one
+ * route to this node in the cluster's routing table.
  *
- * A filter has one route, however many local subscribers it has. The callback of {@link subscribe} waits until every
- * replica that routes publishes has applied the route. That includes a second subscriber who arrives while the first
- * one's route is pending.
+ * The callback of {@link subscribe} runs only when every replica that routes publishes has applied the route. Later
+ * subscribers to the same filter also wait if the route is still pending.
  */
 export class LocalTable {
   readonly #tenants = new Map<TenantId, TenantTable>()
@@ -89,8 +88,8 @@ export class LocalTable {
   /** The version given to this node's last route change. It increases with every change. */
   #incarnation: number
   /**
-   * The first route version of this node's current incarnation. Its entries in the routing table with a lower version
-   * are stale.
+   * Every change of a subscription route has a version number. This is the first version that the node's current
+   * incarnation uses. This node's routes with a lower version are stale.
    */
   oldestRoute: number
   /**
@@ -334,9 +333,8 @@ export class LocalTable {
 }
 
 /**
- * Counts the active members of a shared subscription on this node. A member is active unless it was suspended for not
- * acknowledging messages. If the count is 0, this node gets the subscription's messages only when no other node has an
- * active member either.
+ * Counts the members of a shared subscription on this node, except those suspended for not acknowledging messages. A
+ * node that reports 0 gets the subscription's messages only if all other nodes also report 0.
  */
 export function activeMemberCount({ members, suspended }: LocalGroup): number {
   return members.length - suspended.size
@@ -352,8 +350,8 @@ export interface GroupName {
 type NodeRouteName = { kind: 'node'; tenant: TenantId; filter: string } | ({ kind: 'group'; count: number } & GroupName)
 
 /**
- * Tracks whether the latest request to add one route has been applied. It needs no ordering state: changes to one route
- * are applied in call order, and the higher version wins.
+ * Tracks whether one subscription route has reached the routing table, and holds the callbacks that wait for it. Only
+ * the latest request to add the route matters, because changes are applied in call order and the higher version wins.
  */
 class RouteState {
   #generation = 0

@@ -262,8 +262,8 @@ export class Session {
   }
 
   /**
-   * Closes the connection when a packet exceeds the client's Maximum Packet Size, because the client would otherwise
-   * wait forever for it.
+   * Handles a control packet that cannot be sent because it exceeds the client's Maximum Packet Size. Closes the
+   * connection, because the client would otherwise wait forever for that packet.
    */
   #onUnsendable(type: Packet['type']): void {
     const reason = `The ${type.toUpperCase()} is larger than the client's maximum packet size`

@@ -40,7 +40,7 @@ export function checkSubscribe(
 /** Whether a new subscription gets retained messages. `fresh` is true if the filter was not subscribed before. */
 export function getsRetained({ filter, retainHandling }: FilterRequest, fresh: boolean): boolean {
   if (isShared(filter)) return false // Shared subscriptions get no retained messages (MQTT 5.0 4.8.2).
-  return retainHandling === 0 || (retainHandling === 1 && fresh) // [MQTT-3.3.1-9], [-10], [-11]
+  return retainHandling === 0 || (retainHandling === 1 && fresh) // Retain Handling [MQTT-3.3.1-9] to [MQTT-3.3.1-11]
 }
 
 /** A subscription that an operator makes on a client's behalf. */

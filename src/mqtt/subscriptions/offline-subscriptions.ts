@@ -70,9 +70,9 @@ export class StoredSubscriptions {
     const owner = ownerOf(head)
     const known = (await this.#inbox.subscriptions(head)).find((each) => each.filter === filter)
     if (known === undefined) return false
-    // Unsubscribing has two steps: remove the route, then remove the stored subscription. A client that reconnects in
-    // between would have a subscription without a route. So first mark the subscription as pending, which makes a new
-    // connection add the route again.
+    // Unsubscribing first removes the route and then the stored subscription. A client that reconnects between the two
+    // steps would have a subscription without a route. To prevent that, first flag the stored subscription as
+    // `pending`: a new connection adds the routes of pending subscriptions again.
     await this.#inbox.subscribe(owner, [{ ...known, pending: true }])
     await this.#routes.remove(owner, owner.incarnation, [known])
     await this.#inbox.unsubscribe(owner, [filter])

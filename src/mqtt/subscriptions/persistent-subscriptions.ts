@@ -186,9 +186,9 @@ export class PersistentSubscriptions implements Subscriptions {
   /** Restores a stored subscription when the session resumes. */
   #resume({ filter, options, pending }: InboxSubscription): void {
     this.#filters.set(filter, options)
-    // A resumed connection cannot allocate packet ids until it knows which ones its unacknowledged messages still use.
-    // Each queue reports its ids when it is opened. So open the shared subscription's queue now, without waiting for
-    // the routing table update.
+    // Open the shared subscription's queue now, without waiting for the routing table update. Opening a queue reveals
+    // which packet ids its unacknowledged messages use. The resumed connection cannot allocate packet ids until it
+    // knows them.
     this.#openGroup(filter)
     if (!pending) {
       if (isShared(filter)) void this.#services.routes.renewLimits(this.#owner, filter, options)
@@ -212,8 +212,8 @@ export class PersistentSubscriptions implements Subscriptions {
   /**
    * Adds a stored subscription to the routing table. Returns 0 on success, and otherwise the MQTT reason code.
    *
-   * On failure, the subscription is removed from the session. The exception is a temporary failure for a subscription
-   * that already existed. That one stays, and the client's next connection adds it to the routing table.
+   * A failure normally removes the subscription from the session. An existing subscription survives a temporary
+   * failure, and the client's next connection adds it to the routing table.
    */
   async #route(request: FilterRequest, fresh: boolean): Promise<number> {
     const { filter, options } = request
@@ -222,8 +222,8 @@ export class PersistentSubscriptions implements Subscriptions {
       this.#filters.set(filter, options)
       await this.#services.routes.add(this.#owner, filter, options)
       if (session.state === 'closed') await this.#assertSessionExists()
-      // The stored session lists this subscription as pending. Confirm it now that it is in the routing table. If
-      // retained messages must be sent first, `RetainedStream` confirms it afterwards.
+      // The subscription is now in the routing table, so clear its `pending` flag in the stored session. If retained
+      // messages must be sent first, `RetainedStream` clears the flag after sending them.
       if (options.qos === 0 || !getsRetained(request, fresh)) this.#services.inbox.confirm(this.#owner, [filter])
       this.#openGroup(filter)
       return 0
@@ -239,8 +239,8 @@ export class PersistentSubscriptions implements Subscriptions {
   }
 
   /**
-   * Throws if the stored session has ended. The cleanup of an ended session may have run before the new subscription
-   * was added to the routing table, which would leave it behind there.
+   * Throws if the stored session has ended. Call it after adding a subscription to the routing table. If the session
+   * ended meanwhile, its cleanup may have missed that subscription, so the caller must remove it.
    */
   async #assertSessionExists(): Promise<void> {
     const { inbox, incarnation } = this.#owner
@@ -300,8 +300,8 @@ export class PersistentSubscriptions implements Subscriptions {
   }
 
   /**
-   * Joins a shared subscription group again after its queue reported that this client is not a member. An UNSUBSCRIBE
-   * from an earlier connection may have been applied after the client subscribed again.
+   * Rejoins a shared subscription whose queue no longer lists this client as a member. That can happen when a delayed
+   * UNSUBSCRIBE from an earlier connection is applied after the new SUBSCRIBE.
    */
   #rejoin(filter: string): void {
     const { session } = this.#client
@@ -338,8 +338,8 @@ export class PersistentSubscriptions implements Subscriptions {
   #deliver(feed: Feed, entries: readonly FeedEntry[]): void {
     if (this.#client.session.state !== 'open') return
     const kept = this.#sender.withoutStaleRetained(feed, entries)
-    // Messages of shared subscriptions are not checked against the ACL here: a denied shared subscription is removed,
-    // and other members get its messages.
+    // Check the ACL only for the session's own queue. If the ACL denies a shared subscription, the client is removed
+    // from it instead, and other members get its messages.
     const allowed = feed === this.#feed ? withoutDenied(this.#client, this.#services.events, feed, kept) : kept
     this.#sender.outbound.deliverEntries(feed, allowed)
   }

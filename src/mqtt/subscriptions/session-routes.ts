@@ -36,8 +36,9 @@ const RETRIES_PENDING_MAX = 20_000
 const RETRY_MS = 1_000
 
 /**
- * When a tenant's settings change, this node updates the queue limits of each shared subscription once. This is the
- * maximum number of shared subscriptions that it remembers as already updated, per version of the settings.
+ * After a tenant's settings change, this node updates the queue limits of each shared subscription. It remembers which
+ * ones are done, to avoid repeating the work. This is the maximum number that it remembers for one version of the
+ * settings.
  */
 const LIMITED_MAX = 10_000
 
@@ -54,8 +55,8 @@ export class SessionRoutes {
   readonly #log: Logger
   #retriesPending = 0
   /**
-   * For each version of a tenant's settings, the shared subscription groups whose queue limits this node has already
-   * updated.
+   * The shared subscriptions whose queue limits this node has already updated from a tenant's settings. Keyed by the
+   * settings object, so that changed settings start with an empty set.
    */
   readonly #limited = new WeakMap<TenantSettings, Set<string>>()
 

@@ -176,8 +176,8 @@ class Entry {
   }
 
   /**
-   * Returns the quota that the command would exceed, or null. A message no larger than the one it replaces is always
-   * accepted.
+   * Returns the tenant quota (topics or bytes) that storing this retained message would exceed, or null. Replacing a
+   * message with one of the same size or smaller is always allowed.
    */
   #exceeded({ key, slot, topicsMax, bytesMax }: SetCommand, stored: Uint8Array | undefined) {
     const replaced = stored !== undefined && readSlot(stored).message ? slotBytes(key, stored) : 0

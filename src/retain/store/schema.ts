@@ -176,8 +176,8 @@ export function slotBytes(key: Uint8Array, value: Uint8Array): number {
 // Keys of the usage index, which holds a range's per-tenant counters and its expiry index.
 
 /**
- * Returns the key prefix under which a range stores its per-tenant quota counters and expiry index, or null if the
- * range is too narrow to contain these keys. Such a range has at most one topic.
+ * Returns the key prefix under which a range stores its per-tenant quota counters and expiry index. Returns null if the
+ * range's end key would cut through that prefix. Such a range is so narrow that it has at most one topic.
  */
 export function usageIndexStart(boundary: Bounds): Buffer | null {
   const start = boundary.start ?? NO_BYTES
@@ -188,8 +188,8 @@ export function usageIndexStart(boundary: Bounds): Buffer | null {
 }
 
 /**
- * Lets a scan of retained messages skip the quota counters and expiry index that each range stores among them. If `key`
- * is one of those records, returns the first key after them. Returns null for the key of a topic.
+ * A range stores its quota counters and expiry index between its retained messages, and scans must skip them. If `key`
+ * belongs to the counters or the index, returns the key at which to continue. Returns null if `key` belongs to a topic.
  */
 export function afterUsageIndex(key: Uint8Array): Buffer | null {
   const at = key.indexOf(INDEX)
@@ -200,9 +200,9 @@ export function afterUsageIndex(key: Uint8Array): Buffer | null {
 }
 
 /**
- * Returns a key near `key` at which a range of retained messages may be split, or null if there is none. A range also
- * stores its quota counters and expiry index under keys of its own. It must not be split among those keys, because the
- * left half would lose some of them.
+ * Returns a valid split key near `key` for a range of retained messages, or null if there is none. Besides messages, a
+ * range stores its quota counters and expiry index. A split among those records is invalid, because the left half would
+ * lose some of them.
  */
 export function cutNear(key: Uint8Array): Uint8Array | null {
   const at = key.indexOf(INDEX)
@@ -222,8 +222,8 @@ export function usageKey(indexStart: Uint8Array, tenant: Uint8Array): Buffer {
 }
 
 /**
- * Returns a key of the index that sorts retained messages by expiry time. `slotKey` is the storage key of the message's
- * topic. Without it, the result is the exclusive upper bound of the entries due before `deadlineMs`.
+ * Builds a key of the expiry index, which sorts retained messages by expiry time. `slotKey` is the storage key of the
+ * message's topic. Omit `slotKey` to get the end key for a scan of all messages that expire before `deadlineMs`.
  */
 export function timeKey(indexStart: Uint8Array, deadlineMs: number, slotKey: Uint8Array = NO_BYTES): Buffer {
   const key = Buffer.allocUnsafe(indexStart.length + 9 + slotKey.length)

@@ -77,8 +77,8 @@ export class ServiceConnection {
    */
   ready(path: string): Promise<void> {
     this.#handshake ??= this.#authenticate(path).catch((error: unknown) => {
-      // Retire the connection after a failed handshake, unless the other node runs an older release. Keeping that
-      // connection avoids probing the node's version on every call.
+      // After a failed handshake, stop using the connection. If the cause is that the peer runs an older release, keep
+      // the connection: it remembers that result, so later calls need not repeat the handshake.
       if (!(error instanceof LegacyNodeError)) this.retire()
       throw error
     })

@@ -11,7 +11,10 @@ const PROBE_MS = 300
 export class PortProbe {
   readonly #transport: LinkTransport
   readonly #clock: Clock
-  /** For each peer with a probe in flight, the callers that wait for the next probe. */
+  /**
+   * The callers that arrived while a probe of the peer's port was already in flight, by peer. That probe began too
+   * early for them, so they share the next one.
+   */
   readonly #queued = new Map<string, ((refused: boolean) => void)[]>()
 
   constructor(transport: LinkTransport, clock: Clock) {

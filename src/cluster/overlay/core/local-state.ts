@@ -69,9 +69,10 @@ export class LocalState implements Source {
   }
 
   /**
-   * Handles a peer that reports a higher version of this node's gossiped state than this node ever wrote. Such a peer
-   * would ignore this node's next updates. So this node raises its version above the reported one and forces a full
-   * resynchronization. Returns false if the reported version is not higher, or is too high for any peer to accept.
+   * Handles a peer that reports a version of this node's gossiped state that this node never wrote. The peer would
+   * ignore all updates up to that version. So this node jumps to a higher version and forces a full resynchronization.
+   *
+   * Returns false if the reported version is not ahead of ours, or is too high for any peer to accept.
    */
   refute(claimed: number): boolean {
     const { entries } = this

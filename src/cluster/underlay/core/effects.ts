@@ -105,9 +105,8 @@ export type BootstrapEvent =
   /** This node joined an existing cluster. */
   | { type: 'adopted'; clusterId: ClusterId; contact: Address }
   /**
-   * This node founded a cluster that is still empty, has found another cluster with the same name, and must join that
-   * one instead. The driver deletes the local cluster's data and replies with a `dissolved` input. The state machine
-   * sends nothing in between.
+   * This node must abandon the empty cluster that it founded, and join another cluster with the same name. The driver
+   * deletes the local cluster's data and replies with a `dissolved` input. Until then, the state machine sends nothing.
    */
   | { type: 'dissolve'; clusterId: ClusterId; into: ClusterId; contact: Address }
   /**

@@ -33,8 +33,8 @@ const CONTACTS_MAX = 64
 const NOTIFY_INTERVAL_MS = 1_000
 const REJOIN_SYNC_MS = 2_000
 /**
- * A pending state exchange (push/pull) blocks another one with the same address for this long. After that a new one is
- * allowed, because the first may have started during a partition and be stuck.
+ * How long to wait for a pending state exchange (push/pull) before starting another with the same address. The first
+ * may be stuck, for example if it began during a network partition.
  */
 const PUSH_PULL_RETRY_MS = 2_000
 const PUSH_PULL_HISTORY_MAX = 256
@@ -241,8 +241,8 @@ export class Swim {
   }
 
   /**
-   * Sends a member the claim that it is suspect or dead. The ack is ignored: the useful reply is an `alive` message
-   * with a higher incarnation.
+   * Tells a member that it is considered suspect or dead, so that it can refute this with an `alive` message and a
+   * higher incarnation. The notice travels with a ping, whose ack is ignored.
    */
   #sendAccusation(member: Member, address: Address, accusation: Accusation | null, now: number): void {
     if (accusation === null || now - member.notifiedAtMs < NOTIFY_INTERVAL_MS) return
@@ -338,8 +338,8 @@ export class Swim {
     if (replies.length > 0) this.outbox.send(from, ...replies)
     if (this.#leaving !== 'no') return
     const sender = this.#table.get(packet.sender)
-    // The packet proves that its sender is alive and reachable at `from`. If the member table says otherwise, start
-    // correcting it.
+    // The packet proves that its sender is alive at the address `from`. If our member table lacks the sender or has an
+    // outdated record of it, contact the sender to correct that.
     if (sender === undefined) this.#pushPullThrottled(from, now)
     else if (packet.generation !== sender.record.generation) this.#sendKnownRecord(sender, from, now)
     else if (sender.state !== 'alive')
@@ -347,9 +347,9 @@ export class Swim {
   }
 
   /**
-   * Handles a packet that has a known member's id but comes from a different process. Sends our record of that member
-   * to the process. A member that has restarted then replies with its newer record. A second node with the same id
-   * learns the first node's address from it.
+   * Handles a packet that uses a known member's id but comes from a different process, by replying with our record of
+   * that member. If the member has restarted, it responds with its newer record. If the sender is a second node with
+   * the same id, it learns the first node's address.
    */
   #sendKnownRecord(member: Member, address: Address, now: number): void {
     if (now - member.notifiedAtMs < NOTIFY_INTERVAL_MS) return
@@ -410,7 +410,7 @@ export class Swim {
       return null
     }
     const own = this.own.record
-    // Ignore a record about this node that this process announced itself and that gossip has merely echoed back.
+    // Ignore gossip that merely echoes this process's own earlier announcement.
     if (record.generation === own.generation && record.incarnation <= own.incarnation) return null
     if (record.generation !== own.generation) this.own.challenge(record.address, now)
     return this.#selfAccused(record.incarnation, by)

@@ -25,15 +25,15 @@ export type WatchRequest =
   | { type: 'watch'; name: string; connection: string }
   | { type: 'unwatch'; name: string; connection: string }
   /**
-   * Flow control: the leader sends queue entries up to this sequence number in full. For later entries it reports only
-   * the queue's last sequence number.
+   * Flow control for a watched session queue. The range leader may send the queue's entries up to sequence number
+   * `upTo`. Beyond that, it only reports the sequence number of the newest entry.
    */
   | { type: 'limit'; name: string; upTo: number }
   | ForwardedQos0
 
 /**
- * A QoS 0 message that is forwarded to the node where the session's client is believed to be connected. `hops` is the
- * number of times that the message was forwarded before.
+ * A QoS 0 message for a persistent session, forwarded to the node where its client is believed to be connected. `hops`
+ * counts how often the message was already forwarded.
  */
 export interface ForwardedQos0 {
   type: 'pass'
@@ -44,9 +44,11 @@ export interface ForwardedQos0 {
   retain: boolean
   subscriptionIds: readonly number[]
   /**
-   * `inbox` names the shared subscription member that gets the QoS 0 message. It is empty for an ordinary subscription.
-   * `after` is the sequence number of the queue entry that must be delivered before this message. Earlier releases
-   * cannot read this field, so it is sent only when the feature gate `qos0-order` is open.
+   * Where the QoS 0 message belongs in the client's message order. It is delivered after the queue entry with sequence
+   * number `after`. `inbox` names the receiving member of a shared subscription, and is empty for an ordinary
+   * subscription.
+   *
+   * Sent only when the feature gate `qos0-order` is open, because earlier releases cannot read it.
    */
   position?: { inbox: string; after: number }
 }

@@ -48,8 +48,8 @@ export interface RocksOptions {
   hangMs?: number
   clock?: Clock
   /**
-   * Values that many keys share are stored only once. Their garbage collection starts when this many bytes of them may
-   * be unreferenced. Default 64 MiB.
+   * A value that many keys share is stored only once. Garbage collection of shared values starts when up to this many
+   * bytes are no longer referenced. Default 64 MiB.
    */
   sharedSlackBytes?: number
   /**

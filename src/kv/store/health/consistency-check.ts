@@ -59,8 +59,8 @@ export class ConsistencyCheck {
   }
 
   /**
-   * Replaces a follower if two consecutive checks find that it lacks log entries that it had acknowledged. Its disk has
-   * lost data, possibly including its vote, so it could vote twice in one term.
+   * Replaces a follower that has lost log entries which it had acknowledged. Two consecutive checks must find the loss.
+   * Such a follower may also have lost its recorded vote, and could then vote twice in one term.
    */
   #checkForLostEntries({ id, group }: Replica, suspectedBefore: ReadonlySet<string>): void {
     for (const peer of group.peers()) {

@@ -14,9 +14,10 @@ interface InitializedReplica {
 }
 
 /**
- * Returns this node's replicas that are obsolete because their ranges were merged into the range `by`. A replica is
- * left out if its left neighbour on this node may still need its data to apply the merge. The needs of neighbours
- * listed in `replaced` are ignored.
+ * Returns this node's obsolete replicas: those whose ranges were merged into the range `by`.
+ *
+ * To apply a merge, the left range's replica needs the right range's data. A right replica is therefore not returned
+ * while its local left neighbour may still need it, unless that neighbour is listed in `replaced`.
  *
  * A merge is detected from the range descriptors alone. A range never changes its start key, and each split or merge
  * increases the version of the ranges involved. So a range no longer exists if another range with a higher version
@@ -38,9 +39,9 @@ export function absorbedBy<Local extends InitializedReplica>(
 }
 
 /**
- * Whether this store must keep its replica of a range that was merged into its left neighbour. The neighbour's local
- * replica needs that data until it has applied the merge. `start` is the merged range's first key. Neighbours listed in
- * `gone` are ignored.
+ * A range merge moves the right range's data into its left neighbour. Returns true if a local replica of that neighbour
+ * has yet to apply the merge, so the right replica must be kept. `start` is the right range's first key. Neighbours
+ * listed in `gone` are ignored.
  */
 export function isNeeded(
   replicas: Iterable<InitializedReplica>,
@@ -57,9 +58,9 @@ export function isNeeded(
 }
 
 /**
- * Whether the range descriptor `by` predates a split whose new range already has an uninitialized replica on this
- * store. Such a descriptor must not be used to initialize a replica. Replaying the split would recreate the new range's
- * replica and erase any Raft vote that it has cast.
+ * True if the range descriptor `by` is too old to initialize a replica from. That is the case if the range has split
+ * since, and this store already has an uninitialized replica of the split-off range. Replaying the split would recreate
+ * that replica and erase any Raft vote that it has cast.
  */
 export function isOutgrown(
   by: RangeDescriptor,

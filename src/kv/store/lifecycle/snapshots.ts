@@ -168,8 +168,8 @@ export class Snapshots {
   }
 
   /**
-   * Starts sending queued snapshots. Call this only while no write batch is in flight, so that the storage engine's
-   * state matches the persisted log index.
+   * Starts sending queued snapshots. Call this only while no write batch is in flight. Otherwise the data that a
+   * snapshot reads might not match the log index that it reports.
    */
   begin(): void {
     let free = SENDERS_MAX
@@ -205,8 +205,8 @@ export class Snapshots {
   #open(stream: number, { source, to, term }: Outgoing): SnapshotSender | null {
     const { engine, clock } = this.#options
     const snapshot = source.group.leads && source.group.term === term ? source.snapshot() : null
-    // The snapshot is read from disk, and must list the recipient as a member of the Raft group. If the state on disk
-    // is not that recent yet, report the snapshot as failed, so that Raft retries later.
+    // Snapshots are read from disk, where the Raft configuration may not include the recipient yet. In that case,
+    // report the snapshot as failed, so that Raft retries later.
     if (snapshot === null || !source.descriptor.replicas.some(({ replica }) => replica === to)) {
       source.group.step({ type: 'snapshot-report', id: to, arrived: false })
       return null
@@ -264,8 +264,8 @@ export class Snapshots {
     else if ('refused' in admission) answer({ type: 'cancel', stream, reason: admission.refused })
     if (admission === 'needless' || 'refused' in admission) return
     this.#incoming.set(name, { from, offer, admission })
-    // The snapshot replaces an existing replica. Add its first writes to the current write batch, so that they directly
-    // follow that replica's last writes.
+    // The snapshot replaces an existing replica. Start installing it in the current write batch, so that no other write
+    // comes between the old replica's last writes and the install.
     this.#write(name, this.#incoming.get(name)!, this.#options.clock.monotonic(), writeBatch)
   }
 

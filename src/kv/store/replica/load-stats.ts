@@ -25,8 +25,8 @@ export class LoadStats {
   #cached: { bounds: Bounds; middle: Uint8Array | null } | null = null
 
   /**
-   * Counts accepted commands and samples their keys. `keys` has one key per command, or is empty for the range's
-   * internal commands.
+   * Records `count` accepted commands, and samples their keys to find a split point for a busy range. `keys` has one
+   * key per command. It is empty for internal commands.
    */
   noteCommands(count: number, keys: readonly Uint8Array[]): void {
     this.commands += count

@@ -61,8 +61,8 @@ export class RangeLog implements LogStorage {
   #settled = { index: 0, term: 0 }
   #state: HardState
   /**
-   * True if the range has other replicas. Log entries then stay cached until the results of applying them are on disk.
-   * If false, each entry is evicted from the cache when it is first read.
+   * Selects when log entries leave the cache. True for a range with several replicas: an entry is evicted once the
+   * results of applying it are on disk. False for a range with one replica: an entry is evicted when it is first read.
    */
   cached = false
 
@@ -176,9 +176,9 @@ export class RangeLog implements LogStorage {
   }
 
   /**
-   * Called once the Raft log entries up to `index` are applied and their results are stored. Evicts them from the
-   * cache, because a cached entry keeps its whole network buffer in memory. Those that were never written to disk are
-   * also dropped from the log.
+   * Frees memory once the results of applying the Raft log up to `index` are on disk. Evicts those entries from the
+   * cache, because each keeps a whole network buffer alive. Entries that existed only in memory are also removed from
+   * the log.
    */
   resultsPersisted(index: number): void {
     if (this.cached) this.#evictUpTo(index)
@@ -305,8 +305,8 @@ export class RangeLog implements LogStorage {
   #addToCache(entry: Entry): void {
     this.#cache.push(entry)
     this.#cacheBytes += entryBytes(entry)
-    // Evict the oldest entries while the cache is too large. A range with a single replica skips this, because its
-    // cache may hold the only copy of an unapplied log entry (see `settle`).
+    // Evict the oldest entries while the cache is too large. A range with a single replica must not evict here: it may
+    // keep unapplied entries only in this cache, and not on disk (see `settle`).
     while (this.cached && this.#cacheBytes > CACHE_BYTES_MAX && this.#cache.length > 1) {
       this.#cacheBytes -= entryBytes(this.#cache.shift()!)
     }

@@ -69,8 +69,8 @@ export class Stream implements Transport {
   readonly #released: () => void
   #windowBytes = WINDOW_BYTES
   /**
-   * Bytes that were passed to the reader but not yet reported in a CREDIT frame, which lets the other side send that
-   * much again.
+   * Flow control: the bytes that were delivered to the reader since the last CREDIT frame. The next CREDIT frame allows
+   * the sending process to send this many more bytes.
    */
   #uncreditedBytes = 0
   readonly #unsent = new Fifo<Buffer>()

@@ -332,8 +332,8 @@ export class Acceptor {
 
   #flush(session: Session, nowMs: number): void {
     const connection = session.connection
-    // Flow control: let the peer send more requests only while there is buffer space for the responses. The dialling
-    // side must not withhold credit in the same way, or the two sides could deadlock.
+    // Flow control: grant the peer credit for more requests only while the buffer for responses is at most half full.
+    // Only the accepting node withholds credit like this. If both nodes did, they could deadlock.
     session.flow.granting = session.flow.bufferedBytes * 2 <= this.#options.links[session.kind].bufferBytesMax
     if (connection === null) return
     const writes: Buffer[] = []

@@ -261,9 +261,9 @@ export class Initiator {
   }
 
   /**
-   * Replies to the peer's handshake challenge with this node's proof of identity. The challenge is not authenticated
-   * yet and could be forged. It may therefore affect which link session this node offers, but must never make this node
-   * discard state.
+   * Replies to the peer's handshake challenge with this node's proof of identity. The challenge could be forged,
+   * because the peer is not authenticated yet. So this method only chooses the link session to propose, and must not
+   * discard any state.
    */
   #onChallenge(challenge: ChallengePacket, bytes: Buffer, nowMs: number): void {
     const known = this.#peerIncarnation
@@ -386,8 +386,8 @@ export class Initiator {
   }
 
   /**
-   * Discards the link session as soon as the peer is known to have restarted. Discarding it only at the next handshake
-   * would also drop the frames queued until then, which are meant for the peer's new process.
+   * Starts a new link session as soon as the peer is known to have restarted. Frames queued from now on are meant for
+   * the peer's new process. They would be lost if the old session were discarded only at the next handshake.
    */
   #restarted(lastIncarnation: number, nowMs: number): void {
     if (this.#peerIncarnation === null || this.#peerIncarnation > lastIncarnation) return

@@ -83,9 +83,9 @@ export interface Terms {
    */
   credit: number
   /**
-   * Used in the handshake to agree on whether an RPC session survives a reconnect. From the connecting node, true means
-   * that the session was accepted on an earlier connection. From the accepting node, true means that the session is
-   * resumed or created, and false that it was lost.
+   * Lets the two nodes agree whether an RPC session survives a reconnect. The connecting node sends true if the session
+   * was accepted on an earlier connection. The accepting node replies true if it resumed or created the session, and
+   * false if it has lost the session.
    */
   established: boolean
   /** The wall clock of the node that opened the connection, in ms since 1970, or 0 if not sent. */
