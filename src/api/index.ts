@@ -120,8 +120,8 @@ function addProbes(server: FastifyInstance, { health }: ApiOptions, exposition: 
   server.get('/healthz', guarded('anybody'), () => ({ status: 'ok' }))
   server.get('/readyz', guarded('anybody'), ({ query }, reply) => {
     const current = health()
-    // A draining node can respond 404, the only status on which HAProxy (`disable-on-404`) sends no new clients but
-    // keeps existing connections open.
+    // While draining, the readiness probe responds 404 if the query asks for it (`draining=404`). That is the only
+    // status on which HAProxy (`disable-on-404`) stops sending new clients but keeps existing connections open.
     const keepsClients = current.draining === true && (query as { draining?: unknown }).draining === '404'
     return reply.code(current.ready ? 200 : keepsClients ? 404 : 503).send(current)
   })

@@ -111,8 +111,9 @@ function addRoute(server: FastifyInstance, route: ApiRoute, streams: Streams): v
 }
 
 /**
- * Browsers and most HTTP libraries remove the path segments `.` and `..`, even percent-encoded, though they are valid names.
- * So a path parameter may be `-`, with its value in the query: `/sessions/-?client=..`.
+ * Lets a request pass a path parameter in the query instead, as in `/sessions/-?client=..`, where `-` is a placeholder.
+ * This is needed for the valid names `.` and `..`. Browsers and most HTTP libraries remove them from a path, even if
+ * they are percent-encoded.
  */
 function takeParamsFromQuery(request: FastifyRequest): void {
   const params = request.params as Record<string, string>

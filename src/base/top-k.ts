@@ -47,8 +47,8 @@ export class TopKStrings {
   readonly #limit: number
   #kept: string[] = []
   /**
-   * Tests whether a string cannot be among the k smallest. It compares with the k-th smallest string found when the
-   * buffer was last trimmed.
+   * Returns true for a string that is too large to be among the k smallest. The threshold is the k-th smallest string
+   * at the time when the buffer was last trimmed.
    */
   #isPastLimit: (text: string) => boolean = () => false
   #hasMore = false

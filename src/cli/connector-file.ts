@@ -22,8 +22,10 @@ export async function readDefinition(file: string, name: string): Promise<Mappin
 }
 
 /**
- * Finds a definition in a file and expands its `${...}` references. The file holds the definition itself, an entry
- * `NAME:` with or without `connectors:` above it, or the output of `flockmq connectors show --json`.
+ * Finds a connector's definition in a file and expands its `${...}` references. The file may hold:
+ * - the definition itself;
+ * - the definition under the key `NAME`, or under `connectors` and then `NAME`;
+ * - the output of `flockmq connectors show --json`.
  */
 export function parseDefinition(text: string, source: string, name: string, environment: Environment): Mapping {
   const file = parseConfigText(text, source)
@@ -36,7 +38,10 @@ export function parseDefinition(text: string, source: string, name: string, envi
   throw new CommandError(EXIT.usage, `${source}: no connector definition found; expected ${expected}`)
 }
 
-/** Maximum nesting of a definition. It also ends a YAML alias that refers to itself. */
+/**
+ * Maximum nesting depth of a connector definition. The limit also stops the endless recursion of a YAML alias that
+ * refers to itself.
+ */
 const DEPTH_MAX = 16
 
 function expand(value: unknown, path: string[], file: ConfigFile, environment: Environment): unknown {

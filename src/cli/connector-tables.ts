@@ -63,7 +63,7 @@ export function formatConnector(connector: ConnectorDetail, nowMs: number): stri
   return `${summary}\n${table}\n${formatDefinition(connector)}`
 }
 
-/** Formats a definition as YAML, without the keys that are not set. */
+/** Formats a connector's definition as YAML, omitting the keys that are not set. */
 function formatDefinition({ definition }: ConnectorInfo): string {
   return stringify(definition, (_key, value) => value ?? undefined, { lineWidth: 0 })
 }

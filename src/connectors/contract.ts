@@ -111,7 +111,7 @@ export interface SendLimits {
   messagesMax: number
   /** Maximum payload bytes in one batch. A larger message is sent alone. */
   bytesMax: number
-  /** Maximum concurrent `send` calls. Above 1, the driver must keep their order. */
+  /** Maximum concurrent `send` calls. If it is above 1, the driver must send the batches in the order of the calls. */
   batchesMax: number
 }
 
@@ -154,7 +154,7 @@ export interface PartitionQueue {
    * Rejects once the queue is closed or lost.
    */
   read(messagesMax: number, bytesMax: number): Promise<OutboundMessage[]>
-  /** Removes the oldest `count` messages that were read and are not yet acknowledged. */
+  /** Acknowledges the next `count` messages in the order in which they were read, which removes them from the queue. */
   acknowledge(count: number): void
   /** Counts a message as dropped because it expired before it could be sent. It must still be acknowledged. */
   reportExpired(message: Message): void
@@ -163,7 +163,10 @@ export interface PartitionQueue {
 }
 
 export interface ConnectorQueues {
-  /** Creates or updates the queues and their routes, and resolves once the routes are in effect. Idempotent. */
+  /**
+   * Creates or updates a connector's queues and the subscription routes that fill them. Resolves once the routes are in
+   * effect. Idempotent.
+   */
   ensure(connector: Connector): Promise<void>
   /** Deletes the queues, with their messages and routes. Idempotent. */
   remove(connector: Connector): Promise<void>
@@ -172,7 +175,10 @@ export interface ConnectorQueues {
    * called at most once, if this caller's access is revoked in turn.
    */
   open(connector: Connector, partition: number, lost: (error: Error) => void): Promise<PartitionQueue>
-  /** Reads a partition's backlog. Works on any node, also while no node has the queue open. */
+  /**
+   * Returns the backlog of unsent messages in one of a connector's queues. Works on any node, even if no node has the
+   * queue open.
+   */
   backlog(connector: Connector, partition: number): Promise<Backlog>
   /**
    * Publishes a message in this cluster on behalf of a connector: one received from the remote system, or a dead
@@ -201,8 +207,8 @@ export interface PartitionStatus {
 }
 
 /**
- * Moves the messages of one connector partition to and from the remote system until it is stopped. It retries every
- * failure with backoff, including the loss of its ownership of the queue.
+ * Moves messages between one of a connector's queues (a partition) and the remote system, until it is stopped. After
+ * any failure it retries with backoff, even if another owner has taken over the queue.
  */
 export interface PartitionRunner {
   status(): PartitionStatus

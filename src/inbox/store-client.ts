@@ -102,7 +102,10 @@ const WILL_POLL_MS_MAX = 250
 
 const NO_LEASES: LeaseWatch = { untilMs: Number.POSITIVE_INFINITY, check: () => {} }
 
-/** Maximum queries per page of a session listing. Each query scans a bounded number of sessions. */
+/**
+ * Maximum number of range queries used to fill one page of a session listing. Each query scans a bounded number of
+ * sessions.
+ */
 const LIST_QUERIES_MAX = 20
 
 /**
@@ -405,8 +408,9 @@ export class InboxStoreClient implements Inbox {
   openTransient(group: GroupKey, id: string, options: FeedOptions, sink: FeedSink): Feed {
     const owner: SessionHandle = { tenant: group.tenant, inbox: transientMember(id), incarnation: 0, connection: id }
     const key = inboxStart(group.tenant, groupInbox(group))
-    // A clean session has no unacknowledged messages to resume, and so no packet ids to reserve first. Unlike in a
-    // persistent session, this shared subscription can therefore start without waiting for the connection's other ones.
+    // A persistent session must first reserve the packet ids of the unacknowledged messages in all its shared
+    // subscriptions. A clean session has no such messages to resume. So this subscription can start delivering without
+    // waiting for the connection's other ones.
     return this.#openMember(key, { owner, options, sink, gate: new PacketIdBarrier(owner) })
   }
 
@@ -482,8 +486,8 @@ export class InboxStoreClient implements Inbox {
   }
 
   async renewed(incarnation: number): Promise<void> {
-    // This node lost its lease, so its clean-session clients were removed from their shared subscriptions. They are
-    // still connected, so notify each connection of the removal.
+    // When this node lost its lease, its clean sessions were removed from their shared subscriptions. Those clients are
+    // still connected, so notify their connections of the removal.
     for (const feed of [...this.#observer.groups.values()].flat()) if (isTransientMember(feed)) feed.lost('removed')
     await this.#publisher?.renewed(incarnation)
   }

@@ -195,8 +195,8 @@ export interface BalancerPlugin {
     address: string
   }): { permanent: boolean; reference: string | null } | null
   /**
-   * Returns true if this plugin decides where the tenant's clients connect. The broker then does not move them to even
-   * out connections between nodes. If it is absent, this is false for all tenants.
+   * Returns true if this plugin decides where the tenant's clients connect. The broker then does not move those clients
+   * to even out connections between nodes. If the method is absent, the broker may move any tenant's clients.
    */
   places?(tenant: TenantId): boolean
 }

@@ -28,9 +28,9 @@ export class RetainObserver implements RangeObserver<UsageUpdate> {
   }
 
   /**
-   * After a split, starts tracking the retained message usage of the new range. The original range recounts its
-   * messages and reports its totals later. If the original range is now too narrow to store usage counters, its
-   * tracking stops.
+   * Handles a range split by starting to track the new range's retained message usage. The original range recounts its
+   * messages and reports its totals later. If its key span no longer has room for the keys of the usage counters, it is
+   * no longer tracked.
    */
   split(parent: RangeDescriptor, child: RangeDescriptor, reader: Reader): void {
     if (usageIndexStart(parent) === null) this.closed(parent)

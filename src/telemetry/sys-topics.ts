@@ -94,8 +94,8 @@ export class SysTopics {
   }
 
   /**
-   * Returns a counter's increase since the previous sample. A restarted node counts from 0, and a node without a
-   * previous sample adds nothing.
+   * Returns how much a counter has grown since the previous sample, summed over all nodes. If a node has restarted, its
+   * counter is taken to have started at 0. Nodes without a previous sample are skipped.
    */
   #increase(stats: ReadonlyMap<string, NodeStats>, name: keyof NodeStats): number {
     let increase = 0

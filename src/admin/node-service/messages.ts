@@ -86,7 +86,10 @@ export function operationToProto(range: string, operation: RangeOperation): Part
   }
 }
 
-/** @param resolve returns the id of a node that the request names. By default, the request holds ids. */
+/**
+ * @param resolve converts a node name in the request to a node id. The default assumes that the request already holds
+ * ids.
+ */
 export function operationFromProto(
   { split, transfer, move, merge }: proto.ChangeRangeRequest,
   resolve: (node: string) => NodeId = (node) => node as NodeId,

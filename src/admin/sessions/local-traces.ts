@@ -28,7 +28,7 @@ interface Running {
   stop(): void
 }
 
-/** One node's response to a trace read. */
+/** One node's response to a request for the events that it has recorded for a trace. */
 interface NodeEvents {
   /** The trace's definition, or null if the node does not know the trace. */
   info: TraceInfo | null
@@ -44,7 +44,10 @@ export const TRACE_SECONDS_MAX = 3_600
 /** How long the recorded events of a client trace remain readable after the trace ends, in ms. */
 const KEPT_MS = 300_000
 
-/** Runs this node's part of each trace, and limits their number and lifetime. */
+/**
+ * Records events on this node for each trace that an operator has started. It limits the number of traces and their
+ * lifetime.
+ */
 export class LocalTraces {
   readonly #options: LocalTracesOptions
   readonly #running = new Map<string, Running>()
@@ -53,7 +56,7 @@ export class LocalTraces {
     this.#options = options
   }
 
-  /** Starts recording. Returns false if the node already has the trace. */
+  /** Starts recording events for a trace. Returns false if this node already has a trace with that id. */
   begin(owner: TenantId, info: TraceInfo): boolean {
     const { sessions, events, clock } = this.#options
     const { id, client, topic, address, until } = info
@@ -82,8 +85,8 @@ export class LocalTraces {
   }
 
   /**
-   * Makes room for a new trace of the tenant `owner`, at the expense of the tenant with the most traces. Deletes that
-   * tenant's trace with the earliest end time. Returns false and deletes nothing if that tenant is `owner`.
+   * Deletes one trace to make room for a new trace of the tenant `owner`. It picks the tenant with the most traces, and
+   * deletes the one that ends first. Returns false and deletes nothing if `owner` itself has the most traces.
    */
   #evictFor(owner: TenantId): boolean {
     const owners = [...this.#running.values()].map(({ tenant }) => tenant)

@@ -8,7 +8,10 @@ const TYPE = { enum: ['mqtt', 'kafka', 'http'] }
 
 export const NAME = field('string', 'Unique within the tenant: 1 to 64 letters, digits, _ and -.')
 
-/** The values are validated by the code that reads the configuration file, so that both accept the same definitions. */
+/**
+ * The schema of a connector definition. It leaves validation of the values to the configuration file's parser, so that
+ * the API and the file accept the same definitions.
+ */
 export const DEFINITION: Schema = {
   type: 'object',
   description:

@@ -32,9 +32,10 @@ export class UnderlayDriver extends UnderlayLoop implements MetricSource {
   }
 
   /**
-   * Binds the sockets and starts discovery. It does not wait for a cluster: watch `cluster` and the notices for that.
-   * @param prepare runs after the new incarnation has been persisted and before it is announced; returns the initial
-   * metadata, which replaces that of the options
+   * Binds the sockets and starts looking for other nodes. It does not wait for a cluster to form. To learn when one
+   * has, watch `cluster` and the emitted notices.
+   * @param prepare runs after the new incarnation has been persisted and before it is announced. It returns the node's
+   * initial gossip metadata, which replaces the metadata in the options.
    */
   async start(prepare?: (incarnation: number) => Promise<Metadata>): Promise<void> {
     assert(this.core === null, 'The underlay can only be started once')
@@ -87,7 +88,10 @@ export class UnderlayDriver extends UnderlayLoop implements MetricSource {
     if (this.core !== null) collectUnderlay(this.core, this.#counters, sink)
   }
 
-  /** Throws if this data directory is a copy of one that a running member uses. */
+  /**
+   * Throws if a running cluster member has this node's id, which means that this data directory is a copy of that
+   * member's.
+   */
   async #refuseDuplicate(saved: SavedState, seeds: readonly Endpoint[], ip: string, keyring: Keyring): Promise<void> {
     if (saved.cluster === null || saved.peers.length + seeds.length === 0) return
     const { clusterName, hostId, clock, random, port } = this.#options

@@ -140,7 +140,10 @@ export class HashIndex {
     for (let i = 0; i < 2 * BUCKETS_PER_RECORD && this.#buckets > wanted; i++) this.#merge()
   }
 
-  /** Adds one bucket and rehashes the records of the bucket that it splits from. */
+  /**
+   * Grows the hash table by one bucket, by splitting the records of an existing bucket between the two (linear
+   * hashing).
+   */
   #split(): void {
     const added = this.#buckets++
     if (added > this.#mask) this.#mask = this.#mask * 2 + 1

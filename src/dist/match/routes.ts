@@ -18,8 +18,9 @@ const NAME = 1
  */
 const KIND = 2
 /**
- * Field of a subscription route record. For a persistent session it holds the packed subscription options, and for a
- * node the number of shared group members on that node.
+ * Position of a subscription route record's field whose meaning depends on the receiver. For a persistent session, the
+ * field holds the packed subscription options. For a node, it holds the number of shared subscription members on that
+ * node.
  */
 const DETAIL = 3
 const INCARNATION_HIGH = 4
@@ -157,8 +158,8 @@ export class RouteLists {
   }
 
   /**
-   * Returns a number that identifies the route's shared subscription group (its name and whether it is ordered), for as
-   * long as the group has routes.
+   * Returns a numeric key for the route's shared subscription group, derived from the group's name and whether it is
+   * ordered. The key is stable as long as the group has routes.
    */
   groupKey(id: number): number {
     const kind = this.#records.get(id, KIND)
@@ -213,8 +214,8 @@ function hashOf(list: number, name: number, kind: number): number {
 }
 
 /**
- * Whether the result of a subscription lookup includes the route's version (its incarnation) for this kind of receiver.
- * It does for persistent sessions and plugins, but not for nodes.
+ * Whether a subscription lookup also returns the route's version number (incarnation) for this kind of receiver. True
+ * for persistent sessions and plugins, false for nodes.
  */
 function carriesIncarnation(kind: number): boolean {
   return kind === KIND_INBOX || kind === KIND_GROUP_INBOX || kind === KIND_PLUGIN

@@ -38,8 +38,9 @@ interface OpenRange {
   descriptor: RangeDescriptor
   reader: Reader
   /**
-   * Used to detect deleted subscription routes. Each load of the range from storage gets a higher number, which is
-   * recorded on every route that the load finds. A route of this range with a lower number no longer exists in storage.
+   * The number of the latest load of this range from storage. Each load gets a higher number and marks every
+   * subscription route that it finds with that number. A route in memory that still has a lower number has been deleted
+   * from storage.
    */
   stamp: number
   /** The storage key at which loading the range's routes continues, or null once all are loaded. */

@@ -31,16 +31,19 @@ export interface RouteQueryResult {
 
 export type RouteCoprocessor = Coprocessor<RouteCommand, RouteOutcome, RouteQuery, RouteQueryResult, RouteChange>
 
-/** The size limit of one page of routes. The route that exceeds the limit is the last one in the page. */
+/**
+ * Size limit in bytes for one page of subscription routes. A page ends with the first route that takes it over the
+ * limit.
+ */
 const ANSWER_BYTES_MAX = 256 * 1024
 
 /**
- * The state machine of a `dist` range, which stores subscription routes. Each route and command carries a version
- * number (incarnation), which alone resolves conflicts.
+ * The state machine of a `dist` range, which stores subscription routes. Each route and each command carries a version
+ * number (incarnation). Conflicts are resolved by that number alone.
  *
  * An add or remove takes effect only if its incarnation is at least that of the stored route. A remove leaves no
- * tombstone. Commands are therefore idempotent, and the commands of a route's old and new owner may be applied in any
- * order.
+ * tombstone. Commands are therefore idempotent. When a route changes owner, the commands of the old and the new owner
+ * may be applied in any order.
  */
 export const routeCoprocessor: RouteCoprocessor = {
   service: 'dist',

@@ -3,7 +3,7 @@ import type { Command, InboxQueryResult, Query, Response } from '../store/comman
 
 export type InboxRanges = RangeClient<Command, Response, Query, InboxQueryResult>
 
-/** A part of queued-message delivery that delays its Raft writes in order to batch them. */
+/** A component that delays its writes to stored message queues, so that it can propose them to Raft in batches. */
 export interface DelayedWriter {
   /** Proposes to Raft the queue writes that were delayed for batching. Called by the delivery scheduler's timer. */
   tick(): void

@@ -72,8 +72,8 @@ export class AttachedSessions {
   }
 
   /**
-   * Suspends the reads and writes of each connection for whose session key `isSuspended` returns true, and resumes all
-   * other connections.
+   * Calls `isSuspended` with each connection's session key. Suspends the connection's reads and writes if the result is
+   * true, and resumes them otherwise.
    */
   suspendWhere(isSuspended: (key: Uint8Array) => boolean): void {
     for (const owner of this.#here.values()) {

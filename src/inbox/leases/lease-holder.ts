@@ -31,8 +31,8 @@ interface LastGrant {
 }
 
 /**
- * Requests to renew this node's lease from a range go only to the store that granted the previous one. If it grants
- * none for this many ms, they go to all voters of the range.
+ * This node normally sends a lease renewal only to the store that granted the previous lease. After this many ms
+ * without a grant, it sends the renewal to all voters of the range.
  */
 const LAST_GRANT_MS = 750
 /**
@@ -56,8 +56,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   /** Number of times that this node learned that the cluster had treated it as failed (fenced it). */
   fenced = 0
   /**
-   * Number of range splits and merges after which this node could not prove that it still owned its suspended clients'
-   * sessions, and disconnected them.
+   * How often this node disconnected suspended clients because range splits or merges left it unable to prove that it
+   * still owned their sessions.
    */
   discontinuities = 0
   readonly owners = new AttachedSessions()
@@ -73,8 +73,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   #spans: readonly RangeDescriptor[] = []
   readonly #lastGrants = new Map<string, LastGrant>()
   /**
-   * The incarnation of this node that each range has registered, by range id. Null while the registration (the `enter`
-   * command) is in flight.
+   * This node registers its incarnation with each session range, using the `enter` command. This map holds the
+   * registered incarnation by range id, or null while the command is in flight.
    */
   readonly #entered = new Map<string, number | null>()
   /**
@@ -83,9 +83,9 @@ export class InboxLeaseHolder implements LeaseWatch {
    */
   #suspended: readonly RangeDescriptor[] | null = null
   /**
-   * Session ranges that were split or merged while this node's lease on them was overdue, as they were before the
-   * change. Clients with sessions in these ranges stay suspended until the range that kept the old id grants a new
-   * lease.
+   * The old descriptors of session ranges that were split or merged while this node's lease on them was overdue.
+   * Clients with sessions in these key spans are suspended. They resume when the range that kept the old id grants a
+   * new lease.
    */
   #unconfirmed: RangeDescriptor[] = []
   #waiting: { key: Uint8Array; done: () => void }[] = []
@@ -169,8 +169,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Handles a range's response that it treats this node's incarnation as failed (fenced), so that the node may no
-   * longer serve its sessions.
+   * Called when a range responds that it has fenced this node's incarnation, that is, treats it as failed. The node may
+   * then no longer serve its sessions, and continues under a new incarnation.
    */
   isFenced(incarnation: number): void {
     if (incarnation !== this.incarnation || this.#machine.state === 'fenced') return
@@ -179,8 +179,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Immediately requests all of this node's leases that are overdue for renewal, because a range with a replica on this
-   * node may have a new leader.
+   * Called when a range with a replica on this node may have a new leader. Immediately requests renewal of every
+   * overdue lease of this node.
    */
   onLeaderChange(): void {
     const nowMs = this.#nowMs()
@@ -238,7 +238,10 @@ export class InboxLeaseHolder implements LeaseWatch {
     return this.#options.ports.lonely() || nowMs < this.#machine.activeUntilMs(range)
   }
 
-  /** Suspends and resumes connections by the state of their leases, and sets the time of the next check. */
+  /**
+   * Suspends the connections whose session lease is overdue, and resumes the others. Also sets the time of the next
+   * check.
+   */
   #updateSuspended(): void {
     const nowMs = this.#nowMs()
     let untilMs = this.#machine.endsMs()
@@ -260,12 +263,12 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Handles ranges that were split or merged while this node's lease on their sessions was overdue. The clients of
-   * those sessions are suspended, and may resume only if the old range did not revoke this node's right to serve them.
+   * Handles session ranges that were split or merged while this node's lease on them was overdue. The affected clients
+   * are suspended. They may resume only if the old range has not fenced this node (revoked its right to serve them).
    *
-   * Only the left-hand range of a split or merge remembers such a revocation. So after one split or merge, the clients
-   * wait until the left-hand range grants a lease. After several, this node cannot rule out a revocation, and
-   * disconnects the clients.
+   * After a split or merge, only the left-hand range remembers a fence. If there was just one such change, the clients
+   * wait until that range grants a lease. If there were several, a fence cannot be ruled out, so the clients are
+   * disconnected.
    */
   #carryOver(before: readonly RangeDescriptor[], after: readonly RangeDescriptor[]): void {
     const nowMs = this.#nowMs()
@@ -349,8 +352,8 @@ export class InboxLeaseHolder implements LeaseWatch {
       const known = before.find(({ id }) => id === span.id)
       if (known?.epoch.version === span.epoch.version) continue
       changed = true
-      // A range created by a split inherits this node's lease from the original range, which was granted before the
-      // split and so covers the new range's keys.
+      // After a split, this node's lease on the original range also applies to the new range. That lease was granted
+      // before the split, so it covers the keys of both.
       const from = known === undefined ? parentOf(span, before) : null
       this.#machine.enter(span.id, span.epoch.version, from)
     }

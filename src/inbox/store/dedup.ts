@@ -5,8 +5,8 @@ import { after, PART_MARKS, partStart, textKey } from './schema.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
 /**
- * How many sequence numbers of a publisher's recent messages are kept for deduplication, if the publisher does not
- * report which ones it will never resend.
+ * Deduplication keeps this many of a publisher's most recent sequence numbers. This limit applies to publishers that do
+ * not report which messages they will never resend.
  */
 const SEEN_MAX = 1_024
 /**

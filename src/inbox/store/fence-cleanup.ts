@@ -47,8 +47,8 @@ function detachFenced(txn: InboxTxn, key: Uint8Array, node: string, fenced: numb
   }
   const session = inbox.session.get()
   if (!session?.attached || session.node !== node || session.nodeIncarnation > fenced) return false
-  // The node lost its lease without reporting which queued messages it had sent to the client. Assume that it sent all
-  // that it could have, so that they are resent with the DUP flag.
+  // The node lost its lease without reporting which queued messages it had sent to the client. Treat all of them as
+  // possibly sent, so that they carry the DUP flag when they are delivered again.
   detachSession(txn, inbox, session, { expirySeconds: null, moment: 'abandoned', sentUpTo: Number.MAX_SAFE_INTEGER })
   return true
 }

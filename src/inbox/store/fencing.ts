@@ -29,13 +29,13 @@ export interface NodeRecord {
    */
   fenced: number
   /**
-   * Progress of the scan that detaches the sessions of a node treated as failed: all sessions before this key have been
-   * processed. Null when the scan is complete.
+   * When a node is treated as failed, a scan detaches its sessions in key order. This is the key at which that scan
+   * continues, or null once the scan is complete.
    */
   swept: Uint8Array | null
   /**
-   * True while the subscription routes of the node's fenced incarnations still have to be removed. Only the first range
-   * of the key space removes them, on behalf of all ranges.
+   * True while subscription routes left by the node's fenced incarnations (those treated as failed) still have to be
+   * removed. Only the session range with the lowest keys does this cleanup, on behalf of all ranges.
    */
   owesRoutes: boolean
 }
@@ -107,8 +107,8 @@ export function routed(txn: InboxTxn, { node, incarnation }: NodeCommand): Respo
 }
 
 /**
- * Records that a node holds sessions in this range. Called when the scan that rebuilds the timer index finds a session
- * or group member connected to that node.
+ * Records that a node holds sessions in this range. A range scans its sessions when it rebuilds its index of timers, as
+ * after a split. The scan calls this for each session or shared subscription member that is connected to a node.
  */
 export function recordHolder(txn: InboxTxn, node: string, incarnation: number): void {
   const record = readNode(txn, node)
@@ -125,8 +125,8 @@ export function recordHolder(txn: InboxTxn, node: string, incarnation: number): 
 }
 
 /**
- * Returns the writes that, when two ranges merge, combine their records of which node incarnations may hold sessions
- * into the left-hand range.
+ * Each range records which node incarnations may hold its sessions. When two ranges merge, this function returns the
+ * writes that combine both sets of records in the left-hand range.
  */
 export function mergeNodes(
   reader: Reader,
@@ -192,8 +192,8 @@ function keyOf(txn: InboxTxn, node: string): Uint8Array {
 }
 
 /**
- * Each range keeps a record of which incarnations of a node may hold sessions. Returns true if an earlier command in
- * the current batch has changed the record of `node`.
+ * Returns true if an earlier command in the current batch has changed the record of `node`. That record says which of
+ * the node's incarnations may hold sessions in this range.
  */
 export function isChanging(txn: InboxTxn, node: string): boolean {
   return txn.hasWritten(keyOf(txn, node))

@@ -105,8 +105,8 @@ export class InboxState {
   /** True if this is the queue of a connector's partition. */
   readonly isConnector: boolean
   /**
-   * A lower bound on the sequence numbers of the shared subscription's queue entries that were taken back from a member
-   * and await reassignment. Later commands in the same batch start their scan here.
+   * A shared subscription reassigns queued messages that it has taken back from a group member. No such message has a
+   * sequence number below this value. Later commands in the same batch therefore start their search here.
    */
   returnedFrom = 0
   /**
@@ -201,7 +201,7 @@ export class InboxTxn {
   readonly context: MutateContext
   readonly effects: Effect[] = []
   readonly cache = new EntryCache()
-  /** The usage counters of the tenant whose stored session was accessed last through {@link inbox}. */
+  /** The usage counters of the current tenant. That is the tenant of the session that {@link inbox} returned last. */
   count = noCount('' as TenantId)
   readonly #uncounted = this.count
   /** The storage key prefix of the tenant whose session was accessed last in this transaction. */
@@ -212,8 +212,8 @@ export class InboxTxn {
   /** Keys written with `put` or `delete` in this batch (null means deleted). */
   readonly #plain = new Map<string, Uint8Array | null>()
   /**
-   * The keys put in this batch, grouped by everything except the trailing sequence number, so that scans find them
-   * quickly.
+   * An index of the keys written in this batch, for fast scans. Keys are grouped by their prefix, which is the key
+   * without its trailing sequence number.
    */
   readonly #byPrefix = new Map<string, Map<string, { key: Uint8Array; value: Uint8Array }>>()
 

@@ -5,7 +5,7 @@ import { firingKey } from './schema.ts'
 import { arm, disarm } from './timers.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
-/** The event that forces a decision about a will message: something happened to its connection or its session. */
+/** The events of a connection or session that cause its will message to be published, delayed or discarded. */
 export type WillMoment =
   /** The client disconnected normally, with DISCONNECT reason code 0x00. */
   | 'disconnected'
@@ -13,11 +13,10 @@ export type WillMoment =
   | 'lost'
   /** The node of the client's connection has died, or its lease on the session has ended. */
   | 'abandoned'
-  /** A new connection takes over the session while the will's own connection is still attached. */
+  /** A new connection takes over the session while the connection that set the will is still attached. */
   | 'taken-over'
   /**
-   * A new connection attaches to the session while the will of the previous, closed connection is waiting for its
-   * delay.
+   * A new connection attaches to the session while the will delay of the previous, closed connection is still running.
    */
   | 'returned'
   /** The session ends because its expiry interval has passed. */
@@ -93,8 +92,8 @@ export function settleWill(
   }
   inbox.will.set(null)
   if (decision !== 'fire') return
-  // Before the will is published, the publish permission of `user` is checked. After a lost connection, the client's
-  // node has just made that check, so `user` is null to skip it.
+  // The will is published only if `user` still has permission to publish it. After a lost connection, the client's node
+  // has just checked that permission. In that case, `user` is null so that the check is not repeated.
   const user = given.moment === 'lost' ? null : inbox.session.get()!.user
   fire(txn, inbox, incarnation, { user, ...will })
 }
@@ -133,7 +132,7 @@ function announce(txn: InboxTxn, inbox: InboxState, will: Omit<WillEffect, 'type
   txn.effects.push({ type: 'will', key: inbox.key, ...will })
 }
 
-/** Emits a will again because its publication was not confirmed in time. */
+/** Tells the node to publish a will message again, because the previous attempt was not confirmed in time. */
 export function fireAgain(txn: InboxTxn, inbox: InboxState, number: number, dueMs: number): void {
   const stored = txn.get(firingKey(inbox.key, number))
   if (stored === undefined) return
@@ -161,8 +160,8 @@ export function fired(txn: InboxTxn, inbox: InboxState, number: number): 'done' 
 }
 
 /**
- * Returns a client id's counter of deduplication numbers, which identify its QoS 2 publishes and wills. If none is
- * stored, counting starts at the session's incarnation number, which is above all numbers used earlier.
+ * Returns the counter that numbers a client id's QoS 2 publishes and wills, so that duplicates can be detected. If no
+ * counter is stored, a new one starts at the session's incarnation number. That number is higher than any used before.
  */
 export function numbersOf(inbox: InboxState, incarnation: number): PublishNumbers {
   return inbox.numbers.get() ?? { next: incarnation, received: [], firing: [] }

@@ -96,7 +96,7 @@ export interface Proposal {
   balancer: BalancerName
   range: string
   service: ServiceName
-  /** The store that executes the proposed change to the range, which is the range's leader. */
+  /** The id of the store that executes the proposed change. It is the store on which the range's leader runs. */
   store: string
   /**
    * The range's epoch (the version of its boundaries and replica set) when the change was planned. The change is

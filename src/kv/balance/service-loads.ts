@@ -2,7 +2,10 @@ import type { RangeView } from './contract.ts'
 import { isFullyReported } from './neighbours.ts'
 import type { Rules } from './rules.ts'
 
-/** The services whose ranges are sized and placed by load. `dist` is not, because every MQTT node applies all of it. */
+/**
+ * The services whose ranges are split and placed according to their write load. The routing table (`dist`) is excluded:
+ * every MQTT node applies all of its writes, so that load cannot be spread.
+ */
 const SPREAD_SERVICES: readonly string[] = ['inbox', 'retain']
 
 /**
@@ -11,8 +14,8 @@ const SPREAD_SERVICES: readonly string[] = ['inbox', 'retain']
  */
 const RANGE_SHARE_MAX = 0.85
 /**
- * The minimum load at which a range is split to spread writes over the nodes, as a fraction of the `spreadLoad`
- * setting. It applies however many nodes there are.
+ * A range is never split for load if its write load is below this fraction of the `spreadLoad` setting. This floor does
+ * not depend on the number of nodes.
  */
 const SPLIT_FRACTION_MIN = 1 / 8
 /**
@@ -21,7 +24,10 @@ const SPLIT_FRACTION_MIN = 1 / 8
  */
 const COLD_FRACTION = 1 / 32
 
-/** Classifies services and ranges by their write load, relative to the rule `spreadLoad`. Loads are per second. */
+/**
+ * Classifies services and ranges by their writes per second. The thresholds derive from the balancer setting
+ * `spreadLoad`.
+ */
 export class ServiceLoads {
   readonly #spreadLoad: number
   readonly #totals = new Map<string, number>()
@@ -40,7 +46,10 @@ export class ServiceLoads {
     }
   }
 
-  /** True if the service's ranges are sized and placed by load whenever it is busy. */
+  /**
+   * True if load-based balancing applies to this service. Its ranges are then split and placed by write load whenever
+   * the service is busy.
+   */
   covers(service: string): boolean {
     return this.#totals.has(service)
   }
@@ -63,9 +72,11 @@ export class ServiceLoads {
   }
 
   /**
-   * Returns the write load by which the balancer places a range, or 0 if the range is balanced by replica count
-   * instead. Placement by load ends only when the service's total load falls below half of the `spreadLoad` threshold.
-   * This hysteresis keeps the balancer from alternating between the two methods.
+   * Returns the write load that the balancer uses to place a range. 0 means that the range is placed by replica count
+   * instead.
+   *
+   * A service's ranges keep their weights until its total load falls below half of the `spreadLoad` threshold. This
+   * hysteresis keeps the balancer from alternating between the two methods.
    */
   weight({ descriptor: { service }, writeLoad }: RangeView): number {
     if (!this.covers(service) || this.total(service) < this.#spreadLoad / 2) return 0

@@ -36,7 +36,7 @@ export interface AvailabilityView {
   /** The nodes that are registered in the cluster metadata. */
   members: readonly string[]
   ranges: readonly RangeState[]
-  /** The services whose key space has a gap: keys that belong to no range that this node knows of. */
+  /** The services for which this node's list of ranges is incomplete, so that some keys belong to no known range. */
   gaps: readonly ServiceName[]
 }
 
@@ -69,8 +69,8 @@ interface RatedRange extends RangeState {
 
 /**
  * Computes which ranges each node can use, for the readiness probe. A node reports not ready if another node can use
- * more ranges. Nodes that gossip with each other compute the same ranking, so they cannot all report not ready in
- * favour of one another.
+ * more ranges. Nodes that gossip with each other compute the same ranking, so this rule never makes all of them
+ * unready.
  */
 export class Availability {
   readonly #view: AvailabilityView

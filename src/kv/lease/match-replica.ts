@@ -35,8 +35,8 @@ export interface MatchReady<Held> {
    */
   released: Held[]
   /**
-   * Committed route changes that this replica will not acknowledge, because it lost leadership or already withholds too
-   * many acknowledgements. Their clients must retry them with the current leader.
+   * Committed subscription route changes that this replica will never acknowledge. Either it has lost leadership, or
+   * too many acknowledgements are already waiting. The callers must retry these changes with the current leader.
    */
   abandoned: Held[]
 }
@@ -135,9 +135,10 @@ export class MatchReplica<Held> {
   }
 
   /**
-   * Call this after the right neighbour range has been merged into this range. Leases on the neighbour may still be
-   * valid, so the leader delays acknowledging route changes, as it does after an election. From the start of the merge,
-   * replicas use the neighbour's routes only while they also have a valid lease on this range.
+   * Call this after this range has absorbed its right neighbour in a merge. Leases that the neighbour granted may still
+   * be valid. The leader therefore delays acknowledging route changes, as it does after an election.
+   *
+   * Once the merge has begun, a replica needs a valid lease on this range too in order to use the neighbour's routes.
    */
   adopt(nowMs: number): void {
     this.#leader?.adopt(nowMs)
@@ -184,8 +185,8 @@ export class MatchReplica<Held> {
   }
 
   /**
-   * Renews this replica's lease when due, and releases the acknowledgements of route changes that were waiting for
-   * another replica's lease to expire.
+   * Renews this replica's lease when due. On the leader, the acknowledgement of a route change may be waiting for
+   * another replica's lease to expire. If that lease has now expired, the acknowledgement is released.
    */
   tick(nowMs: number): void {
     if (this.#leaderName !== null) {

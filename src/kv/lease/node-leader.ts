@@ -9,7 +9,7 @@ interface Tracked {
    * it (rejects its further requests) and detaches its sessions.
    */
   attached: boolean
-  /** An earlier leader of the range may have granted leases to this node. All of them have expired by this time. */
+  /** The time by which any lease that an earlier leader may have granted to this node has expired. */
   untilMs: number
   /**
    * True once the leader has decided to fence the node, that is, to bar it from serving the range's sessions. The
@@ -42,7 +42,10 @@ export class NodeLeader {
   #ready = false
   #version = 0
 
-  /** @param electedMs when this replica became leader, or -Infinity if no earlier lease can exist */
+  /**
+   * @param electedMs the time at which this replica became leader, or -Infinity if no earlier leader can have granted a
+   * lease
+   */
   constructor(electedMs: number, options: LeaseOptions = NODE_LEASE) {
     this.#options = options
     this.#electedMs = electedMs
@@ -69,8 +72,8 @@ export class NodeLeader {
   }
 
   /**
-   * Call this when the leader's clock may have stalled or lease requests may be waiting unread. Every node then gets a
-   * full lease period to renew before the leader takes its sessions away, as after an election.
+   * Gives every node a full lease period to renew its lease, as after an election. Call this when the leader's clock
+   * may have stalled, or when lease requests may be waiting unread.
    */
   clockStalled(nowMs: number): void {
     this.#grants.clockStalled(nowMs)
@@ -136,8 +139,8 @@ export class NodeLeader {
   }
 
   /**
-   * Records that a node serves no more sessions of this range. The leader then has no sessions to take from it when its
-   * lease expires.
+   * Records that a node no longer serves any session of this range. When that node's lease expires, the leader then has
+   * nothing to clean up.
    */
   detached(host: string, incarnation: number): void {
     const node = this.#nodes.get(host)
@@ -156,7 +159,7 @@ export class NodeLeader {
 
   /**
    * Returns the nodes that must be fenced, that is, barred from serving the range's sessions. The leader proposes one
-   * Raft entry for each. Every call returns a node again until its entry is applied.
+   * Raft entry for each. A node stays in the result until its entry is applied.
    */
   toFence(nowMs: number): NodeIncarnation[] {
     if (!this.#ready) return []
@@ -197,8 +200,8 @@ export class NodeLeader {
   }
 
   /**
-   * True while a granted lease has not expired or a node has sessions in this range. The Raft group must keep ticking
-   * (not quiesce) meanwhile.
+   * True while any granted lease is still valid, or any node has sessions in this range. During that time, the Raft
+   * group must keep ticking even if it is idle.
    */
   held(nowMs: number): boolean {
     return this.#grants.nextMs(nowMs) !== null || [...this.#nodes.values()].some(({ attached }) => attached)

@@ -13,15 +13,17 @@ export const FAST_TAKEOVER = 'fast-takeover'
  */
 export const SILENT_MS = 3_000
 /**
- * How long in ms a node may serve its sessions after sending a lease request that was granted. After that, it suspends
- * their connections until the next grant. The value is below {@link SILENT_MS} by a margin that covers 2 % of clock
- * drift and 500 ms of undetected machine sleep.
+ * After a granted lease request, a node may serve its sessions for this many ms, counted from when it sent the request.
+ * It then suspends their connections until the next grant. The value is below {@link SILENT_MS} by a margin that covers
+ * 2 % of clock drift and 500 ms of undetected machine sleep.
  */
 export const ACTIVE_MS = 2_400
 /**
- * Minimum time in ms from committing a session takeover request to fencing the node that holds the session (treating it
- * as failed). The delay keeps a leader that was itself cut off from fencing healthy nodes: the commit proves that the
- * leader has a quorum again, and a live node renews its lease within this time.
+ * When a client wants to take over a session from a silent node, the leader commits a takeover request. It then waits
+ * at least this many ms before it fences that node (treats it as failed).
+ *
+ * The wait protects healthy nodes if the leader itself was cut off. The commit proves that the leader has a quorum
+ * again, and a healthy node renews its lease within this time.
  */
 const GRACE_MS = 750
 
@@ -46,8 +48,8 @@ export class Takeovers {
   }
 
   /**
-   * Restarts the timers that measure how long each node has sent no lease request. Call it when the range's boundary
-   * changed, or when this leader could not receive requests.
+   * The leader measures how long each node has gone without requesting a lease. This method restarts that measurement
+   * for all nodes. Call it when the range's boundaries have changed, or when this leader could not receive requests.
    */
   restart(nowMs: number): void {
     this.#startMs = nowMs

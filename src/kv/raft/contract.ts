@@ -10,8 +10,8 @@ export interface HardState {
   term: number
   vote: ReplicaId | null
   /**
-   * The highest log index known to be committed. A change to it alone causes no disk write. It is always saved along
-   * with new log entries, which configuration changes need in order to be safe.
+   * The highest log index known to be committed. No disk write is made just because this value changed. It is always
+   * saved together with new log entries, because the safety of configuration changes depends on that.
    */
   commit: number
 }
@@ -44,8 +44,9 @@ export interface MemberChange {
 }
 
 /**
- * A configuration change. Changing more than one voter goes through a joint configuration, which is left automatically.
- * `leave: 'explicit'` forces a joint configuration, which must then be left by a further change with no members.
+ * A change of the Raft group's members. A change of more than one voter goes through a joint configuration, which the
+ * group leaves automatically. With `leave: 'explicit'`, a joint configuration is always used. The caller must then end
+ * it by proposing a change with empty `members`.
  */
 export interface ConfigChange {
   members: readonly MemberChange[]
@@ -96,10 +97,10 @@ export interface AppendMessage extends Envelope {
   entries: readonly Entry[]
   commit: number
   /**
-   * The acknowledgement wanted if the logs match. A mismatch is always reported.
+   * How the follower must acknowledge this append if it accepts it. A rejection is always reported.
    *
    * - `stored`: respond when the entries are on disk.
-   * - `received`: also respond immediately on receipt.
+   * - `received`: respond immediately on receipt, and again when the entries are on disk.
    * - `none`: do not respond, because the message only carries the commit index.
    */
   answer: 'stored' | 'received' | 'none'
@@ -118,8 +119,8 @@ export interface AppendResponse extends Envelope {
   type: 'append-answer'
   accepted: boolean
   /**
-   * If the append was accepted, the follower's log matches the leader's up to this index. If it was rejected, the
-   * `previousIndex` of that append.
+   * For an accepted append, the index up to which the follower's log matches the leader's. For a rejected append, that
+   * append's `previousIndex`.
    */
   index: number
   /**
@@ -133,7 +134,10 @@ export interface AppendResponse extends Envelope {
 export interface HeartbeatMessage extends Envelope {
   type: 'heartbeat'
   commit: number
-  /** The ReadIndex round that a response to this heartbeat confirms. */
+  /**
+   * The number of the leader's current ReadIndex round. By responding, a follower confirms the leadership for the reads
+   * of that round.
+   */
   round: number
   /**
    * True if the Raft group is idle. A follower that has the whole log may then stop expecting heartbeats (quiesce), and
@@ -208,8 +212,9 @@ export type Message =
   | WakeMessage
 
 /**
- * Reports that all writes up to the number `write` are on disk: the entries up to `index` (whose term was `term`) and
- * the hard state of `hardTerm`. The driver passes back the object from {@link Ready.persisted} unchanged.
+ * Reports that disk write number `write` and all earlier ones have completed. `index` and `term` identify the last log
+ * entry that they cover. `hardTerm` is the term of the hard state that they cover. The driver takes this object from
+ * {@link Ready.persisted} and passes it back unchanged.
  */
 export interface Persisted {
   type: 'persisted'
@@ -242,8 +247,8 @@ export type Input =
   /** Tells Raft that messages to replica `id` may have been lost. */
   | { type: 'unreachable'; id: ReplicaId }
   /**
-   * The result of sending a snapshot to `id`. Required for every `snapshot` message; until then, replication to `id` is
-   * paused.
+   * Reports whether a snapshot reached replica `id`. The driver must report this for every `snapshot` message.
+   * Replication to that replica is paused until it does.
    */
   | { type: 'snapshot-report'; id: ReplicaId; arrived: boolean }
   /**
@@ -321,8 +326,8 @@ export interface Ready {
   /** The configuration after each `config` entry in `committed`. Store it with the applied index. */
   configs: readonly AppliedConfig[]
   /**
-   * Proposals that were appended but are not committed yet. If an entry of another term commits at that index, the
-   * proposal was lost.
+   * Proposals that were appended to the log but are not committed yet, each with its index and term. A proposal is lost
+   * if an entry with a different term commits at its index.
    */
   accepted: readonly Accepted[]
   refused: readonly Refused[]
@@ -358,8 +363,9 @@ export interface PeerStatus {
   catchingUp: boolean
   active: boolean
   /**
-   * Whether the peer rejects entries that it had acknowledged, which means that its disk lost writes. If this persists,
-   * the peer must be replaced by a replica with a new id. A delayed message can set the flag briefly.
+   * True if the peer rejects entries that it acknowledged earlier, which suggests that its disk lost writes. A delayed
+   * message can also set this flag briefly. If the flag stays set, the peer must be replaced by a replica with a new
+   * id.
    */
   lost: boolean
 }

@@ -1,6 +1,6 @@
 /**
- * Maximum number of records that track pending disk writes. Each record holds the writes started in one Raft tick. At
- * the limit, new writes join the newest record and so look older than they are. A disk stall may then be detected
+ * Maximum length of the list that tracks the age of pending disk writes, with one element per Raft tick. When the list
+ * is full, new writes are added to its last element, which overstates their age. A disk stall may then be detected
  * early, but never late.
  */
 const TICKS_KEPT_MAX = 64

@@ -128,8 +128,9 @@ export class RaftNode {
     const persisted = hardState === null ? null : this.#startWrite(votes)
     const leadership = this.#takeLeadership()
     const { messages, afterPersist, accepted, refused, reads } = out.take()
-    // Report more work if committed entries remain to be applied, but only if this call was able to read some.
-    // Otherwise the log storage does not have them yet, and the driver calls `ready` again when it does.
+    // Ask the driver to call `ready` again if committed entries remain to be applied. The exception is when this call
+    // could read none, because the log storage does not have them yet. The driver then calls `ready` once they are
+    // available.
     const more = committed.length > 0 && log.hasToApply()
     return {
       snapshot,
@@ -184,7 +185,7 @@ export class RaftNode {
     return !log.matches(snapshot.index, snapshot.term)
   }
 
-  /** Returns the replication progress of each peer on a leader, and an empty list on other replicas. */
+  /** If this replica is the leader, returns the replication progress of each peer. Otherwise returns an empty list. */
   peers(): PeerStatus[] {
     return this.#leader?.peers() ?? []
   }
@@ -221,8 +222,8 @@ export class RaftNode {
   }
 
   /**
-   * Shortens the election timeout and asks the leader for a heartbeat. A live leader responds before the timeout
-   * expires.
+   * Handles a report that replica `id` may be down. If that is the leader, this replica shortens its election timeout
+   * and asks the leader for a heartbeat. A live leader responds before the timeout expires.
    */
   #suspect(id: ReplicaId): void {
     const { leader, role, timer } = this.#replica
@@ -300,8 +301,8 @@ export class RaftNode {
   }
 
   /**
-   * Adopts the commit index in a vote message. If it advances, the voter set may change, so a running campaign is
-   * abandoned and retried soon.
+   * Adopts the commit index that a vote request or response carries. Newly committed entries may change the set of
+   * voters. So if the commit index advances, any running campaign is abandoned and retried soon.
    */
   #learnCommit(message: VoteRequest | VoteResponse): void {
     const replica = this.#replica
@@ -324,8 +325,8 @@ export class RaftNode {
   #resolvePreVoteConflict(rival: VoteRequest, own: Campaign): void {
     const lags = !this.#replica.log.isUpToDate(rival.lastIndex, rival.lastTerm)
     if (yieldsToRival(this.#replica, rival)) this.#preVote = null
-    // The rival candidate rejected this replica's pre-vote earlier, when the rival still had a leader. The rival is now
-    // campaigning, so it has lost that leader and would grant the pre-vote. Start the pre-vote again.
+    // The other candidate rejected this replica's pre-vote while it still had a leader. Its own campaign shows that it
+    // has since lost that leader, so it would now grant the pre-vote. Start the pre-vote again.
     else if (lags && own.isRefusedBy(rival.from)) this.#startCampaign(true, false)
   }
 

@@ -23,7 +23,8 @@ export class Replication {
   readonly #replica: RaftState
   #tick = 0
   /**
-   * The leader's last log index at each recent tick, oldest first. It shows how long followers take to persist entries.
+   * The leader's last log index at each recent tick, oldest first. Comparing a follower's progress with these indexes
+   * shows how long it takes to persist entries.
    */
   readonly #ends: number[] = []
 
@@ -88,8 +89,8 @@ export class Replication {
   }
 
   /**
-   * Resumes probing a follower after its snapshot transfer succeeded or failed. The first probe waits for a response
-   * from the follower, which may still be writing the snapshot.
+   * Called when a snapshot transfer to a follower has succeeded or failed. Puts the follower back into the probe state.
+   * No append is sent until the follower next responds, because it may still be writing the snapshot.
    */
   snapshotReport(id: ReplicaId, arrived: boolean): void {
     const peer = this.peers.get(id)

@@ -112,9 +112,8 @@ export interface Run {
    */
   answered: number
   /**
-   * Sequence numbers that this batch skips, because a range split sent their commands to another range. They lie
-   * between `previous` and `first`. Those commands are still pending, so they may yet arrive here if the ranges merge
-   * again.
+   * The sequence numbers between `previous` and `first` whose commands went to another range after a split. Those
+   * commands are still pending. They may yet arrive at this range if the two ranges merge again.
    */
   apart?: Intervals
 }
@@ -268,8 +267,9 @@ function decodeAdminEntry(
 }
 
 /**
- * Encodes the `apart` field of each client batch: the sequence numbers whose commands went to another range after a
- * split. They are rare, so they are written as an optional trailer of the log entry.
+ * After a range split, some of a client's commands go to the other range. Each batch of commands lists the sequence
+ * numbers that it skips for this reason (`apart`). Such lists are rare, so this function writes them as an optional
+ * trailer of the log entry.
  */
 function encodeApart(writer: BinaryWriter, runs: readonly Run[]): void {
   runs.forEach(({ apart }, i) => {

@@ -74,8 +74,8 @@ export interface ClientRegistryDriverOptions {
 export interface Token {
   key: string
   /**
-   * The connection that claimed the client id. Null after it has closed, while its last publishes may still be in
-   * flight to other nodes.
+   * The connection that registered the client id. Null once it has closed. The registration can outlive the connection
+   * while its last publishes are in flight to other nodes.
    */
   connection: ClaimedConnection | null
   respond: ((granted: boolean) => void) | null

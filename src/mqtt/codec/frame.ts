@@ -89,7 +89,10 @@ export class FrameReader {
     this.#at = 0
   }
 
-  /** Copies the pending bytes, so that the caller may reuse the chunk's memory before all frames are read. */
+  /**
+   * Copies the unread bytes of the current input chunk, so that the caller may reuse the chunk's memory before all
+   * frames are read.
+   */
   retain(): void {
     if (!this.pending()) return
     this.#chunk = Buffer.from(this.#chunk.subarray(this.#at))

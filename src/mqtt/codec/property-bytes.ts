@@ -53,7 +53,7 @@ export function stripProperties(bytes: Uint8Array, start: number, end: number): 
   if (kept === 0) return NO_BYTES
   const target = new Uint8Array(kept)
   let offset = 0
-  let run = start // Start offset of the consecutive properties that are kept but not yet copied to the output.
+  let run = start // Kept properties are copied in consecutive runs. This is the start offset of the current run.
   for (let at = start; at < end; ) {
     const next = afterProperty(bytes, at, end)
     if (!isForwarded(bytes[at]!)) {

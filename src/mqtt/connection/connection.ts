@@ -52,8 +52,8 @@ const SLOW_SHARE = 0.9
 const TRANSPORT_VIOLATION = /^(WS_ERR_|ERR_SSL_)/
 
 /**
- * Maximum time to search a closed connection's unread input for a DISCONNECT. A reconnecting client waits for this
- * search. It also waits for its old connection's pending publishes, so that wait has the same limit.
+ * Maximum time in ms to search a closed connection's unread input for a DISCONNECT. If the client reconnects, it must
+ * wait for this search. The wait for its old connection's pending publishes has the same limit.
  */
 const DISCONNECT_SEARCH_MS = 1_000
 
@@ -187,7 +187,9 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
     this.#throttledWriter?.release()
   }
 
-  /** Keeps the socket open until {@link end}, even if the client closes its side, by no longer reading from it. */
+  /**
+   * Stops reading from the socket. That keeps the socket open until {@link end}, even if the client closes its side.
+   */
   linger(): void {
     this.#transport.pause()
   }
@@ -233,9 +235,9 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
       transport.onClose = () => done(false)
       scan()
       if (this.#transportClosed) done(false)
-      // If reads were not paused, the event loop's next I/O poll delivers all remaining input. Deferring twice waits
-      // for that poll, and then the search for a DISCONNECT ends. If reads were paused, much more input may be waiting
-      // in the kernel and the client, so the search continues.
+      // Decide when to stop searching for a DISCONNECT. If reads were not paused, the event loop's next I/O poll
+      // delivers all remaining input, and deferring twice waits for that poll. If reads were paused, the kernel and the
+      // client may hold much more input, so keep searching.
       else if (!this.paused) defer(() => defer(() => done(this.#skipToDisconnect() ?? false)))
     })
   }
@@ -331,7 +333,8 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
     if (this.#pauses > 0) return this.#reader.retain()
     const { readScheduler } = this.#services
     readScheduler.begin()
-    // A CONNECT costs as much as dozens of messages and CONNECTs come in bursts, so they are scheduled separately.
+    // Postpone parsing if the event loop is too busy. CONNECTs are scheduled separately from other packets, because
+    // they come in bursts and each costs as much as dozens of messages.
     if (this.#open ? readScheduler.congested : readScheduler.mustDeferConnect(nowMs)) {
       this.#reader.retain()
       this.pause()

@@ -196,9 +196,9 @@ export class Forwarder implements OtherNodes, MetricSource {
   }
 
   /**
-   * Returns the handler for message batches forwarded by other nodes, after checking the lease that lets this node
-   * serve its sessions. If the lease expired while the process was stalled, the check closes the affected connections
-   * before anything is delivered to them.
+   * Returns the handler for message batches that other nodes forward to this one. First checks this node's lease, which
+   * is its time-limited right to serve sessions. The lease may have expired while the process was stalled. The check
+   * then closes the affected connections before anything is delivered to them.
    */
   #receiving(): Receiver {
     const { lease, clock } = this.#options
@@ -283,8 +283,8 @@ export class Forwarder implements OtherNodes, MetricSource {
   }
 
   /**
-   * Handles a batch that RPC discarded. The node may have received it, so QoS 2 messages are not redelivered
-   * [MQTT-4.8.2-5].
+   * Handles a batch of forwarded messages that the RPC layer discarded. The target node may still have received the
+   * batch. Its QoS 2 messages are therefore not redelivered to another shared subscription member [MQTT-4.8.2-5].
    */
   #discarded(batch: Buffer): void {
     const lost: Lost = (tenant, topic, qos, count) => this.#drop('link-lost', tenant, topic, qos, count)

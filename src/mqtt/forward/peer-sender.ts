@@ -1,5 +1,6 @@
 /**
- * Sends messages to one other node. Holds the current turn's batch and the messages queued behind a full link.
+ * Forwards messages to one other node. Messages are batched per event loop turn, and queued while the link to that node
+ * is full.
  *
  * Hot path: {@link PeerSender.send} runs for every forwarded message and allocates nothing (bench/micro/deliver.ts).
  */
@@ -103,8 +104,8 @@ export class PeerSender {
   readonly #limits: NodeLimits
   readonly #batch: BatchWriter
   /**
-   * Batches whose messages were already accepted from their publishers, and that wait for space in the link to the
-   * target node.
+   * Batches that are waiting for space in the link to the target node. Their messages were already accepted from the
+   * publishers.
    */
   #unsent: Buffer[] = []
   #unsentBytes = 0
@@ -215,8 +216,8 @@ export class PeerSender {
   gone(): void {
     this.state = 'gone'
     if (!this.#batch.empty) this.#discard(this.#batch.take())
-    // Free the buffer for messages to the departed node instead of keeping it for the node's return: in a cluster whose
-    // nodes are replaced often, most never return.
+    // Free the batch buffer, although the target node may return. In a cluster whose nodes are often replaced, most
+    // never do.
     this.#batch.freeBuffer()
     for (const batch of this.#unsent) this.#discard(batch)
     this.#unsent = []

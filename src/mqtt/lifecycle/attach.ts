@@ -49,8 +49,8 @@ export interface AttachingClient extends Client, LocalClient, ClaimedConnection 
   /** Sets or clears the AbortController that is aborted if the client's connection closes. */
   abortOnClose(controller: AbortController | null): void
   /**
-   * Stops or resumes both reading from and writing to the client. They are stopped while this node's lease, its
-   * time-limited right to serve the stored session, is overdue for renewal.
+   * Stops or resumes all reads from and writes to the client. A node needs a lease to serve a stored session, and
+   * suspends the client while that lease is overdue for renewal.
    */
   suspend(isSuspended: boolean): void
 }

@@ -57,8 +57,8 @@ export class Redirector {
   #movedTotal = 0
 
   /**
-   * @param isPlacedByPlugin true if the balancer plugin places this tenant's clients itself; they are then redirected only by a
-   * drain
+   * @param isPlacedByPlugin returns true if the balancer plugin decides where a tenant's clients connect. Such clients
+   * are redirected only when the node is drained.
    */
   constructor(connections: Connections, clock: Clock, isPlacedByPlugin: (tenant: TenantId) => boolean) {
     this.#connections = connections
@@ -152,9 +152,10 @@ export class Redirector {
   }
 
   /**
-   * Yields the connections to redirect, which are those accepted before the request began. Clients whose will has no
-   * delay come last, and within each class MQTT 5 clients come first. Yields null when the scan should pause until the
-   * next timer tick.
+   * Yields the connections that were accepted before the redirect request began, in the order in which to redirect
+   * them. Clients whose will has no delay come last, because disconnecting them publishes the will. Within each of
+   * these two groups, MQTT 5 clients come first. A null value means that the scan should pause until the next timer
+   * tick.
    */
   *#candidatesInOrder(): Generator<Redirectable | null> {
     let seen = 0

@@ -24,7 +24,10 @@ export class CertificateReloader implements MetricSource {
   readonly #options: ReloaderOptions
   readonly #counters: CertificateCounters
   #current: Credentials
-  /** Fingerprint of the metadata of the certificate files that were last read, whether or not they were usable. */
+  /**
+   * A fingerprint of the certificate files at the last read, used to detect changes. It is recorded even if the files
+   * were unusable.
+   */
   #stamp: string
   #use: (credentials: Credentials) => void = () => {}
   #cancelCheck = () => {}

@@ -6,8 +6,8 @@ import type { TenantBackpressure } from './tenant-backpressure.ts'
 export type Published = (error: Error | null, matched: number) => void
 
 /**
- * The methods of a publisher's connection that are used to apply backpressure. `size` is the cost of a storage write:
- * its number of commands plus its payload in KiB.
+ * The methods with which a publisher's connection is slowed down (backpressure). `size` estimates the cost of a storage
+ * write, as its number of commands plus its payload size in KiB.
  */
 export interface Source {
   requestBegan(size: number): void
@@ -28,13 +28,13 @@ export class PublishCompletion {
   /** True if a write counts as finished once a quorum has received it, before it is on disk. */
   readonly early: boolean
   /**
-   * The name prefix of the queues of the connector that published this message, or null if no connector did. Those
-   * queues are skipped, so that a connector does not receive its own message.
+   * Keeps a connector from receiving its own messages. If a connector published this message, this is the name prefix
+   * of its queues, and delivery skips them. Otherwise null.
    */
   origin: string | null = null
   /**
-   * Whether a connector with a full queue may refuse this publish. False for a will, which has no publisher to slow
-   * down, and whose other subscribers must not wait for the connector.
+   * Whether this publish may be refused because a connector's queue is full. False for a will: it has no publisher that
+   * could be slowed down, and its other subscribers must not wait for the connector.
    */
   refusable = true
   readonly #source: Source | null

@@ -40,8 +40,8 @@ export interface Refusal {
   reason: string
   serverReference?: string
   /**
-   * True if the cause of the refusal is temporary although its reason code normally means a permanent one. MQTT 3.x
-   * clients then get no CONNACK.
+   * Marks a refusal as temporary even though its reason code normally means a permanent failure. For such a refusal, an
+   * MQTT 3.x connection is closed without a CONNACK.
    */
   temporary?: boolean
 }
@@ -71,7 +71,7 @@ export type Effect =
   | { type: 'subscribe'; packetId: number; filters: readonly FilterRequest[] }
   | { type: 'unsubscribe'; packetId: number; filters: readonly string[] }
   | { type: 'retained'; filter: string; options: SubscriptionOptions }
-  /** The identity changed by re-authentication, so cached permissions are invalid. */
+  /** Re-authentication has changed the client's identity, so its cached permissions are invalid. */
   | { type: 'reauthenticated'; identity: Identity }
   /** Flush and close the transport, then detach the session. */
   | { type: 'close'; reasonCode: number; reason: string; initiator: Initiator; detach: Detach }

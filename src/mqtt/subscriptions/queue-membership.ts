@@ -20,9 +20,9 @@ export type MembershipServices = Services<'clock' | 'inbox' | 'nextConnectionId'
 /**
  * Lets a clean session consume from the stored queue of a shared subscription.
  *
- * The group gets that queue when a persistent session joins it. From then on, all of the group's messages go through
- * the queue. Clean sessions must therefore read it too, or messages would wait for an offline member while they are
- * connected.
+ * A shared subscription gets a stored queue when a persistent session joins it. From then on, all of its messages go
+ * through that queue. Clean sessions must read the queue too. Otherwise messages would wait for an offline member even
+ * though a clean session is connected.
  */
 export class QueueMembership {
   #options: SubscriptionOptions

@@ -22,7 +22,10 @@ const EXPIRY_SECONDS_MAX = 0xffff_fffe
 
 const isText = (value: unknown) => typeof value === 'string'
 
-/** For each option, the test of a valid value and its description. */
+/**
+ * The validation rules for an options object. Each option has a predicate and a description of the values that it
+ * accepts.
+ */
 type OptionRules = Record<string, [isValid: (value: unknown) => boolean, expected: string]>
 
 const SUBSCRIBE_RULES = {

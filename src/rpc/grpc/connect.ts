@@ -1,8 +1,8 @@
 import type { ChannelOptions, MethodDefinition } from '@grpc/grpc-js'
 
 /**
- * The HTTP/2 flow control window. It is large enough that only the link's own credit limits a sender. Data from
- * unauthenticated peers is consumed as it arrives, so they cannot fill it.
+ * The size of the HTTP/2 flow control window. It is large enough that only the RPC link's own flow control limits a
+ * sender. Unauthenticated peers cannot fill the window, because their data is consumed as it arrives.
  */
 export const WINDOW_BYTES = 8 * 1024 * 1024
 

@@ -24,7 +24,9 @@ export interface Claim {
   signer: 'caller' | 'target'
   caller: string
   target: string
-  /** The random value that the target chose for the connection. */
+  /**
+   * A random value that the called node chose for this connection. Signing it prevents a replay on another connection.
+   */
   challenge: string
   /**
    * Binds the signature to one use. The calling node signs the method's path here. The called node signs the caller's

@@ -17,8 +17,8 @@ export class GaugeQuota {
   #stored = 0
   #others = 0
   /**
-   * Quota reserved in the current and the previous second, for data that this node has accepted but that the leader of
-   * the storing range has not counted yet.
+   * Quota reserved in the current second and in the previous one. A reservation covers data that this node has
+   * accepted, until the leader of the range that stores the data counts it.
    */
   #claimed = 0
   #claimedBefore = 0
@@ -80,8 +80,8 @@ export class GaugeQuota {
   }
 
   /**
-   * Reserves quota for data that this node has accepted but that the leader of the storing range has not counted yet. A
-   * reservation lasts at most two seconds. A negative amount cancels one.
+   * Reserves quota for newly accepted data, which the leader of the range that stores it has not counted yet. A
+   * reservation lasts at most two seconds. A negative amount cancels a reservation.
    */
   claim(amount: number): void {
     this.#claimed = Math.max(0, this.#claimed + amount)
@@ -104,9 +104,9 @@ export class GaugeQuota {
   }
 
   /**
-   * Cancels `grown` units of quota reservations, oldest first, after the reported usage has grown by that amount. A
-   * reservation only covers accepted data until a usage report includes it. Keeping the reservation longer would count
-   * the data twice.
+   * Releases quota reservations after the reported usage has grown by `grown`. Newly accepted data is reserved until a
+   * usage report includes it. The same amount of reservations is now released, oldest first, so that the data is not
+   * counted twice.
    */
   #settle(grown: number): void {
     if (grown <= 0) return

@@ -36,8 +36,8 @@ export class OverlayCounters {
   /** Anti-entropy deltas refused because they exceed a size limit or their version is too far ahead. */
   refusedDeltas = 0
   /**
-   * How often a peer reported a version of this node's overlay entries that this node never wrote. Each time forces a
-   * full resynchronization.
+   * How often a peer claimed to have a version of this node's gossiped entries that this node never wrote. Each such
+   * claim forces a full resynchronization.
    */
   refutations = 0
   membersRefused = 0

@@ -7,18 +7,18 @@ export type Message = Digest | Delta | HintSums | HintPush
 /** One record of an anti-entropy digest: the version up to which the sender has replicated one node's entries. */
 export interface Position {
   /**
-   * Identifies the node process that owns the entries: a hash of the node id and the process's start identifier. See
-   * peer-state.ts.
+   * Identifies one run of the node that owns the gossiped entries. It is a hash of the node id and of an identifier
+   * that changes with every start. See peer-state.ts.
    */
   readonly sourceId: number
   /**
-   * The version up to which the sender has replicated the node's gossiped entries. Writes that were overwritten later
-   * may be missing.
+   * The sender has a copy of one node's gossiped entries, and this is the version that the copy has reached. The copy
+   * may lack writes that were overwritten by later versions.
    */
   readonly version: number
   /**
-   * Nonzero only while the sender is downloading another node's gossiped entries again from scratch. The partial copy
-   * then already reflects all deletions up to this version.
+   * 0 unless the sender is fetching a node's gossiped entries again from scratch. During that fetch, its partial copy
+   * already reflects all deletions up to this version.
    */
   readonly resetTo: number
 }
@@ -45,8 +45,8 @@ export interface Delta {
   host: NodeId
   generation: number
   /**
-   * This batch of a node's gossiped changes starts after this version, which the receiver must already have. 0 means
-   * from the beginning.
+   * This batch holds a node's gossiped changes with versions above this one. The receiver must already have all changes
+   * up to this version. 0 means that the batch starts at the beginning.
    */
   from: number
   /**
@@ -56,7 +56,10 @@ export interface Delta {
   to: number
   /** The latest version of the node's gossiped entries that the sender has. */
   last: number
-  /** The node that owns the entries has purged the tombstones of its deleted entries up to this version. */
+  /**
+   * A deleted entry leaves a tombstone, which the node that owns the entry eventually purges. All tombstones up to this
+   * version have been purged.
+   */
   purgedVersion: number
   entries: readonly Entry[]
 }
@@ -80,8 +83,8 @@ export interface HintPush {
    */
   more: boolean
   /**
-   * The hash buckets of the shared last-writer-wins map that this message contains in full. If the receiver has further
-   * entries in those buckets, it sends them back.
+   * Nodes share a last-writer-wins map, which they compare in hash buckets. This message contains all of the sender's
+   * entries for the buckets listed here. The receiver replies with any further entries that it has in these buckets.
    */
   buckets: readonly number[]
   hints: readonly Hint[]

@@ -12,7 +12,10 @@ import {
 } from './layout.ts'
 
 type Database = LmdbDatabase<Buffer, Buffer>
-/** The LMDB transaction to read in. Undefined selects the current write transaction, or else the latest state. */
+/**
+ * The LMDB transaction to read in. If undefined, reads use the current write transaction if there is one, and the
+ * latest committed state otherwise.
+ */
 type ReadTransaction = Transaction | undefined
 
 interface Bounds {
@@ -27,8 +30,8 @@ interface Link {
 }
 
 /**
- * A key within one node of the tree that stores long keys in chunks. `child` is the node that holds the rest of a long
- * key, or null for a complete key.
+ * Long keys are split into chunks and stored as a tree. This is one entry of a tree node. `child` is the tree node that
+ * holds the rest of the key, or null if the key ends here.
  */
 interface NodeKey {
   key: Uint8Array
@@ -143,8 +146,8 @@ export class Tree {
   }
 
   /**
-   * Returns the last key that sorts before the LMDB key `from.start`, within one node of the tree that stores long keys
-   * in chunks.
+   * Searches one tree node backwards from the LMDB key `from.start`, and returns the first key found. Returns null if
+   * there is none.
    */
   #backward(node: number, from: RangeOptions, transaction: ReadTransaction): NodeKey | null {
     const first = lmdbKeyOf(node, NOTHING)

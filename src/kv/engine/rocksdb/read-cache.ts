@@ -100,13 +100,13 @@ export class FamilyCache {
   /** The read cache entries whose keys are being changed by the disk writes in flight. */
   #changing: Entry[] = []
   /**
-   * The `deleteRange` operations in flight. Their order relative to other writes decides a key's final value. So while
-   * there are any, writing a key removes it from the cache instead of updating it.
+   * The `deleteRange` operations in flight. A key that is written at the same time may end up deleted or not, depending
+   * on the order. So while this list is not empty, a write evicts its key from the cache instead of updating it.
    */
   #changingRanges: { start: Uint8Array; end: Uint8Array }[] = []
   /**
-   * A hash table with which the read cache recognizes keys that are being written. Each write in flight stores the
-   * current `#writeNumber` in the slot for its key's hash.
+   * Marks the keys that are being written. Each write in flight hashes its key to a slot of this table, and stores the
+   * current `#writeNumber` there.
    */
   readonly #touched = new Uint32Array(TOUCHED)
   #writeNumber = 1
@@ -192,8 +192,8 @@ export class FamilyCache {
   }
 
   /**
-   * Moves a cache entry to the young generation. Its bytes are copied, or they would keep an older generation's buffer
-   * alive.
+   * Moves a cache entry to the young generation. Its key and value are copied if they would otherwise keep a larger
+   * buffer alive.
    */
   #enter(hash: number, entry: Entry): void {
     entry.key = this.#retain(entry.key)

@@ -43,8 +43,8 @@ export interface InitialRanges {
   /** The keys at which the service's key space is initially split into ranges. */
   splits: readonly Uint8Array[]
   /**
-   * The stores that get the initial voters; every one of them must be given the same list. If the list is empty, no
-   * ranges are created and replicas arrive from other stores.
+   * The stores that each get a voter of the initial ranges. All of these stores must be given the same list. If the
+   * list is empty, this store creates no ranges and receives its replicas from other stores.
    */
   stores: readonly string[]
 }

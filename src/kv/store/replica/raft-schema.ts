@@ -195,8 +195,8 @@ export function decodeTombstone(bytes: Uint8Array): ReplicaTombstone {
 export interface UninitializedRecord {
   replica: number
   /**
-   * The Raft log position of the snapshot that was being installed when this replica deleted its data. If the install
-   * never finishes, the replica votes as if its log ended at this position. See {@link RaftOptions.emptiedFor}.
+   * A replica deletes its data before it installs a snapshot. This is the Raft log position of that snapshot. If the
+   * install never finishes, the replica votes as if its log ended at this position. See {@link RaftOptions.emptiedFor}.
    */
   emptiedFor: { index: number; term: number } | null
   /**

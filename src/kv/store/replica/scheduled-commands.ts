@@ -21,11 +21,14 @@ export class ScheduledCommands {
    */
   #idle = false
   #polledMs = Number.NEGATIVE_INFINITY
-  /** True if `dueMs` is only the time of the next poll for due commands. False if a command is known to be due then. */
+  /**
+   * Says what happens at `dueMs`. If true, the state machine is only polled for its next deadline. If false, a timed
+   * command is known to be due.
+   */
   #pollPending = false
   /**
-   * True after due commands (such as expiries) were proposed. More may be due, so the service is asked for its next
-   * deadline as soon as a log entry is applied.
+   * True if timed commands, such as expiries, have just been proposed. More may already be due. So the state machine is
+   * polled for its next deadline as soon as a log entry is applied.
    */
   #inFlight = false
   #takenMs = 0
@@ -55,8 +58,8 @@ export class ScheduledCommands {
   }
 
   /**
-   * Schedules a poll that asks the state machine when its next timed command, such as an expiry, is due. Called after a
-   * log entry was applied, because the entry may have added an earlier one. These polls are rate limited.
+   * Called after a log entry was applied, because the entry may have added an earlier deadline, such as an expiry.
+   * Schedules a poll of the state machine for its next deadline. These polls are rate limited.
    */
   scheduleSoon(nowMs: number): void {
     const pollsNow = this.#inFlight || Math.abs(nowMs - this.#polledMs) >= POLL_MS

@@ -35,8 +35,8 @@ export class Channel implements Carrier {
   readonly #onControlMessage: ChannelOptions['onControl']
   readonly #streams = new Map<number, Slot<Stream>>()
   /**
-   * The client connections that have data to write and wait for buffer space in the pipe between the node and its TLS
-   * child process, in arrival order.
+   * The client connections that are waiting for buffer space, in arrival order. Each has data to write to the pipe
+   * between the node and its TLS child process.
    */
   readonly #waiting = new Set<Stream>()
   #slab = Buffer.allocUnsafeSlow(SLAB_BYTES)
