@@ -1,0 +1,188 @@
+import { API_ROLES, type ApiRole } from '../../base/api-access.ts'
+import { BrokerError } from '../../base/errors.ts'
+import { RECORD_LIMITS, type RecordWrite, type StoredRecord } from '../../kv/records/index.ts'
+import { TopicTemplate } from '../acl-template.ts'
+import { validateTenant } from '../identity.ts'
+import { parseStoredPassword } from '../password.ts'
+
+/**
+ * The users, roles and API tokens in the record store. The tenant and the name form a record's key. Its value is a JSON
+ * object with the other fields.
+ *
+ * The `encode` functions validate and throw INVALID_ARGUMENT. Their result is a write for `RecordStore.write`.
+ */
+
+/** The role of users that have none. While a tenant has no role of this name, it grants full access in the tenant. */
+export const DEFAULT_ROLE = 'default'
+
+export const USER_LIMITS = {
+  /** Maximum UTF-8 length of the name of a user, role or token, and of a user's client id. */
+  nameBytesMax: 256,
+  rolesMax: 32,
+  /** Maximum topic patterns in all rules of one role. */
+  topicsMax: 1_000,
+} as const
+
+export interface User {
+  tenant: string
+  name: string
+  /** A hash that `parseStoredPassword` accepts, or null if the user can log in only with a certificate. */
+  passwordHash: string | null
+  /**
+   * The names of roles in the user's tenant. Their rules are checked in this order, and the first match wins. What no
+   * rule allows is denied. An empty list stands for {@link DEFAULT_ROLE}. A role that does not exist grants nothing.
+   */
+  roles: string[]
+  disabled: boolean
+  /** The only client id that the user may connect with, or null for any. */
+  clientId: string | null
+  /** Unix time in ms. */
+  createdMs: number
+}
+
+export interface RoleRule {
+  effect: 'allow' | 'deny'
+  action: 'publish' | 'subscribe' | 'both'
+  /** Topic filters, in which `%u` stands for the user, `%c` for the client id and `%t` for the tenant. */
+  topics: string[]
+}
+
+export interface Role {
+  tenant: string
+  name: string
+  rules: RoleRule[]
+}
+
+export interface Token {
+  /** The tenant that the token is restricted to, or null for a cluster-wide token, which is stored under tenant ''. */
+  tenant: string | null
+  name: string
+  role: ApiRole
+  /** The SHA-256 digest of the secret, in lower-case hexadecimal. */
+  secretHash: string
+  /** Unix time in ms. */
+  createdMs: number
+  /** Unix time in ms, or null if the token does not expire. */
+  expiresMs: number | null
+}
+
+type RecordContent = Pick<StoredRecord, 'tenant' | 'name' | 'value'>
+type RecordPut = RecordWrite & { value: Uint8Array }
+
+export function encodeUser({ tenant, name, passwordHash, roles, disabled, clientId, createdMs }: User): RecordPut {
+  validateTenant(tenant)
+  validateName('user name', name)
+  const subject = `user ${JSON.stringify(name)}`
+  if (passwordHash !== null && (typeof passwordHash !== 'string' || parseStoredPassword(passwordHash) === null)) {
+    // The value is left out of the error, because it may be a plaintext password.
+    throw invalid(subject, 'the password hash has an unsupported format or exceeds the cost limits')
+  }
+  if (!Array.isArray(roles) || roles.length > USER_LIMITS.rolesMax) {
+    throw invalid(subject, `expected a list of at most ${USER_LIMITS.rolesMax} roles`)
+  }
+  for (const role of roles) validateName('role name', role)
+  if (typeof disabled !== 'boolean') throw invalid(subject, '"disabled" must be true or false')
+  if (clientId !== null) validateName('client id', clientId)
+  validateTime(subject, createdMs)
+  return {
+    table: 'users',
+    tenant,
+    name,
+    value: toJson(subject, { passwordHash, roles, disabled, clientId, createdMs }),
+  }
+}
+
+export function decodeUser(record: RecordContent): User {
+  const { passwordHash, roles, disabled, clientId, createdMs } = fromJson<User>(record)
+  return { tenant: record.tenant, name: record.name, passwordHash, roles, disabled, clientId, createdMs }
+}
+
+export function encodeRole({ tenant, name, rules }: Role): RecordPut {
+  validateTenant(tenant)
+  validateName('role name', name)
+  const subject = `role ${JSON.stringify(name)}`
+  if (!Array.isArray(rules)) throw invalid(subject, 'expected a list of rules')
+  const checked = rules.map((rule, index) => validateRule(`rule ${index + 1} of ${subject}`, rule))
+  const topics = checked.reduce((sum, rule) => sum + rule.topics.length, 0)
+  if (topics > USER_LIMITS.topicsMax) {
+    throw invalid(subject, `it has ${topics} topic patterns, more than ${USER_LIMITS.topicsMax}`)
+  }
+  return { table: 'roles', tenant, name, value: toJson(subject, { rules: checked }) }
+}
+
+export function decodeRole(record: RecordContent): Role {
+  return { tenant: record.tenant, name: record.name, rules: fromJson<Role>(record).rules }
+}
+
+export function encodeToken({ tenant, name, role, secretHash, createdMs, expiresMs }: Token): RecordPut {
+  if (tenant !== null) validateTenant(tenant)
+  validateName('token name', name)
+  const subject = `token ${JSON.stringify(name)}`
+  if (!API_ROLES.includes(role)) throw invalid(subject, `the role must be one of ${API_ROLES.join(', ')}`)
+  if (typeof secretHash !== 'string' || !/^[0-9a-f]{64}$/.test(secretHash)) {
+    throw invalid(subject, 'the hash of the secret is not a SHA-256 digest')
+  }
+  validateTime(subject, createdMs)
+  if (expiresMs !== null) validateTime(subject, expiresMs)
+  const value = toJson(subject, { role, secretHash, createdMs, expiresMs })
+  return { table: 'tokens', tenant: tenant ?? '', name, value }
+}
+
+export function decodeToken(record: RecordContent): Token {
+  const { role, secretHash, createdMs, expiresMs } = fromJson<Token>(record)
+  return { tenant: record.tenant || null, name: record.name, role, secretHash, createdMs, expiresMs }
+}
+
+/** Throws INVALID_ARGUMENT unless `name` can name a user, a role or a token. `what` says which, for the message. */
+export function validateName(what: string, name: string): void {
+  const { nameBytesMax } = USER_LIMITS
+  const isText = typeof name === 'string' && name !== '' && !/[\p{Cc}\p{Cs}]/u.test(name)
+  if (isText && Buffer.byteLength(name) <= nameBytesMax) return
+  const quoted = typeof name === 'string' ? ` ${JSON.stringify(name.slice(0, 100))}` : ''
+  throw invalid(`${what}${quoted}`, `expected 1 to ${nameBytesMax} bytes of text without control characters`)
+}
+
+function validateRule(subject: string, rule: RoleRule): RoleRule {
+  if (rule?.effect !== 'allow' && rule?.effect !== 'deny') throw invalid(subject, 'the effect must be allow or deny')
+  const { effect, action, topics } = rule
+  if (!['publish', 'subscribe', 'both'].includes(action)) {
+    throw invalid(subject, 'the action must be publish, subscribe or both')
+  }
+  if (!Array.isArray(topics) || topics.length === 0) throw invalid(subject, 'expected at least one topic pattern')
+  for (const text of topics) {
+    if (typeof text !== 'string') throw invalid(subject, 'a topic pattern must be a string')
+    const topic = TopicTemplate.parse(text)
+    if (typeof topic === 'string')
+      throw invalid(subject, `topic pattern ${JSON.stringify(text.slice(0, 100))} ${topic}`)
+  }
+  return { effect, action, topics }
+}
+
+function validateTime(subject: string, timeMs: number): void {
+  if (!Number.isSafeInteger(timeMs) || timeMs < 0 || Number.isNaN(new Date(timeMs).getTime())) {
+    throw invalid(subject, 'a time must be a whole number of ms since 1970')
+  }
+}
+
+function toJson(subject: string, fields: object): Uint8Array {
+  const value = Buffer.from(JSON.stringify(fields))
+  if (value.length <= RECORD_LIMITS.valueBytesMax) return value
+  throw invalid(subject, `it takes ${value.length} bytes, more than ${RECORD_LIMITS.valueBytesMax}`)
+}
+
+const UTF8 = new TextDecoder()
+
+/** Parses a stored value. Its fields are not validated: to check a value from elsewhere, encode the result again. */
+function fromJson<Fields>({ name, value }: RecordContent): Fields {
+  try {
+    const fields: unknown = JSON.parse(UTF8.decode(value))
+    if (typeof fields === 'object' && fields !== null) return fields as Fields
+  } catch {
+    // The parser's message is dropped, because it quotes the value, which may contain a hash.
+  }
+  throw new BrokerError('STORAGE_FAILED', `Cannot read the record ${JSON.stringify(name)}: it is not a JSON object`)
+}
+
+function invalid(subject: string, problem: string): BrokerError {
+  return new BrokerError('INVALID_ARGUMENT', `Invalid ${subject}: ${problem}`)
+}

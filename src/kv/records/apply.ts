@@ -1,0 +1,108 @@
+import type { Write } from '../engine/engine.ts'
+import type { Reader } from '../range/coprocessor.ts'
+import type { RecordAppend, RecordCommand, RecordKey, RecordTable, RecordWriteResult } from './contract.ts'
+import { RECORD_LIMITS } from './limits.ts'
+import { scanRecords } from './scan.ts'
+import { countKey, numberValue, readNumber, recordKey, recordValue, revisionKey } from './schema.ts'
+
+const SEQUENCE_DIGITS = 16
+
+/** Applies one command to the records. It is deterministic, and returns the storage writes without performing them. */
+export function applyRecordCommand(
+  command: RecordCommand,
+  reader: Reader,
+): { writes: Write[]; result: RecordWriteResult } {
+  const batch = new RecordBatch(reader)
+  const conflicts: number[] = []
+  if (command.type === 'append-records') {
+    append(command, reader, batch)
+  } else {
+    for (const [index, write] of command.writes.entries()) {
+      const version = readNumber(reader, recordKey(write))
+      if (write.expected !== undefined && write.expected !== version) conflicts.push(index)
+      else batch.set(write, write.value, version > 0)
+    }
+    if (conflicts.length > 0 && !command.skipConflicts) {
+      return { writes: [], result: { version: batch.revision, conflicts } }
+    }
+  }
+  const writes = batch.finish()
+  return { writes, result: { version: batch.revision + Number(writes.length > 0), conflicts } }
+}
+
+/**
+ * Appends to each log and trims it. A command deletes at most two old entries for each new one, so a log shrinks
+ * gradually after its limit has been lowered.
+ */
+function append(
+  { entries, keep }: RecordCommand & { type: 'append-records' },
+  reader: Reader,
+  batch: RecordBatch,
+): void {
+  const logs = new Map<string, RecordAppend[]>()
+  for (const entry of entries) {
+    const id = `${entry.table}\0${entry.tenant}`
+    if (!logs.has(id)) logs.set(id, [])
+    logs.get(id)!.push(entry)
+  }
+  for (const added of logs.values()) {
+    const { table, tenant } = added[0]!
+    const kept = added.slice(-keep)
+    const [last] = scanRecords(reader, { table, tenant, reverse: true, limit: 1 }).records
+    let sequence = Number.parseInt(last?.name ?? '', 10) || 0
+    for (const { value } of kept) {
+      const key = { table, tenant, name: String(++sequence).padStart(SEQUENCE_DIGITS, '0') }
+      batch.set(key, value, readNumber(reader, recordKey(key)) > 0)
+    }
+    const excess = readNumber(reader, countKey(table, tenant)) + kept.length - keep
+    if (excess <= 0) continue
+    const limit = Math.min(excess, 2 * kept.length, RECORD_LIMITS.pageMax)
+    for (const old of scanRecords(reader, { table, tenant, limit }).records) batch.set(old, null, true)
+  }
+}
+
+/** Collects the writes of one command, and keeps the counts and the revision in step with them. */
+class RecordBatch {
+  /** The revision before the command. */
+  readonly revision: number
+  readonly #reader: Reader
+  readonly #writes: Write[] = []
+  /** The change in the number of records, by table and tenant. */
+  readonly #added = new Map<RecordTable, Map<string, number>>()
+
+  constructor(reader: Reader) {
+    this.#reader = reader
+    this.revision = readNumber(reader, revisionKey)
+  }
+
+  set(record: RecordKey, value: Uint8Array | null, exists: boolean): void {
+    if (value === null && !exists) return
+    const key = recordKey(record)
+    this.#writes.push(
+      value === null ? { type: 'delete', key } : { type: 'put', key, value: recordValue(this.revision + 1, value) },
+    )
+    const tenants = this.#added.get(record.table) ?? new Map<string, number>()
+    tenants.set(record.tenant, (tenants.get(record.tenant) ?? 0) + Number(value !== null) - Number(exists))
+    this.#added.set(record.table, tenants)
+  }
+
+  finish(): Write[] {
+    if (this.#writes.length === 0) return this.#writes
+    for (const [table, tenants] of this.#added) {
+      let total = 0
+      for (const [tenant, added] of tenants) {
+        this.#count(countKey(table, tenant), added)
+        total += added
+      }
+      this.#count(countKey(table), total)
+    }
+    this.#writes.push({ type: 'put', key: revisionKey, value: numberValue(this.revision + 1) })
+    return this.#writes
+  }
+
+  #count(key: Uint8Array, added: number): void {
+    if (added === 0) return
+    const count = readNumber(this.#reader, key) + added
+    this.#writes.push(count <= 0 ? { type: 'delete', key } : { type: 'put', key, value: numberValue(count) })
+  }
+}

@@ -1,0 +1,114 @@
+/** The tables of the record store. A table's position in this list is part of its keys on disk, so only append. */
+export const RECORD_TABLES = ['users', 'roles', 'tokens', 'bans', 'audit'] as const
+export type RecordTable = (typeof RECORD_TABLES)[number]
+
+/** The feature gate that must be open before the first record is written. */
+export const USERS_GATE = 'users'
+
+/** The position of a record in its table. Records are ordered by tenant, then by name, both as UTF-8 bytes. */
+export interface RecordPosition {
+  /** The tenant that owns the record, or '' for a cluster-wide record. It must not contain U+0000. */
+  tenant: string
+  name: string
+}
+
+export interface RecordKey extends RecordPosition {
+  table: RecordTable
+}
+
+export interface StoredRecord extends RecordKey {
+  value: Uint8Array
+  /** The revision of the record store that last wrote this record. It is positive and never reused for this key. */
+  version: number
+}
+
+export interface RecordWrite extends RecordKey {
+  /** The new value, or null to delete the record. */
+  value: Uint8Array | null
+  /**
+   * The version that the record must have for the write to succeed (compare-and-set). 0 requires that the record does
+   * not exist. If omitted, the write is unconditional.
+   */
+  expected?: number | undefined
+}
+
+export interface RecordWriteOptions {
+  /** `abort` (the default) writes nothing if any expected version differs. `skip` leaves out only those writes. */
+  onConflict?: 'abort' | 'skip'
+}
+
+export interface RecordWriteResult {
+  /** The version of the records that were written. */
+  version: number
+  /** The indexes of the writes whose expected version differed. A conflict is reported here and does not throw. */
+  conflicts: number[]
+}
+
+/**
+ * An entry for the log that consists of one tenant's records in one table. The store names the entry with the log's
+ * next sequence number, padded to 16 digits.
+ */
+export interface RecordAppend {
+  table: RecordTable
+  tenant: string
+  value: Uint8Array
+}
+
+export interface RecordScan {
+  table: RecordTable
+  /** Restricts the scan to one tenant. If omitted, it covers all tenants and the cluster-wide records. */
+  tenant?: string | undefined
+  /** Restricts the scan to names with this prefix. It is ignored without `tenant`. */
+  prefix?: string | undefined
+  /** Continues after this position, in the direction of the scan: pass the previous page's `next`. */
+  after?: RecordPosition | null | undefined
+  /** Scans in descending order. */
+  reverse?: boolean | undefined
+  /** Maximum records in the page. `RECORD_LIMITS` also bounds a page, so only `next` shows whether more follow. */
+  limit: number
+}
+
+export interface RecordPage {
+  records: StoredRecord[]
+  /** The position to continue after, or null on the last page. */
+  next: RecordPosition | null
+}
+
+/**
+ * Receives the keys that were just written or deleted on this node's replica. Null means that any record may have
+ * changed, and so may `loaded`: the replica was opened, replaced by a snapshot or removed. It must not throw.
+ */
+export type RecordListener = (changed: readonly RecordKey[] | null) => void
+
+/** Reads this node's replica of the records. Reads are synchronous and need no quorum, but may lag behind the leader. */
+export interface RecordReader {
+  /** False while this node has no usable replica. `get`, `scan` and `count` then throw UNAVAILABLE. */
+  readonly loaded: boolean
+  get(key: RecordKey): StoredRecord | null
+  scan(scan: RecordScan): RecordPage
+  /** Returns the number of records in a table, for one tenant or for all. It does not scan. */
+  count(table: RecordTable, tenant?: string): number
+  /** Reports every later change to `listener`. Returns a function that unsubscribes. */
+  watch(listener: RecordListener): () => void
+}
+
+/**
+ * Users, roles, API tokens, bans and audit entries, replicated to every node. The store does not interpret values.
+ *
+ * `write` and `append` need a quorum and throw UNAVAILABLE while {@link USERS_GATE} is closed. They throw
+ * INVALID_ARGUMENT for a batch that exceeds `RECORD_LIMITS`. When they resolve, local reads see the change.
+ */
+export interface RecordStore extends RecordReader {
+  /** True once {@link USERS_GATE} is open. Until then the store is empty. */
+  readonly writable: boolean
+  /** Waits until this node's replica has every change that was committed before the call. It needs a quorum. */
+  sync(): Promise<void>
+  /** Applies a batch of puts and deletes atomically. A batch must not contain a key twice. */
+  write(writes: readonly RecordWrite[], options?: RecordWriteOptions): Promise<RecordWriteResult>
+  /** Appends entries to their logs, and deletes the oldest entries of those logs that then have more than `keep`. */
+  append(entries: readonly RecordAppend[], keep: number): Promise<void>
+}
+
+export type RecordCommand =
+  | { type: 'write-records'; writes: readonly RecordWrite[]; skipConflicts: boolean }
+  | { type: 'append-records'; entries: readonly RecordAppend[]; keep: number }

@@ -1,0 +1,2 @@
+export * from './contract.ts'
+export { RECORD_LIMITS, recordBytes } from './limits.ts'

@@ -1,0 +1,67 @@
+import { BrokerError } from '../../base/errors.ts'
+import type { Write } from '../engine/engine.ts'
+import type { Reader } from '../range/coprocessor.ts'
+import type {
+  RecordKey,
+  RecordListener,
+  RecordPage,
+  RecordReader,
+  RecordScan,
+  RecordTable,
+  StoredRecord,
+} from './contract.ts'
+import { scanRecords } from './scan.ts'
+import { countKey, decodeRecord, decodeRecordKey, kindOfKey, readNumber, recordKey, revisionKey } from './schema.ts'
+
+/** Reads the records of this node's meta replica, and notifies listeners of their changes. It caches nothing. */
+export class LocalRecords implements RecordReader {
+  #reader: Reader | null = null
+  readonly #listeners = new Set<RecordListener>()
+
+  get loaded(): boolean {
+    return this.#reader !== null
+  }
+
+  /** The number of commands that have changed records, as far as this replica has applied them. */
+  get revision(): number {
+    return readNumber(this.#open(), revisionKey)
+  }
+
+  get(key: RecordKey): StoredRecord | null {
+    const value = this.#open().get(recordKey(key))
+    return value === undefined ? null : decodeRecord(key, value)
+  }
+
+  scan(scan: RecordScan): RecordPage {
+    return scanRecords(this.#open(), scan)
+  }
+
+  count(table: RecordTable, tenant?: string): number {
+    return readNumber(this.#open(), countKey(table, tenant))
+  }
+
+  watch(listener: RecordListener): () => void {
+    this.#listeners.add(listener)
+    return () => this.#listeners.delete(listener)
+  }
+
+  /** Switches to a newly opened replica, or to none. */
+  attach(reader: Reader | null): void {
+    this.#reader = reader
+    for (const listener of this.#listeners) listener(null)
+  }
+
+  /** Reports the storage writes of an applied log entry. They must already be readable. */
+  applied(writes: readonly Write[]): void {
+    const changed: RecordKey[] = []
+    for (const write of writes) {
+      if ('key' in write && kindOfKey(write.key) === 'record') changed.push(decodeRecordKey(write.key))
+    }
+    if (changed.length > 0) for (const listener of this.#listeners) listener(changed)
+  }
+
+  #open(): Reader {
+    if (this.#reader !== null) return this.#reader
+    throw new BrokerError('UNAVAILABLE', 'This node has not received the cluster metadata yet; try again later')
+  }
+}

@@ -1,0 +1,100 @@
+import { asBuffer } from '../../base/binary.ts'
+import { BrokerError } from '../../base/errors.ts'
+import type { Reader } from '../range/coprocessor.ts'
+import { createEntryReader, createEntryWriter } from '../range/wire.ts'
+import { RECORD_TABLES, type RecordKey, type RecordTable, type StoredRecord } from './contract.ts'
+
+/**
+ * The key layout of the records. They follow the cluster metadata (0x01 to 0x07) in the meta range:
+ *
+ *     0x10                            -> revision varint: the number of commands that have changed records
+ *     0x11 table u8                   -> count varint: the records of the table
+ *     0x11 table u8 tenant 0x00       -> count varint: the tenant's records in the table
+ *     0x12 table u8 tenant 0x00 name  -> record's version varint | value
+ *
+ * Every value begins with a format version u8. A count of zero is not stored.
+ */
+const FORMAT_VERSION = 1
+const REVISION = 0x10
+const COUNT = 0x11
+const RECORD = 0x12
+
+export const revisionKey = Buffer.from([REVISION])
+
+/** Returns what a key of the meta range holds, or null if it lies outside the key space of the records. */
+export function kindOfKey(key: Uint8Array): 'revision' | 'count' | 'record' | null {
+  return key[0] === RECORD ? 'record' : key[0] === COUNT ? 'count' : key[0] === REVISION ? 'revision' : null
+}
+
+export function countKey(table: RecordTable, tenant?: string): Uint8Array {
+  return keyOf(COUNT, table, tenant === undefined ? '' : `${tenant}\0`)
+}
+
+export function recordKey({ table, tenant, name }: RecordKey): Uint8Array {
+  return keyOf(RECORD, table, `${tenant}\0${name}`)
+}
+
+/** Returns the key range of a table, of one tenant in it, or of that tenant's names that begin with `prefix`. */
+export function recordBounds(table: RecordTable, tenant?: string, prefix = ''): { start: Uint8Array; end: Uint8Array } {
+  const start = keyOf(RECORD, table, tenant === undefined ? '' : `${tenant}\0${prefix}`)
+  // UTF-8 never contains the byte 0xff.
+  return { start, end: Buffer.concat([start, Uint8Array.of(0xff)]) }
+}
+
+function keyOf(kind: number, table: RecordTable, text: string): Uint8Array {
+  const key = Buffer.allocUnsafe(2 + Buffer.byteLength(text))
+  key[0] = kind
+  key[1] = RECORD_TABLES.indexOf(table)
+  key.write(text, 2)
+  return key
+}
+
+export function numberValue(value: number): Uint8Array {
+  const writer = createEntryWriter(16)
+  writer.u8(FORMAT_VERSION)
+  writer.varint(value)
+  return writer.view()
+}
+
+export function recordValue(version: number, value: Uint8Array): Uint8Array {
+  const writer = createEntryWriter(16 + value.length)
+  writer.u8(FORMAT_VERSION)
+  writer.varint(version)
+  writer.bytes(value)
+  return writer.view()
+}
+
+/** Reads the revision, a count or the version of a record. Returns 0 if the key does not exist. */
+export function readNumber(reader: Pick<Reader, 'get'>, key: Uint8Array): number {
+  const value = reader.get(key)
+  return value === undefined ? 0 : open(value).varint()
+}
+
+/** Decodes the key of a record. Throws STORAGE_FAILED if it is corrupt. */
+export function decodeRecordKey(key: Uint8Array): RecordKey {
+  const bytes = asBuffer(key)
+  const table = RECORD_TABLES[bytes[1] ?? -1]
+  const cut = bytes.indexOf(0, 2)
+  if (table === undefined || cut < 0) throw damaged('a key has no table or no tenant')
+  return { table, tenant: bytes.toString('utf8', 2, cut), name: bytes.toString('utf8', cut + 1) }
+}
+
+/** Decodes the stored value of a record into a copy. Throws STORAGE_FAILED if it is corrupt. */
+export function decodeRecord({ table, tenant, name }: RecordKey, stored: Uint8Array): StoredRecord {
+  const reader = open(stored)
+  const version = reader.varint()
+  const value = new Uint8Array(reader.bytes())
+  reader.end()
+  return { table, tenant, name, value, version }
+}
+
+function open(value: Uint8Array): ReturnType<typeof createEntryReader> {
+  const reader = createEntryReader(value)
+  const format = reader.u8()
+  if (format !== FORMAT_VERSION) throw damaged(`a value has the unknown format version ${format}`)
+  return reader
+}
+
+function damaged(why: string): BrokerError {
+  return new BrokerError('STORAGE_FAILED', `Cannot read a record of the cluster metadata: ${why}`)
+}
