@@ -20,7 +20,7 @@ export interface RequestCredentials {
 
 /** Authenticates API requests by their bearer token. */
 export class ApiAuthenticator {
-  readonly #tokens: TokenTable
+  #tokens: TokenTable
   readonly #throttle: AuthThrottle
   readonly #log: Logger
 
@@ -29,6 +29,11 @@ export class ApiAuthenticator {
     this.#tokens = new TokenTable(tokens)
     this.#throttle = new AuthThrottle(clock)
     this.#log = log
+  }
+
+  /** Replaces the tokens that come from the configuration. */
+  setTokens(tokens: readonly ApiToken[]): void {
+    this.#tokens = new TokenTable(tokens)
   }
 
   /** Returns the API caller that the request's bearer token identifies, or throws if authentication fails. */

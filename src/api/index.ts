@@ -1,4 +1,5 @@
 import type { AddressInfo } from 'node:net'
+import { isDeepStrictEqual } from 'node:util'
 import type { FastifyInstance } from 'fastify'
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
@@ -50,6 +51,10 @@ export interface Api {
   address: string
   /** Metrics of the HTTPS certificate, which the caller adds to the node's metrics; null without TLS. */
   metrics: MetricSource | null
+  /** Replaces the configured tokens. If a caller loses access, all event streams end and must authenticate again. */
+  setTokens(tokens: readonly ApiToken[]): void
+  /** Switches to these certificate files, and loads them if they have changed. Resolves with true if it loaded them. */
+  refreshCertificates(files: ApiOptions['tls']): Promise<boolean>
   stop(): Promise<void>
 }
 
@@ -67,7 +72,9 @@ export async function startApi(options: ApiOptions): Promise<Api> {
   const delay = new EventLoopDelay()
   const streams = new Streams(clock)
   const tls = await openTls(options)
-  const server = createServer(new ApiAuthenticator(tokens, clock, log), tls?.credentials ?? null, log)
+  const authenticator = new ApiAuthenticator(tokens, clock, log)
+  let configured = tokens
+  const server = createServer(authenticator, tls?.credentials ?? null, log)
   addProbes(server, options, new Exposition(new MetricReader([delay, streams, ...options.metrics], log)))
   if (options.probesOnly) server.all('/api/*', guarded('anybody'), refuseApi)
   else {
@@ -86,6 +93,13 @@ export async function startApi(options: ApiOptions): Promise<Api> {
   return {
     address: formatAddress(tls === null ? 'http' : 'https', server.server.address() as AddressInfo),
     metrics: tls?.metrics ?? null,
+    setTokens: (next) => {
+      if (revokesAccess(configured, next)) streams.endAll()
+      configured = next
+      authenticator.setTokens(next)
+      warnOfExposure({ ...options, tokens: next })
+    },
+    refreshCertificates: async (files) => (await tls?.refresh(files)) ?? false,
     stop: async () => {
       cancelLoading()
       delay.stop()
@@ -94,6 +108,12 @@ export async function startApi(options: ApiOptions): Promise<Api> {
       await server.close()
     },
   }
+}
+
+/** Whether a token was removed or changed, or the first token ends access without authentication. */
+function revokesAccess(before: readonly ApiToken[], after: readonly ApiToken[]): boolean {
+  if (before.length === 0) return after.length > 0
+  return before.some((token) => !after.some((other) => isDeepStrictEqual(token, other)))
 }
 
 function refuseApi(): never {

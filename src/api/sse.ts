@@ -81,9 +81,13 @@ export class Streams implements MetricSource {
     }
   }
 
-  /** Ends all server-sent event streams gracefully. */
   stop(): void {
     this.#stopTimer()
+    this.endAll()
+  }
+
+  /** Ends all server-sent event streams gracefully. */
+  endAll(): void {
     for (const stream of this.#open) stream.end()
   }
 

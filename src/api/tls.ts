@@ -13,6 +13,7 @@ interface Tls {
   metrics: MetricSource
   /** Reloads the certificate whenever its files change. Returns a function that stops watching. */
   watch(server: HttpServer): () => void
+  refresh(files: TlsOptions['tls']): Promise<boolean>
 }
 
 interface TlsOptions {
@@ -33,6 +34,7 @@ export async function openTls({ tls, clock, log, handshakeLog = log }: TlsOption
   return {
     credentials: secureOptions(reloader.current),
     metrics: reloader,
+    refresh: (files) => reloader.refresh({ ...files, ca: null }),
     watch: (server) => {
       if (server instanceof Server) {
         reloader.watch((credentials) => server.setSecureContext(secureOptions(credentials)))

@@ -68,7 +68,7 @@ export class FileAuth implements AuthPlugin, MetricSource {
   readonly name = 'file'
   readonly pool: HashPool
   readonly cache = new CredentialCache(CACHE_OPTIONS)
-  readonly #options: FileAuthOptions
+  #options: FileAuthOptions
   /**
    * Holds the current users and ACL, and is shared with every connection's permissions. Each reload replaces `rules`.
    */
@@ -104,11 +104,30 @@ export class FileAuth implements AuthPlugin, MetricSource {
 
   /** Throws CONFIG_INVALID if a file is missing or invalid. */
   async start(): Promise<void> {
-    const { path, aclPath, clock, pollMs } = this.#options
     this.#lastRead = await this.#fingerprint()
     this.#adopt(await this.#read())
+    await this.#watchFiles()
+  }
+
+  /**
+   * Switches to these files, and loads them now if they differ from those last read. Resolves with true if it loaded
+   * them. A failure is logged, and the previous content stays in effect.
+   */
+  async refresh(path: string, aclPath: string | null): Promise<boolean> {
+    const generation = this.#generation
+    if (path !== this.#options.path || aclPath !== this.#options.aclPath) {
+      this.#options = { ...this.#options, path, aclPath }
+      await this.#watchFiles()
+    }
+    await this.reloadIfChanged()
+    return this.#generation !== generation
+  }
+
+  async #watchFiles(): Promise<void> {
+    const { path, aclPath, clock, pollMs } = this.#options
     const files = aclPath === null ? [path] : [path, aclPath]
     await warnAboutFileMounts(files, this.#options.logger)
+    this.#watch?.close()
     this.#watch = new FileWatch(files, clock, pollMs ?? POLL_MS, () => void this.#checkFiles())
   }
 

@@ -47,7 +47,7 @@ const STOP_SLICE = 500
 /** The MQTT server of a node. It owns the listeners and all client connections. */
 export class MqttServer implements MetricSource {
   readonly #parts: MqttParts
-  readonly #options: MqttOptions
+  #options: MqttOptions
   readonly #services: DriverServices
   readonly #localClients = new LocalClients<SessionDriver>((tenant, count) => this.#onConnectionCount(tenant, count))
   readonly #connections = new SlotList<SessionDriver>()
@@ -144,6 +144,20 @@ export class MqttServer implements MetricSource {
     this.#stopped = true
     this.#endTicks()
     this.#endWatch()
+  }
+
+  /**
+   * Applies the limits that can change at run time: the number and rate of connections, memory, and the buffers of a
+   * connection. All other options must be unchanged.
+   */
+  setLimits(options: MqttOptions): void {
+    this.#options = options
+    this.#admission.connectionsMax = options.connectionsMax
+    Object.assign(this.#services.limits, connectionLimitsOf(options))
+    for (const { name, connectionsMax } of options.listeners) {
+      const listener = this.#listeners.find((each) => each.name === name)
+      listener?.setLimits(connectionsMax, options.connectionRatePerSecond)
+    }
   }
 
   /** Starts serving a connection that a listener has accepted. */
@@ -281,13 +295,7 @@ export class MqttServer implements MetricSource {
       flushQueue: new FlushQueue(defer),
       readScheduler,
       defer,
-      limits: {
-        packetBytesMax: options.packetBytesMax,
-        connectTimeoutMs: options.connectTimeoutMs,
-        outputBytesMax: options.outputBytesPerConnectionMax,
-        inFlight3Max: options.inFlight3Max,
-        inFlightBytesMax: options.inFlightBytesMax,
-      },
+      limits: connectionLimitsOf(options),
       assignClientId: () => `flockmq-${randomBytes(12).toString('base64url')}`,
       nextConnectionId: () => `${run}-${++this.#nextConnection}`,
       checkAdmission: (tenant, clientId) => this.#checkAdmission(flapping, tenant, clientId),
@@ -316,4 +324,14 @@ export function checkMqttOptions(options: MqttOptions): void {
  */
 function temporaryQuotaRefusal(reason: string): Refusal {
   return { reasonCode: REASON.QUOTA_EXCEEDED, reason, temporary: true }
+}
+
+function connectionLimitsOf(options: MqttOptions): MqttServices['limits'] {
+  return {
+    packetBytesMax: options.packetBytesMax,
+    connectTimeoutMs: options.connectTimeoutMs,
+    outputBytesMax: options.outputBytesPerConnectionMax,
+    inFlight3Max: options.inFlight3Max,
+    inFlightBytesMax: options.inFlightBytesMax,
+  }
 }

@@ -152,6 +152,11 @@ export class ClusterNode {
     }
   }
 
+  /** The parts of the RPC server that a configuration reload changes. */
+  get rpcAccess(): Pick<NodeRpc, 'setTokens' | 'refreshCertificates'> {
+    return this.#rpc
+  }
+
   /** The gossip and RPC addresses that this node advertises. */
   get addresses(): { gossip: string; rpc: string } {
     const { self } = this.underlay

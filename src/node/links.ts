@@ -18,7 +18,10 @@ type RpcParts = Omit<RpcOptions, 'cluster' | 'host' | 'port' | 'secrets' | 'tls'
 }
 
 /** The node's RPC server, together with the metrics of its TLS certificates. */
-export type NodeRpc = Rpc & MetricSource
+export interface NodeRpc extends Rpc, MetricSource {
+  /** Switches to these certificate files, and loads them if they have changed. Resolves with true if it loaded them. */
+  refreshCertificates(files: Config['rpc']['tls']): Promise<boolean>
+}
 
 /** Opens the rpc port as the configuration says, and reloads `rpc.tls` when its files change. */
 export async function openRpc(config: Config, parts: RpcParts): Promise<NodeRpc> {
@@ -46,6 +49,7 @@ export async function openRpc(config: Config, parts: RpcParts): Promise<NodeRpc>
   return {
     ...rpc,
     collect: (sink) => certificates?.collect(sink),
+    refreshCertificates: async (renewed) => (await certificates?.refresh(renewed)) ?? false,
     close() {
       certificates?.stop()
       rpc.close()

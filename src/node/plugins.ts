@@ -1,4 +1,6 @@
+import { resolve } from 'node:path'
 import { type AuthChoice, chooseAuth } from '../auth/factory.ts'
+import { FileAuth } from '../auth/file.ts'
 import { GuardedAuth } from '../auth/guard.ts'
 import type { Clock } from '../base/clock.ts'
 import { BrokerError, errorMessage } from '../base/errors.ts'
@@ -21,7 +23,7 @@ import type {
   UserPropertiesPlugin,
 } from '../plugin/contract.ts'
 import { noRedirect, unlimited } from '../plugin/defaults.ts'
-import { PluginGuard } from '../plugin/guard.ts'
+import { type GuardOptions, PluginGuard } from '../plugin/guard.ts'
 import {
   AUTH_SHAPE,
   adoptPlugin,
@@ -84,6 +86,8 @@ export interface Plugins extends MetricSource {
   serve(broker: BrokerAccess): void
   /** Changes the minimum level of the events that are logged. */
   logEvents(level: EventLevel): void
+  /** Switches `auth: file` to these files, and loads them if they have changed. Resolves with true if it loaded them. */
+  refreshAuthFiles(files: { path: string | null; acl: string | null }): Promise<boolean>
   stop(): Promise<void>
 }
 
@@ -158,15 +162,7 @@ async function assemblePlugins(options: PluginHostOptions, load: Load): Promise<
     USER_PROPERTIES_SHAPE,
     null,
   )
-  const subBrokers = new Map<string, SubBrokerDispatcher>()
-  for (const specifier of options.subBrokers ?? []) {
-    const plugin = await load<SubBrokerPlugin>('sub-broker', specifier, SUB_BROKER_SHAPE)
-    if (subBrokers.has(plugin.name)) {
-      const text = `Cannot load sub-broker plugin "${specifier}": another plugin is already named "${plugin.name}"`
-      throw new BrokerError('PLUGIN_FAILED', text)
-    }
-    subBrokers.set(plugin.name, new SubBrokerDispatcher(plugin, guardOptions))
-  }
+  const subBrokers = await loadSubBrokers(options.subBrokers ?? [], load, guardOptions)
   const settingsPlugin = await loadOr<SettingsPlugin | null>('settings', options.settings, SETTINGS_SHAPE, null)
   const guards = {
     settings: new PluginGuard('settings', guardOptions),
@@ -212,6 +208,10 @@ async function assemblePlugins(options: PluginHostOptions, load: Load): Promise<
       log.setLevel(level)
       endLog = events.add(log)
     },
+    async refreshAuthFiles({ path, acl }) {
+      if (!(authPlugin instanceof FileAuth) || path === null) return false
+      return await authPlugin.refresh(resolve(options.folder, path), acl && resolve(options.folder, acl))
+    },
     stop() {
       stopped ??= stopAll([auth, ...subBrokers.values(), ...eventPlugins, ...sinks], clock)
       endRefresh()
@@ -229,6 +229,23 @@ async function assemblePlugins(options: PluginHostOptions, load: Load): Promise<
       for (const source of [...subBrokers.values(), ...sinks]) source.collect(sink)
     },
   }
+}
+
+async function loadSubBrokers(
+  specifiers: readonly string[],
+  load: Load,
+  guardOptions: GuardOptions,
+): Promise<Map<string, SubBrokerDispatcher>> {
+  const subBrokers = new Map<string, SubBrokerDispatcher>()
+  for (const specifier of specifiers) {
+    const plugin = await load<SubBrokerPlugin>('sub-broker', specifier, SUB_BROKER_SHAPE)
+    if (subBrokers.has(plugin.name)) {
+      const text = `Cannot load sub-broker plugin "${specifier}": another plugin is already named "${plugin.name}"`
+      throw new BrokerError('PLUGIN_FAILED', text)
+    }
+    subBrokers.set(plugin.name, new SubBrokerDispatcher(plugin, guardOptions))
+  }
+  return subBrokers
 }
 
 async function startAuth(auth: GuardedAuth): Promise<void> {

@@ -58,6 +58,8 @@ export interface Rpc {
   setServing(serving: boolean): void
   /** Replaces the certificates for new connections in both directions. Open links stay open. */
   useTls(tls: TlsOptions): void
+  /** Replaces the configured API tokens, for new calls. */
+  setTokens(tokens: readonly ApiToken[]): void
   /** Rejects new calls, and waits up to `msMax` for those in flight. */
   drain(msMax: number): Promise<void>
   close(): void
@@ -129,6 +131,7 @@ export async function startRpc(options: RpcOptions): Promise<Rpc> {
       gateway.markStarted()
       health.serving = serving
     },
+    setTokens: (renewed) => callers.setTokens(renewed),
     useTls(renewed) {
       server.useTls(renewed)
       transport.useTls(renewed)

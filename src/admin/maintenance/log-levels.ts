@@ -34,7 +34,7 @@ export interface LogLevelOptions {
 
 /** Reads and changes the log levels of running nodes. A restart restores the configured level. */
 export class LogLevels {
-  readonly #options: LogLevelOptions
+  #options: LogLevelOptions
 
   constructor(options: LogLevelOptions) {
     this.#options = options
@@ -46,6 +46,12 @@ export class LogLevels {
 
   set({ level, node }: LogLevelChange): Promise<LogLevelList> {
     return this.#request(level, node)
+  }
+
+  /** Replaces this node's configured level and switches to it, which ends a level that was set by command. */
+  configure(configured: LogLevel): void {
+    this.#options = { ...this.#options, configured }
+    this.updateLocal(null)
   }
 
   async #request(set: LogLevel | null | undefined, node: string | null): Promise<LogLevelList> {

@@ -21,7 +21,7 @@ export interface ReloaderOptions {
 
 /** Keeps the TLS credentials of one endpoint (an MQTT listener, the HTTP API or RPC) in step with their files. */
 export class CertificateReloader implements MetricSource {
-  readonly #options: ReloaderOptions
+  #options: ReloaderOptions
   readonly #counters: CertificateCounters
   #current: Credentials
   /**
@@ -85,6 +85,15 @@ export class CertificateReloader implements MetricSource {
     this.#recordExpiry()
   }
 
+  /**
+   * Switches to these files, and loads them now if they differ from those last read. Resolves with true if it loaded
+   * them. A failure is logged, and the previous credentials stay in use.
+   */
+  refresh(files: PemFiles): Promise<boolean> {
+    this.#options = { ...this.#options, files }
+    return this.#check()
+  }
+
   collect(sink: MetricSink): void {
     const { endpoint } = this.#options
     for (const [file, expiresAtMs] of this.#expiries()) {
@@ -123,17 +132,19 @@ export class CertificateReloader implements MetricSource {
     this.#cancelCheck = clock.after(everyMs, () => void this.#check().finally(() => this.#scheduleCheck()))
   }
 
-  async #check(): Promise<void> {
+  async #check(): Promise<boolean> {
     const { endpoint, files, logger } = this.#options
     const stamp = await stampOf(files)
-    if (stamp === this.#stamp || this.#stopped) return
+    if (stamp === this.#stamp || this.#stopped) return false
     this.#stamp = stamp
     try {
       await this.reload()
       logger.info({ endpoint }, 'Reloaded TLS certificates')
+      return true
     } catch (error) {
       const fields = { endpoint, error: (error as Error).message }
       logger.warn(fields, 'Cannot reload TLS certificates: keeping the previous ones')
+      return false
     }
   }
 }

@@ -133,6 +133,10 @@ export interface Listener {
   readonly certificates: MetricSource | null
   /** Reloads the certificates. If they are unusable, it rejects and the previous ones stay in use. */
   reloadCertificates(): Promise<void>
+  /** Switches to these certificate files, and loads them if they have changed. Resolves with true if it loaded them. */
+  refreshCertificates(files: ListenerOptions['tls']): Promise<boolean>
+  /** Changes the limits for new connections. Open connections stay open. */
+  setLimits(connectionsMax: number | null, connectionRatePerSecond: number): void
   /**
    * Stops accepting and drops unfinished handshakes. Established transports stay open, because the caller owns them.
    */

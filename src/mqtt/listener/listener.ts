@@ -78,7 +78,8 @@ export class OpenListener implements Listener {
   readonly #context: ListenerContext
   readonly #handler: ConnectionHandler
   readonly #server: Server
-  readonly #bucket: TokenBucket
+  #bucket: TokenBucket
+  #connectionsMax: number | null
   #stages: Stages | null = null
   /** The listener's TLS state, or null if it does not use TLS. */
   #tls: Port | null = null
@@ -95,6 +96,7 @@ export class OpenListener implements Listener {
     this.#handler = handler
     this.#context = context
     this.#bucket = new TokenBucket(context.connectionRatePerSecond, context.clock.monotonic())
+    this.#connectionsMax = options.connectionsMax
     this.#server = createServer({ pauseOnConnect: true, noDelay: true })
   }
 
@@ -140,6 +142,16 @@ export class OpenListener implements Listener {
 
   async reloadCertificates(): Promise<void> {
     await this.#certificates?.reload()
+  }
+
+  async refreshCertificates(files: ListenerOptions['tls']): Promise<boolean> {
+    return (await this.#certificates?.refresh(files)) ?? false
+  }
+
+  setLimits(connectionsMax: number | null, connectionRatePerSecond: number): void {
+    this.#connectionsMax = connectionsMax
+    if (connectionRatePerSecond === this.#bucket.perSecond) return
+    this.#bucket = new TokenBucket(connectionRatePerSecond, this.#context.clock.monotonic())
   }
 
   async close(): Promise<void> {
@@ -235,10 +247,9 @@ export class OpenListener implements Listener {
 
   /** Applies the connection limits. Returns true if the socket is accepted and now counts as open. */
   #admit(client: Handle | Socket): boolean {
-    const { admission, clock, connectionRatePerSecond } = this.#context
-    const { connectionsMax } = this.#options
+    const { admission, clock } = this.#context
     const isNodeFull = admission.open >= admission.connectionsMax
-    if (isNodeFull || this.counters.open >= (connectionsMax ?? Infinity)) {
+    if (isNodeFull || this.counters.open >= (this.#connectionsMax ?? Infinity)) {
       this.counters.refusedConnections++
       const reason = isNodeFull
         ? `the node has ${admission.open} connections (mqtt.limits.connectionsMax, or the open file limit)`
@@ -248,7 +259,7 @@ export class OpenListener implements Listener {
     }
     if (this.#closed || !this.#bucket.tryTakeLazily(clock.monotonic())) {
       this.counters.refusedRate++
-      const reason = `more than ${connectionRatePerSecond} new connections per second (mqtt.limits.connectionRatePerSecond)`
+      const reason = `more than ${this.#bucket.perSecond} new connections per second (mqtt.limits.connectionRatePerSecond)`
       this.#logRefusal(client, reason, 'Connection refused: connection rate limit reached')
       return false
     }

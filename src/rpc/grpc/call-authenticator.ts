@@ -29,24 +29,29 @@ const CERTIFICATE_HOLDER: ApiCaller = { name: 'rpc.tls', role: 'admin', tenant: 
 /** Identifies the caller of a typed service from the call's metadata. */
 export class CallAuthenticator {
   readonly #options: CallAuthenticatorOptions
-  readonly #tokens: TokenTable
+  #tokens = new TokenTable([])
   readonly #throttle: AuthThrottle
   /** The identity of a caller who sends no token, or null if a token is required. */
-  readonly #withoutToken: ApiCaller | null = null
+  #withoutToken: ApiCaller | null = null
   readonly #challenges = new WeakMap<Http2Session, string>()
 
   constructor(options: CallAuthenticatorOptions) {
-    const { secrets, tokens, tls, host, clock } = options
     this.#options = options
+    this.#throttle = new AuthThrottle(options.clock)
+    this.setTokens(options.tokens)
+  }
+
+  /** Replaces the API tokens that come from the configuration. */
+  setTokens(tokens: readonly ApiToken[]): void {
+    const { secrets, tls, host } = this.#options
     const secretTokens = secrets.map(
       (token): ApiToken => ({ token, name: 'cluster.secret', role: 'admin', tenant: null }),
     )
     this.#tokens = new TokenTable([...tokens, ...secretTokens])
-    this.#throttle = new AuthThrottle(clock)
     // Without a cluster secret, a TLS certificate alone lets a node join. A certificate holder thus already has full
     // access, and needs no API token.
     if (tls !== null && secrets.length === 0) this.#withoutToken = CERTIFICATE_HOLDER
-    else if (this.#tokens.isEmpty && isLoopback(host)) this.#withoutToken = ANONYMOUS
+    else this.#withoutToken = this.#tokens.isEmpty && isLoopback(host) ? ANONYMOUS : null
   }
 
   /** Returns the operator who makes the call, or null for a node. Throws a {@link Refusal} if it is neither. */
