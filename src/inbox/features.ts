@@ -12,4 +12,7 @@ export const QOS0_ORDER = 'qos0-order'
  */
 export const TRANSIENT_MEMBERS = 'transient-members'
 
-export const INBOX_FEATURES: readonly string[] = [QOS0_ORDER, TRANSIENT_MEMBERS, FAST_TAKEOVER]
+/** Feature gate for the queries and commands that back up and restore sessions and retained messages. */
+export const BACKUP_GATE = 'backup'
+
+export const INBOX_FEATURES: readonly string[] = [QOS0_ORDER, TRANSIENT_MEMBERS, FAST_TAKEOVER, BACKUP_GATE]

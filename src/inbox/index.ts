@@ -14,7 +14,7 @@ import { InboxStoreClient, type OtherInboxes } from './store-client.ts'
 
 export { INBOX_SERVICE, InboxClient } from './client.ts'
 export type * from './contract.ts'
-export { INBOX_FEATURES } from './features.ts'
+export { BACKUP_GATE, INBOX_FEATURES } from './features.ts'
 export type { InboxRanges } from './feed/types.ts'
 export type { Incarnations, LeasePorts } from './leases/contract.ts'
 export { legacyInbox, serveLegacyInbox } from './legacy.ts'

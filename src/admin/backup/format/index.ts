@@ -1,0 +1,7 @@
+export { BLOCK_BYTES, BLOCK_BYTES_MAX, BLOCK_RECORDS_MAX, FORMAT_VERSION } from './blocks.ts'
+export { decodeRecords, encodeRecords, RecordEncoder } from './codec.ts'
+export { BackupFormatError } from './errors.ts'
+export { writeBackupFile } from './file.ts'
+export { type BackupPart, type BackupProgress, type BackupSource, readBackup, verifyBackup } from './reader.ts'
+export * from './records.ts'
+export { BackupWriter, writeBackup } from './writer.ts'

@@ -1,0 +1,156 @@
+import { createHash } from 'node:crypto'
+import { crc32 } from 'node:zlib'
+import {
+  BLOCK_BYTES_MAX,
+  BLOCK_HEAD_BYTES,
+  BLOCK_KINDS,
+  FORMAT_VERSION,
+  isSealed,
+  MAGIC,
+  PREAMBLE_BYTES,
+} from './blocks.ts'
+import { decodeHeader, decodeRecords, decodeTrailer } from './codec.ts'
+import { BackupFormatError, damaged } from './errors.ts'
+import { type BackupHeader, type BackupRecord, type BackupSummary, RECORD_TYPES, type RecordCounts } from './records.ts'
+import { RecordSequence } from './validation.ts'
+
+export type BackupSource = AsyncIterable<Uint8Array> | Iterable<Uint8Array>
+
+/** The bytes and records that have been read or written so far. */
+export interface BackupProgress {
+  bytes: number
+  counts: Readonly<RecordCounts>
+}
+
+export type BackupPart =
+  | { type: 'header'; header: BackupHeader }
+  | { type: 'records'; records: BackupRecord[]; progress: BackupProgress }
+  | { type: 'end'; summary: BackupSummary }
+
+/**
+ * Reads a backup, holding one block in memory at a time. Only the part `end` proves that the backup is complete, so
+ * call {@link verifyBackup} before acting on any record.
+ * @throws BackupFormatError
+ */
+export async function* readBackup(source: BackupSource): AsyncGenerator<BackupPart> {
+  const input = new Input(source)
+  try {
+    const hash = createHash('sha256').update(await readPreamble(input))
+    let block = await readBlock(input)
+    if (block.kind !== BLOCK_KINDS.header) throw damaged('it does not begin with a header')
+    const header = decodeHeader(block.body)
+    const sequence = new RecordSequence(header)
+    const { counts } = sequence
+    yield { type: 'header', header }
+    for (;;) {
+      hash.update(block.head).update(block.body)
+      block = await readBlock(input)
+      if (block.kind === BLOCK_KINDS.trailer) break
+      if (block.kind !== BLOCK_KINDS.records) throw damaged(`the block at byte ${block.offset} has an unexpected kind`)
+      const records = decodeRecords(block.body)
+      for (const record of records) sequence.add(record)
+      yield { type: 'records', records, progress: { bytes: input.offset, counts } }
+    }
+    const trailer = decodeTrailer(block.body)
+    const checksum = hash.digest()
+    if (!checksum.equals(Buffer.from(trailer.sha256))) {
+      throw damaged('its overall checksum does not match, so blocks are missing, repeated or out of order')
+    }
+    const miscounted = RECORD_TYPES.find((type, at) => trailer.counts[at] !== counts[type])
+    if (miscounted !== undefined) throw damaged(`the number of ${miscounted} records differs from its trailer`)
+    const bytes = input.offset
+    if ((await input.read(1)).length > 0) throw damaged(`other data follows its end at byte ${bytes}`)
+    yield { type: 'end', summary: { header, counts, bytes, checksum: checksum.toString('hex') } }
+  } finally {
+    await input.close()
+  }
+}
+
+/**
+ * Reads a whole backup and checks its checksums, records and counts.
+ * @throws BackupFormatError
+ */
+export async function verifyBackup(
+  source: BackupSource,
+  onProgress?: (progress: BackupProgress) => void,
+): Promise<BackupSummary> {
+  let summary: BackupSummary | undefined
+  for await (const part of readBackup(source)) {
+    if (part.type === 'records') onProgress?.(part.progress)
+    else if (part.type === 'end') summary = part.summary
+  }
+  return summary!
+}
+
+async function readPreamble(input: Input): Promise<Buffer> {
+  const bytes = await input.read(PREAMBLE_BYTES)
+  if (bytes.length === 0) throw new BackupFormatError('not-a-backup', 'This is not a FlockMQ backup: it is empty')
+  if (!bytes.subarray(0, MAGIC.length).equals(MAGIC.subarray(0, bytes.length))) {
+    const isGzip = bytes[0] === 0x1f && bytes[1] === 0x8b
+    const reason = isGzip ? 'it is compressed with gzip. Decompress it first' : `it does not begin with "${MAGIC}"`
+    throw new BackupFormatError('not-a-backup', `This is not a FlockMQ backup: ${reason}`)
+  }
+  if (bytes.length < PREAMBLE_BYTES) throw truncated(input)
+  const version = bytes.readUInt32BE(MAGIC.length)
+  if (!isSealed(bytes) || version === 0) throw damaged('its format version is corrupt')
+  if (version > FORMAT_VERSION) {
+    throw new BackupFormatError(
+      'newer',
+      `The backup has format version ${version}, but this FlockMQ reads only version ${FORMAT_VERSION}. Use a newer version of FlockMQ`,
+    )
+  }
+  return bytes
+}
+
+async function readBlock(input: Input): Promise<{ kind: number; offset: number; head: Buffer; body: Buffer }> {
+  const { offset } = input
+  const head = await input.read(BLOCK_HEAD_BYTES)
+  if (head.length < BLOCK_HEAD_BYTES) throw truncated(input)
+  if (!isSealed(head)) throw damaged(`the head of the block at byte ${offset} fails its checksum`)
+  const length = head.readUInt32BE(1)
+  if (length > BLOCK_BYTES_MAX) {
+    throw damaged(`the block at byte ${offset} has ${length} bytes, more than the limit of ${BLOCK_BYTES_MAX}`)
+  }
+  const body = await input.read(length)
+  if (body.length < length) throw truncated(input)
+  if (crc32(body) !== head.readUInt32BE(5)) throw damaged(`the block at byte ${offset} fails its checksum`)
+  return { kind: head[0]!, offset, head, body }
+}
+
+function truncated({ offset }: Input): BackupFormatError {
+  return new BackupFormatError('truncated', `The backup is truncated: it ends after ${offset} bytes, without a trailer`)
+}
+
+/** Reads exact numbers of bytes from chunks of any size. */
+class Input {
+  readonly #chunks: AsyncIterator<Uint8Array> | Iterator<Uint8Array>
+  #chunk: Uint8Array = new Uint8Array(0)
+  offset = 0
+
+  constructor(source: BackupSource) {
+    this.#chunks = Symbol.asyncIterator in source ? source[Symbol.asyncIterator]() : source[Symbol.iterator]()
+  }
+
+  /** Returns a copy of the next `length` bytes, or fewer at the end of the input. */
+  async read(length: number): Promise<Buffer> {
+    const bytes = Buffer.allocUnsafe(length)
+    let filled = 0
+    while (filled < length) {
+      if (this.#chunk.length === 0) {
+        const next = await this.#chunks.next()
+        if (next.done) break
+        this.#chunk = next.value
+      }
+      const part = this.#chunk.subarray(0, length - filled)
+      bytes.set(part, filled)
+      filled += part.length
+      this.#chunk = this.#chunk.subarray(part.length)
+    }
+    this.offset += filled
+    return bytes.subarray(0, filled)
+  }
+
+  async close(): Promise<void> {
+    await this.#chunks.return?.()
+  }
+}

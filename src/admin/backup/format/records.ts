@@ -1,0 +1,65 @@
+/** The records of a backup. `proto/flockmq/backup/v1/backup.proto` documents their fields. */
+import type { TenantId } from '../../../base/ids.ts'
+import type { Message, QoS } from '../../../base/message.ts'
+import type * as proto from '../../../rpc/generated/backup.ts'
+
+export type BackupHeader = proto.Header
+export type BackupLimits = proto.Limits
+
+/** Adds the record's type to a protobuf message, and narrows some of its fields. */
+type Typed<Type extends string, Fields, Narrowed = { tenant: TenantId }> = { type: Type } & Narrowed &
+  Omit<Fields, keyof Narrowed>
+
+/** The sections of the cluster metadata whose settings a backup may contain. */
+export const SETTING_SECTIONS = ['tenants-common', 'tenants', 'traffic', 'balancer'] as const
+
+export type SettingRecord = Typed<'setting', proto.Setting, { section: (typeof SETTING_SECTIONS)[number] }>
+export type RowRecord = Typed<'row', proto.Row, { tenant: string }>
+export type ConnectorRecord = Typed<'connector', proto.Connector>
+export type SessionRecord = Typed<'session', proto.Session, { tenant: TenantId; protocol: 3 | 4 | 5 }>
+export type SubscriptionRecord = Typed<'subscription', proto.Subscription, { tenant: TenantId; qos: QoS }>
+export type GroupRecord = Typed<'group', proto.Group>
+export type ConnectorQueueRecord = Typed<'connectorQueue', proto.ConnectorQueue>
+export type QueuedRecord = Typed<'queued', proto.Queued, { message: Message | null; qos: QoS }>
+export type RetainedRecord = Typed<'retained', proto.Retained, { tenant: TenantId; message: Message }>
+
+/** A record that the entries of its queue follow. */
+export type QueueOwner = SessionRecord | GroupRecord | ConnectorQueueRecord
+
+export type BackupRecord =
+  | SettingRecord
+  | RowRecord
+  | ConnectorRecord
+  | QueueOwner
+  | SubscriptionRecord
+  | QueuedRecord
+  | RetainedRecord
+
+/** The record types, in the order of their protobuf field numbers and of the trailer's counts. */
+export const RECORD_TYPES = [
+  'setting',
+  'row',
+  'connector',
+  'session',
+  'subscription',
+  'group',
+  'connectorQueue',
+  'queued',
+  'retained',
+] as const satisfies readonly BackupRecord['type'][]
+
+export type RecordCounts = Record<BackupRecord['type'], number>
+
+export function noRecords(): RecordCounts {
+  return Object.fromEntries(RECORD_TYPES.map((type) => [type, 0])) as RecordCounts
+}
+
+/** What a complete backup contains. */
+export interface BackupSummary {
+  header: BackupHeader
+  counts: RecordCounts
+  /** The size of the whole backup. */
+  bytes: number
+  /** The trailer's SHA-256 hash, in hexadecimal. */
+  checksum: string
+}

@@ -1,0 +1,159 @@
+/** The rules that the records of a backup must follow, each by itself and as a sequence. */
+import { isTenantName } from '../../../auth/index.ts'
+import type { Message } from '../../../base/message.ts'
+import { isShared, isValidTopicFilter, isValidTopicName } from '../../../base/topic.ts'
+import { decodeForwarded } from '../../../mqtt/codec/message-properties.ts'
+import { damaged } from './errors.ts'
+import {
+  type BackupHeader,
+  type BackupLimits,
+  type BackupRecord,
+  noRecords,
+  type QueuedRecord,
+  type QueueOwner,
+  SETTING_SECTIONS,
+  type SessionRecord,
+} from './records.ts'
+
+const STRING_BYTES_MAX = 65_535
+const PACKET_ID_MAX = 65_535
+const SUBSCRIPTION_ID_MAX = 268_435_455
+/** The number of packet ids that a session's queue uses in turn. */
+const SESSION_PACKET_IDS = 32_767
+/** The latest time that a JavaScript Date can represent. */
+const TIME_MS_MAX = 8.64e15
+
+/** Returns what is wrong with a record, as a noun phrase, or null if it is valid. */
+export function problemOf(record: BackupRecord): string | null {
+  const tenant = tenantOf(record)
+  if (tenant !== null && !isTenantName(tenant)) return 'an invalid tenant'
+  switch (record.type) {
+    case 'setting':
+      if (!SETTING_SECTIONS.includes(record.section)) return 'an unknown section'
+      return isName(record.name) ? null : 'an invalid name'
+    case 'row':
+      return isName(record.table) && isName(record.name) ? null : 'an invalid table or name'
+    case 'connector':
+      return isName(record.name) ? null : 'an invalid name'
+    case 'session':
+      return sessionProblem(record)
+    case 'subscription':
+      if (!isValidTopicFilter(record.filter)) return 'an invalid topic filter'
+      return record.qos > 2 || record.subscriptionId > SUBSCRIPTION_ID_MAX ? 'invalid options' : null
+    case 'group':
+      if (!isShared(record.filter) || !isValidTopicFilter(record.filter)) return 'an invalid topic filter'
+      return limitsProblem(record.limits)
+    case 'connectorQueue':
+      return isName(record.name) && record.partition < record.partitions ? null : 'an invalid name or partition'
+    case 'queued':
+      return queuedProblem(record)
+    case 'retained':
+      return record.message.payload.length === 0 ? 'an empty payload' : messageProblem(record.message)
+  }
+}
+
+/** Returns the tenant that a record names. A cluster-wide record and a queue entry name none. */
+function tenantOf(record: BackupRecord): string | null {
+  if (record.type === 'setting') return record.section === 'tenants' ? record.name : null
+  if (record.type === 'queued' || (record.type === 'row' && record.tenant === '')) return null
+  return record.tenant
+}
+
+function sessionProblem(session: SessionRecord): string | null {
+  const { clientId, protocol, disconnectedAtMs, receivedPacketIds: ids } = session
+  // Names that begin with U+0001 are reserved for the queues of groups and connectors.
+  if (!isName(clientId) || clientId.startsWith('\u0001')) return 'an invalid client id'
+  if (!isShort(session.user) || !isShort(session.address)) return 'a user or address that is too long'
+  if (protocol < 3 || protocol > 5) return 'an invalid protocol level'
+  if (disconnectedAtMs !== null && !isTime(disconnectedAtMs)) return 'an invalid time'
+  if (ids.some((id) => id < 1 || id > PACKET_ID_MAX) || new Set(ids).size < ids.length) return 'invalid packet ids'
+  return limitsProblem(session.limits)
+}
+
+function limitsProblem(limits: BackupLimits | null): string | null {
+  if (limits === null) return null
+  return [limits.messagesMax, limits.bytesMax, limits.filtersMax].every((each) => each >= 0) ? null : 'invalid limits'
+}
+
+function queuedProblem({ sequence, message, qos, subscriptionIds, packetId, member }: QueuedRecord): string | null {
+  if (!isWhole(sequence) || sequence === 0) return 'an invalid sequence number'
+  if (qos > 2) return 'an invalid QoS'
+  if (packetId > PACKET_ID_MAX) return 'an invalid packet id'
+  if (member !== '' && !isName(member)) return 'an invalid member'
+  if (subscriptionIds.some((id) => id < 1 || id > SUBSCRIPTION_ID_MAX)) return 'an invalid subscription identifier'
+  if (message !== null) return messageProblem(message)
+  return qos === 2 && packetId !== 0 ? null : 'no message'
+}
+
+function messageProblem({ topic, qos, timestamp, publisher, properties }: Message): string | null {
+  if (!isValidTopicName(topic)) return 'an invalid topic'
+  if (qos > 2) return 'an invalid QoS'
+  if (!isWhole(timestamp)) return 'an invalid timestamp'
+  if (!isShort(publisher)) return 'a publisher that is too long'
+  try {
+    if (properties.length > 0) decodeForwarded(properties)
+    return null
+  } catch {
+    return 'invalid MQTT properties'
+  }
+}
+
+function isName(name: string): boolean {
+  return name !== '' && !name.includes('\0') && isShort(name)
+}
+
+function isShort(text: string): boolean {
+  return text.length * 3 <= STRING_BYTES_MAX || Buffer.byteLength(text) <= STRING_BYTES_MAX
+}
+
+function isWhole(value: number): boolean {
+  return Number.isSafeInteger(value) && value >= 0
+}
+
+function isTime(ms: number): boolean {
+  return isWhole(ms) && ms <= TIME_MS_MAX
+}
+
+/** Counts the records of one backup, and checks their order and that they are within the header's scope. */
+export class RecordSequence {
+  readonly counts = noRecords()
+  readonly #tenant: string | null
+  #owner: QueueOwner | null = null
+  /** The sequence number of the owner's last queue entry, or 0 before the first. */
+  #sequence = 0
+
+  constructor({ id, createdAtMs, tenant }: BackupHeader) {
+    if (!isName(id) || !isTime(createdAtMs) || (tenant !== null && !isTenantName(tenant))) {
+      throw damaged('its header has an invalid id, time or tenant')
+    }
+    this.#tenant = tenant
+  }
+
+  add(record: BackupRecord): void {
+    this.counts[record.type]++
+    if (record.type === 'queued') return this.#addQueued(record)
+    if (this.#tenant !== null && tenantOf(record) !== this.#tenant) {
+      throw damaged(`a ${record.type} record does not belong to the tenant "${this.#tenant}"`)
+    }
+    if (record.type === 'subscription') {
+      const owner = this.#owner
+      const follows = owner?.type === 'session' && owner.tenant === record.tenant && owner.clientId === record.clientId
+      if (!follows || this.#sequence > 0) throw damaged('a subscription does not follow its session')
+      return
+    }
+    const isOwner = record.type === 'session' || record.type === 'group' || record.type === 'connectorQueue'
+    this.#owner = isOwner ? record : null
+    this.#sequence = 0
+  }
+
+  #addQueued({ sequence, packetId, member }: QueuedRecord): void {
+    if (this.#owner === null) throw damaged('a queued message follows no session, group or connector queue')
+    if (sequence <= this.#sequence) throw damaged('the messages of a queue are out of order')
+    this.#sequence = sequence
+    const isValid =
+      this.#owner.type === 'group'
+        ? (packetId === 0) === (member === '')
+        : member === '' && (packetId === 0 || packetId === 1 + (sequence % SESSION_PACKET_IDS))
+    if (!isValid) throw damaged('a queued message has a packet id or member that does not fit its queue')
+  }
+}

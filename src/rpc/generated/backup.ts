@@ -1,0 +1,174 @@
+// Generated from proto/flockmq/backup/v1/backup.proto by `npm run proto`. Do not edit.
+
+/** The first block of a backup. */
+export interface Header {
+  /** A random id that distinguishes this backup from all others. */
+  id: string
+  /** When the backup began, as Unix time in ms. */
+  createdAtMs: number
+  /** What wrote the backup, such as "flockmq 0.2.0". */
+  source: string
+  /** The only tenant in the backup. Absent in a backup of a whole cluster. */
+  tenant: string | null
+}
+
+/** The last block of a backup. */
+export interface Trailer {
+  /** The number of records of each type, in the order of the fields of Record. */
+  counts: readonly number[]
+  /** The SHA-256 hash of all bytes before this block. */
+  sha256: Uint8Array
+}
+
+/** A block of records. */
+export interface RecordBlock {
+  records: readonly Record[]
+}
+
+/** One item of a backup. */
+export interface Record {
+  setting: Setting | null
+  row: Row | null
+  connector: Connector | null
+  session: Session | null
+  subscription: Subscription | null
+  group: Group | null
+  connectorQueue: ConnectorQueue | null
+  queued: Queued | null
+  retained: Retained | null
+}
+
+/** A tenant's settings, the settings for all tenants, a traffic rule or a balancer rule. */
+export interface Setting {
+  /** One of "tenants", "tenants-common", "traffic" and "balancer". */
+  section: string
+  /** In the section "tenants", the tenant. */
+  name: string
+  /** JSON in UTF-8. */
+  value: Uint8Array
+}
+
+/** A user, role, API token or ban. */
+export interface Row {
+  table: string
+  /** Empty if the row belongs to no tenant. */
+  tenant: string
+  name: string
+  /** The value as the cluster stores it. */
+  value: Uint8Array
+}
+
+/** The definition of a connector. */
+export interface Connector {
+  tenant: string
+  name: string
+  paused: boolean
+  /** The definition as JSON. */
+  definition: string
+  /** True if the secrets in the definition were replaced by a placeholder. */
+  redacted: boolean
+}
+
+/** A persistent session. Its Subscription records follow it, and then its Queued records. */
+export interface Session {
+  tenant: string
+  clientId: string
+  /** The user of the most recent connection. */
+  user: string
+  /** The address of the most recent connection. */
+  address: string
+  /** The protocol level of the most recent connection: 3 (MQTT 3.1), 4 (3.1.1) or 5. */
+  protocol: number
+  /** The Session Expiry Interval. 4294967295 means that the session never expires. */
+  expirySeconds: number
+  /** When the session went offline, as Unix time in ms. Absent if its client was connected. */
+  disconnectedAtMs: number | null
+  /** Absent if the tenant's settings apply. */
+  limits: Limits | null
+  /** The packet ids of the client's QoS 2 publishes that await PUBREL, oldest first. */
+  receivedPacketIds: readonly number[]
+}
+
+/** The limits of a session or of a shared subscription's queue. */
+export interface Limits {
+  messagesMax: number
+  bytesMax: number
+  /** True if a full queue drops the newest message instead of the oldest. */
+  dropNewest: boolean
+  /** True if QoS 0 messages are queued while the client is offline. */
+  queueQos0: boolean
+  /** Maximum subscriptions of a session. 0 for a shared subscription. */
+  filtersMax: number
+}
+
+/** A subscription of a persistent session. */
+export interface Subscription {
+  tenant: string
+  clientId: string
+  /** The topic filter. With the prefix $share/ or $oshare/, it makes the session a member of that group. */
+  filter: string
+  qos: number
+  noLocal: boolean
+  retainAsPublished: boolean
+  /** The MQTT 5 Subscription Identifier, or 0 for none. */
+  subscriptionId: number
+}
+
+/** The queue of a shared subscription. Its Queued records follow it. */
+export interface Group {
+  tenant: string
+  /** The filter with its prefix, such as $share/workers/jobs/#. */
+  filter: string
+  /** Absent if the tenant's settings apply. */
+  limits: Limits | null
+}
+
+/** One partition of a connector's queue. Its Queued records follow it. */
+export interface ConnectorQueue {
+  tenant: string
+  name: string
+  /** Counted from 0. */
+  partition: number
+  partitions: number
+}
+
+/** An entry in the queue of the preceding Session, Group or ConnectorQueue. */
+export interface Queued {
+  /** The position in the queue, from 1. It increases with every entry and may have gaps. */
+  sequence: number
+  /** Absent if the client has received this QoS 2 message and only PUBREL and PUBCOMP remain. */
+  message: Message | null
+  /** The QoS of the delivery. */
+  qos: number
+  /** The RETAIN flag of the delivery. */
+  retain: boolean
+  /** True for a retained message that was queued because of a new subscription. */
+  standing: boolean
+  subscriptionIds: readonly number[]
+  /** The packet id under which the entry may have been sent, or 0. In a session it is 1 + sequence % 32767. */
+  packetId: number
+  /** In a group: the client id of the member to which the QoS 2 delivery under `packet_id` has begun. */
+  member: string
+}
+
+/** The retained message of a topic. */
+export interface Retained {
+  tenant: string
+  message: Message
+}
+
+/** An application message as it was published. */
+export interface Message {
+  topic: string
+  payload: Uint8Array
+  qos: number
+  retain: boolean
+  /** The MQTT 5 properties that are forwarded to subscribers, in MQTT's encoding, without the length prefix. */
+  properties: Uint8Array
+  /** The Message Expiry Interval, counted from `timestamp`. Absent if the message never expires. */
+  expirySeconds: number | null
+  /** When the broker accepted the message: Unix time in ms, times 1024, plus a counter. */
+  timestamp: number
+  /** The client id of the publisher, or empty if there is none. */
+  publisher: string
+}
