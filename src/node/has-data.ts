@@ -1,4 +1,6 @@
 import type { Engine } from '../kv/engine/engine.ts'
+import { engineReader } from '../kv/range/boundary.ts'
+import { countKey, readNumber } from '../kv/records/schema.ts'
 
 /**
  * The lowest key of tenant data in the persistent session store (`inbox`). Lower keys hold node records and session
@@ -11,8 +13,16 @@ const FAMILIES = [
   { family: 'retain', start: undefined },
 ] as const
 
-/** Whether the engine holds any user data: a session, a subscription or a retained message. */
+/** The tables that hold what an operator has created. Audit entries and markers alone are not worth keeping. */
+const TABLES = ['users', 'roles', 'tokens', 'bans'] as const
+
+/**
+ * Whether the engine holds any user data: a session, a subscription, a retained message, or a user, role, API token or
+ * ban.
+ */
 export function hasStoredData(engine: Engine): boolean {
+  const meta = engineReader(engine, 'cluster')
+  if (TABLES.some((table) => readNumber(meta, countKey(table)) > 0)) return true
   return FAMILIES.some(({ family, start }) => {
     const cursor = engine.cursor(family, { start })
     try {

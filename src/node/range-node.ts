@@ -23,9 +23,10 @@ import { StoreReports } from '../kv/controller/store-reports.ts'
 import type { Engine } from '../kv/engine/engine.ts'
 import { FAST_TAKEOVER } from '../kv/lease/index.ts'
 import { MatchLeases } from '../kv/lease-driver/match-leases.ts'
-import { META_RANGE_BYTES, type MetaChange, MetaObserver, metaCoprocessor } from '../kv/meta/index.ts'
+import { type MetaChange, MetaObserver, MetaRecordStore, metaCommandBytes, metaCoprocessor } from '../kv/meta/index.ts'
 import { cutFor } from '../kv/range/boundary.ts'
 import type { Coprocessor, RangeDescriptor, RangeObserver, ServiceName } from '../kv/range/coprocessor.ts'
+import { type RecordStore, USERS_GATE } from '../kv/records/index.ts'
 import { LeaseLinks } from '../kv/remote/lease-links.ts'
 import { RangeCalls } from '../kv/remote/range-calls.ts'
 import { SHORT_LOGS, StoreLinks } from '../kv/remote/store-links.ts'
@@ -63,7 +64,7 @@ export interface RangeNodeOptions {
 }
 
 /** The features that this version supports. A feature gate opens once every node has its feature. */
-const FEATURES: readonly string[] = [SHORT_LOGS, LOAD_BALANCING, ...INBOX_FEATURES, CONNECTORS_GATE]
+const FEATURES: readonly string[] = [SHORT_LOGS, LOAD_BALANCING, ...INBOX_FEATURES, CONNECTORS_GATE, USERS_GATE]
 /** The services that store user data. The bootstrapping node creates their first ranges. */
 const SERVICES = STATEFUL_ROLES
 
@@ -73,6 +74,8 @@ export class RangeNode implements MetricSource {
   readonly storeReports: StoreReports
   readonly meta = new MetaObserver()
   readonly metaRanges: MetaRanges
+  /** The users, roles, API tokens, bans and audit entries of the cluster. */
+  readonly records: RecordStore
   readonly balanceController: BalanceController
   readonly readiness: Readiness
   /**
@@ -115,6 +118,12 @@ export class RangeNode implements MetricSource {
     this.#sizes = new SizeEstimator(engine, clock, (service, key) => this.splitKeyNear(service, key))
     this.#mayBootstrap = mayBootstrap(cluster)
     this.metaRanges = this.#serveMeta()
+    this.records = new MetaRecordStore({
+      meta: this.metaRanges,
+      local: this.meta,
+      isRegistered: () => this.meta.state.members.get(id)?.incarnation === cluster.incarnation,
+      clock,
+    })
     const catalog = this.#createCatalog()
     this.readiness = this.#createReadiness(catalog)
     this.balanceController = this.#createBalanceController(catalog)
@@ -321,7 +330,7 @@ export class RangeNode implements MetricSource {
   #serveMeta(): MetaRanges {
     const { clock } = this.#options
     return this.serve(metaCoprocessor, this.meta as RangeObserver<MetaChange>, {
-      commandBytes: () => META_RANGE_BYTES,
+      commandBytes: metaCommandBytes,
       watch: ({ group }) => ({
         leaderChanged: () => {
           if (group.leads) clock.establish()

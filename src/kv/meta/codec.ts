@@ -3,6 +3,7 @@ import type { BinaryReader, BinaryWriter } from '../../base/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { NodeId } from '../../base/ids.ts'
 import { createEntryReader, createEntryWriter } from '../range/wire.ts'
+import { readRecordCommand, writeRecordCommand } from '../records/codec.ts'
 import type { MetaCommand, SettingChange } from './contract.ts'
 
 /**
@@ -11,7 +12,18 @@ import type { MetaCommand, SettingChange } from './contract.ts'
  *     version u8 | count varint | { op u8 | fields }
  */
 const BATCH_VERSION = 1
-const OPS = ['found', 'assign', 'created', 'set', 'register', 'fence', 'leave', 'gone'] as const
+const OPS = [
+  'found',
+  'assign',
+  'created',
+  'set',
+  'register',
+  'fence',
+  'leave',
+  'gone',
+  'write-records',
+  'append-records',
+] as const
 
 export function encodeCommands(commands: readonly MetaCommand[]): Uint8Array {
   const writer = createEntryWriter()
@@ -52,6 +64,9 @@ function writeCommand(writer: BinaryWriter, command: MetaCommand): void {
       return writer.u8(command.leaving ? 1 : 0)
     case 'gone':
       return writer.text(command.host)
+    case 'write-records':
+    case 'append-records':
+      return writeRecordCommand(writer, command)
     default:
       return unreachable(command)
   }
@@ -108,6 +123,9 @@ function readCommand(reader: BinaryReader): MetaCommand {
       return { type, host: host(), leaving: reader.u8() === 1 }
     case 'gone':
       return { type, host: host() }
+    case 'write-records':
+    case 'append-records':
+      return readRecordCommand(reader, type)
     case undefined:
       throw damaged(`a command has the unknown operation code ${op}`)
     default:

@@ -1,4 +1,5 @@
 import type { NodeId } from '../../base/ids.ts'
+import type { RecordCommand, RecordWriteResult } from '../records/contract.ts'
 
 /** The cluster's identity, written once by the node that founded the cluster. */
 export interface ClusterRecord {
@@ -97,6 +98,8 @@ export type MetaCommand =
   | { type: 'leave'; host: NodeId; leaving: boolean }
   /** Completes the decommissioning of a node that has no replicas left. */
   | { type: 'gone'; host: NodeId }
+  /** Changes records (see `kv/records`). It must not be proposed before the feature gate `users` is open. */
+  | RecordCommand
 
 export type MetaRefusal =
   | 'founded'
@@ -112,7 +115,8 @@ export type MetaRefusal =
   | 'unknown'
 
 export type MetaResponse =
-  | { type: 'done'; revision: number }
+  /** `records` is the outcome of a {@link RecordCommand}. */
+  | { type: 'done'; revision: number; records?: RecordWriteResult }
   /**
    * A rejected metadata command. `detail` explains the rejection to operators. If the reason is a version conflict,
    * `current` is the stored setting, or null if it does not exist.
@@ -126,8 +130,11 @@ export type MetaQuery =
    */
   | { type: 'snapshot'; from: Uint8Array | null; bytesMax: number; unless: number | null }
   | { type: 'setting'; section: string; name: string }
+  /** Requests the revision of the records, which is separate from that of the cluster metadata. */
+  | { type: 'records-revision' }
 
 export type MetaQueryResult =
+  | { type: 'records-revision'; revision: number }
   | { type: 'same'; revision: number }
   /**
    * One page of a snapshot of the cluster metadata. If `revision` changes between pages, the caller must start again

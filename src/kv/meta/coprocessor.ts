@@ -3,6 +3,9 @@ import type { NodeId } from '../../base/ids.ts'
 import type { Bounds, Write } from '../engine/engine.ts'
 import type { Coprocessor, MutateContext, Mutation, Reader } from '../range/coprocessor.ts'
 import { PendingWritesReader } from '../range/pending-writes-reader.ts'
+import { applyRecordCommand } from '../records/apply.ts'
+import { type RecordCommand, type RecordWriteResult, USERS_GATE } from '../records/contract.ts'
+import { readNumber, revisionKey } from '../records/schema.ts'
 import { decodeCommands, encodeCommands } from './codec.ts'
 import type {
   MetaChange,
@@ -16,7 +19,7 @@ import type {
   RemovedNode,
   Setting,
 } from './contract.ts'
-import { META_LIMITS } from './limits.ts'
+import { isRecordCommand, META_LIMITS } from './limits.ts'
 import {
   clusterKey,
   clusterValue,
@@ -54,7 +57,8 @@ const PAGE_BYTES_MAX = 1 << 20
 
 /**
  * The state machine of the meta range, which holds the metadata that needs consensus and so cannot be left to gossip.
- * It is one small range that is never split, and every node keeps a copy in memory. It does not interpret settings.
+ * It is one range that is never split. Every node keeps a copy of the metadata in memory. The range also holds the
+ * records of `kv/records`, which stay on disk and have their own revision. It interprets neither settings nor records.
  *
  * - Registering an incarnation fences all earlier ones of that node. A fenced incarnation can never register again.
  * - An enabled feature gate is never disabled, and a node that lacks it cannot join.
@@ -68,11 +72,17 @@ export const metaCoprocessor: MetaCoprocessor = {
   version: 1,
   encode: encodeCommands,
   decode: decodeCommands,
-  grows: (command) => command.type === 'set' && command.changes.some(({ value }) => value !== null),
+  grows,
+  cutNear: () => null,
   mutate: (commands, reader, context) => new Entry(reader, context).run(commands),
   query,
   due: () => [],
   nextDueMs: () => null,
+}
+
+function grows(command: MetaCommand): boolean {
+  const changes = command.type === 'set' ? command.changes : command.type === 'write-records' ? command.writes : []
+  return command.type === 'append-records' || changes.some(({ value }) => value !== null)
 }
 
 /** Applies the commands of one Raft entry. Each command sees the writes of those before it. */
@@ -94,24 +104,38 @@ class Entry {
   }
 
   run(commands: readonly MetaCommand[]): Mutation<MetaResponse, MetaChange> {
-    const responses = commands.map((command, at) => {
+    let changesMetadata = false
+    const outcomes = commands.map((command, at) => {
       this.#pending = []
-      const refused = this.#apply(command)
+      const outcome = isRecordCommand(command) ? this.#changeRecords(command) : this.#apply(command)
+      changesMetadata ||= !isRecordCommand(command) && this.#pending.length > 0
       this.#overlay.add(at + 1, this.#pending)
       this.#writes.push(...this.#pending)
-      return refused
+      return outcome
     })
-    if (this.#writes.length > 0) {
+    if (changesMetadata) {
       this.#totals.revision = this.#revision + 1
       this.#writes.push({ type: 'put', key: totalsKey, value: totalsValue(this.#totals) })
     }
     const { revision } = this.#totals
-    const answers = responses.map((refused) => refused ?? ({ type: 'done', revision } as const))
-    return { writes: this.#writes, responses: answers, effects: this.#effects }
+    const responses = outcomes.map((outcome): MetaResponse => {
+      if (outcome === null) return { type: 'done', revision }
+      return 'type' in outcome ? outcome : { type: 'done', revision, records: outcome }
+    })
+    return { writes: this.#writes, responses, effects: this.#effects }
+  }
+
+  #changeRecords(command: RecordCommand): MetaResponse | RecordWriteResult {
+    if (this.#get(gateKey(USERS_GATE)) === null) {
+      return this.#refuse('lacks-gate', `the feature gate "${USERS_GATE}" is not open`)
+    }
+    const { writes, result } = applyRecordCommand(command, this.#overlay)
+    this.#pending = writes
+    return result
   }
 
   /** Applies one command. Returns the refusal, or null on success. */
-  #apply(command: MetaCommand): MetaResponse | null {
+  #apply(command: Exclude<MetaCommand, RecordCommand>): MetaResponse | null {
     if (command.type === 'found') return this.#found(command)
     if (this.#get(clusterKey) === null) return this.#refuse('not-founded', 'the cluster has not been founded yet')
     switch (command.type) {
@@ -358,6 +382,7 @@ function isSame(a: MetaMember, b: MetaMember): boolean {
 }
 
 function query(query: MetaQuery, reader: Reader): MetaQueryResult {
+  if (query.type === 'records-revision') return { type: query.type, revision: readNumber(reader, revisionKey) }
   const { revision } = readTotals(reader.get(totalsKey))
   if (query.type === 'setting') {
     const key = settingKey(query.section, query.name)

@@ -1,4 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
+import type { RecordCommand } from '../records/contract.ts'
+import { checkRecordCommand, recordCommandBytes } from '../records/limits.ts'
 import type { MetaCommand } from './contract.ts'
 
 /** Limits on the cluster metadata. They are low because every node keeps all of it in memory. */
@@ -18,10 +20,20 @@ export const META_LIMITS = {
  * The size in bytes that is assumed for every cluster metadata command when queue limits are checked. A constant
  * suffices because these commands are rare and mostly small.
  */
-export const META_RANGE_BYTES = 1_024
+const COMMAND_BYTES = 1_024
+
+export function isRecordCommand(command: MetaCommand): command is RecordCommand {
+  return command.type === 'write-records' || command.type === 'append-records'
+}
+
+/** Returns the size that a command counts towards the limits of proposal queues and log entries. */
+export function metaCommandBytes(command: MetaCommand): number {
+  return COMMAND_BYTES + (isRecordCommand(command) ? recordCommandBytes(command) : 0)
+}
 
 /** Validates a command before it is proposed. Throws INVALID_ARGUMENT. */
 export function checkCommand(command: MetaCommand): void {
+  if (isRecordCommand(command)) return checkRecordCommand(command)
   for (const name of namesOf(command)) checkName(name)
   if ('incarnation' in command && !(Number.isSafeInteger(command.incarnation) && command.incarnation >= 0)) {
     refuse(`"${command.incarnation}" is not a valid incarnation`)
@@ -45,7 +57,7 @@ export function checkCommand(command: MetaCommand): void {
   if (keys.size < changes.length) refuse('the command changes a setting twice')
 }
 
-function namesOf(command: MetaCommand): readonly string[] {
+function namesOf(command: Exclude<MetaCommand, RecordCommand>): readonly string[] {
   switch (command.type) {
     case 'found':
       return [command.id, command.name, command.founder, ...command.services]

@@ -1,4 +1,5 @@
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../range/coprocessor.ts'
+import { LocalRecords } from '../records/local-records.ts'
 import type { MetaChange } from './contract.ts'
 import { readRecord, readTotals, recordsEnd, recordsStart, totalsKey } from './schema.ts'
 import { difference, MetaState } from './state.ts'
@@ -10,6 +11,8 @@ export type MetaListener = (change: MetaChange, state: MetaState) => void
  * including those that arrive in a snapshot. If the replica is removed, the last known state is kept.
  */
 export class MetaObserver implements RangeObserver<MetaChange> {
+  /** The records of the local replica. Unlike the metadata, they are unavailable while there is no replica. */
+  readonly records = new LocalRecords()
   #state = new MetaState()
   readonly #listeners = new Set<MetaListener>()
 
@@ -24,6 +27,11 @@ export class MetaObserver implements RangeObserver<MetaChange> {
    */
   watch(listener: MetaListener): () => void {
     for (const change of this.#state.changes()) listener(change, this.#state)
+    return this.follow(listener)
+  }
+
+  /** Reports each new change to `listener`. Returns a function that unsubscribes. */
+  follow(listener: MetaListener): () => void {
     this.#listeners.add(listener)
     return () => this.#listeners.delete(listener)
   }
@@ -31,10 +39,12 @@ export class MetaObserver implements RangeObserver<MetaChange> {
   opened(_range: RangeDescriptor, reader: Reader): void {
     const before = this.#state
     this.#state = readState(reader)
+    this.records.attach(reader)
     for (const change of difference(before, this.#state)) this.#notify(change)
   }
 
-  applied(_range: RangeDescriptor, { effects, reader }: Applied<MetaChange>): void {
+  applied(_range: RangeDescriptor, { writes, effects, reader }: Applied<MetaChange>): void {
+    this.records.applied(writes)
     if (effects.length === 0) return
     this.#state.revision = readTotals(reader.get(totalsKey)).revision
     for (const change of effects) {
@@ -43,7 +53,9 @@ export class MetaObserver implements RangeObserver<MetaChange> {
     }
   }
 
-  closed(): void {}
+  closed(): void {
+    this.records.attach(null)
+  }
 
   #notify(change: MetaChange): void {
     for (const listener of this.#listeners) listener(change, this.#state)

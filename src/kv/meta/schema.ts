@@ -15,7 +15,7 @@ import type { ClusterRecord, MetaChange, MetaMember, Origin, RemovedNode, Settin
  *     0x06 host                      -> gone: goneMs
  *     0x07                           -> totals: revision varint | settings varint | bytes varint
  *
- * Every value begins with a version u8.
+ * Every value begins with a version u8. The keys from 0x10 on belong to `kv/records`.
  */
 const RECORD_VERSION = 1
 const CLUSTER = 1

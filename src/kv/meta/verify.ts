@@ -1,6 +1,8 @@
 import { compareBytes } from '../engine/bytes.ts'
 import type { Reader } from '../range/coprocessor.ts'
 import { demand, type VerifyReport, visitRecords } from '../range/verify.ts'
+import { kindOfKey } from '../records/schema.ts'
+import { RecordVerifier } from '../records/verify.ts'
 import { readRecord, readTotals, recordsStart, totalsKey } from './schema.ts'
 
 /**
@@ -8,7 +10,9 @@ import { readRecord, readTotals, recordsStart, totalsKey } from './schema.ts'
  */
 export function verifyMeta(reader: Reader, report: VerifyReport): void {
   const { revision } = readTotals(reader.get(totalsKey))
+  const records = new RecordVerifier(reader, report)
   visitRecords(reader, report, (key, value) => {
+    if (kindOfKey(key) !== null) return records.visit(key, value)
     if (compareBytes(key, totalsKey) === 0) return
     demand(
       compareBytes(key, recordsStart) >= 0,
@@ -21,4 +25,5 @@ export function verifyMeta(reader: Reader, report: VerifyReport): void {
         "Corrupt cluster metadata: a setting's version is higher than the latest metadata revision",
       )
   })
+  records.finish()
 }

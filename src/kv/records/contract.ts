@@ -1,5 +1,8 @@
-/** The tables of the record store. A table's position in this list is part of its keys on disk, so only append. */
-export const RECORD_TABLES = ['users', 'roles', 'tokens', 'bans', 'audit'] as const
+/**
+ * The tables of the record store. A marker records that something which must happen only once has happened. A table's
+ * position in this list is part of its keys on disk.
+ */
+export const RECORD_TABLES = ['users', 'roles', 'tokens', 'bans', 'audit', 'markers'] as const
 export type RecordTable = (typeof RECORD_TABLES)[number]
 
 /** The feature gate that must be open before the first record is written. */

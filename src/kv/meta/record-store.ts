@@ -1,0 +1,134 @@
+import type { Clock } from '../../base/clock.ts'
+import { BrokerError } from '../../base/errors.ts'
+import type { RangeClient } from '../client/client.ts'
+import {
+  type RecordAppend,
+  type RecordCommand,
+  type RecordKey,
+  type RecordListener,
+  type RecordPage,
+  type RecordScan,
+  type RecordStore,
+  type RecordTable,
+  type RecordWrite,
+  type RecordWriteOptions,
+  type RecordWriteResult,
+  type StoredRecord,
+  USERS_GATE,
+} from '../records/index.ts'
+import { checkRecordCommand } from '../records/limits.ts'
+import type { MetaCommand, MetaQuery, MetaQueryResult, MetaResponse } from './contract.ts'
+import type { MetaObserver } from './observer.ts'
+
+type MetaClient = Pick<RangeClient<MetaCommand, MetaResponse, MetaQuery, MetaQueryResult>, 'mutate' | 'query'>
+
+/** The meta range is never split, so any key routes to it. */
+const ANY_KEY = new Uint8Array(1)
+/** Maximum time that a call waits for this node to register, and for its replica to catch up with the leader. */
+const CATCH_UP_MS_MAX = 5_000
+
+export interface MetaRecordStoreOptions {
+  meta: MetaClient
+  local: MetaObserver
+  /** Whether this node's replica has applied the node's own registration. */
+  isRegistered(): boolean
+  clock: Clock
+}
+
+/** The record store of a node: it reads the local replica of the meta range, and writes through the range's leader. */
+export class MetaRecordStore implements RecordStore {
+  readonly #options: MetaRecordStoreOptions
+
+  constructor(options: MetaRecordStoreOptions) {
+    this.#options = options
+  }
+
+  get loaded(): boolean {
+    return this.#options.local.records.loaded
+  }
+
+  get writable(): boolean {
+    return this.#options.local.state.isOpen(USERS_GATE)
+  }
+
+  get(key: RecordKey): StoredRecord | null {
+    return this.#options.local.records.get(key)
+  }
+
+  scan(scan: RecordScan): RecordPage {
+    return this.#options.local.records.scan(scan)
+  }
+
+  count(table: RecordTable, tenant?: string): number {
+    return this.#options.local.records.count(table, tenant)
+  }
+
+  watch(listener: RecordListener): () => void {
+    return this.#options.local.records.watch(listener)
+  }
+
+  async sync(): Promise<void> {
+    const { meta, local } = this.#options
+    // Older releases do not know the query for the records' revision. This one, which they do know, shows whether the
+    // gate may have opened without this node knowing it yet.
+    if (!this.writable) {
+      const { revision } = await meta.query(ANY_KEY, { type: 'setting', section: USERS_GATE, name: USERS_GATE })
+      if (!(await this.#until(() => this.loaded && local.state.revision >= revision))) throw lagging()
+      if (!this.writable) return
+    }
+    const { revision } = await meta.query(ANY_KEY, { type: 'records-revision' })
+    if (!(await this.#reach(revision))) throw lagging()
+  }
+
+  write(writes: readonly RecordWrite[], { onConflict }: RecordWriteOptions = {}): Promise<RecordWriteResult> {
+    return this.#run({ type: 'write-records', writes, skipConflicts: onConflict === 'skip' })
+  }
+
+  async append(entries: readonly RecordAppend[], keep: number): Promise<void> {
+    await this.#run({ type: 'append-records', entries, keep })
+  }
+
+  async #run(command: RecordCommand): Promise<RecordWriteResult> {
+    checkRecordCommand(command)
+    // A replica of an older release would halt on the command, so it must not even be proposed before the gate is open.
+    // In a new cluster the gate opens when the first node registers, just after it has started.
+    if (!this.writable) await this.#until(() => this.writable || this.#options.isRegistered())
+    if (!this.writable) throw gateClosed()
+    const response = await this.#options.meta.mutate(ANY_KEY, command)
+    if (response.type === 'refused' || response.records === undefined) throw gateClosed()
+    // The write is committed, so it succeeds even if the local replica does not catch up in time.
+    await this.#reach(response.records.version)
+    return response.records
+  }
+
+  #reach(revision: number): Promise<boolean> {
+    const { records } = this.#options.local
+    return this.#until(() => records.loaded && records.revision >= revision)
+  }
+
+  /** Waits until the local replica meets the condition. Returns false if it does not within {@link CATCH_UP_MS_MAX}. */
+  async #until(condition: () => boolean): Promise<boolean> {
+    if (condition()) return true
+    const { local, clock } = this.#options
+    const cancels: (() => void)[] = []
+    await new Promise<void>((resolve) => {
+      const check = (): void => {
+        if (condition()) resolve()
+      }
+      cancels.push(clock.after(CATCH_UP_MS_MAX, resolve), local.follow(check), local.records.watch(check))
+    })
+    for (const cancel of cancels) cancel()
+    return condition()
+  }
+}
+
+function lagging(): BrokerError {
+  return new BrokerError('UNAVAILABLE', "This node's copy of the cluster metadata is not up to date; try again later")
+}
+
+function gateClosed(): BrokerError {
+  return new BrokerError(
+    'UNAVAILABLE',
+    `Cannot store users, roles, tokens or bans yet: the feature gate "${USERS_GATE}" opens once the cluster has formed and every node supports it`,
+  )
+}

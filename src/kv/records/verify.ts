@@ -1,0 +1,50 @@
+import { asBuffer } from '../../base/binary.ts'
+import type { Reader } from '../range/coprocessor.ts'
+import { demand, type VerifyReport } from '../range/verify.ts'
+import { countKey, decodeRecord, decodeRecordKey, kindOfKey, readNumber, revisionKey } from './schema.ts'
+
+/** Checks that every record can be decoded, that none is newer than the revision, and that the counts are right. */
+export class RecordVerifier {
+  readonly #reader: Reader
+  readonly #report: VerifyReport
+  /** Each stored count minus the records found so far, by the count's key as latin1 text. */
+  readonly #unmatched = new Map<string, number>()
+  #revision: number | null = null
+
+  constructor(reader: Reader, report: VerifyReport) {
+    this.#reader = reader
+    this.#report = report
+  }
+
+  /** Checks one key of the records' key space. Throws if it is corrupt. */
+  visit(key: Uint8Array, value: Uint8Array): void {
+    const kind = kindOfKey(key)
+    if (kind === 'count') this.#add(key, readNumber(this.#reader, key))
+    if (kind === 'revision') this.#revision = readNumber(this.#reader, revisionKey)
+    if (kind !== 'record') return
+    const recordKey = decodeRecordKey(key)
+    const { table, tenant } = recordKey
+    this.#add(countKey(table), -1)
+    this.#add(countKey(table, tenant), -1)
+    const { version } = decodeRecord(recordKey, value)
+    demand(
+      version >= 1 && version <= (this.#revision ?? 0),
+      `Corrupt cluster metadata: a record in the table "${table}" is newer than the latest revision`,
+    )
+    if (table === 'users') this.#report.count(tenant, table)
+  }
+
+  /** Reports the counts that differ from the records. Call it after the last key. */
+  finish(): void {
+    for (const [key, difference] of this.#unmatched) {
+      if (difference === 0) continue
+      const reason = `Corrupt cluster metadata: a stored count differs from the number of records by ${difference}`
+      this.#report.damage(Buffer.from(key, 'latin1'), reason)
+    }
+  }
+
+  #add(key: Uint8Array, count: number): void {
+    const text = asBuffer(key).toString('latin1')
+    this.#unmatched.set(text, (this.#unmatched.get(text) ?? 0) + count)
+  }
+}
