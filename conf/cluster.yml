@@ -63,7 +63,7 @@ cluster:
   # Shared secrets that encrypt gossip and authenticate RPC connections. The first one encrypts and all of
   # them decrypt, so a secret can be rotated node by node.
   #secret: []
-  # File to read `secret` from at start-up, one item per line.
+  # File to read `secret` from, one item per line.
   #secretFile:
   # Allows a non-loopback address without a secret or TLS. Any host that reaches the port can then join the
   # cluster.
@@ -223,7 +223,7 @@ api:
   # Bearer token with the admin role. If unset: only `tokens` apply, and without those the API requires no
   # authentication.
   #token:
-  # File to read `token` from at start-up.
+  # File to read `token` from.
   #tokenFile:
   # Additional bearer tokens, each with a name of your choice, a role and optionally a tenant.
   tokens:
@@ -231,7 +231,7 @@ api:
     # name:
     #   # The bearer token. Required.
     #   token:
-    #   # File to read `token` from at start-up.
+    #   # File to read `token` from.
     #   tokenFile:
     #   # Role of the token: read (view state), publish (send and read messages), operate (manage clients and nodes)
     #   # or admin (change the cluster and tenant settings). Each includes the previous ones. (one of read, publish,
@@ -254,7 +254,7 @@ metrics:
     #url:
     # InfluxDB API token, or `user:password` for version 1. If unset: no credentials are sent.
     #token:
-    # File to read `token` from at start-up.
+    # File to read `token` from.
     #tokenFile:
     # Interval between pushes. (an integer from 1 to 3600 seconds)
     #periodSeconds: 10
@@ -287,7 +287,7 @@ plugins:
     # Shared secret of at least 32 bytes, for the algorithms HS256, HS384 and HS512. If unset: keys come from
     # jwks or keyFile.
     #secret:
-    # File to read `secret` from at start-up.
+    # File to read `secret` from.
     #secretFile:
     # Accepted signature algorithms. (a list of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, ES512,
     # EdDSA, HS256, HS384, HS512)
@@ -332,7 +332,7 @@ plugins:
     #checkUrl:
     # Headers sent with every request, such as 'Authorization: Bearer ...'.
     #headers: []
-    # File to read `headers` from at start-up, one item per line.
+    # File to read `headers` from, one item per line.
     #headersFile:
     # Maximum concurrent requests to each auth webhook URL. Further requests wait, for at most
     # plugins.deadlineMs. (an integer from 1 to 10000)
@@ -370,7 +370,7 @@ plugins:
     #   url:
     #   # Headers sent with every webhook request, such as 'Authorization: Bearer ...'.
     #   headers: []
-    #   # File to read `headers` from at start-up, one item per line.
+    #   # File to read `headers` from, one item per line.
     #   headersFile:
     #   # Maximum events in one webhook request. (an integer from 1 to 10000)
     #   batchMax: 500

@@ -18,11 +18,19 @@ export type OptionSpec =
 
 export type OptionTable = { readonly [name: string]: OptionSpec }
 
+/**
+ * When a configuration reload applies a changed value. With `if-set` it applies one value in place of another, but
+ * setting or unsetting the option needs a restart.
+ */
+export type Reload = 'always' | 'if-set'
+
 interface Described {
   /** One-sentence description for the user. Omit the default and the limits, which are appended automatically. */
   readonly sentence: string
-  /** True if a change takes effect without a restart. */
+  /** True if a changed tenant setting also applies to open connections. */
   readonly live?: boolean
+  /** Declares the option, and all options within it, reloadable. Without it, a change needs a restart. */
+  readonly reload?: Reload
 }
 
 interface Scalar extends Described {

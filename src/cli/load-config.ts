@@ -9,6 +9,7 @@ import {
   loadConfig,
 } from '../config/index.ts'
 import { expandHome, readSecretFile, UnresolvedReference } from '../config/references.ts'
+import type { ConfigSource } from '../node/contract.ts'
 import { memoryBytes } from '../node/memory-limits.ts'
 import { CommandError, EXIT } from './exit.ts'
 
@@ -55,6 +56,11 @@ export function loadFlags(flags: ConfigFlags, only?: readonly string[]): LoadedC
  */
 export function inspectFlags(flags: ConfigFlags): ReturnType<typeof inspectConfig> {
   return inspectConfig(requestOf(flags))
+}
+
+/** Loads the configuration for a node, which can load it again from the same sources. */
+export function configSourceOf(flags: ConfigFlags): ConfigSource {
+  return { initial: loadFlags(flags), load: () => loadConfig(requestOf(flags)) }
 }
 
 function requestOf(flags: ConfigFlags): ConfigRequest {

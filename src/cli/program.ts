@@ -6,6 +6,7 @@ import { check } from './commands/check.ts'
 import { addClients } from './commands/clients.ts'
 import { addClusterCommands } from './commands/cluster.ts'
 import { configCheck } from './commands/config-check.ts'
+import { configReload, printRunningConfig } from './commands/config-running.ts'
 import { addConnectors } from './commands/connectors.ts'
 import { members, showMember } from './commands/members.ts'
 import { addMessages } from './commands/messages.ts'
@@ -22,6 +23,7 @@ import { startDaemon } from './daemon.ts'
 import { normalizeFlagValues } from './flag-values.ts'
 import { type ConfigFlags, loadFlags } from './load-config.ts'
 import { addLocalCluster } from './local-cluster/command.ts'
+import type { ShowFlags } from './output.ts'
 
 const EXIT_CODES = `
 Exit codes:
@@ -189,15 +191,28 @@ function addPasswd(program: Command, finish: (exitCode: number) => void): void {
 function addConfig(program: Command, finish: (exitCode: number) => void): void {
   const config = program
     .command('config')
-    .description('Print, check or generate a configuration.')
+    .description('Print, check, reload or generate a configuration.')
     .addHelpText('after', examples('flockmq config print', 'flockmq config check -c my.yml'))
-  withConfig(config.command('print'))
+  withNode(config.command('print'))
     .description('Print the effective configuration with the source of each value. Secrets are masked.')
+    .option('--running', 'print what the running node uses, instead of reading the file; implied by --api')
     .option('--json', 'print JSON')
-    .addHelpText('after', examples('flockmq config print -c my.yml', 'flockmq config print --json'))
-    .action((flags: ConfigFlags & { json?: boolean }) => {
-      process.stdout.write(printConfig(loadFlags(flags), flags.json ? 'json' : 'yaml'))
+    .addHelpText('after', examples('flockmq config print -c my.yml', 'flockmq config print --running --json'))
+    .action(async (flags: ShowFlags & { running?: boolean }) => {
+      if (flags.running || flags.api !== undefined) finish(await printRunningConfig(flags))
+      else process.stdout.write(printConfig(loadFlags(flags), flags.json ? 'json' : 'yaml'))
     })
+  withNode(config.command('reload'))
+    .description('Make a running node apply its changed configuration file, and list the keys that need a restart.')
+    .option('--json', 'print JSON')
+    .addHelpText(
+      'after',
+      examples(
+        'flockmq config reload -c my.yml',
+        'flockmq config reload --api https://n2.example:8091 --token-file token',
+      ),
+    )
+    .action(async (flags) => finish(await configReload(flags)))
   withConfig(config.command('check'))
     .description('Validate the configuration and the files that it refers to, without starting a node.')
     .option(

@@ -13,7 +13,8 @@ import { findWarnings } from './warnings.ts'
 export { exampleFile } from './example.ts'
 export { jsonSchema } from './json-schema.ts'
 export type { LoadedConfig } from './loaded-config.ts'
-export { printConfig } from './print.ts'
+export { maskConfig, printConfig } from './print.ts'
+export { planReload } from './reload.ts'
 export type { Config, ListenerConfig } from './schema.ts'
 export type { Source }
 

@@ -7,11 +7,14 @@ import { SCHEMA } from './schema.ts'
 
 /** Formats the configuration as YAML or JSON, with the source of each value. Secrets are masked. */
 export function printConfig(loaded: LoadedConfig, format: 'yaml' | 'json'): string {
-  const masked = maskTable(SCHEMA, loaded.config as unknown as Record<string, unknown>, [], loaded.hidden)
-  if (format === 'json') {
-    return `${JSON.stringify({ config: masked, sources: Object.fromEntries(loaded.origins) }, null, 2)}\n`
-  }
-  return printTable(SCHEMA, masked, [], loaded).join('')
+  const masked = maskConfig(loaded)
+  if (format === 'json') return `${JSON.stringify(masked, null, 2)}\n`
+  return printTable(SCHEMA, masked.config, [], loaded).join('')
+}
+
+/** Returns the configuration with its secrets masked, and the source of each value by dotted key. */
+export function maskConfig(loaded: LoadedConfig): { config: Record<string, unknown>; sources: Record<string, string> } {
+  return { config: maskTable(SCHEMA, loaded.config, [], loaded.hidden), sources: Object.fromEntries(loaded.origins) }
 }
 
 function maskTable(

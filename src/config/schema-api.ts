@@ -11,12 +11,14 @@ export const API_OPTIONS = {
   port: { type: 'integer', default: 8091, min: 0, max: 65_535, sentence: 'TCP port; 0 picks a free one.' },
   token: {
     type: 'secret',
+    reload: 'always',
     default: null,
     absent: 'only `tokens` apply, and without those the API requires no authentication',
     sentence: 'Bearer token with the admin role.',
   },
   tokens: {
     type: 'map',
+    reload: 'always',
     entryName: 'token',
     sentence: 'Additional bearer tokens, each with a name of your choice, a role and optionally a tenant.',
     default: {},
@@ -39,6 +41,7 @@ export const API_OPTIONS = {
   },
   tls: {
     type: 'group',
+    reload: 'if-set',
     sentence: 'Serves HTTPS instead of HTTP. Changed files are reloaded without a restart.',
     options: {
       cert: { type: 'string', path: true, default: null, absent: 'HTTP', sentence: 'PEM file: certificate chain.' },

@@ -65,6 +65,7 @@ export const RPC_OPTIONS = {
   port: { type: 'integer', default: 7947, min: 0, max: 65_535, sentence: 'TCP port (gRPC); 0 picks a free one.' },
   tls: {
     type: 'group',
+    reload: 'if-set',
     sentence: 'Mutual TLS between nodes. Set all three files, or none. Changed files are reloaded without a restart.',
     options: {
       cert: {

@@ -24,6 +24,7 @@ export const LIMIT_OPTIONS = {
   },
   connectionsMax: {
     type: 'integer',
+    reload: 'always',
     default: 1_000_000,
     min: 1,
     max: 10_000_000,
@@ -33,6 +34,7 @@ export const LIMIT_OPTIONS = {
   },
   connectionRatePerSecond: {
     type: 'integer',
+    reload: 'always',
     default: 10_000,
     min: 1,
     max: 1_000_000,
@@ -70,6 +72,7 @@ export const LIMIT_OPTIONS = {
   },
   outputBytesPerConnectionMax: {
     type: 'integer',
+    reload: 'always',
     default: 4 * MIB,
     min: 64 * KIB,
     max: 1024 * MIB,
@@ -79,6 +82,7 @@ export const LIMIT_OPTIONS = {
   },
   processBytesMax: {
     type: 'integer',
+    reload: 'always',
     default: null,
     absent: '75% of the memory of the machine or container',
     min: 64 * MIB,
@@ -89,6 +93,7 @@ export const LIMIT_OPTIONS = {
   },
   heldBytesMax: {
     type: 'integer',
+    reload: 'always',
     default: null,
     absent: '25% of the memory of the machine or container',
     min: 16 * MIB,
@@ -99,6 +104,7 @@ export const LIMIT_OPTIONS = {
   },
   inFlight3Max: {
     type: 'integer',
+    reload: 'always',
     default: 4096,
     min: 1,
     max: 65_535,
@@ -108,6 +114,7 @@ export const LIMIT_OPTIONS = {
   },
   inFlightBytesMax: {
     type: 'integer',
+    reload: 'always',
     default: MIB,
     min: 16 * KIB,
     max: 1024 * MIB,

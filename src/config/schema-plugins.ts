@@ -33,6 +33,7 @@ export const PLUGIN_OPTIONS = {
     options: {
       path: {
         type: 'string',
+        reload: 'if-set',
         path: true,
         default: null,
         absent: "an error with `auth: 'file'`",
@@ -40,6 +41,7 @@ export const PLUGIN_OPTIONS = {
       },
       acl: {
         type: 'string',
+        reload: 'if-set',
         path: true,
         default: null,
         absent: 'the ACL in the users file applies; without one, users have full access within their tenant',

@@ -123,6 +123,7 @@ export const SCHEMA = {
   retain: { type: 'group', sentence: 'Replication of retained messages.', options: RANGE_OPTIONS },
   tenants: {
     type: 'map',
+    reload: 'always',
     entryName: 'tenant',
     sparse: true,
     sentence:
@@ -136,6 +137,7 @@ export const SCHEMA = {
     options: {
       level: {
         type: 'choice',
+        reload: 'always',
         default: 'info',
         choices: LOG_LEVELS,
         sentence: 'Minimum level of log lines.',

@@ -33,7 +33,8 @@ export function withSecretFiles(table: OptionTable): OptionTable {
       default: null,
       path: true,
       secretName: name,
-      sentence: `File to read \`${name}\` from at start-up${spec.type === 'list' ? ', one item per line' : ''}.`,
+      ...(spec.reload && { reload: spec.reload }),
+      sentence: `File to read \`${name}\` from${spec.type === 'list' ? ', one item per line' : ''}.`,
     }
     result[`${name}File`] = file
   }

@@ -37,7 +37,28 @@ const CONTEXT = { clock: systemClock, logger: silentLogger }
  * each problem. It writes nothing, takes no lock and opens no port, so it can run beside a running node.
  */
 export async function checkFiles(config: Config): Promise<string[]> {
-  const { node, mqtt, api, rpc, plugins } = config
+  const { plugins } = config
+  return [
+    ...(await checkEndpoints(config)),
+    ...(await checkAuth(plugins)),
+    ...(await checkModules(plugins)),
+    ...(await checkSinks(plugins)),
+    ...(await checkOutgoingHttp(config)),
+    ...(await checkConnectors(config)),
+  ]
+}
+
+/** Like {@link checkFiles}, but for a reload: it creates no plugin from a module, which may have side effects. */
+export async function checkReloadedFiles(config: Config): Promise<string[]> {
+  const hasAuthFiles = config.plugins.auth === 'file' || config.plugins.auth === 'jwt'
+  return [
+    ...(await checkEndpoints(config)),
+    ...(hasAuthFiles ? await checkAuth(config.plugins) : []),
+    ...(await checkConnectors(config)),
+  ]
+}
+
+async function checkEndpoints({ node, mqtt, api, rpc }: Config): Promise<string[]> {
   const problems: string[] = []
   for (const [name, { enabled, type, tls, path }] of Object.entries(mqtt.listeners)) {
     if (!enabled || !node.roles.includes('mqtt')) continue
@@ -47,9 +68,12 @@ export async function checkFiles(config: Config): Promise<string[]> {
   }
   problems.push(...(await checkCertificates('api', { ...api.tls, ca: null })))
   problems.push(...(await checkCertificates('rpc', rpc.tls)))
-  problems.push(...(await checkAuth(plugins)), ...(await checkModules(plugins)), ...(await checkSinks(plugins)))
-  problems.push(...(await checkOutgoingHttp(config)))
-  for (const [name, { tls }] of node.roles.includes('mqtt') ? Object.entries(config.connectors) : []) {
+  return problems
+}
+
+async function checkConnectors({ node, connectors }: Config): Promise<string[]> {
+  const problems: string[] = []
+  for (const [name, { tls }] of node.roles.includes('mqtt') ? Object.entries(connectors) : []) {
     problems.push(...(await attempt(`connectors.${name}`, () => loadTls(tls))))
   }
   return problems

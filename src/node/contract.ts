@@ -1,8 +1,10 @@
+import type { ReloadResult } from '../api/v1/config.ts'
 import type { Clock } from '../base/clock.ts'
 import type { Health } from '../base/health.ts'
 import type { NodeId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
+import type { LoadedConfig } from '../config/index.ts'
 import type { MqttParts } from '../mqtt/index.ts'
 import type { LeveledLogger } from '../telemetry/logging.ts'
 import type { SettingsSource } from '../tenant/index.ts'
@@ -31,6 +33,15 @@ export interface ServingContext extends NodeContext {
   log: LeveledLogger
   /** The source of the node's time and timers. The default is the system clock. */
   clock?: Clock
+  /** If this is absent, a reload reads only the certificate, users and ACL files. */
+  configSource?: ConfigSource
+}
+
+export interface ConfigSource {
+  /** The configuration that the node was started with. */
+  initial: LoadedConfig
+  /** Reads the configuration again. Throws CONFIG_INVALID with one line per problem. */
+  load(): LoadedConfig
 }
 
 /** One running node. */
@@ -48,6 +59,8 @@ export interface RunningNode {
   admitted(): Promise<void>
   /** Resolves when this node has been decommissioned. The caller must then stop the node, which cannot be restarted. */
   left: Promise<void>
+  /** Reloads the configuration and logs the outcome. If it rejects, nothing has changed. */
+  reload(): Promise<ReloadResult>
   /** Stops all modules in reverse start order. Call it once; the caller enforces the timeout. */
   stop(): Promise<void>
 }

@@ -1,6 +1,7 @@
 import { NodeNames } from '../admin/node-names.ts'
 import { withNodeNamesInErrors } from '../api/error-names.ts'
 import { type Api, type ApiOptions, startApi } from '../api/index.ts'
+import { configRoutes } from '../api/v1/config.ts'
 import { rebalanceRoutes } from '../api/v1/rebalance.ts'
 import { systemClock, systemRandom } from '../base/clock.ts'
 import type { ClusterClock } from '../base/cluster-clock.ts'
@@ -30,6 +31,7 @@ import { openConnectors } from './wiring/connectors.ts'
 import { serveNodeService } from './wiring/node-service.ts'
 import { createRangeAdminServices } from './wiring/range-admin.ts'
 import { startRebalance } from './wiring/rebalance.ts'
+import { createReloader } from './wiring/reload.ts'
 import { nodeRoutes } from './wiring/routes.ts'
 import { startMetrics } from './wiring/telemetry.ts'
 import { followRecords } from './wiring/tenants.ts'
@@ -158,14 +160,16 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   // registered below.
   stops.push(async () => rebalance.stop())
   const parts = { config, cluster, ranges, rangeAdmin, services, plugins, mqtt, clock, log }
-  const maintenanceRoutes = serveNodeService({ ...parts, rebalance, status })
+  const { routes: maintenanceRoutes, logLevels } = serveNodeService({ ...parts, rebalance, status })
+  const reloader = createReloader({ ...parts, context, connectors, logLevels, listening, api: () => starting })
   metrics.push(connectors.metrics)
   const adminRoutes = [...rebalanceRoutes(rebalance), ...trafficRoutes, ...maintenanceRoutes, ...connectors.routes]
   const routes = withNodeNamesInErrors(
-    [...clusterRoutes(cluster, status), ...nodeRoutes(parts), ...adminRoutes],
+    [...clusterRoutes(cluster, status), ...nodeRoutes(parts), ...configRoutes(reloader), ...adminRoutes],
     new NodeNames(() => cluster.memberList.list().members),
   )
-  const api = await startHttp(core, { services, health, routes, metrics, clientsLog }, stops)
+  const starting: Promise<Api> = startHttp(core, { services, health, routes, metrics, clientsLog }, stops)
+  const api = await starting
   stopApi = () => api.stop()
   listeners.push({ name: 'api', type: 'http', address: api.address })
   cluster.announce(false)
@@ -180,7 +184,7 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   })
   const messagePath = { ...services.parts, settings: plugins.settings, clock }
   const admitted = () => waitForAdmission(cluster.underlay, ranges, clock)
-  return { listeners, health, metrics, messagePath, admitted, left, stop }
+  return { listeners, health, metrics, messagePath, admitted, left, reload: () => reloader.reload(), stop }
 }
 
 /** Opens this node's store of range replicas and connects it to the cluster. */

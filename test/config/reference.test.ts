@@ -5,6 +5,7 @@ import {
   isSecret,
   type MapOption,
   type RecordsOption,
+  type Reload,
   type ScalarOption,
 } from '../../src/base/option.ts'
 import { describeAllowed, formatInteger } from '../../src/base/option-value.ts'
@@ -20,7 +21,10 @@ const INTRODUCTION = `# Configuration reference
 
 Every configuration key, by section. [Configuration](configuration.md) explains the sources of a value, units, variables and secrets.
 The key \`port\` in the section \`api\` is \`api: { port: 9000 }\` in YAML, \`--set api.port=9000\` on the command line, and
-\`FLOCKMQ_API_PORT=9000\` in the environment. \`NAME\` stands for a name of your choice, and \`INDEX\` for a position in a list, from 0.`
+\`FLOCKMQ_API_PORT=9000\` in the environment. \`NAME\` stands for a name of your choice, and \`INDEX\` for a position in a list, from 0.
+
+The column "reload" shows whether a [reload](configuration.md#changes-without-a-restart) applies a change. "If set" means that it applies
+a new path in place of the old one, but setting or unsetting the key needs a restart.`
 
 function typeOf(spec: ScalarOption): string {
   if (isSecret(spec)) return spec.type === 'list' ? 'list of secrets' : 'secret'
@@ -46,23 +50,44 @@ function defaultOf(spec: ScalarOption): string {
   return `\`${spec.type === 'integer' ? formatInteger(spec, spec.default) : scalar(spec.default)}\``
 }
 
-function sections(key: string, spec: GroupOption | MapOption | RecordsOption, suffix = ''): string[] {
+const RELOAD_CELLS = { always: 'yes', 'if-set': 'if set', never: 'no' }
+
+function sections(
+  key: string,
+  spec: GroupOption | MapOption | RecordsOption,
+  suffix = '',
+  inherited?: Reload,
+): string[] {
+  const reload = spec.reload ?? inherited
   const path = spec.type === 'map' ? `${key}.NAME` : spec.type === 'records' ? `${key}.INDEX` : key
   const options = Object.entries(spec.type === 'group' ? spec.options : spec.entries)
   const rows = options.flatMap(([name, option]) =>
-    isScalar(option) ? [[`\`${name}\``, typeOf(option), defaultOf(option), markdownText(option.sentence)]] : [],
+    isScalar(option)
+      ? [
+          [
+            `\`${name}\``,
+            typeOf(option),
+            defaultOf(option),
+            RELOAD_CELLS[option.reload ?? reload ?? 'never'],
+            markdownText(option.sentence),
+          ],
+        ]
+      : [],
   )
   const hasDefaults = spec.type === 'map' && Object.keys(spec.default).length > 0
   return [
     `${key.includes('.') ? '###' : '##'} ${path}${suffix}`,
     markdownText(spec.sentence) + (hasDefaults ? ` Default entries: \`${scalar(spec.default)}\`.` : ''),
-    ...(rows.length === 0 ? [] : [markdownTable(['key', 'type', 'default', 'description'], rows)]),
-    ...options.flatMap(([name, option]) => (isScalar(option) ? [] : sections(`${path}.${name}`, option, suffix))),
+    ...(rows.length === 0 ? [] : [markdownTable(['key', 'type', 'default', 'reload', 'description'], rows)]),
+    ...options.flatMap(([name, option]) =>
+      isScalar(option) ? [] : sections(`${path}.${name}`, option, suffix, reload),
+    ),
     ...Object.entries((spec.type === 'map' && spec.variants) || {}).flatMap(([type, variant]) =>
       sections(
         path,
         { type: 'group', sentence: `Further options with \`type: ${type}\`.`, options: variant },
         ` (${type})`,
+        reload,
       ),
     ),
   ]

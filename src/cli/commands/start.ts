@@ -1,14 +1,14 @@
 import { join } from 'node:path'
 import type { Logger } from '../../base/logging.ts'
-import type { Config, LoadedConfig } from '../../config/index.ts'
-import type { RunningNode } from '../../node/contract.ts'
+import type { Config } from '../../config/index.ts'
+import type { ConfigSource, RunningNode } from '../../node/contract.ts'
 import { LOG_FILE, openDataDirectory } from '../../node/data-dir/data-dir.ts'
 import type { DirectoryLock } from '../../node/data-dir/lock.ts'
 import { openFilesMax } from '../../node/fd-limit.ts'
 import { version } from '../../node/version.ts'
 import { notifyParent } from '../daemon.ts'
 import { EXIT } from '../exit.ts'
-import { type ConfigFlags, loadFlags } from '../load-config.ts'
+import { type ConfigFlags, configSourceOf } from '../load-config.ts'
 import { startLogRotation } from '../log-file.ts'
 import { describeFailure, printFailure } from '../report-error.ts'
 
@@ -17,13 +17,13 @@ const READY_POLL_MS = 100
 /** Runs a node in this process until a signal stops it. Resolves with the exit code. */
 export async function start(flags: ConfigFlags): Promise<number> {
   const startedMs = performance.now()
-  const loaded = loadFlags(flags)
-  const dataDir = openDataDirectory(loaded.config.node.data)
+  const configSource = configSourceOf(flags)
+  const dataDir = openDataDirectory(configSource.initial.config.node.data)
   // Hold the data directory lock until the process exits: after a crash or a shutdown timeout, the storage engine may
   // still be writing.
   process.once('exit', dataDir.lock.removePidFile)
   try {
-    const exitCode = await runNode(loaded, dataDir, startedMs)
+    const exitCode = await runNode(configSource, dataDir, startedMs)
     if (exitCode === EXIT.ok) dataDir.lock.release()
     return exitCode
   } catch (error) {
@@ -33,10 +33,11 @@ export async function start(flags: ConfigFlags): Promise<number> {
 }
 
 async function runNode(
-  { config, warnings }: LoadedConfig,
+  configSource: ConfigSource,
   dataDir: ReturnType<typeof openDataDirectory>,
   startedMs: number,
 ): Promise<number> {
+  const { config, warnings } = configSource.initial
   const { createLogger } = await import('../../telemetry/logging.ts')
   const log = createLogger(config.log)
   // Standard output is the log, and a failed log write must not stop the node. See createLogger.
@@ -44,14 +45,19 @@ async function runNode(
   // An IPC channel means that `startDaemon` spawned this process and redirected its output to the log file.
   if (process.send !== undefined) startLogRotation(join(dataDir.path, LOG_FILE))
   watchCrashes(log)
-  const stopRequested = watchSignals(log)
+  let started: (node: RunningNode) => void = () => {}
+  const running = new Promise<RunningNode>((resolve) => {
+    started = resolve
+  })
+  const stopRequested = watchSignals(log, running)
   warnAboutEnvironment(config, dataDir.lock, log)
   for (const warning of warnings) log.warn({}, `Configuration: ${warning}`)
   const { startNode } = await import('../../node/index.ts')
-  const context = { log, hostId: dataDir.hostId, dataPath: dataDir.path, version: version(), refuse }
+  const context = { log, hostId: dataDir.hostId, dataPath: dataDir.path, version: version(), refuse, configSource }
   const starting = startNode(config, context)
   const node = await Promise.race([starting, stopRequested])
   if (node !== 'stop') {
+    started(node)
     dataDir.lock.publish(node.listeners.find(({ name }) => name === 'api')?.address ?? '')
     if ((await Promise.race([node.admitted(), stopRequested])) !== 'stop') {
       announce(node, config, { log, path: dataDir.path, startedMs })
@@ -86,7 +92,7 @@ async function stopWithin(seconds: number, starting: Promise<RunningNode>, log: 
 }
 
 /** Resolves on the first stop signal. A second signal exits the process immediately. */
-function watchSignals(log: Logger): Promise<'stop'> {
+function watchSignals(log: Logger, running: Promise<RunningNode>): Promise<'stop'> {
   return new Promise((resolve) => {
     let signalled = false
     const onSignal = (signal: NodeJS.Signals) => {
@@ -99,15 +105,18 @@ function watchSignals(log: Logger): Promise<'stop'> {
       resolve('stop')
     }
     for (const signal of ['SIGTERM', 'SIGINT'] as const) process.on(signal, onSignal)
-    // On a terminal, SIGHUP means that the terminal was closed, so the node stops. Without a terminal, the signal is
-    // ignored. It is then either a reload request, or a shell's signal to a process started with `nohup` (which Node
-    // does not respect).
+    // On a terminal, SIGHUP means that the terminal was closed, so the node stops. Without a terminal, it is either a
+    // reload request, or a shell's signal to a process started with `nohup` (which Node does not respect).
     if (process.stdout.isTTY) process.on('SIGHUP', onSignal)
-    else
-      process.on('SIGHUP', (signal) =>
-        log.info({ signal }, 'SIGHUP ignored: use `flockmq settings` or restart the node'),
-      )
+    else process.on('SIGHUP', (signal) => void (signalled || running.then((node) => reload(node, signal, log))))
   })
+}
+
+async function reload(node: RunningNode, signal: NodeJS.Signals, log: Logger): Promise<void> {
+  // The node logs a failed reload itself.
+  const result = await node.reload().catch(() => null)
+  if (result === null || result.applied.length + result.files.length + result.restartRequired.length > 0) return
+  log.info({ signal }, 'SIGHUP ignored: the configuration has not changed')
 }
 
 /** Logs an uncaught error and exits. Such an error is a bug, after which the process state cannot be trusted. */

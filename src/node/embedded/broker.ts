@@ -44,7 +44,17 @@ export async function startBroker(config: BrokerConfig = {}): Promise<Broker> {
     clock.close()
     directory.close()
   }
-  const context = { log, clock, hostId, dataPath: path, version: version(), refuse: fail, onDiskFailure: fail }
+  const configSource = { initial: loaded, load: () => loaded }
+  const context = {
+    log,
+    clock,
+    hostId,
+    dataPath: path,
+    version: version(),
+    refuse: fail,
+    onDiskFailure: fail,
+    configSource,
+  }
   const node = await startNode(loaded.config, context, loaded.plugins).catch((error: unknown) => {
     close()
     throw failure ?? error

@@ -1,3 +1,4 @@
+import type { LogLevels } from '../../admin/maintenance/log-levels.ts'
 import { serveLegacyNodes } from '../../admin/node-service/legacy.ts'
 import { NodeServer, type NodeServerParts } from '../../admin/node-service/server.ts'
 import { NODE_SERVICE } from '../../admin/node-service/service.ts'
@@ -21,8 +22,8 @@ export interface NodeServiceParts extends Omit<MaintenanceParts, 'redirectTarget
   clock: Clock
 }
 
-/** Serves the Node service. Returns the API routes for draining and log levels, which share their state with it. */
-export function serveNodeService(parts: NodeServiceParts): ApiRoute[] {
+/** Serves the Node service. Returns the log levels, and the API routes that share their state with the service. */
+export function serveNodeService(parts: NodeServiceParts): { routes: ApiRoute[]; logLevels: LogLevels } {
   const { config, cluster, services, plugins, rebalance, status, clock } = parts
   const { collector, rangeAdmin, names } = parts.rangeAdmin
   const { quotas, settings, events } = plugins
@@ -50,5 +51,5 @@ export function serveNodeService(parts: NodeServiceParts): ApiRoute[] {
   }
   cluster.services.serve(NODE_SERVICE, new NodeServer(server))
   serveLegacyNodes(cluster.control, server)
-  return maintenanceRoutes(logLevels, drain)
+  return { routes: maintenanceRoutes(logLevels, drain), logLevels }
 }

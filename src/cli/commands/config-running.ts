@@ -1,0 +1,30 @@
+/** The `config` commands that call a running node. */
+import type { ReloadResult, RunningConfig } from '../../api/v1/config.ts'
+import { apiRequest } from '../api-client.ts'
+import { type ShowFlags, show } from '../output.ts'
+import { printWarnings } from './config-check.ts'
+
+export async function configReload(flags: ShowFlags): Promise<number> {
+  const result = await apiRequest<ReloadResult>(flags, {
+    to: 'reload the configuration',
+    method: 'POST',
+    path: '/config/reload',
+  })
+  if (!flags.json) printWarnings(result.warnings)
+  return show(flags, result, formatReload)
+}
+
+export async function printRunningConfig(flags: ShowFlags): Promise<number> {
+  const { yaml, ...running } = await apiRequest<RunningConfig>(flags, { to: 'read the configuration', path: '/config' })
+  const pending = running.restartRequired.map((key) => `# Changed, but needs a restart: ${key}\n`)
+  return show(flags, running, () => `# In effect on node ${running.node}\n${pending.join('')}${yaml}`)
+}
+
+function formatReload({ node, applied, files, restartRequired }: ReloadResult): string {
+  const lines = [
+    ...applied.map((key) => `applied        ${key}\n`),
+    ...files.map((key) => `loaded files   ${key}\n`),
+    ...restartRequired.map((key) => `needs restart  ${key}\n`),
+  ]
+  return `Reloaded the configuration of node ${node}${lines.length === 0 ? ': nothing has changed' : ''}.\n${lines.join('')}`
+}

@@ -1,0 +1,82 @@
+/** Computes what a reload changes. The `reload` field of each option decides whether its new value is applied. */
+import { isDeepStrictEqual } from 'node:util'
+import { entryOptions, type MapOption, type OptionSpec, type OptionTable, type Reload } from '../base/option.ts'
+import { checkRules } from './cross-validation.ts'
+import { join, type Path } from './keys.ts'
+import type { LoadedConfig } from './loaded-config.ts'
+import { type Config, SCHEMA } from './schema.ts'
+
+export interface ReloadPlan {
+  /** The configuration in effect after the reload: the running one, with the new values of the reloadable keys. */
+  effective: LoadedConfig
+  /** The changed keys that the reload applies. An added or removed map entry is listed as one key. */
+  applied: string[]
+  /** The changed keys that keep their running value until a restart. */
+  restartRequired: string[]
+  /**
+   * The rules that `effective` breaks. Both configurations can be valid while their mix is not: removing the API tokens
+   * and moving the API to loopback would leave it open on its old address.
+   */
+  problems: string[]
+}
+
+type Values = Record<string, unknown>
+
+export function planReload(running: LoadedConfig, next: LoadedConfig): ReloadPlan {
+  const diff = new ConfigDiff()
+  const config = diff.table(SCHEMA, running.config, next.config, [], undefined) as Config
+  const { applied, restartRequired } = diff
+  const kept = new Set(restartRequired)
+  const isKept = (key: string) => key.split('.').some((_, i, parts) => kept.has(join(parts.slice(0, i + 1))))
+  const origins = new Map([
+    ...[...next.origins].filter(([key]) => !isKept(key)),
+    ...[...running.origins].filter(([key]) => isKept(key)),
+  ])
+  const hidden = new Set([...next.hidden, ...running.hidden])
+  const problems = checkRules(config).map((problem) => `${problem} (until a restart applies the other changes)`)
+  return { effective: { config, origins, hidden, warnings: next.warnings }, applied, restartRequired, problems }
+}
+
+/** Walks two configurations along the schema. Each method returns the values that are in effect after the reload. */
+class ConfigDiff {
+  readonly applied: string[] = []
+  readonly restartRequired: string[] = []
+
+  table(table: OptionTable, before: Values, after: Values, path: Path, inherited: Reload | undefined): Values {
+    return mergeKeys(before, after, (name) => {
+      const spec = table[name]!
+      return this.#option(spec, before[name], after[name], [...path, name], spec.reload ?? inherited)
+    })
+  }
+
+  #option(spec: OptionSpec, before: unknown, after: unknown, path: Path, reload: Reload | undefined): unknown {
+    if (spec.type === 'group') return this.table(spec.options, before as Values, after as Values, path, reload)
+    if (spec.type === 'map') return this.#map(spec, before as Values, after as Values, path, reload)
+    return this.#value(before, after, path, reload)
+  }
+
+  #map(spec: MapOption, before: Values, after: Values, path: Path, reload: Reload | undefined): Values {
+    return mergeKeys(before, after, (name) => {
+      const [old, now] = [before, after].map((map) => (Object.hasOwn(map, name) ? (map[name] as Values) : undefined))
+      const own = [...path, name]
+      if (old === undefined || now === undefined || old.type !== now.type) return this.#value(old, now, own, reload)
+      return this.table(entryOptions(spec, old.type), old, now, own, reload)
+    })
+  }
+
+  #value(before: unknown, after: unknown, path: Path, reload: Reload | undefined): unknown {
+    if (isDeepStrictEqual(before, after)) return before
+    if (reload === 'always' || (reload === 'if-set' && before !== null && after !== null)) {
+      this.applied.push(join(path))
+      return after
+    }
+    this.restartRequired.push(join(path))
+    return before
+  }
+}
+
+/** Builds an object with the keys of both arguments. A key for which `merge` returns undefined is left out. */
+function mergeKeys(before: Values, after: Values, merge: (name: string) => unknown): Values {
+  const names = new Set([...Object.keys(before), ...Object.keys(after)])
+  return Object.fromEntries([...names].map((name) => [name, merge(name)]).filter(([, value]) => value !== undefined))
+}

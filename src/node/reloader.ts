@@ -1,0 +1,86 @@
+import type { NodeConfiguration, ReloadResult, RunningConfig } from '../api/v1/config.ts'
+import { BrokerError, errorMessage } from '../base/errors.ts'
+import type { LogLevel } from '../base/logging.ts'
+import { type Config, type LoadedConfig, maskConfig, planReload, printConfig } from '../config/index.ts'
+import type { LeveledLogger } from '../telemetry/logging.ts'
+import type { ConfigSource } from './contract.ts'
+
+/** The running modules of a node, as a reload sees them. */
+export interface ReloadTarget {
+  /** Returns why a configuration cannot be used, one line per problem. It changes nothing. */
+  check(config: Config): Promise<string[]>
+  /**
+   * Applies the reloadable keys of a configuration that passed {@link check}. Resolves with the sections whose files
+   * it loaded.
+   */
+  apply(config: Config, previous: Config): Promise<string[]>
+}
+
+/** Holds the configuration that a node uses, and reloads it. Everything is validated before anything is applied. */
+export class ConfigReloader implements NodeConfiguration {
+  readonly #source: ConfigSource
+  readonly #target: ReloadTarget
+  readonly #log: LeveledLogger
+  #current: LoadedConfig
+  #restartRequired: string[] = []
+  #last: Promise<unknown> = Promise.resolve()
+  #queued: Promise<ReloadResult> | null = null
+
+  constructor(source: ConfigSource, target: ReloadTarget, log: LeveledLogger) {
+    this.#source = source
+    this.#target = target
+    this.#log = log
+    this.#current = source.initial
+  }
+
+  describe(): RunningConfig {
+    const { config } = this.#current
+    const level = this.#log.level as LogLevel
+    const origins = new Map(this.#current.origins)
+    if (level !== config.log.level) origins.set('log.level', 'log-level')
+    const shown = { ...this.#current, origins, config: { ...config, log: { ...config.log, level } } }
+    const restartRequired = this.#restartRequired
+    return { node: config.node.name, ...maskConfig(shown), yaml: printConfig(shown, 'yaml'), restartRequired }
+  }
+
+  /** Reloads run one at a time. All calls that arrive during a reload share the next one. */
+  reload(): Promise<ReloadResult> {
+    if (this.#queued !== null) return this.#queued
+    const queued = this.#last.then(() => {
+      this.#queued = null
+      return this.#reload()
+    })
+    this.#queued = queued
+    this.#last = queued.catch((error: unknown) => {
+      this.#log.error({ problem: errorMessage(error) }, 'Cannot reload the configuration: keeping the previous one')
+    })
+    return queued
+  }
+
+  async #reload(): Promise<ReloadResult> {
+    const previous = this.#current
+    const next = this.#source.load()
+    const { effective, applied, restartRequired, problems } = planReload(previous, next)
+    const { config } = effective
+    problems.push(...(await this.#target.check(config)))
+    // A file with which the node could not restart is invalid too, even if its reloadable keys are not.
+    if (restartRequired.length > 0) problems.push(...(await this.#target.check(next.config)))
+    if (problems.length > 0) throw new BrokerError('CONFIG_INVALID', [...new Set(problems)].join('\n'))
+
+    const files = await this.#target.apply(config, previous.config)
+    this.#current = effective
+    this.#restartRequired = restartRequired
+    const warnings = next.warnings.filter((warning) => !previous.warnings.includes(warning))
+    for (const warning of warnings) this.#log.warn({}, `Configuration: ${warning}`)
+    if (applied.length + files.length > 0) this.#log.info({ applied, files }, 'Reloaded the configuration')
+    if (restartRequired.length > 0) this.#log.warn({ keys: restartRequired }, 'Configuration changes need a restart')
+    warnings.push(...removedConnectors(previous.config, config))
+    return { node: config.node.name, applied, files, restartRequired, warnings }
+  }
+}
+
+function removedConnectors(before: Config, after: Config): string[] {
+  return Object.keys(before.connectors)
+    .filter((name) => !Object.hasOwn(after.connectors, name))
+    .map((name) => `connectors.${name}: keeps running; delete it and its backlog with \`flockmq connectors delete\``)
+}

@@ -1,0 +1,63 @@
+import { isDeepStrictEqual } from 'node:util'
+import type { LogLevels } from '../../admin/maintenance/log-levels.ts'
+import type { Api } from '../../api/index.ts'
+import type { Config } from '../../config/index.ts'
+import type { MqttServer } from '../../mqtt/index.ts'
+import type { Listener } from '../../mqtt/listener/contract.ts'
+import { checkReloadedFiles } from '../check-files.ts'
+import type { ClusterNode } from '../cluster-node.ts'
+import type { ConfigSource, ServingContext } from '../contract.ts'
+import { apiTokens, mqttOptions } from '../options.ts'
+import type { Plugins } from '../plugins.ts'
+import { ConfigReloader } from '../reloader.ts'
+import type { NodeConnectors } from './connectors.ts'
+
+export interface ReloadParts {
+  config: Config
+  context: ServingContext
+  cluster: ClusterNode
+  plugins: Plugins
+  connectors: NodeConnectors
+  logLevels: LogLevels
+  /** The MQTT server, or null if this node has no mqtt role. */
+  mqtt: MqttServer | null
+  listening: readonly Listener[]
+  /** The HTTP server, which starts later because it serves the reloader's routes. */
+  api(): Promise<Api>
+}
+
+/** Wires the reload to the modules. Every key that the schema declares with `reload` must be applied here. */
+export function createReloader(parts: ReloadParts): ConfigReloader {
+  const { config, context } = parts
+  const check = async (next: Config) => [...(await checkReloadedFiles(next))]
+  const source = context.configSource ?? fixedSource(config)
+  return new ConfigReloader(source, { check, apply: (next, previous) => apply(parts, next, previous) }, context.log)
+}
+
+function fixedSource(config: Config): ConfigSource {
+  const initial = { config, origins: new Map(), hidden: new Set<string>(), warnings: [] }
+  return { initial, load: () => initial }
+}
+
+async function apply(parts: ReloadParts, config: Config, previous: Config): Promise<string[]> {
+  const { cluster, plugins, logLevels, mqtt, listening } = parts
+  const api = await parts.api()
+  if (config.log.level !== previous.log.level) logLevels.configure(config.log.level)
+  const tokens = apiTokens(config)
+  if (!isDeepStrictEqual(tokens, apiTokens(previous))) {
+    api.setTokens(tokens)
+    cluster.rpcAccess.setTokens(tokens)
+  }
+  plugins.settings.configure(config.tenants)
+  mqtt?.setLimits(mqttOptions(config))
+
+  const files: string[] = []
+  for (const listener of listening) {
+    const { name } = listener
+    if (await listener.refreshCertificates(config.mqtt.listeners[name]!.tls)) files.push(`mqtt.listeners.${name}.tls`)
+  }
+  if (await api.refreshCertificates(config.api.tls)) files.push('api.tls')
+  if (await cluster.rpcAccess.refreshCertificates(config.rpc.tls)) files.push('rpc.tls')
+  if (await plugins.refreshAuthFiles(config.plugins.authFile)) files.push('plugins.authFile')
+  return files
+}
