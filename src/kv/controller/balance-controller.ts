@@ -1,10 +1,10 @@
 import { unreachable } from '../../base/assert.ts'
 import type { Clock } from '../../base/clock.ts'
+import { errorMessage } from '../../base/errors.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MemberRecord, UnderlayPort } from '../../cluster/underlay/index.ts'
 import {
-  type Action,
   type BalancingProgress,
   balance,
   balancingProgress,
@@ -269,17 +269,19 @@ export class BalanceController {
     const { clock, rules, underlay, log } = this.#options
     const nowMs = clock.monotonic()
     for (const [range, sinceMs] of this.#acting) if (nowMs - sinceMs > ACTION_MS_MAX) this.#acting.delete(range)
+    let state: ClusterState
     let plan: Proposal[]
     try {
-      plan = balance(this.clusterState(underlay.self.id), clock.now(), rules())
+      state = this.clusterState(underlay.self.id)
+      plan = balance(state, clock.now(), rules())
     } catch (error) {
       log.error({ err: error }, 'Cannot plan the placement of range replicas: skipping this balancing round')
       return
     }
-    for (const proposal of plan) if (!this.#acting.has(proposal.range)) this.#execute(proposal)
+    for (const proposal of plan) if (!this.#acting.has(proposal.range)) this.#execute(proposal, state.stores)
   }
 
-  #execute(proposal: Proposal): void {
+  #execute(proposal: Proposal, stores: readonly StoreView[]): void {
     const { store, log, clock } = this.#options
     const { range, balancer, reason, action } = proposal
     const current = store.ranges().find(({ descriptor }) => descriptor.id === range)
@@ -287,7 +289,7 @@ export class BalanceController {
     const sinceMs = clock.monotonic()
     this.#acting.set(range, sinceMs)
     log.info(
-      { range, balancer, action: action.type, hosts: hostsOf(action) },
+      { range, balancer, action: action.type, hosts: mentionedIn(reason, stores) },
       `Rebalancing range "${range}": ${reason}`,
     )
     const done = () => {
@@ -295,8 +297,11 @@ export class BalanceController {
       this.#scheduleEarlyRound()
     }
     perform(store, withCurrentHint(proposal, current)).then(done, (error: unknown) => {
-      const why = error instanceof Error ? error.message : error
-      log.info({ range, balancer, reason: why }, `Rebalancing of range "${range}" failed: retrying`)
+      const why = errorMessage(error)
+      log.info(
+        { range, balancer, hosts: mentionedIn(why, stores) },
+        `Rebalancing of range "${range}" failed, retrying: ${why}`,
+      )
       done()
     })
   }
@@ -361,8 +366,7 @@ function perform(store: Store, { range, service, action }: Proposal): Promise<vo
   }
 }
 
-/** Returns the nodes that a balancing action affects: the new leader, or those whose replicas change. */
-function hostsOf(action: Action): NodeId[] {
-  if (action.type === 'transfer') return [action.to as NodeId]
-  return action.type === 'change' ? action.changes.map(({ store }) => store as NodeId) : []
+/** Returns the node ids that occur in a log message. The logger replaces those in the field `hosts` with names. */
+function mentionedIn(message: string, stores: readonly StoreView[]): string[] {
+  return stores.map(({ id }) => id).filter((id) => message.includes(id))
 }

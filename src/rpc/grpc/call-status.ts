@@ -20,7 +20,6 @@ export const REFUSED = 'flockmq-refused'
  */
 const CODES: Partial<Record<status, ErrorCode>> = {
   [status.CANCELLED]: 'CANCELLED',
-  [status.DEADLINE_EXCEEDED]: 'TIMEOUT',
   [status.INVALID_ARGUMENT]: 'INVALID_ARGUMENT',
   [status.PERMISSION_DENIED]: 'NOT_AUTHORIZED',
   [status.RESOURCE_EXHAUSTED]: 'QUOTA_EXCEEDED',
@@ -54,6 +53,8 @@ export function errorOf({ code, details, metadata }: StatusObject, name: string)
   const [encoded] = metadata.get(ERROR)
   if (encoded instanceof Buffer) return errorCodec.read(encoded)
   if (isRefusal(metadata)) return new NotExecutedError(`Node ${name} refused the call: ${details}`)
+  // The details of an expired deadline are internal timings of grpc-js.
+  if (code === status.DEADLINE_EXCEEDED) return new BrokerError('TIMEOUT', `Node ${name} did not respond in time`)
   return new BrokerError(CODES[code] ?? 'UNAVAILABLE', `The call to node ${name} failed: ${details}`)
 }
 

@@ -121,7 +121,9 @@ export class ServiceConnection {
     const proof = await this.#exchange(path, metadata, NODE_AUTH.proof)
     const [node, mac = ''] = proof.split(' ')
     if (node !== this.node.id || !verify(identity, this.#claim('target', nonce), mac)) {
-      throw new NotExecutedError(`The process at ${this.node.rpc} did not prove that it is node ${this.node.name}`)
+      throw new NotExecutedError(
+        `Cannot authenticate node ${this.node.name}: the process at ${this.node.rpc} did not prove that it is that node`,
+      )
     }
   }
 
@@ -155,6 +157,7 @@ export class ServiceConnection {
 }
 
 /** Extracts the socket error from the long status message of grpc-js. */
-function causeOf({ details }: StatusObject): string {
+function causeOf({ code, details }: StatusObject): string {
+  if (code === status.DEADLINE_EXCEEDED) return `no response within ${HANDSHAKE_MS_MAX / 1_000} s`
   return /\bE[A-Z]{4,}\b/.exec(details)?.[0] ?? details
 }

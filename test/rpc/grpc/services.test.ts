@@ -1,5 +1,7 @@
+import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import type { Http2Session } from 'node:http2'
+import { type AddressInfo, createServer } from 'node:net'
 import { Client, credentials, Metadata, type StatusObject, status } from '@grpc/grpc-js'
 import { afterEach, describe, expect, onTestFinished, test } from 'vitest'
 import { validateTenant } from '../../../src/auth/identity.ts'
@@ -18,6 +20,7 @@ import {
 } from '../../../src/rpc/generated/dist.ts'
 import { openAuthenticator } from '../../../src/rpc/grpc/authenticator.ts'
 import { CallAuthenticator } from '../../../src/rpc/grpc/call-authenticator.ts'
+import { errorOf } from '../../../src/rpc/grpc/call-status.ts'
 import { channelCredentials } from '../../../src/rpc/grpc/credentials.ts'
 import { codecOf } from '../../../src/rpc/grpc/message-codec.ts'
 import {
@@ -175,6 +178,25 @@ describe('calls between nodes', () => {
     expect((await stub.match({})).nodeId).toBe(target)
   })
 
+  test('an expired deadline is reported without the internal timings of grpc-js', () => {
+    const details = 'Deadline exceeded after 5.001s,Waiting for LB pick'
+    expect(errorOf({ code: status.DEADLINE_EXCEEDED, details, metadata: new Metadata() }, 'b')).toMatchObject({
+      code: 'TIMEOUT',
+      message: 'Node b did not respond in time',
+    })
+  })
+
+  test('a node that accepts the connection and never responds is unreachable', async () => {
+    const frozen = createServer((socket) => onTestFinished(() => void socket.destroy())).listen(0, '127.0.0.1')
+    await once(frozen, 'listening')
+    onTestFinished(() => void frozen.close())
+    const a = await start('a', null)
+    const b = addMember('b', `127.0.0.1:${(frozen.address() as AddressInfo).port}`)
+    await expect(a.client.on(b.id).listRoutes({}, { deadlineMs: 20_000 })).rejects.toThrow(
+      `Node b is unreachable: cannot connect to ${b.rpc} (no response within 5 s)`,
+    )
+  }, 30_000)
+
   test('requests and responses may exceed the packet limit of links, but a request has a limit', async () => {
     const a = await start('a', null)
     const b = await start('b', { match: async ({ topic }) => matched(topic.repeat(3)) })
@@ -313,7 +335,7 @@ describe('authentication of nodes', () => {
     [[], [], null],
     [['one'], ['two'], 'cluster.secret or cluster.name differs'],
     [[], ['two'], 'cluster.secret or cluster.name differs'],
-    [['one'], ['two', 'one'], 'did not prove that it is node b'],
+    [['one'], ['two', 'one'], 'Cannot authenticate node b'],
   ])('caller with %j, target with %j', async (callerSecrets, secrets, error) => {
     const [a, b] = [await start('a', null, { secrets: callerSecrets }), await start('b', {}, { secrets })]
     const call = a.client.on(b.id).match({})
