@@ -115,9 +115,9 @@ mqtt:
       #trustedProxies: []
       # Certificates of a tls or wss listener. Changed files are reloaded without a restart.
       tls:
-        # PEM file: certificate chain. If unset: an error for tls and wss.
+        # PEM file: certificate chain. If unset: required for tls and wss.
         #cert:
-        # PEM file: private key. If unset: an error for tls and wss.
+        # PEM file: private key. If unset: required for tls and wss.
         #key:
         # PEM file: CA certificates that sign client certificates. If unset: the system's CA certificates.
         #ca:

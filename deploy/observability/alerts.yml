@@ -190,7 +190,7 @@ groups:
           summary: Connector {{ $labels.connector }} of tenant {{ $labels.tenant }} is not connected
           do: '`flockmq connectors show` has the last error. Outbound messages are queued until the backlog is full.'
       - alert: FlockmqConnectorStalled
-        # The connection state is ignored, because the other side can stay connected and stop acknowledging.
+        # The connection state is ignored, because the external system can stay connected and stop acknowledging.
         expr: >-
           max by (tenant, connector) (flockmq_connector_oldest_message_age_seconds) > 300
           unless max by (tenant, connector) (flockmq_connector_paused) == 1
@@ -198,7 +198,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: The oldest message of connector {{ $labels.connector }} of tenant {{ $labels.tenant }} has waited {{ $value | humanizeDuration }}
-          do: Run `flockmq connectors show`. The other side is down, does not acknowledge, or is slower than the publishers.
+          do: Run `flockmq connectors show`. The external system is down, does not acknowledge, or is slower than the publishers.
       - alert: FlockmqConnectorBacklogFull
         expr: >-
           max by (tenant, connector) (flockmq_connector_backlog_messages)
@@ -209,7 +209,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: The backlog of connector {{ $labels.connector }} of tenant {{ $labels.tenant }} is {{ $value | humanizePercentage }} full
-          do: Resume the connector, repair the other side or raise its backlog limits. A full backlog blocks publishers or drops messages.
+          do: Resume the connector, repair the external system or raise its backlog limits. A full backlog blocks publishers or drops messages.
       - alert: FlockmqConnectorBacklogUnknown
         expr: max by (tenant, connector) (flockmq_connector_backlog_readable) == 0
         for: 5m

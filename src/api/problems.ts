@@ -22,7 +22,7 @@ export const PROBLEMS: Readonly<Record<ProblemCode, { status: number; title: str
   METHOD_NOT_ALLOWED: { status: 405, title: 'Method not allowed' },
   CONFLICT: { status: 409, title: 'The request conflicts with the current state of the resource' },
   NOT_LEADER: { status: 409, title: 'The range leader has changed' },
-  EPOCH_MISMATCH: { status: 409, title: "The range's boundaries or replicas have changed" },
+  EPOCH_MISMATCH: { status: 409, title: "The range's boundaries or replicas changed during the request" },
   BODY_TOO_LARGE: { status: 413, title: 'Request body too large' },
   BODY_TYPE_UNKNOWN: { status: 415, title: 'Unsupported content type' },
   QUOTA_EXCEEDED: { status: 429, title: 'Quota exceeded' },

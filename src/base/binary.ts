@@ -372,7 +372,8 @@ export class BinaryReader<Bytes extends Uint8Array = Uint8Array> {
   /** Reads a name: a string of 1 to `bytesMax` bytes of valid UTF-8, with a varint length. Optimized for ASCII. */
   name(bytesMax: number): string {
     const bytes = this.bytes()
-    if (bytes.length === 0 || bytes.length > bytesMax) this.#fail(`a name has ${bytes.length} bytes`)
+    if (bytes.length === 0 || bytes.length > bytesMax)
+      this.#fail(`a name has an invalid length of ${bytes.length} bytes`)
     for (let at = 0; at < bytes.length; at++) if (bytes[at]! > 127) return this.#strictUtf8(bytes, 'a name')
     return asBuffer(bytes).toString('latin1')
   }

@@ -46,7 +46,7 @@ export function formatSession(session: SessionInfo, nowMs: number): string {
     ['state', `${state}${since === '-' ? '' : ` for ${since}`}${node === null ? '' : `, on ${node}`}`],
     ['from', `${address}, user ${user || '-'}, MQTT ${protocol}`],
     ['keep alive', keepAliveSeconds === null ? '-' : keepAlive],
-    ['session', persistent ? `persistent, expires ${endOf(expirySeconds)}` : 'ends with the connection'],
+    ['session', persistent ? `persistent, expires ${endOf(expirySeconds)}` : 'clean, ends with the connection'],
     [
       'queue',
       `${formatNumber(queuedMessages)} messages, ${formatNumber(queuedBytes, formatBytes)}, ${formatNumber(inFlight)} in flight`,

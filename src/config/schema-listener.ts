@@ -68,14 +68,14 @@ export const LISTENER_OPTIONS = {
         type: 'string',
         path: true,
         default: null,
-        absent: 'an error for tls and wss',
+        absent: 'required for tls and wss',
         sentence: 'PEM file: certificate chain.',
       },
       key: {
         type: 'string',
         path: true,
         default: null,
-        absent: 'an error for tls and wss',
+        absent: 'required for tls and wss',
         sentence: 'PEM file: private key.',
       },
       ca: {

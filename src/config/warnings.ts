@@ -172,7 +172,7 @@ function checkTenants({ tenants, mqtt, plugins }: Config): string[] {
   if (plugins.settings === null && mqtt.limits.packetBytesMax > tenantBytesMax) {
     warnings.push(
       `mqtt.limits.packetBytesMax: has no effect above the packetBytesMax of every configured tenant (${tenantBytesMax} bytes), ` +
-        'because the smaller limit applies; raise tenants.default.packetBytesMax too, unless `flockmq settings set` did',
+        'because the smaller limit applies; raise tenants.default.packetBytesMax too, unless you already raised it with `flockmq settings set`',
     )
   }
   return warnings

@@ -48,7 +48,7 @@ export const CONNECTORS_OPTION = {
       default: null,
       required: true,
       choices: ['mqtt', 'kafka', 'http'],
-      sentence: 'What the connector connects to. It cannot be changed later.',
+      sentence: 'Kind of external system that the connector connects to. It cannot be changed later.',
     },
     ...COMMON_OPTIONS,
   },
@@ -244,7 +244,10 @@ function readScalar(
       (old) => old === item || (old !== undefined && redactValue(spec, old) === item),
     )
     if (original !== undefined && (index < stored.length || !isSecret(spec))) return original
-    problems.push({ key, problem: `contains ${MASK}, which stands for no stored secret; write the whole value` })
+    problems.push({
+      key,
+      problem: `contains ${MASK}, the mask for a secret, but there is no stored secret to keep in its place; write the actual value`,
+    })
     return item
   }
   return Array.isArray(parsed.value) ? parsed.value.map(unmask) : unmask(parsed.value)

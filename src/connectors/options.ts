@@ -13,11 +13,12 @@ export const COMMON_OPTIONS = {
     max: 64,
     unit: 'count',
     sentence:
-      'Number of queues, which are spread over the nodes. A topic always uses the same one. It cannot be changed later.',
+      'Number of partitions of the connector. Each has its own queue and connection, and they are spread over the nodes. Messages of one MQTT topic always use the same partition. The number cannot be changed later.',
   },
   backlog: {
     type: 'group',
-    sentence: 'The queue of each partition, in which outbound messages wait for the other side.',
+    sentence:
+      'Limits of the backlog: the queue in which each partition keeps outbound messages until the external system acknowledges them.',
     options: {
       messagesMax: {
         type: 'integer',
@@ -39,13 +40,14 @@ export const COMMON_OPTIONS = {
         type: 'choice',
         default: 'backpressure',
         choices: ['backpressure', 'dropOldest'],
-        sentence: 'What a full queue does: withholds the acknowledgement from publishers, or drops its oldest message.',
+        sentence:
+          'What happens when the backlog is full: publishers get no acknowledgement (backpressure), or the oldest message is dropped (dropOldest).',
       },
     },
   },
   retry: {
     type: 'group',
-    sentence: 'Exponential backoff after a failure.',
+    sentence: 'Exponential backoff between attempts to connect or send to the external system.',
     options: {
       delayMsMin: {
         type: 'integer',
@@ -67,7 +69,7 @@ export const COMMON_OPTIONS = {
   },
   rate: {
     type: 'group',
-    sentence: 'Limits on what each partition sends to the other side.',
+    sentence: 'Rate limits on what each partition sends to the external system.',
     options: {
       messagesPerSecond: {
         type: 'integer',
@@ -96,7 +98,7 @@ export const COMMON_OPTIONS = {
     max: 600_000,
     unit: 'ms',
     sentence:
-      'Time that the other side has to accept a connection or acknowledge a batch. After it, the connector reconnects.',
+      'Timeout for the external system to accept a connection or acknowledge a batch. After it, the connector reconnects.',
   },
   deadLetterTopic: {
     type: 'string',
@@ -104,7 +106,7 @@ export const COMMON_OPTIONS = {
     absent: '$dead-letter/ followed by the name of the connector',
     pattern: '^[^#+]{1,1024}$',
     allowed: 'a topic name without wildcards',
-    sentence: 'Topic that receives each message that the other side rejects permanently, with the reason.',
+    sentence: 'Topic that receives each message that the external system rejects permanently, with the reason.',
   },
 } as const satisfies OptionTable
 
@@ -117,7 +119,8 @@ export const OUT_RULE_OPTIONS = {
     type: 'choice',
     default: 1,
     choices: [0, 1],
-    sentence: 'With 1, messages are queued while the other side is down. With 0, they may be lost.',
+    sentence:
+      'Delivery guarantee. With 1, messages are queued while the external system is down. With 0, they may be lost.',
   },
 } as const satisfies OptionTable
 

@@ -15,7 +15,7 @@ export async function probe(driver: ConnectorDriver, context: Omit<DriverContext
   let cancel = () => {}
   const timeout = new Promise<never>((_, reject) => {
     cancel = context.clock.after(timeoutMs, () =>
-      reject(new Error(`The other side did not respond within ${timeoutMs} ms`)),
+      reject(new Error(`The external system did not respond within ${timeoutMs} ms`)),
     )
   })
   try {

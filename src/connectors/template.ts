@@ -41,7 +41,7 @@ export function compileTemplate<Input>(
   placeholders: Placeholders<Input>,
   encode: (value: string) => string = (value) => value,
 ): Template<Input> {
-  if (text.length > TEMPLATE_LENGTH_MAX) throw invalid(`is longer than ${TEMPLATE_LENGTH_MAX} characters`)
+  if (text.length > TEMPLATE_LENGTH_MAX) throw invalid(`the template is longer than ${TEMPLATE_LENGTH_MAX} characters`)
   const parts: (string | Template<Input>)[] = []
   for (const { 0: token, 1: placeholder, index } of text.matchAll(TOKEN)) {
     if (placeholder !== undefined) {
@@ -49,7 +49,7 @@ export function compileTemplate<Input>(
       parts.push((input) => encode(read(input)))
     } else if (token === '{' || token === '}') {
       throw invalid(
-        `has an unmatched "${token}" at position ${index + 1}: write "${token}${token}" for a literal brace`,
+        `the template has an unmatched "${token}" at position ${index + 1}: write "${token}${token}" for a literal brace`,
       )
     } else parts.push(token === '{{' || token === '}}' ? token[0]! : token)
   }
@@ -83,9 +83,9 @@ function resolve<Input>(placeholder: string, index: number, placeholders: Placeh
   if (read !== undefined) return (input) => read(input, argument ?? '')
   const known = Object.keys(placeholders).map((key) => `{${key}}`)
   const shown = name === undefined ? `at position ${index + 1}` : `{${placeholder}}`
-  throw invalid(`has an unknown placeholder ${shown}: use ${known.join(', ')}`)
+  throw invalid(`the template has an unknown placeholder ${shown}: use ${known.join(', ')}`)
 }
 
 function invalid(problem: string): BrokerError {
-  return new BrokerError('INVALID_ARGUMENT', `the template ${problem}`)
+  return new BrokerError('INVALID_ARGUMENT', problem)
 }

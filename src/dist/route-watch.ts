@@ -15,7 +15,10 @@ export class RouteWatches {
 
   open(tenant: TenantId): RouteWatch {
     if (this.#watches.size >= WATCHES_MAX) {
-      throw new BrokerError('OVERLOADED', `Cannot watch routes: this node already has ${WATCHES_MAX} open watches`)
+      throw new BrokerError(
+        'OVERLOADED',
+        `Cannot watch subscription routes: this node already has ${WATCHES_MAX} open watches`,
+      )
     }
     const watch: BufferedWatch = new BufferedWatch(tenant, () => this.#watches.delete(watch))
     this.#watches.add(watch)
@@ -53,7 +56,7 @@ class BufferedWatch implements RouteWatch {
     if (!this.#isOpen || change.tenant !== this.#tenant) return
     this.#bytes += CHANGE_BYTES + change.filter.length + nameLength(change.receiver)
     if (this.#bytes > WATCH_BYTES_MAX) {
-      const why = `the caller is more than ${WATCH_BYTES_MAX} bytes of changes behind`
+      const why = `the caller reads too slowly, and more than ${WATCH_BYTES_MAX} bytes of changes are waiting`
       return this.fail(new BrokerError('OVERLOADED', `The route watch ended: ${why}`))
     }
     this.#changes.push(change)

@@ -186,26 +186,26 @@ function commandOf(change: RouteChange): RouteCommand {
 function checkReceiver(receiver: Receiver, change: RouteChange): void {
   switch (receiver.kind) {
     case 'node':
-      return check(isName(receiver.node), change, 'the node is empty or contains U+0000')
+      return check(isName(receiver.node), change, 'the node id is empty or contains U+0000')
     case 'inbox': {
       const id = receiver.options.subscriptionId
-      check(isName(receiver.inbox), change, 'the inbox is empty or contains U+0000')
+      check(isName(receiver.inbox), change, 'the session name is empty or contains U+0000')
       return check(isCount(id) && id <= SUBSCRIPTION_ID_MAX, change, `invalid subscription identifier ${id}`)
     }
     case 'plugin':
       return check(
         isName(receiver.broker) && isName(receiver.receiver),
         change,
-        'the broker or receiver name is empty or contains U+0000',
+        "the sub-broker plugin's name or its receiver name is empty or contains U+0000",
       )
     default: {
       const { group, member } = receiver
-      check(isName(group), change, 'the group is empty or contains U+0000')
+      check(isName(group), change, 'the share name is empty or contains U+0000')
       if (member.kind === 'node') {
-        check(isName(member.node), change, 'the node is empty or contains U+0000')
+        check(isName(member.node), change, 'the node id is empty or contains U+0000')
         return check(isCount(member.count), change, `invalid member count ${member.count}`)
       }
-      check(isName(member.inbox), change, 'the inbox is empty or contains U+0000')
+      check(isName(member.inbox), change, 'the session name is empty or contains U+0000')
       return check(
         member.incarnation === change.incarnation,
         change,

@@ -5,6 +5,6 @@ import type { InboxKey } from './contract.ts'
 export function conflict({ tenant, inbox }: InboxKey): BrokerError {
   return new BrokerError(
     'CONFLICT',
-    `Cannot act on session "${inbox}" of tenant "${tenant}": another connection owns it, or it has ended`,
+    `Cannot change session "${inbox}" of tenant "${tenant}": another connection has taken it over, or it has ended`,
   )
 }

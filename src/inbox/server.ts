@@ -81,7 +81,7 @@ export class InboxServer implements proto.InboxRpc {
 
   async expireSessions(request: proto.ExpireSessionsRequest): Promise<proto.ExpireSessionsResponse> {
     const { inbox, clock } = this.#parts
-    if (request.idleSeconds === null) throw invalidField('idle_seconds', 'given; 0 deletes every offline session')
+    if (request.idleSeconds === null) throw invalidField('idle_seconds', 'set (0 deletes every offline session)')
     const sinceMs = clock.now() - request.idleSeconds * 1_000
     let after: string | null = request.after
     let expired = 0

@@ -328,7 +328,7 @@ export class MqttClient {
     const { qos, packetId } = message
     if (qos === 0) return this.#onMessage(message, noAcknowledgement)
     if (this.#unacknowledged.length >= PACKET_IDS)
-      return this.#fail('The broker sent more messages than it has packet ids')
+      return this.#fail('Protocol error: the broker has more than 65,535 unacknowledged messages in flight')
     const entry: Unacknowledged = { type: qos === 1 ? 'puback' : 'pubrec', packetId, released: false }
     this.#unacknowledged.push(entry)
     if (this.#received.has(packetId)) return this.#acknowledge(entry)

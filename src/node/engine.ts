@@ -79,7 +79,7 @@ function hadPeers({ dataPath }: NodeContext): boolean {
 }
 
 function lossRefusal(path: string, alone: readonly string[]): BrokerError {
-  const reason = `it has lost acknowledged writes, and no other node has ${alone.join(', ')}; ${LOSS} starts without them`
+  const reason = `it has lost acknowledged writes, and no other node has a replica of ${alone.join(', ')}; restore the data directory from a backup, or use ${LOSS} to start without those writes`
   return refusal(path, reason)
 }
 
@@ -96,11 +96,14 @@ export async function openEngine(options: Config['store'], context: NodeContext)
   const { acceptLoss, hangMs } = options
   const shared = { path, acceptLoss, hangMs, fatal: (error: Error) => exitOnDiskFailure(error, context) }
   if (!acceptLoss && existsSync(join(path, LOSSY_FILE)))
-    throw refusal(path, `it has lost acknowledged writes; ${LOSS} starts without them`)
+    throw refusal(path, `it has lost acknowledged writes; use ${LOSS} to start without them`)
   const kind = await chooseEngine(options.engine, path, context)
   const engine = await (kind === 'rocksdb' ? openRocks(shared, options) : openLmdb(shared))
   if (engine.lost > 0)
-    context.log.warn({ batches: engine.lost }, 'The disk has lost acknowledged writes: continuing without them')
+    context.log.warn(
+      { batches: engine.lost },
+      'Data loss detected: the database is missing writes that were already acknowledged; starting without them',
+    )
   return engine
 }
 

@@ -77,7 +77,7 @@ export class RetainServer implements RetainRpc {
   }
 
   async expire({ tenant, olderThanSeconds }: ExpireRequest): Promise<ClearResponse> {
-    if (olderThanSeconds === null) throw invalidField('older_than_seconds', 'given; 0 deletes all retained messages')
+    if (olderThanSeconds === null) throw invalidField('older_than_seconds', 'set (0 deletes all retained messages)')
     const count = await this.#parts.retain.expire(tenant as TenantId, olderThanSeconds)
     if (count > 0) this.#parts.events.report('retain.cleared', tenant as TenantId, '', 0, { count })
     return { cleared: count, next: null }

@@ -100,7 +100,10 @@ export class RetainStoreClient implements Retain {
   async expire(tenant: TenantId, olderThanSeconds: number): Promise<number> {
     checkTenant(tenant)
     if (!Number.isSafeInteger(olderThanSeconds) || olderThanSeconds < 0) {
-      throw new BrokerError('INVALID_ARGUMENT', `Cannot clear retained messages older than ${olderThanSeconds} seconds`)
+      throw new BrokerError(
+        'INVALID_ARGUMENT',
+        `Cannot clear retained messages: the age must be a non-negative integer of seconds, not ${olderThanSeconds}`,
+      )
     }
     let cleared = 0
     for (let from: Uint8Array | null = tenantStart(tenant); from !== null; ) {

@@ -65,7 +65,7 @@ test('reports damage by key, and exits with an error code', async () => {
     family: 'inbox',
     range: 'inbox-1',
     key: queueStateKey.toString('hex'),
-    reason: expect.stringContaining('a queue state record has version 9'),
+    reason: expect.stringContaining('a queue state record has the wrong length or an unsupported format version (9)'),
   })
 }, 60_000)
 

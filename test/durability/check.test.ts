@@ -441,8 +441,12 @@ const CASES: [string, (records: Records) => void, string | RegExp][] = [
     (db) => db.delete('retain', timeIndex(db)),
     'The retained message is missing from the index of expiry times',
   ],
-  ['a slot of an unknown kind', (db) => db.flip('retain', topicKey(TENANT, 'r/1'), 0), 'a slot has kind 254'],
-  ['a retained message on a wildcard', (db) => db.put('retain', topicKey(TENANT, 'r/+'), EMPTY), 'a slot has kind'],
+  ['a slot of an unknown kind', (db) => db.flip('retain', topicKey(TENANT, 'r/1'), 0), 'has an unknown type (254)'],
+  [
+    'a retained message on a wildcard',
+    (db) => db.put('retain', topicKey(TENANT, 'r/+'), EMPTY),
+    'a stored record is truncated',
+  ],
   [
     'lost counters of a tenant',
     (db) => db.delete('retain', db.find('retain', Buffer.of(0, 1))),

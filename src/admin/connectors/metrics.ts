@@ -72,18 +72,33 @@ export class ConnectorMetrics implements MetricSource {
 function collectPartition(sink: MetricSink, status: PartitionStatus): void {
   const labels = { tenant: status.tenant, connector: status.name, partition: String(status.partition) }
   const connected = status.state === 'connected' ? 1 : 0
-  sink.gauge('flockmq_connector_connected', '1 while the partition is connected to the other side.', connected, labels)
-  sink.counter('flockmq_connector_sent_total', 'Messages that the other side has acknowledged.', status.sent, labels)
-  sink.counter('flockmq_connector_received_total', 'Messages received from the other side.', status.received, labels)
+  sink.gauge(
+    'flockmq_connector_connected',
+    '1 while the connector partition is connected to the external system.',
+    connected,
+    labels,
+  )
+  sink.counter(
+    'flockmq_connector_sent_total',
+    'Messages that the external system has acknowledged.',
+    status.sent,
+    labels,
+  )
+  sink.counter(
+    'flockmq_connector_received_total',
+    'Messages received from the external system.',
+    status.received,
+    labels,
+  )
   sink.counter(
     'flockmq_connector_dead_letters_total',
-    'Messages that were rejected permanently.',
+    'Messages that were rejected permanently (dead letters).',
     status.deadLetters,
     labels,
   )
   sink.counter(
     'flockmq_connector_retries_total',
-    'Failures after which the partition tried again.',
+    'Failures that the connector partition retried.',
     status.retries,
     labels,
   )
@@ -102,10 +117,15 @@ function collectPartition(sink: MetricSink, status: PartitionStatus): void {
 function collectConnector(sink: MetricSink, connector: ConnectorView, backlogs: Backlog[] | null | undefined): void {
   const labels = { tenant: connector.tenant, connector: connector.name }
   const { messagesMax, bytesMax } = connector.definition.backlog as { messagesMax: number; bytesMax: number }
-  sink.gauge('flockmq_connector_partitions', 'Partitions that the connector is defined with.', connector.nodes.length, {
-    ...labels,
-    type: connector.type,
-  })
+  sink.gauge(
+    'flockmq_connector_partitions',
+    'Configured number of partitions of the connector.',
+    connector.nodes.length,
+    {
+      ...labels,
+      type: connector.type,
+    },
+  )
   sink.gauge('flockmq_connector_paused', '1 while the connector is paused.', connector.paused ? 1 : 0, labels)
   sink.gauge(
     'flockmq_connector_backlog_limit_messages',
@@ -123,14 +143,19 @@ function collectConnector(sink: MetricSink, connector: ConnectorView, backlogs: 
   )
   for (const [partition, { messages, bytes, oldestAgeMs, dropped }] of (backlogs ?? []).entries()) {
     const own = { ...labels, partition: String(partition) }
-    sink.gauge('flockmq_connector_backlog_messages', 'Messages that wait for the other side.', messages, own)
-    sink.gauge('flockmq_connector_backlog_bytes', 'Size of the messages that wait for the other side.', bytes, own)
+    sink.gauge(
+      'flockmq_connector_backlog_messages',
+      'Messages in the backlog, waiting to be acknowledged by the external system.',
+      messages,
+      own,
+    )
+    sink.gauge('flockmq_connector_backlog_bytes', 'Size of the messages in the backlog.', bytes, own)
     sink.gauge(
       'flockmq_connector_oldest_message_age_seconds',
       'Age of the oldest message in the backlog, or 0 if it is empty.',
       (oldestAgeMs ?? 0) / 1_000,
       own,
     )
-    sink.counter('flockmq_connector_dropped_total', 'Messages that a full backlog has dropped.', dropped, own)
+    sink.counter('flockmq_connector_dropped_total', 'Messages dropped because the backlog was full.', dropped, own)
   }
 }

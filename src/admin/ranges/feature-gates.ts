@@ -58,9 +58,6 @@ export class FeatureGateAdmin {
     const change = { ...GATE_HOLD, value: held ? new Uint8Array(0) : null, expected: null }
     const response = await this.#options.meta.mutate(ANY_KEY, { type: 'set', changes: [change] })
     if (response.type === 'done') return { held }
-    throw new BrokerError(
-      'CONFLICT',
-      `Cannot ${held ? 'hold back' : 'resume'} the automatic opening of feature gates: ${response.detail}`,
-    )
+    throw new BrokerError('CONFLICT', `Cannot ${held ? 'hold' : 'release'} the feature gates: ${response.detail}`)
   }
 }

@@ -188,7 +188,7 @@ function versionOf(record: Setting | null): number {
 }
 
 function versionConflict(tenant: TenantId | null, version: number, now: number): BrokerError {
-  const text = `Cannot change settings of ${called(tenant)}: they have version ${now}, not ${version}; read them again and retry`
+  const text = `Cannot change settings of ${called(tenant)}: their current version is ${now}, not ${version}; read them again and retry`
   return new BrokerError('CONFLICT', text)
 }
 

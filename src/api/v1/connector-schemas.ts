@@ -6,7 +6,7 @@ import { field, list, object, orNull, SILENT, TEXT } from './session-schemas.ts'
 
 const TYPE = { enum: ['mqtt', 'kafka', 'http'] }
 
-export const NAME = field('string', 'Unique within the tenant: 1 to 64 letters, digits, _ and -.')
+export const NAME = field('string', 'Connector name, unique within the tenant: 1 to 64 letters, digits, _ and -.')
 
 /**
  * The schema of a connector definition. It leaves validation of the values to the configuration file's parser, so that
@@ -15,7 +15,7 @@ export const NAME = field('string', 'Unique within the tenant: 1 to 64 letters, 
 export const DEFINITION: Schema = {
   type: 'object',
   description:
-    'The keys of one entry under `connectors` in the configuration file. docs/connectors.md lists those of each type.',
+    'A connector definition, with the same keys as an entry under `connectors` in the configuration file. docs/connectors.md lists the keys of each type.',
   required: ['type'],
   properties: {
     type: { description: `One of ${TYPE.enum.join(', ')}.` },
@@ -33,25 +33,29 @@ const PROGRESS = {
   },
   backlog: {
     ...object({
-      messages: field('integer', 'Messages that wait for the other side.'),
-      bytes: field('integer', 'The size of these messages.'),
+      messages: field('integer', 'Messages in the backlog, waiting to be acknowledged by the external system.'),
+      bytes: field('integer', 'Size of the messages in the backlog, in bytes.'),
       oldestAgeMs: orNull('integer', 'Age of the oldest message. Null if the backlog is empty.'),
-      dropped: field('integer', 'Messages that a full backlog has dropped.'),
+      dropped: field('integer', 'Messages dropped because the backlog was full.'),
     }),
     type: ['object', 'null'],
-    description: 'Null if the backlog could not be read in time.',
+    description:
+      'Outbound messages that the external system has not acknowledged yet. Null if the backlog could not be read in time.',
   },
   lastError: {
     ...object({
-      message: field('string', 'The cause. It may quote the other side, so escape it before display.'),
+      message: field(
+        'string',
+        'The error message. It may contain text from the external system, so escape it before display.',
+      ),
       time: { type: 'string', format: 'date-time' },
     }),
     type: ['object', 'null'],
   },
-  sent: field('integer', 'Messages that the other side has acknowledged since the partition started on its node.'),
-  received: field('integer', 'Messages received from the other side, over the same time.'),
-  deadLetters: field('integer', 'Messages that were rejected permanently, over the same time.'),
-  retries: field('integer', 'Failures that were retried, over the same time.'),
+  sent: field('integer', 'Messages that the external system has acknowledged since the partition started on its node.'),
+  received: field('integer', 'Messages received from the external system since the partition started on its node.'),
+  deadLetters: field('integer', 'Messages rejected permanently since the partition started on its node.'),
+  retries: field('integer', 'Failures retried since the partition started on its node.'),
 }
 
 const PARTITION = object({
@@ -66,7 +70,7 @@ const INFO = {
   name: NAME,
   type: TYPE,
   source: { enum: ['config', 'api'], description: 'Whether a configuration file or the API defined the connector.' },
-  version: field('integer', 'Increases with every change.'),
+  version: field('integer', 'Version of the connector. It increases with every change.'),
   paused: { type: 'boolean' },
   ...PROGRESS,
   partitions: list(PARTITION),
@@ -82,6 +86,6 @@ export const DELETED = object({
 })
 export const TESTED = object({
   ok: { type: 'boolean' },
-  node: field('string', 'The node that made the connection.'),
-  error: orNull('string', 'Why the test failed. It may quote the other side.'),
+  node: field('string', 'The node that ran the connection test.'),
+  error: orNull('string', 'Why the test failed. It may contain text from the external system.'),
 })

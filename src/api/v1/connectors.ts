@@ -69,7 +69,7 @@ export function connectorRoutes(admin: ConnectorAdmin): ApiRoute[] {
       ...change,
       role: 'operate',
       path: `${ONE}/pause`,
-      summary: 'Disconnect a connector from the other side. Outbound messages are still queued.',
+      summary: 'Disconnect a connector from its external system. Outbound messages are still queued.',
       handle: (request) => admin.setPaused(targetOf(request), true),
     },
     {
@@ -83,7 +83,7 @@ export function connectorRoutes(admin: ConnectorAdmin): ApiRoute[] {
       ...change,
       path: `${ONE}/test`,
       summary:
-        'Check from the responding node that the other side is reachable, with the given or the stored definition.',
+        "Check that the responding node can reach a connector's external system, with the given or the stored definition.",
       body: { type: 'object', properties: { definition: DEFINITION } },
       result: TESTED,
       handle: (request) => admin.test(targetOf(request), bodyOf(request).definition),

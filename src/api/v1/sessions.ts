@@ -204,5 +204,5 @@ function filterOf(filter = ''): string {
 }
 
 export function invalid(name: string, wanted: string): BrokerError {
-  return new BrokerError('INVALID_ARGUMENT', `"${name}" must be ${wanted}`)
+  return new BrokerError('INVALID_ARGUMENT', `Invalid request: "${name}" must be ${wanted}`)
 }

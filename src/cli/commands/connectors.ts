@@ -74,7 +74,7 @@ export function addConnectors(program: Command, finish: (exitCode: number) => vo
   addNamed('delete', 'Delete a connector. Asks for confirmation if it has a backlog.', 'hook', 'hook --yes')
     .option('--yes', 'discard the backlog without asking')
     .action(async (name, _flags, own) => finish(await deleteConnector(name, flagsOf(own))))
-  addNamed('test', 'Check that the other side is reachable. Nothing is stored.', 'hook', 'hook hook.yml')
+  addNamed('test', "Check that a connector's external system is reachable. Nothing is stored.", 'hook', 'hook hook.yml')
     .argument('[file]', `${FILE_HELP} (default: the stored definition)`)
     .action(async (name, file, _flags, own) => finish(await test(name, file, flagsOf(own))))
 }
@@ -158,7 +158,7 @@ async function test(name: string, file: string | undefined, flags: Flags): Promi
       formatLine(`The test of connector ${name} failed on node ${node}: ${error}`).trimEnd(),
     )
   }
-  show(flags, result, () => formatLine(`connector ${name}: the other side is reachable from node ${node}`))
+  show(flags, result, () => formatLine(`connector ${name}: the external system is reachable from node ${node}`))
   return ok ? EXIT.ok : EXIT.failed
 }
 

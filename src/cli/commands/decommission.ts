@@ -65,7 +65,7 @@ function onApiNodeStopped({ node, plan }: DecommissionInfo): number {
       `The node that served this command stopped while ${node} was being decommissioned`,
     )
   process.stdout.write(
-    `the API node has stopped: run \`flockmq members\` on another node to check that ${node} has left\n`,
+    `the node that served this command has stopped: run \`flockmq members\` on another node to check that ${node} has left\n`,
   )
   return EXIT.ok
 }

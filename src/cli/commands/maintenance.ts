@@ -70,7 +70,7 @@ function formatDrain({ node, draining, connections, leaders, quorumAtRisk = [] }
 }
 
 async function logLevel(level: string | undefined, flags: LevelFlags): Promise<number> {
-  const request = { to: 'access the log level', path: '/log-level' }
+  const request = { to: 'show or change the log level', path: '/log-level' }
   const node = flags.node === undefined ? {} : { node: flags.node }
   const body = { level: level === AS_CONFIGURED ? null : level, ...node }
   const list = await apiRequest<LogLevelList>(

@@ -138,7 +138,7 @@ function warning(done: boolean): string {
     'WARNING: this permanently removes a majority of the voters of these ranges.',
     '  If the missing nodes are only down and their disks are intact, restart them instead: that loses nothing.',
     '  Writes that were acknowledged to clients but had not reached this node ARE LOST.',
-    '  Do this on ONE node for each range: the one with the highest LAST TERM, and among those the highest LAST.',
+    '  Do this on ONE node for each range: the one with the highest LAST TERM, and among those the highest LAST (log index).',
     '  NEVER restart the REMOVED NODES with their old data: empty their data directories first.',
     done
       ? 'Done. Start this node: it is now the only voter of these ranges, and the balancers will replicate them to other nodes.'

@@ -99,7 +99,7 @@ export function formatDetails(reasons: Health['reasons'], details: Partial<NodeS
 
 function formatBalancing({ finished, pendingRanges, pending }: BalancingProgress): string {
   if (finished) return 'finished'
-  if (pendingRanges === 0) return 'not finished: some ranges have not been reported'
+  if (pendingRanges === 0) return 'not finished: waiting for the leaders of some ranges to report their state'
   const more = pendingRanges > pending.length ? ` and ${pendingRanges - pending.length} more` : ''
   return `not finished: ${pending.join(', ')}${more}`
 }

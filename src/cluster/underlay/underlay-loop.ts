@@ -387,7 +387,7 @@ export class UnderlayLoop implements UnderlayPort {
     } catch (error) {
       this.#options.log.error(
         { err: error },
-        'Cannot delete the data of the cluster that this node founded: not joining the existing cluster with the same name',
+        'Cannot join the existing cluster of the same name: failed to delete the data of the cluster that this node had bootstrapped',
       )
     }
     this.step({ type: 'dissolved', done })

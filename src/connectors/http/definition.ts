@@ -27,7 +27,8 @@ export const HTTP_OPTIONS = {
   },
   batch: {
     type: 'group',
-    sentence: 'Limits of one request. A request carries the messages that are queued, and does not wait for more.',
+    sentence:
+      'Size limits of one HTTP request. Queued messages are sent immediately, without waiting for a batch to fill.',
     options: {
       messagesMax: {
         type: 'integer',
@@ -50,15 +51,16 @@ export const HTTP_OPTIONS = {
   rejectStatuses: {
     type: 'list',
     default: ['400', '413', '414', '422', '431'],
-    sentence: 'Statuses with which the endpoint rejects a message permanently. Every other failure is retried.',
+    sentence:
+      'HTTP status codes that reject a message permanently, which sends it to the dead-letter topic. Every other failure is retried.',
   },
   events: {
     type: 'group',
-    sentence: 'Client events to post.',
+    sentence: 'Client events, such as connects and disconnects, to send to the HTTP endpoint.',
     options: { types: { type: 'list', default: [], sentence: 'Event types, such as client.*.' } },
   },
   out: { type: 'records', entryName: 'rule', max: RULES_MAX, sentence: 'Messages to post.', entries: OUT_RULE_OPTIONS },
-  tls: { type: 'group', sentence: 'TLS towards the other side.', options: TLS_OPTIONS },
+  tls: { type: 'group', sentence: 'TLS settings for the connection to the HTTP endpoint.', options: TLS_OPTIONS },
 } as const satisfies OptionTable
 
 export type HttpDefinition = { type: 'http' } & CommonOptions & OptionValues<typeof HTTP_OPTIONS>
@@ -68,7 +70,8 @@ export function checkHttpDefinition(definition: HttpDefinition): DefinitionProbl
   const { url, headers, rejectStatuses, out, events, tls } = definition
   const problems = [...checkUrl(url), ...checkHeaders(headers)]
   const report = (key: string, problem: string): void => void problems.push({ key, problem })
-  if (out.length === 0 && events.types.length === 0) report('out', 'needs a rule, unless events.types is set')
+  if (out.length === 0 && events.types.length === 0)
+    report('out', 'must have at least one rule, unless events.types is set')
   for (const [index, type] of events.types.entries()) {
     if (clientEventTypes([type]).length > 0) continue
     report(`events.types.${index}`, `must be client.* or one of ${CLIENT_EVENT_TYPES.join(', ')}`)

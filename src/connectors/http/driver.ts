@@ -41,7 +41,10 @@ export const httpDriver: ConnectorDriver<HttpDefinition> = {
       const target = compileTarget(tenant, definition.url, definition.headers)(SAMPLE_MESSAGE)
       const { status } = await client.call(null, { ...target, method: 'OPTIONS' })
       if (isRedirect(status) || status === 401 || status === 403 || (status >= 500 && status !== 501)) {
-        throw new BrokerError('UNAVAILABLE', `${describeResponse(status)} to an OPTIONS request`)
+        throw new BrokerError(
+          'UNAVAILABLE',
+          `${describeResponse(status)} to the connection test (an HTTP OPTIONS request)`,
+        )
       }
     } finally {
       context.signal.removeEventListener('abort', close)

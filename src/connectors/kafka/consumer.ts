@@ -83,7 +83,7 @@ class GroupMember extends Consumer {
    */
   override [kGetConnection](broker: BrokerAddress | undefined, callback: Callback<Connection>): void {
     if (broker) super[kGetConnection](broker, callback)
-    else callback(new NetworkError('The broker is no longer in the cluster', { canRetry: false }))
+    else callback(new NetworkError('The Kafka broker is no longer in the Kafka cluster', { canRetry: false }))
   }
 }
 
@@ -115,7 +115,9 @@ export class KafkaConsumer {
     })
     const group = this.#group.library
     const failGroup = (error: unknown): void =>
-      this.#fail(new BrokerError('UNAVAILABLE', `Kafka group ${settings.groupId} failed: ${describeError(error)}`))
+      this.#fail(
+        new BrokerError('UNAVAILABLE', `Kafka consumer group ${settings.groupId} failed: ${describeError(error)}`),
+      )
     group.topics.trackAll(...settings.topics.map(({ name }) => name))
     group.on('error', failGroup)
     group.on('client:close', () => failGroup(this.#group.failure))
@@ -255,7 +257,7 @@ export class KafkaConsumer {
     const query = { topics: [name], partitions: { [name]: [position.partition] }, timestamp: START_TIMESTAMPS[to] }
     const offsets = await this.#group.run('offset lookup', () => this.#group.library.listOffsets(query), HOLD_MS_MAX)
     const offset = offsets.get(name)?.[position.partition]
-    if (offset === undefined) throw readError(name, position.partition, 'it has no offsets')
+    if (offset === undefined) throw readError(name, position.partition, 'Kafka returned no offset for it')
     position.offset = offset
   }
 
@@ -269,7 +271,7 @@ export class KafkaConsumer {
     const group = this.#group.library
     const { brokers } = await this.#group.run('metadata request', () => group.metadata({ topics: [] }), HOLD_MS_MAX)
     const coordinator = brokers.get(group.coordinatorId ?? -1)
-    if (!coordinator) throw new BrokerError('UNAVAILABLE', `Kafka group ${groupId} has no coordinator`)
+    if (!coordinator) throw new BrokerError('UNAVAILABLE', `Kafka consumer group ${groupId} has no coordinator`)
     const offsets = positions.map(({ topic, partition: partitionIndex, offset: committedOffset }) => ({
       name: topic.name,
       partitions: [{ partitionIndex, committedOffset, committedLeaderEpoch: NO_EPOCH, committedMetadata: null }],
@@ -282,7 +284,8 @@ export class KafkaConsumer {
     )
     const errors = topics.flatMap(({ partitions }) => partitions.flatMap(({ errorCode }) => errorName(errorCode) ?? []))
     const failure = errors.find((error) => !REBALANCE_ERRORS.includes(error))
-    if (failure) throw new BrokerError('UNAVAILABLE', `Kafka refused the offsets of group ${groupId}: ${failure}`)
+    if (failure)
+      throw new BrokerError('UNAVAILABLE', `Kafka refused the offset commit of consumer group ${groupId}: ${failure}`)
     return errors.length === 0
   }
 }

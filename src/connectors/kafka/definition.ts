@@ -11,8 +11,12 @@ export const TOPIC_NAME_RULE = '1 to 249 letters, digits, ".", "_" and "-"'
 /** The value of the `key` option that means that Kafka records get no key. */
 export const NO_KEY = 'none'
 
-const KEY_SENTENCE = `Template of the record key, or ${NO_KEY}.`
-const HEADERS = { type: 'list', default: [], sentence: "Record headers, each as 'name: template'." } as const
+const KEY_SENTENCE = `Key of the Kafka record, which may contain placeholders, or ${NO_KEY} for no key.`
+const HEADERS = {
+  type: 'list',
+  default: [],
+  sentence: "Headers of the Kafka record, each as 'name: value'. Values may contain placeholders.",
+} as const
 
 /** The options of a connector of type `kafka`, in addition to the common ones. */
 export const KAFKA_OPTIONS = {
@@ -21,17 +25,22 @@ export const KAFKA_OPTIONS = {
     type: 'records',
     entryName: 'rule',
     max: RULES_MAX,
-    sentence: 'Messages to send to Kafka.',
+    sentence: 'Rules that select the MQTT messages to send to Kafka.',
     entries: {
       ...OUT_RULE_OPTIONS,
-      topic: { type: 'string', default: null, required: true, sentence: 'Template of the Kafka topic.' },
+      topic: {
+        type: 'string',
+        default: null,
+        required: true,
+        sentence: 'Kafka topic to write the messages to. It may contain placeholders.',
+      },
       key: { type: 'string', default: '{topic}', keywords: [NO_KEY], sentence: KEY_SENTENCE },
       headers: HEADERS,
       format: {
         type: 'choice',
         default: 'raw',
         choices: ['raw', 'json'],
-        sentence: "The record's value: the payload as it is, or a JSON envelope.",
+        sentence: "Format of the Kafka record's value: the unchanged MQTT payload (raw), or a JSON envelope (json).",
       },
     },
   },
@@ -39,12 +48,25 @@ export const KAFKA_OPTIONS = {
     type: 'records',
     entryName: 'rule',
     max: RULES_MAX,
-    sentence: 'Kafka topics to publish in FlockMQ.',
+    sentence: 'Rules that consume Kafka topics and publish their records as MQTT messages.',
     entries: {
       topic: { type: 'string', default: null, required: true, sentence: 'Kafka topic.' },
-      mqttTopic: { type: 'string', default: '{topic}', sentence: 'Template of the MQTT topic.' },
-      qos: { type: 'choice', default: 1, choices: [0, 1, 2], sentence: 'QoS of the published messages.' },
-      retain: { type: 'boolean', default: false, sentence: 'Whether the published messages are retained.' },
+      mqttTopic: {
+        type: 'string',
+        default: '{topic}',
+        sentence: 'MQTT topic to publish each record on. It may contain placeholders.',
+      },
+      qos: {
+        type: 'choice',
+        default: 1,
+        choices: [0, 1, 2],
+        sentence: 'QoS of the MQTT messages published from Kafka records.',
+      },
+      retain: {
+        type: 'boolean',
+        default: false,
+        sentence: 'Whether the MQTT messages published from Kafka records are retained.',
+      },
     },
   },
   events: {
@@ -52,7 +74,12 @@ export const KAFKA_OPTIONS = {
     sentence: 'Client events to send to Kafka.',
     options: {
       types: { type: 'list', default: [], sentence: 'Event types, such as client.*.' },
-      topic: { type: 'string', default: null, absent: 'required with types', sentence: 'Template of the Kafka topic.' },
+      topic: {
+        type: 'string',
+        default: null,
+        absent: 'required with types',
+        sentence: 'Kafka topic to write the events to. It may contain placeholders.',
+      },
       key: { type: 'string', default: '{clientId}', keywords: [NO_KEY], sentence: KEY_SENTENCE },
       headers: HEADERS,
     },
@@ -63,13 +90,14 @@ export const KAFKA_OPTIONS = {
     absent: 'flockmq.TENANT.NAME',
     pattern: '^[!-~]{1,255}$',
     allowed: '1 to 255 printable ASCII characters without spaces',
-    sentence: 'Consumer group of the inbound rules.',
+    sentence: 'Kafka consumer group that reads the topics of the `in` rules.',
   },
   startFrom: {
     type: 'choice',
     default: 'earliest',
     choices: ['earliest', 'latest'],
-    sentence: 'Where reading starts in a Kafka partition for which the group has no offset.',
+    sentence:
+      "Where to start reading a Kafka partition for which the consumer group has no committed offset, like Kafka's auto.offset.reset.",
   },
   createTopics: {
     type: 'boolean',
@@ -89,16 +117,19 @@ export const KAFKA_OPTIONS = {
     max: 64 << 20,
     unit: 'bytes',
     sentence:
-      "Largest record that is offered to Kafka. A larger one is a dead letter, as is one above the topic's limit.",
+      "Maximum size of a record sent to Kafka. A message above this limit, or above the Kafka topic's own, goes to the dead-letter topic.",
   },
   tls: {
     type: 'group',
     sentence: 'TLS towards Kafka.',
-    options: { enabled: { type: 'boolean', default: false, sentence: 'Whether TLS is used.' }, ...TLS_OPTIONS },
+    options: {
+      enabled: { type: 'boolean', default: false, sentence: 'Whether to connect to Kafka over TLS.' },
+      ...TLS_OPTIONS,
+    },
   },
   sasl: {
     type: 'group',
-    sentence: 'SASL authentication at Kafka.',
+    sentence: 'SASL credentials for Kafka.',
     options: {
       mechanism: {
         type: 'choice',
@@ -164,7 +195,7 @@ export function checkKafkaDefinition(definition: KafkaDefinition): DefinitionPro
     report(`in.${index}.mqttTopic`, templateProblem(mqttTopic, recordPlaceholders(tenant)) ?? problem)
   }
   if (out.length + definition.in.length + events.types.length === 0) {
-    report('out', 'needs a rule, unless in or events.types is set')
+    report('out', 'must have at least one rule, unless "in" or events.types is set')
   }
   for (const [index, type] of events.types.entries()) {
     if (clientEventTypes([type]).length > 0) continue

@@ -80,7 +80,7 @@ export class KafkaProducer {
     for (const record of records) {
       const bytes = sizeOf(record)
       if (bytes > recordBytesMax) {
-        rejections.set(record, `The record has ${bytes} bytes, and recordBytesMax is ${recordBytesMax}`)
+        rejections.set(record, `The Kafka record has ${bytes} bytes, which exceeds recordBytesMax (${recordBytesMax})`)
       } else if (byTopic.has(record.topic) || isKafkaTopicName(record.topic)) append(byTopic, record.topic, record)
       else {
         const name = JSON.stringify(record.topic.slice(0, SHOWN_NAME_LENGTH_MAX))
@@ -160,7 +160,11 @@ export class KafkaProducer {
           sent.delete(`${name}:${response.index}`)
         }
       }
-      if (sent.size > 0) throw new BrokerError('UNAVAILABLE', 'The response of Kafka omits a partition')
+      if (sent.size > 0)
+        throw new BrokerError(
+          'UNAVAILABLE',
+          "Kafka's produce response has no result for one of the partitions written to",
+        )
       if (isCreating) await this.#client.delay(CREATION_POLL_MS)
     }
   }

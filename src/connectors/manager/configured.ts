@@ -70,7 +70,7 @@ export class ConfiguredConnectors {
       this.#outcomes.set(key, 'refused')
       this.#log.error(
         { ...logFields(declaration), reason: errorMessage(error) },
-        'Connector in the configuration was not applied',
+        'Cannot apply a connector definition from the configuration file',
       )
     }
   }

@@ -71,7 +71,7 @@ export async function connectTo(
         if (preferred.bridge && !packet.bridge) {
           context.logger.info(
             { tenant, connector: name, address: formatAddress(url) },
-            'The other broker refused the bridge bit: connected as an ordinary MQTT 3.1.1 client',
+            "The remote broker refused Mosquitto's bridge protocol (try_private): connected as an ordinary MQTT 3.1.1 client",
           )
         }
         return client
@@ -109,7 +109,7 @@ export async function abortable<Result>(
 }
 
 /**
- * Returns a CONNECT to retry with after the other broker has refused `packet`. It omits the optional feature that
+ * Returns a CONNECT to retry with after the remote broker has refused `packet`. It omits the optional feature that
  * caused the refusal: bridge mode, will retain or will QoS. Returns null if the refusal had another cause.
  */
 function fallbackOf(packet: Connect, reasonCode: unknown): Connect | null {

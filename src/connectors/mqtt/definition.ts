@@ -14,28 +14,45 @@ const TOPIC_TEXT = {
 } as const
 
 const MAPPING_OPTIONS = {
-  localPrefix: { ...TOPIC_TEXT, absent: 'none', sentence: 'Text before the filter and the topic in this cluster.' },
+  localPrefix: {
+    ...TOPIC_TEXT,
+    absent: 'none',
+    sentence:
+      'Prefix of the topics in this cluster. It is put before `filter`, and replaced by `remotePrefix` in a bridged message.',
+  },
   remotePrefix: {
     ...TOPIC_TEXT,
     absent: 'none',
-    sentence: 'Text before the filter and the topic at the other broker.',
+    sentence:
+      'Prefix of the topics on the remote broker. It is put before `filter`, and replaced by `localPrefix` in a bridged message.',
   },
-  retain: { type: 'boolean', default: true, sentence: 'Whether a message keeps its retain flag.' },
+  retain: { type: 'boolean', default: true, sentence: 'Whether a bridged message keeps its retain flag.' },
 } as const satisfies OptionTable
 
 /** The options of a connector of type `mqtt`, in addition to the common ones. */
 export const MQTT_OPTIONS = {
-  url: { type: 'list', default: [], required: true, sentence: 'Addresses of the other broker, tried in order.' },
+  url: { type: 'list', default: [], required: true, sentence: 'URLs of the remote broker, tried in order.' },
   protocol: { type: 'choice', default: 5, choices: [5, '3.1.1'], sentence: 'MQTT version.' },
-  username: { type: 'string', default: null, absent: 'none', sentence: 'User name at the other broker.' },
-  password: { type: 'secret', default: null, absent: 'none', sentence: 'Password at the other broker.' },
+  username: {
+    type: 'string',
+    default: null,
+    absent: 'none',
+    sentence: 'User name to log in to the remote broker with.',
+  },
+  password: {
+    type: 'secret',
+    default: null,
+    absent: 'none',
+    sentence: 'Password to log in to the remote broker with.',
+  },
   clientId: {
     type: 'string',
     default: null,
     pattern: '^[^\\x00]{1,1000}$',
     allowed: 'up to 1,000 characters',
-    absent: 'an id derived from the cluster, the tenant and the name',
-    sentence: 'Client id at the other broker. Partitions after the first append `-1`, `-2` and so on.',
+    absent: 'an id derived from the cluster, the tenant and the connector name',
+    sentence:
+      'Client id that the bridge uses on the remote broker. Partitions after the first append `-1`, `-2` and so on.',
   },
   keepAliveSeconds: {
     type: 'integer',
@@ -51,7 +68,8 @@ export const MQTT_OPTIONS = {
     min: 0,
     max: 0xffff_ffff,
     unit: 'seconds',
-    sentence: 'How long an MQTT 5 broker keeps inbound messages for a disconnected bridge.',
+    sentence:
+      'Session Expiry Interval on the remote broker (MQTT 5): how long it queues inbound messages while the bridge is disconnected.',
   },
   inFlightMax: {
     type: 'integer',
@@ -59,7 +77,8 @@ export const MQTT_OPTIONS = {
     min: 1,
     max: 16_384,
     unit: 'count',
-    sentence: "Maximum unacknowledged outbound messages per partition. The other broker's Receive Maximum lowers it.",
+    sentence:
+      "Maximum unacknowledged outbound messages per partition. The remote broker's Receive Maximum applies if it is lower.",
   },
   packetBytesMax: {
     type: 'integer',
@@ -67,8 +86,8 @@ export const MQTT_OPTIONS = {
     min: 64,
     max: 268_435_455,
     unit: 'bytes',
-    absent: "the other broker's Maximum Packet Size",
-    sentence: 'Largest packet to send. A larger message becomes a dead letter.',
+    absent: "the remote broker's Maximum Packet Size",
+    sentence: 'Maximum size of a packet sent to the remote broker. A larger message goes to the dead-letter topic.',
   },
   attemptsMax: {
     type: 'integer',
@@ -78,34 +97,35 @@ export const MQTT_OPTIONS = {
     unit: 'count',
     absent: 'no limit',
     sentence:
-      'How often the other broker may answer one message with a temporary error, or by closing the connection, before it becomes a dead letter.',
+      'Maximum attempts to send a message that the remote broker answers with a temporary error or a disconnect. The message then goes to the dead-letter topic.',
   },
   stateTopic: {
     ...TOPIC_TEXT,
     absent: 'none',
-    sentence: 'Topic of a retained message on both brokers: 1 while the bridge is connected, otherwise 0.',
+    sentence:
+      'Topic on which the bridge publishes its connection state, retained on both brokers: 1 while connected, otherwise 0.',
   },
   out: {
     type: 'records',
     entryName: 'rule',
     max: RULES_MAX,
-    sentence: 'Messages to send to the other broker. The first rule that matches applies.',
+    sentence: 'Rules that select the messages to send to the remote broker. The first matching rule applies.',
     entries: { ...OUT_RULE_OPTIONS, ...MAPPING_OPTIONS },
   },
   in: {
     type: 'records',
     entryName: 'rule',
     max: RULES_MAX,
-    sentence: 'Messages to receive from the other broker.',
+    sentence: 'Rules that select the messages to receive from the remote broker.',
     entries: {
       filter: { type: 'string', default: null, required: true, sentence: 'Topic filter of the messages to receive.' },
-      qos: { type: 'choice', default: 1, choices: [0, 1], sentence: 'QoS of the subscription.' },
+      qos: { type: 'choice', default: 1, choices: [0, 1], sentence: 'QoS of the subscription on the remote broker.' },
       ...MAPPING_OPTIONS,
     },
   },
   tls: {
     type: 'group',
-    sentence: 'TLS towards the other side.',
+    sentence: 'TLS settings for the connection to the remote broker.',
     options: {
       ...TLS_OPTIONS,
       alpn: {
@@ -162,13 +182,19 @@ function* checkFilters(definition: MqttDefinition, direction: 'in' | 'out'): Ite
   const isPlain = (filter: string) => isValidTopicFilter(filter) && !isShared(filter)
   for (const [index, rule] of definition[direction].entries()) {
     if (!isPlain(rule.filter)) {
-      yield { key: `${direction}.${index}.filter`, problem: 'must be a valid topic filter that is not shared' }
+      yield {
+        key: `${direction}.${index}.filter`,
+        problem: 'must be a valid topic filter, and not a shared subscription',
+      }
       continue
     }
     for (const prefix of ['localPrefix', 'remotePrefix'] as const) {
       const filter = (rule[prefix] ?? '') + rule.filter
       if (!isPlain(filter))
-        yield { key: `${direction}.${index}.${prefix}`, problem: `gives "${filter}", which is invalid or shared` }
+        yield {
+          key: `${direction}.${index}.${prefix}`,
+          problem: `results in the filter "${filter}", which is invalid or a shared subscription`,
+        }
     }
   }
 }
@@ -187,7 +213,7 @@ function* checkOverlaps(definition: MqttDefinition): Iterable<DefinitionProblem>
     if (echoed >= 0) {
       yield {
         key,
-        problem: `overlaps out.${echoed}.filter, so with MQTT 3.1.1 and several partitions, messages would come back: use protocol 5, one partition or different remote prefixes`,
+        problem: `overlaps out.${echoed}.filter, so with MQTT 3.1.1 and several partitions, the remote broker would echo messages back: use protocol 5, one partition or different remote prefixes`,
       }
     }
   }

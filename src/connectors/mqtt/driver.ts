@@ -40,7 +40,12 @@ async function open(context: Context): Promise<RemoteConnection> {
     })
     if (context.partition === 0) {
       await abortable(client, context.signal, 'SUBACK', synchronizeSubscriptions(client, context.connector))
-      await abortable(client, context.signal, 'the PUBACK of the state message', publishRemoteState(context, client))
+      await abortable(
+        client,
+        context.signal,
+        'the PUBACK of the connection state message (stateTopic)',
+        publishRemoteState(context, client),
+      )
     }
   } catch (error) {
     client?.abort('The connection is closed')
@@ -142,7 +147,7 @@ async function publishRemoteState(context: Context, client: MqttClient): Promise
   const { tenant, name } = context.connector
   context.logger.warn(
     { tenant, connector: name, topic, reason: describeReasonCode(reasonCode) },
-    "The other broker refused the bridge's state message",
+    "The remote broker refused the bridge's connection state message (stateTopic)",
   )
 }
 

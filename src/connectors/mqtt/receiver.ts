@@ -61,7 +61,8 @@ export class Receiver {
     // bridge's session, and that will is outdated once the bridge has reconnected.
     if (packet.topic === definition.stateTopic) return null
     const mapped = this.#mapping.map(packet.topic)
-    if (mapped === null) return this.#discard(packet, 'Discarding inbound messages that match no rule')
+    if (mapped === null)
+      return this.#discard(packet, 'Discarding inbound messages that match no "in" rule of the connector')
     const {
       messageExpiryInterval = NO_EXPIRY,
       topicAlias: _,

@@ -56,7 +56,7 @@ interface Route {
   encodedMark: Uint8Array
 }
 
-/** Sends batches in order over one connection, within the other broker's limits. */
+/** Sends batches in order over one connection, within the remote broker's limits. */
 export class Sender {
   readonly limits: SendLimits
   readonly #client: MqttClient
@@ -127,14 +127,14 @@ export class Sender {
     return outcomes
   }
 
-  /** QoS 0 has no acknowledgement, so a PINGRESP confirms that the other broker has read the messages. */
+  /** QoS 0 has no acknowledgement, so a PINGRESP confirms that the remote broker has read the messages. */
   #barrier(): Promise<Outcome> {
     return this.#client.settled().then(() => null, this.#onFailure)
   }
 
   readonly #onAcknowledgement = (reasonCode: number): Outcome => {
     if (reasonCode < REASON.UNSPECIFIED_ERROR) return null
-    const reason = `The other broker refused the message: ${describeReasonCode(reasonCode)}`
+    const reason = `The remote broker refused the message: ${describeReasonCode(reasonCode)}`
     return PERMANENT.has(reasonCode) ? { rejected: reason } : this.#onFailure(new BrokerError('OVERLOADED', reason))
   }
 
@@ -217,7 +217,7 @@ export class Sender {
       this.#connector.definition.packetBytesMax ?? Infinity,
     )
     return bytes > bytesMax
-      ? { rejected: `The packet has ${bytes} bytes, but the other broker accepts at most ${bytesMax}` }
+      ? { rejected: `The packet has ${bytes} bytes, but the remote broker accepts at most ${bytesMax}` }
       : undefined
   }
 

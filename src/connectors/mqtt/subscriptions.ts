@@ -18,7 +18,7 @@ const CONNECTORS_REMEMBERED_MAX = 1024
  */
 const subscribed = new Map<string, readonly string[]>()
 
-/** Makes the remote session's subscriptions match the inbound rules. Throws if the other broker refuses one. */
+/** Makes the remote session's subscriptions match the inbound rules. Throws if the remote broker refuses one. */
 export async function synchronizeSubscriptions(
   client: MqttClient,
   { id, definition }: Connector<MqttDefinition>,
@@ -43,11 +43,11 @@ export async function synchronizeSubscriptions(
     if (refused >= 0) {
       throw new BrokerError(
         'UNAVAILABLE',
-        `The other broker refused the subscription to "${filters[refused]}": ${describeReasonCode(reasonCodes[refused]!)}`,
+        `The remote broker refused the subscription to "${filters[refused]}": ${describeReasonCode(reasonCodes[refused]!)}`,
       )
     }
   }
-  // Forget the obsolete filters before sending UNSUBSCRIBE. The other broker may respond by disconnecting, and
+  // Forget the obsolete filters before sending UNSUBSCRIBE. The remote broker may respond by disconnecting, and
   // repeating the UNSUBSCRIBE on every reconnect would then block the bridge permanently.
   subscribed.delete(id)
   subscribed.set(id, [...rules.keys()])

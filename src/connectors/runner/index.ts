@@ -150,7 +150,7 @@ class Runner implements PartitionRunner {
       const driver = await loadDriver(type)
       if (this.#attempt !== attempt) return
       this.#cancelTimer = clock.after(timeoutMs, () =>
-        lost(new BrokerError('TIMEOUT', `The other side did not accept a connection within ${timeoutMs} ms`)),
+        lost(new BrokerError('TIMEOUT', `The external system did not accept a connection within ${timeoutMs} ms`)),
       )
       const connection = await driver.open({
         connector: this.#connector,

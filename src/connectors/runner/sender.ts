@@ -209,7 +209,9 @@ export class Sender {
     try {
       const results = await connection.send(entries.map((entry) => entry.outbound))
       if (results.length !== entries.length) {
-        throw new Error(`The driver returned ${results.length} results for ${entries.length} messages`)
+        throw new Error(
+          `Internal error: the connector's driver returned ${results.length} results for ${entries.length} messages`,
+        )
       }
       batch.results = results
     } catch (error) {
@@ -267,7 +269,7 @@ export class Sender {
     if (this.#inFlight.length === 0) return
     const { timeoutMs } = this.#options.connector.definition
     this.#cancelTimeout = this.#options.clock.after(timeoutMs, () => {
-      const problem = `The other side did not acknowledge a batch within ${timeoutMs} ms`
+      const problem = `The external system did not acknowledge a batch within ${timeoutMs} ms`
       this.#listener.sendFailed(new BrokerError('TIMEOUT', problem))
     })
   }

@@ -76,7 +76,8 @@ export function readRoute(keyBytes: Uint8Array, valueBytes: Uint8Array): Route {
   const tenantEndAt = key.indexOf(0)
   const filterEndAt = key.indexOf(0, tenantEndAt + 1)
   if (tenantEndAt <= 0 || filterEndAt <= tenantEndAt + 1) throw damaged('its key has no tenant or no filter')
-  if (value.length < HEAD_BYTES || value[0] !== VALUE_VERSION) throw damaged(`its value has version ${value[0]}`)
+  if (value.length < HEAD_BYTES || value[0] !== VALUE_VERSION)
+    throw damaged(`its value is truncated or has an unsupported format version (${value[0]})`)
   const incarnation = value.readDoubleBE(1)
   if (!Number.isSafeInteger(incarnation) || incarnation < 0) throw damaged(`its incarnation is ${incarnation}`)
   return {
@@ -135,7 +136,7 @@ function readReceiver(key: Buffer, at: number, value: Buffer, incarnation: numbe
       return { kind: 'group', group, ordered: kind === KIND_ORDERED_GROUP, member }
     }
     default:
-      throw damaged(`its receiver has kind ${kind}`)
+      throw damaged(`its receiver has the unknown type ${kind}`)
   }
 }
 
@@ -143,7 +144,7 @@ function readMember(key: Buffer, at: number, value: Buffer, incarnation: number)
   const name = readName(key, at + 1)
   if (key[at] === MEMBER_NODE) return { kind: 'node', node: name, count: readDetail(value) }
   if (key[at] === MEMBER_INBOX) return { kind: 'inbox', inbox: name as InboxId, incarnation }
-  throw damaged(`its group member has kind ${key[at]}`)
+  throw damaged(`its shared subscription member has the unknown type ${key[at]}`)
 }
 
 /** Returns the offset of the 0x00 that terminates a non-empty key part. */
@@ -159,7 +160,7 @@ function readName(key: Buffer, at: number): string {
 }
 
 function readDetail(value: Buffer): number {
-  if (value.length !== HEAD_BYTES + 4) throw damaged(`its value has ${value.length} bytes`)
+  if (value.length !== HEAD_BYTES + 4) throw damaged(`its value has an invalid length of ${value.length} bytes`)
   return value.readUInt32BE(HEAD_BYTES)
 }
 

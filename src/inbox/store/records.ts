@@ -194,7 +194,7 @@ export function encodeQueueState(queue: QueueState): Uint8Array {
 
 export function decodeQueueState(bytes: Uint8Array): QueueState {
   if (bytes.length !== QUEUE_STATE_BYTES || bytes[0] !== VERSION)
-    throw damaged(`a queue state record has version ${bytes[0]}`)
+    throw damaged(`a queue state record has the wrong length or an unsupported format version (${bytes[0]})`)
   queueStateBytes.set(bytes)
   const flags = queueStateBytes[1]!
   return {
@@ -245,7 +245,7 @@ export function encodeConnector(record: ConnectorRecord): Buffer {
 
 export function decodeConnector(bytes: Uint8Array): ConnectorRecord {
   const reader = createRecordReader(bytes)
-  if (reader.u8() !== VERSION) throw damaged(`a connector record has version ${bytes[0]}`)
+  if (reader.u8() !== VERSION) throw damaged(`a connector record has the unsupported format version ${bytes[0]}`)
   const retired = reader.u8() === 1
   const record = { retired, version: reader.varint(), dropped: reader.varint(), refusingUntilMs: reader.varint() }
   reader.end()

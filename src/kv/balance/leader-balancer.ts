@@ -34,7 +34,7 @@ export function leaderStep(view: ClusterView, range: RangeView): Step | null {
   if (view.weight(range) > 0) return leaderLoadStep(view, range, leader, successor)
   if (!view.uneven(view.leaders, service, leader, successor)) return null
   const own = `${leader} leads ${view.leaders.of(leader, service)} ranges of "${service}" and ${view.leaders.of(leader)} in total`
-  const reason = `${own}, ${successor} leads ${view.leaders.of(successor, service)} and ${view.leaders.of(successor)}: transferring one`
+  const reason = `${own}, ${successor} leads ${view.leaders.of(successor, service)} and ${view.leaders.of(successor)}: transferring one leadership`
   view.moveLeader(range, successor)
   return { action: { type: 'transfer', to: successor }, reason }
 }
@@ -42,9 +42,12 @@ export function leaderStep(view: ClusterView, range: RangeView): Step | null {
 function leaderLoadStep(view: ClusterView, range: RangeView, from: string, to: string): Step | null {
   if (!view.unevenLoad(view.leaderLoads, range, from, to)) return null
   const { service } = range.descriptor
-  const loads = `${from} leads ${view.leaderLoads.of(from, service)} writes per second of "${service}", ${to} leads ${view.leaderLoads.of(to, service)}`
+  const loads = `${from} is the leader for ${view.leaderLoads.of(from, service)} writes per second of "${service}", ${to} for only ${view.leaderLoads.of(to, service)}`
   view.moveLeader(range, to)
-  return { action: { type: 'transfer', to }, reason: `${loads}: transferring ${view.weight(range)}` }
+  return {
+    action: { type: 'transfer', to },
+    reason: `${loads}: transferring the leadership of this range (${view.weight(range)} writes per second)`,
+  }
 }
 
 /**

@@ -99,16 +99,16 @@ function exchangeVoters(
 
 /**
  * Returns what a range's pending membership change is waiting for, as a phrase for operators, such as "a leader". The
- * phrase is "its turn" if only the balancers' concurrency limits delay the change.
+ * phrase is "other replica changes to finish" if only the balancers' concurrency limits delay the change.
  */
 export function waitsFor(view: ClusterView, range: RangeView): string {
   if (range.leaderStore === null) return 'a leader'
-  if (range.busy) return 'the change in progress'
+  if (range.busy) return 'the current change of the range to finish'
   const goal = view.goal(range)
   if (goal.waits !== null) return goal.waits
   const late = goal.voters.filter((id) => holds(range, id) && !view.caughtUp(range, id) && view.alive(id))
   if (late.length > 0) return `${listed(late)} to catch up`
-  return goal.voters.includes(range.leaderStore) ? 'its turn' : 'a leadership transfer'
+  return goal.voters.includes(range.leaderStore) ? 'other replica changes to finish' : 'a leadership transfer'
 }
 
 export function isMajority(count: number, of: number): boolean {
@@ -149,7 +149,7 @@ function describe(
       `will be among ${goal.length} voters`,
     )
   const required = learners.filter((id) => !coming.includes(id) && !holds(range, id))
-  addPart(required, 'gets a replica as the rules require', 'get replicas as the rules require')
+  addPart(required, 'gets a replica to satisfy the placement rules', 'get replicas to satisfy the placement rules')
   const promoted = to('voter')
   addPart(promoted, 'has caught up and becomes a voter', 'have caught up and become voters')
   const retired = learners.filter((id) => holds(range, id))

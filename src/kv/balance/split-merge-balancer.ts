@@ -9,7 +9,7 @@ export function preSplitStep(view: ClusterView, range: RangeView): Step | null {
   if (!view.ready(range) || !view.hasTargetReplicas(range)) return null
   const key = view.service(range).preSplit.find((candidate) => isInside(range, candidate))
   if (key === undefined || !reserveRange(view, range)) return null
-  return { action: { type: 'split', key }, reason: `splitting at the preSplit key ${formatKey(key)}` }
+  return { action: { type: 'split', key }, reason: `splitting at key ${formatKey(key)}, as the preSplit rule requires` }
 }
 
 /** Splits a range that is too large at its middle key. */
@@ -41,7 +41,10 @@ function shareSplitStep(view: ClusterView, range: RangeView): Step | null {
   if (range.writeLoad <= view.loads.rangeLoadMax(service, nodes)) return null
   if (!maySplit(view, range, key, view.rules.loadCoolDownMs)) return null
   const share = `${Math.round(range.writeLoad)} of the ${view.loads.total(service)} writes per second of "${service}"`
-  return { action: { type: 'split', key }, reason: `splitting to spread over ${nodes} nodes: it has ${share}` }
+  return {
+    action: { type: 'split', key },
+    reason: `splitting to spread the load over ${nodes} nodes: this range takes ${share}`,
+  }
 }
 
 /**

@@ -21,7 +21,7 @@ export function zoneStep(view: ClusterView, range: RangeView): Step | null {
   if (best === undefined) return null
   const { from, to } = best
   const zone = `zone "${view.zone(from)}" has ${voters.filter((id) => view.zone(id) === view.zone(from)).length}`
-  return swapStep(view, range, from, to, `${zone} of ${voters.length} voters: moving one from ${from} to ${to}`)
+  return swapStep(view, range, from, to, `${zone} of ${voters.length} voters: moving a replica from ${from} to ${to}`)
 }
 
 /**
@@ -48,8 +48,14 @@ function spreadByLoad(view: ClusterView, range: RangeView): Step | null {
   ])
   if (best === undefined) return null
   const { from, to } = best
-  const loads = `${from} applies ${load(from)} writes per second of "${service}", ${to} applies ${load(to)}`
-  return swapStep(view, range, from, to, `${loads}: moving ${view.weight(range)}`)
+  const loads = `${from} applies ${load(from)} writes per second of "${service}", ${to} only ${load(to)}`
+  return swapStep(
+    view,
+    range,
+    from,
+    to,
+    `${loads}: moving a replica of this range (${view.weight(range)} writes per second)`,
+  )
 }
 
 function spreadByCount(view: ClusterView, range: RangeView): Step | null {
@@ -67,7 +73,7 @@ function spreadByCount(view: ClusterView, range: RangeView): Step | null {
   const { from, to } = best
   const counts = `${from} has ${view.voters.of(from, service)} voters of "${service}" and ${view.voters.of(from)} in total`
   const others = `${to} has ${view.voters.of(to, service)} and ${view.voters.of(to)}`
-  return swapStep(view, range, from, to, `${counts}, ${others}: moving one`)
+  return swapStep(view, range, from, to, `${counts}, ${others}: moving one replica`)
 }
 
 /**

@@ -163,7 +163,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   locate(key: Uint8Array): RangeDescriptor {
     const found = this.#rangeCache.locate(key) ?? this.#refreshed(key)
     if (found === undefined) {
-      const message = `No known range of "${this.#options.service}" contains the key`
+      const message = `Cannot locate a key of the "${this.#options.service}" service: this node knows no range that contains it`
       throw new BrokerError('RANGE_NOT_FOUND', message)
     }
     return found
@@ -270,7 +270,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   #closedError(): BrokerError {
     return new BrokerError(
       'CLOSED',
-      `Cannot reach the ranges of service "${this.#options.service}": this node's client for them is closed`,
+      `Cannot send a request to the "${this.#options.service}" service: this node is shutting down`,
     )
   }
 

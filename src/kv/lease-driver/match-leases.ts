@@ -211,7 +211,7 @@ export class MatchLeases implements MetricSource {
     const ms = Math.round(heldMs)
     log.warn(
       { range: id, heldMs: ms },
-      'Subscription change acknowledged late: waiting for other nodes to apply it took longer than their lease lasts',
+      'Slow subscribe or unsubscribe: waiting for the other nodes to apply it took longer than their routing lease',
     )
   }
 

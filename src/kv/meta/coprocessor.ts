@@ -184,7 +184,7 @@ class Entry {
     if ((origin?.store ?? null) !== expected) {
       return this.#refuse(
         'assigned',
-        `creating the ranges of "${service}" is assigned to "${origin?.store ?? 'no node'}"`,
+        `the initial ranges of service "${service}" are to be created by "${origin?.store ?? 'no node'}"`,
       )
     }
     if (this.#get(goneKey(store)) !== null) return this.#refuse('gone', `"${store}" was decommissioned`)
@@ -198,7 +198,7 @@ class Entry {
     if (origin?.store !== store) {
       return this.#refuse(
         'assigned',
-        `creating the ranges of "${service}" is assigned to "${origin?.store ?? 'no node'}"`,
+        `the initial ranges of service "${service}" are to be created by "${origin?.store ?? 'no node'}"`,
       )
     }
     if (!origin.created) this.#putOrigin({ service, store, created: true })

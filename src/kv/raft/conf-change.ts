@@ -44,7 +44,7 @@ export class Membership {
       return members.length === 0 ? null : 'the group is in a joint configuration, which must be left first'
     if (members.length === 0) return 'there is no joint configuration to leave'
     const ids = new Set(members.map(({ id }) => id))
-    if (ids.size < members.length) return 'it names a replica twice'
+    if (ids.size < members.length) return 'the change lists a replica twice'
     for (const id of ids) if (!Number.isInteger(id) || id <= 0) return `"${id}" is not a replica id`
     const { voters, learners } = this.#target(change)
     if (voters.size === 0) return 'no voter would be left'

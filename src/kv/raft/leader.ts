@@ -230,10 +230,14 @@ export class Leader {
     if (this.#refusesInTransfer(context)) return
     const objection = membership.objection(change)
     if (log.applied < this.#configIndex) {
-      out.refuse(context, 'CONFLICT', `Cannot change the group: entry ${this.#configIndex} must be applied first`)
+      out.refuse(
+        context,
+        'CONFLICT',
+        `Cannot change the Raft membership: the previous change (entry ${this.#configIndex}) must be applied first`,
+      )
     } else if (objection !== null) {
       const code = membership.joint ? 'CONFLICT' : 'INVALID_ARGUMENT'
-      out.refuse(context, code, `Cannot change the group: ${objection}`)
+      out.refuse(context, code, `Cannot change the Raft membership: ${objection}`)
     } else {
       this.#configIndex = this.#push('config', data, change)
       out.accept(context, this.#configIndex, term)

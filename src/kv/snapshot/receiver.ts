@@ -243,10 +243,10 @@ export class SnapshotReceiver {
       const { index } = decodeApplied(applied)
       const { id, service, start, end } = offer.descriptor
       const same = read.id === id && read.service === service && isSame(read.start, start) && isSame(read.end, end)
-      if (!same) return "the snapshot's range descriptor differs from the offered one"
+      if (!same) return "the snapshot's range descriptor differs from the one that the sender announced"
       return index === offer.snapshot.index
         ? null
-        : `the applied index is ${index}, but the offer was for ${offer.snapshot.index}`
+        : `the snapshot's applied index is ${index}, but the sender announced ${offer.snapshot.index}`
     } catch (error) {
       if (error instanceof BrokerError) return "the snapshot's final metadata records cannot be decoded"
       throw error

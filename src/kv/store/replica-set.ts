@@ -222,7 +222,7 @@ export class ReplicaSet implements ReplicaOwner {
     }
     this.#closeReplica(
       localReplica,
-      absorption === null ? 'was removed from its group' : 'was merged into another range',
+      absorption === null ? 'was removed from its Raft group' : 'was merged into another range',
     )
     this.#erase({ ...this.#boundsOf(localReplica), id }, localReplica.group.log, {
       replica: localReplica.group.replica,

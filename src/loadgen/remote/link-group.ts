@@ -35,7 +35,7 @@ export class LinkGroup implements LinkSupervisor {
     const due = Math.max(now, this.#nextMs)
     this.#nextMs = due + this.#intervalMs
     if (due - now >= 1) await sleep(due - now)
-    if (this.#closed) throw new Error('The run has ended')
+    if (this.#closed) throw new Error('The benchmark run has ended')
     this.#links.add(link)
   }
 

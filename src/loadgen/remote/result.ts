@@ -65,7 +65,9 @@ export function summaryRows(result: BenchResult): [string, string][] {
     rows.push(['messages', counts.map(([name, count]) => `${formatCount(count)} ${name}`).join(', ')])
   }
   const isBusy = generatorCpuPercent >= generatorBusyPercent && !result.settings.rate
-  const advice = isBusy ? '; it may be the bottleneck, so run several in parallel' : ''
+  const advice = isBusy
+    ? '; the load generator may be the bottleneck, so run several `flockmq bench` processes in parallel'
+    : ''
   rows.push(['generator', `${generatorCpuPercent.toFixed(0)} % of a core${advice}`])
   return rows
 }

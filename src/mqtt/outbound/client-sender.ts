@@ -118,7 +118,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     const { events } = this.#services
     const expected = outbound.expectedInstead(type, packetId)
     if (expected !== 0) {
-      const reason = `${packetName(type)} for packet id ${packetId}, which awaits ${packetName(expected)}`
+      const reason = `Unexpected ${packetName(type)} for packet id ${packetId}: expected ${packetName(expected)}`
       return this.#client.fail(REASON.PROTOCOL_ERROR, reason)
     }
     const failed = reasonCode >= 0x80

@@ -12,7 +12,7 @@ const member: Schema = {
     state: { enum: ['alive', 'suspect', 'dead', 'left'] },
     stopped: { type: 'boolean', description: 'the node was stopped cleanly and has not failed; its state is `dead`' },
     since: { type: 'string', format: 'date-time' },
-    version: { type: 'string', description: 'program version; the build id follows a +' },
+    version: { type: 'string', description: 'FlockMQ version, as VERSION or VERSION+BUILD' },
     zone: { type: ['string', 'null'] },
     roles: { type: 'array', items: { type: 'string' } },
     self: { type: 'boolean', description: 'true for the responding node' },

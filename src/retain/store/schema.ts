@@ -151,7 +151,7 @@ export function readSlot(value: Uint8Array): Slot {
   const bytes = asBuffer(value)
   const kind = bytes[0]
   if (bytes.length < SLOT_HEAD_BYTES || (kind !== KIND_MESSAGE && kind !== KIND_TOMBSTONE)) {
-    throw damaged(`a slot has kind ${kind}`)
+    throw damaged(`a stored record is truncated or has an unknown type (${kind})`)
   }
   return { message: kind === KIND_MESSAGE, timestamp: bytes.readDoubleBE(1), deadlineMs: bytes.readDoubleBE(9) }
 }

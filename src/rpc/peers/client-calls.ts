@@ -188,7 +188,7 @@ export class ClientCalls {
   ): BrokerError | null {
     const failed = `Cannot send "${channel.name}" to node "${this.#context.peer}"`
     if (this.#waiting.size >= this.#context.pendingMax) {
-      return new BrokerError('OVERLOADED', `${failed}: ${this.#waiting.size} calls are already in flight; slow down`)
+      return new BrokerError('OVERLOADED', `${failed}: ${this.#waiting.size} calls are already in flight; retry later`)
     }
     const head = this.#head
     head.channel = channel.number
@@ -196,8 +196,12 @@ export class ClientCalls {
     head.extra = Math.min(extra, 0xffff_ffff)
     const result = this.#context.sender.write(type, head, channel.request, request)
     if (result === 'accepted') return null
-    if (result === 'too-large') return new BrokerError('INVALID_ARGUMENT', `${failed}: it is too large`)
-    return new BrokerError('OVERLOADED', `${failed}: the link's buffer is full; slow down`)
+    if (result === 'too-large')
+      return new BrokerError(
+        'INVALID_ARGUMENT',
+        `${failed}: the request exceeds the maximum message size between nodes`,
+      )
+    return new BrokerError('OVERLOADED', `${failed}: the send buffer for that node is full; retry later`)
   }
 
   #nextId(): number {

@@ -101,7 +101,10 @@ export class ServerCalls {
     this.#head.id = sink.id
     const result = this.#context.sender.write(TYPE.chunk, this.#head, codec, value)
     if (result === 'accepted') return
-    const why = result === 'too-large' ? 'a chunk is too large for a link' : "the link's buffer is full"
+    const why =
+      result === 'too-large'
+        ? 'a chunk exceeds the maximum message size between nodes'
+        : 'the send buffer for the calling node is full'
     sink.fail(new BrokerError('OVERLOADED', `Cannot continue the RPC response stream: ${why}`))
   }
 

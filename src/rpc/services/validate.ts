@@ -4,7 +4,7 @@ const PAGE_DEFAULT = 100
 
 /** Returns the error for a request field that is not what the method needs. `name` is as in the .proto file. */
 export function invalidField(name: string, wanted: string): BrokerError {
-  return new BrokerError('INVALID_ARGUMENT', `"${name}" must be ${wanted}`)
+  return new BrokerError('INVALID_ARGUMENT', `Invalid request: "${name}" must be ${wanted}`)
 }
 
 /** Returns the page size for a request's `limit` field, in which 0 selects the default. */

@@ -123,7 +123,7 @@ describe('the status', () => {
     expect(await shown).toMatchObject({ state: 'connected', backlog: null })
   })
 
-  test('prints the newest error, and text from the other side stays on its line', async () => {
+  test('prints the newest error, and text from the external system stays on its line', async () => {
     const failed = (partition: number, message: string) => [
       running(partition, { lastError: { message, timeMs: partition } }),
     ]

@@ -140,7 +140,7 @@ describe('settings over HTTP', () => {
     const { version } = await set({ settings: { maximumQos: 0 } })
     await set({ settings: { receiveMaximum: 5 }, version })
     await expect(set({ settings: { receiveMaximum: 6 }, version })).rejects.toThrow(
-      /have version \d+, not \d+; read them again/,
+      /current version is \d+, not \d+; read them again/,
     )
     expect(settings.of(acme)).toMatchObject({ maximumQos: 0, receiveMaximum: 5 })
 

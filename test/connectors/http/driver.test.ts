@@ -168,7 +168,9 @@ test('TLS verifies the server, and presents the client certificate', async () =>
 test('the connection test checks the credentials without posting', async () => {
   const { url, requests } = await startEndpoint(({ headers }) => [headers['x-key'] === 'right' ? 405 : 401])
   await testConnection({ url, headers: ['X-Key: right'] })
-  await expect(testConnection({ url })).rejects.toThrow('The endpoint returned status 401 to an OPTIONS request')
+  await expect(testConnection({ url })).rejects.toThrow(
+    'The endpoint returned status 401 to the connection test (an HTTP OPTIONS request)',
+  )
   expect(requests.map(({ method }) => method)).toEqual(['OPTIONS', 'OPTIONS'])
 })
 
@@ -185,7 +187,7 @@ test.each([
   [{ headers: ['A: {s3cret}'] }, 'headers.0: is invalid: the template has an unknown placeholder: use'],
   [{ rejectStatuses: [200] }, 'rejectStatuses: must be a list of HTTP statuses'],
   [{ events: { types: ['message.*'] } }, 'events.types.0: must be client.* or one of'],
-  [{ out: [] }, 'out: needs a rule'],
+  [{ out: [] }, 'out: must have at least one rule'],
   [{ tls: { ca: '/ca.pem' } }, 'url: must start with https://'],
 ])('the definition %j is refused', (options, problem) => {
   expect(() => connectorOf(options)).toThrow(problem)

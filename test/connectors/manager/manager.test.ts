@@ -189,7 +189,7 @@ describe('connectors from the configuration', () => {
       version: 2,
       definition: { url: OTHER.url, partitions: 1 },
     })
-    expect(cluster.warnings).toEqual(['Connector in the configuration was not applied'])
+    expect(cluster.warnings).toEqual(['Cannot apply a connector definition from the configuration file'])
   })
 
   test('removal from every file keeps the backlog, and hands the connector to the API', async () => {

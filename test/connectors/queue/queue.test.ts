@@ -442,7 +442,7 @@ describe('ownership', () => {
     let second: PartitionQueue | null = null
     while (second === null && it.world.elapsedMs - startMs < 15_000) second = await open(c, connector).catch(() => null)
     expect(it.world.elapsedMs - startMs).toBeLessThan(15_000)
-    await expect(done(first.read(1, 1e6))).rejects.toThrow('lost its lease')
+    await expect(done(first.read(1, 1e6))).rejects.toThrow('lease on the range that stores it has expired')
     expect(textsOf(await take(second!, 2))).toEqual(['0', '1'])
     expect(damage()).toEqual([])
   })

@@ -80,13 +80,13 @@ test('a hung connection attempt and a hung batch time out', async () => {
   add(1)
   await after(1_000)
   expect(driver.context.signal.aborted).toBe(true)
-  expect(runner.status().lastError?.message).toBe('The other side did not accept a connection within 1000 ms')
+  expect(runner.status().lastError?.message).toBe('The external system did not accept a connection within 1000 ms')
   driver.opening = 'accept'
   expect([await after(500), await after(999), await after(1)]).toEqual([['open', 'send 1'], [], ['close']])
-  expect(runner.status().lastError?.message).toBe('The other side did not acknowledge a batch within 1000 ms')
+  expect(runner.status().lastError?.message).toBe('The external system did not acknowledge a batch within 1000 ms')
 })
 
-test('the delay that the other side asks for is honoured', async () => {
+test('the delay that the external system asks for is honoured', async () => {
   const { driver, after, add } = rig()
   add(1)
   await after()
@@ -200,7 +200,7 @@ test.each(seeds(40))('under random faults nothing is lost and each topic keeps i
   const arrived = new Map<string, number[]>()
   const isBad = (id: number): boolean => id % 17 === 0
   const responses: (() => void)[] = []
-  /** The other side processes its oldest batch. The response may be delayed, overtaken or lost. */
+  /** The external system processes its oldest batch. The response may be delayed, overtaken or lost. */
   const processBatch = (): void => {
     const batch = driver.pending.shift()
     const deferred = new Set<string>()

@@ -560,7 +560,7 @@ describe('queries', () => {
 
   test('fail with an error if no range is known', async () => {
     const { world, client, call, done } = setup({}, [range('r1', 1, 'b', 'c')])
-    expect(() => client.locate(bytes('z'))).toThrow('No known range')
+    expect(() => client.locate(bytes('z'))).toThrow('this node knows no range that contains it')
     call('z1', 1_000)
     await world.run(900)
     expect(done).toEqual([])

@@ -316,7 +316,7 @@ describe('the receiver aborts', () => {
       atEnd((end) => ({ ...end, last: end.last.map((each) => ({ ...each, value: flip(each.value, 0) })) })),
       "the snapshot's end message has a wrong checksum",
     ],
-    ['a state at another index', last(0, new Uint8Array([58, 5, 6])), 'is 58, but the offer was for 57'],
+    ['a state at another index', last(0, new Uint8Array([58, 5, 6])), 'is 58, but the sender announced 57'],
     ['an undecodable descriptor', last(2, new Uint8Array([9])), 'cannot be decoded'],
     [
       'a final record of another range',

@@ -43,7 +43,7 @@ export class MembershipLog {
         return this.#logMember(
           'warn',
           notice.host,
-          'is dead: it did not respond to probes, which continue for 24 hours',
+          'is dead: it did not respond to probes; probing continues for 24 hours in case it returns',
         )
       case 'left':
         return this.#logMember('info', notice.host, 'left the cluster permanently')

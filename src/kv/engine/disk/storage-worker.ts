@@ -107,7 +107,7 @@ export class StorageWorker {
     const known = marker.number
     if (!acceptLoss && known === null && number > 0) {
       throw new Error(
-        `"${markerPath}" is missing or damaged, so batches after ${number} may be lost; use --accept-loss to start anyway`,
+        `"${markerPath}" is missing or damaged, so writes after storage batch ${number} may be lost; use --accept-loss to start anyway`,
       )
     }
     const lost = Math.max(0, (known ?? 0) - number)
