@@ -6,12 +6,14 @@
  * - A runner moves messages between one queue and the driver.
  * - The manager starts the runners on the right nodes.
  */
+
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { NodeId, TenantId } from '../base/ids.ts'
 import type { HttpEnvironment } from '../base/io/http-environment.ts'
 import type { Logger } from '../base/logging.ts'
 import type { Message } from '../base/message.ts'
+import type { ConnectorPartition } from '../rpc/generated/connectors.ts'
 import type { HttpDefinition } from './http/definition.ts'
 import type { KafkaDefinition } from './kafka/definition.ts'
 import type { MqttDefinition } from './mqtt/definition.ts'
@@ -191,19 +193,9 @@ export interface ConnectorQueues {
 
 // Runners: the loops that move messages between a connector's queues and the remote system
 
-export interface PartitionStatus {
+export interface PartitionStatus extends ConnectorPartition {
   tenant: TenantId
-  name: string
-  partition: number
   state: 'starting' | 'connecting' | 'connected' | 'retrying' | 'stopped'
-  /** When the state last changed, in milliseconds since 1970. */
-  sinceMs: number
-  lastError: { message: string; timeMs: number } | null
-  /** This counter and the three below restart at 0 whenever the connector partition is started on a node. */
-  sent: number
-  received: number
-  deadLetters: number
-  retries: number
 }
 
 /**

@@ -2,6 +2,7 @@ import type { EventBus } from '../events/index.ts'
 import type { Inbox } from '../inbox/index.ts'
 import type { TenantTraffic } from '../mqtt/index.ts'
 import type { Retain } from '../retain/index.ts'
+import type { Statistics } from '../rpc/generated/node.ts'
 
 /** The totals of stored sessions and retained messages, counted over the ranges that this node leads. */
 export interface StoredTotals {
@@ -10,31 +11,9 @@ export interface StoredTotals {
 }
 
 /** One node's statistics for the cluster-wide `$SYS` totals: current gauges, and counters since the node started. */
-export interface NodeStats {
-  uptimeSeconds: number
-  connections: number
-  connects: number
-  /** Persistent sessions in the ranges that this node leads. `attached` counts the connected ones. */
-  sessions: number
-  attached: number
-  queuedMessages: number
-  queuedBytes: number
-  retained: number
-  transientSubscriptions: number
-  inFlight: number
-  bytesReceived: number
-  bytesSent: number
-  messagesReceived: number
-  messagesSent: number
-  messageBytesReceived: number
-  messageBytesSent: number
-  dropped: number
-}
+export type NodeStats = Omit<Statistics, 'publishes'>
 
-export interface StatisticsReport extends NodeStats {
-  /** Whether the node has the `$SYS` topics enabled. */
-  publishes: boolean
-}
+export type StatisticsReport = Statistics
 
 export interface NodeStatsSources {
   traffic: TenantTraffic

@@ -1,26 +1,18 @@
 import type { Health } from '../../base/health.ts'
 import type { BalancingProgress } from '../../kv/balance/index.ts'
 import type { FailureTolerance } from '../../kv/controller/availability.ts'
+import type * as proto from '../../rpc/generated/node.ts'
 
 /** A node's status, as `GET /status` shows it. Nodes of older releases omit the optional fields. */
-export interface NodeStatus {
-  name: string
-  hostId: string
-  version: string
-  connections: number
-  tags: readonly string[]
+export interface NodeStatus extends Omit<proto.NodeStatus, 'cluster' | 'health' | 'tolerance' | 'balancing'> {
   cluster: ClusterSummary
-  listeners: readonly { name: string; type: string; address: string }[]
+
   health: Omit<Health, 'degraded'> & { degraded?: boolean | undefined }
   tolerance?: FailureTolerance | undefined
   balancing?: BalancingProgress | undefined
 }
 
-export interface ClusterSummary {
-  name: string
-  /** Null until the node has joined a cluster. */
-  id: string | null
-  members: number
-  alive: number
+export interface ClusterSummary extends Omit<proto.ClusterSummary, 'stopped'> {
+  /** The number of members that were stopped cleanly. Absent if the node's version does not report it. */
   stopped?: number | undefined
 }

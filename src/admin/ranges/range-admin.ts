@@ -6,6 +6,7 @@ import { compareBytes, within } from '../../kv/engine/bytes.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 import type { RangeStats } from '../../kv/store/health/metrics.ts'
 import type { Store } from '../../kv/store/store.ts'
+import type { ChangeRangeResponse } from '../../rpc/generated/node.ts'
 import type { NodeNames } from '../node-names.ts'
 import type { RangeCollector } from './range-collector.ts'
 
@@ -45,11 +46,7 @@ export type RangeOperation =
   | { type: 'move'; from: NodeId; to: NodeId }
   | { type: 'merge' }
 
-export interface RangeOperationResult {
-  /** False if the range operation is still running in the background. */
-  done: boolean
-  message: string
-}
+export type RangeOperationResult = ChangeRangeResponse
 
 /** A replica move that takes longer than this continues in the background, and the caller gets `done: false`. */
 const MOVE_WAIT_MS_MAX = 20_000

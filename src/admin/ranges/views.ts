@@ -3,36 +3,16 @@ import { compareUtf16 } from '../../base/top-k.ts'
 import { LAG_SMALL, type ReportedRange } from '../../kv/controller/store-reports.ts'
 import type { Epoch } from '../../kv/range/coprocessor.ts'
 import type { RangeStats } from '../../kv/store/health/metrics.ts'
+import type * as proto from '../../rpc/generated/node.ts'
 
 /** Selects a page of ranges: those whose id sorts after `after`, in id order. */
-export interface RangeQuery {
-  /** The service whose ranges are listed, or null for all services. */
-  service: string | null
-  /** The id of the one range to list, or null for all ranges. */
-  id: string | null
-  after: string
-  limit: number
-}
+export type RangeQuery = proto.ListLocalReplicasRequest
 
 /** A store's report on one of its replicas. */
-export interface ReplicaReport {
-  id: string
-  service: string
-  /** The range's start and end keys in hexadecimal. Null means unbounded. */
-  start: string | null
-  end: string | null
-  epoch: Epoch
+export interface ReplicaReport extends Omit<proto.ReplicaReport, 'replicas' | 'role' | 'lag'> {
   replicas: { store: string; replica: number; role: 'voter' | 'learner' }[]
   role: RangeStats['role']
-  term: number
-  leads: boolean
-  lastIndex: number
-  commit: number
-  applied: number
-  logBytes: number
-  halted: string | null
-  quiescent: boolean
-  joint: boolean
+
   /**
    * On a range's leader, how many log entries each replica lags by, keyed by store id. Null for one that has not
    * responded recently.
@@ -47,51 +27,17 @@ export interface ReplicaReportPage {
 }
 
 /** A node that was asked to report its replicas, and whether it responded. */
-export interface QueriedNode {
-  name: string
+export interface QueriedNode extends proto.QueriedNode {
   id: NodeId
-  state: string
-  /** Why the query failed, or null if the node responded. */
-  error: string | null
 }
 
-export interface ReplicaInfo {
-  node: string
-  /** The id of the node that holds the replica. */
-  id: string
-  /** The replica's id in its Raft group. */
-  replica: number
+export interface ReplicaInfo extends Omit<proto.Replica, 'voter' | 'role'> {
   kind: 'voter' | 'learner'
   /** The replica's Raft role. Null if its node did not respond or has not initialized the replica yet. */
   role: RangeStats['role'] | null
-  commit: number | null
-  applied: number | null
-  /**
-   * Entries behind the leader (0 for the leader itself). Null if there is no leader or the replica has not responded
-   * recently.
-   */
-  lag: number | null
-  logBytes: number | null
-  /** Why the replica has halted, or null if it is running. */
-  halted: string | null
-  /** `ok`, or a short description of the replica's problem. */
-  note: string
 }
 
-export interface RangeInfo {
-  id: string
-  service: string
-  start: string | null
-  end: string | null
-  epoch: Epoch
-  term: number
-  leader: { node: string; id: string } | null
-  /** Whether a membership change (joint consensus) is in progress. */
-  joint: boolean
-  sizeBytes: number | null
-  /** The range's writes per second. `queryLoad` is its queries per second. */
-  writeLoad: number | null
-  queryLoad: number | null
+export interface RangeInfo extends Omit<proto.Range, 'replicas'> {
   replicas: ReplicaInfo[]
 }
 

@@ -5,6 +5,7 @@ import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Member } from '../../cluster/member-list.ts'
 import type { Redirector, RedirectRequest } from '../../mqtt/index.ts'
+import type * as proto from '../../rpc/generated/node.ts'
 import { type Move, type NodeLoad, nextCheckMs, planDrainTargets, planMoves, REBALANCE_CHECK_MS } from './plan.ts'
 
 export interface RebalanceOptions {
@@ -30,43 +31,21 @@ export interface RebalanceSettings {
   reference: string | null
 }
 
-export interface MoveProgress {
-  left: number
-  moved: number
-}
+export type MoveProgress = proto.MoveProgress
 
 /** A node's report on its connections. */
-export interface LoadReport {
-  connections: number
-  reference: string | null
-  /** Why the node cannot take part in a rebalance, or null if it can. */
-  unready: string | null
-  moving: MoveProgress
+export type LoadReport = proto.Load
+
+export interface RebalanceNode extends proto.RebalanceEntry {
+  id: NodeId
 }
 
-export interface RebalanceNode extends Pick<Member, 'name' | 'id'> {
-  /** The node's number of client connections, or null if it did not respond. */
-  connections: number | null
-  /** How many connections the node has moved in the current rebalance, and how many remain. */
-  moving: MoveProgress
-  /** The number of connections that the rebalance plan moves off this node. */
-  excess: number
-  /** Why the node does not take part in the rebalance, or null if it does. */
-  error: string | null
-}
-
-export interface RebalanceInfo {
+export interface RebalanceInfo extends proto.Rebalance {
   nodes: RebalanceNode[]
-  spreadPercent: number
-  /** The rate of the rebalance: how many client connections each node closes per second. */
-  perSecond: number
 }
 
 /** The parameters of a rebalance. Null selects the value configured on the node that handles the request. */
-export interface RebalanceParameters {
-  spreadPercent: number | null
-  perSecond: number | null
-}
+export type RebalanceParameters = proto.RebalanceRequest
 
 const PERCENT_MAX = 10_000
 const PER_SECOND_MAX = 100_000

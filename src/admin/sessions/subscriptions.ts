@@ -4,22 +4,12 @@ import type { TenantId } from '../../base/ids.ts'
 import type { InboxClient, InboxHead } from '../../inbox/index.ts'
 import { reasonName } from '../../mqtt/codec/index.ts'
 import type { AdminSubscription, ClientResult, ClusterSubscriptions, MqttServiceClient } from '../../mqtt/index.ts'
+import type { ListSubscriptionsResponse, Subscription } from '../../rpc/generated/mqtt.ts'
 import { keyOf, sessionNotFound } from './sessions.ts'
 
-export interface SubscriptionInfo {
-  /** The topic filter, including the `$share/...` prefix of a shared subscription. */
-  filter: string
-  qos: number
-  noLocal: boolean
-  retainAsPublished: boolean
-  /** The MQTT 5 Subscription Identifier. 0 means none. */
-  subscriptionId: number
-}
+export type SubscriptionInfo = Subscription
 
-export interface SubscriptionList {
-  subscriptions: readonly SubscriptionInfo[]
-  next: string | null
-}
+export type SubscriptionList = ListSubscriptionsResponse
 
 export interface SubscriptionsOptions {
   mqtt: MqttServiceClient

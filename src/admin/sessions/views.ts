@@ -2,10 +2,12 @@
  * Pure functions that merge the responses of nodes and of the session store into the session and tenant lists of the
  * API.
  */
+
 import { type Clock, toWallMs } from '../../base/clock.ts'
 import { compareUtf8 } from '../../base/top-k.ts'
 import type { InboxHead } from '../../inbox/index.ts'
 import type { OpenPage, OpenSession } from '../../mqtt/index.ts'
+import type { StoredTenant } from '../../rpc/generated/diagnostics.ts'
 import type { UnreachableNode } from '../../rpc/index.ts'
 
 export interface SessionInfo {
@@ -98,15 +100,8 @@ export function mergePages({ open, stored }: Pages, limit: number): { known: Col
   return { known: whole.slice(0, limit), next: whole[limit - 1]!.client }
 }
 
-export interface TenantInfo {
-  tenant: string
+export interface TenantInfo extends StoredTenant {
   connections: number
-  /** The number of persistent sessions, online or offline. */
-  sessions: number
-  /** The number of retained messages. */
-  retained: number
-  /** Whether the tenant has its own settings, from a configuration file or the API. */
-  configured: boolean
 }
 
 /** One node's page of tenants, sorted by name. */

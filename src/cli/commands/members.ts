@@ -1,3 +1,4 @@
+import type { NodeStatus } from '../../admin/node-service/status.ts'
 import type { Member, MemberList } from '../../cluster/member-list.ts'
 import { ID_PREFIX_LENGTH, resolveMembers } from '../../cluster/resolve-member.ts'
 import { shownState } from '../../cluster/underlay/core/member.ts'
@@ -5,7 +6,7 @@ import { apiRequest } from '../api-client.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { type ShowFlags, show, type WatchFlags, watch } from '../output.ts'
 import { formatAge, formatLine, formatTable } from '../table.ts'
-import { formatDetails, type NodeStatus } from './stop-status.ts'
+import { formatDetails } from './stop-status.ts'
 
 /** Prints the cluster members as the target node sees them. */
 export async function members(flags: WatchFlags): Promise<number> {

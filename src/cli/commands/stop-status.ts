@@ -1,8 +1,8 @@
 import { setTimeout as delay } from 'node:timers/promises'
+import type { NodeStatus } from '../../admin/node-service/status.ts'
 import type { Health } from '../../base/health.ts'
 import type { BalancingProgress } from '../../kv/balance/index.ts'
 import type { FailureTolerance } from '../../kv/controller/availability.ts'
-import type { ListenerInfo } from '../../node/contract.ts'
 import { isAlive } from '../../node/data-dir/lock.ts'
 import { getJson } from '../api-client.ts'
 import { findTarget } from '../default-ports.ts'
@@ -26,20 +26,6 @@ export async function stop(flags: ConfigFlags & { timeout: number }): Promise<nu
   }
   process.stdout.write(`stopped ${holder.pid}\n`)
   return EXIT.ok
-}
-
-/** The response of `GET /api/v1/status`. */
-export interface NodeStatus {
-  connections: number
-  /** The node's tags. A node of an older release does not report them. */
-  tags?: readonly string[]
-  cluster: { name: string; id: string | null; members: number; alive: number; stopped?: number }
-  listeners: ListenerInfo[]
-  health: Health
-  /** How many node failures the cluster tolerates. A node of an older release does not report it. */
-  tolerance?: FailureTolerance
-  /** Whether the range balancers have finished. A node of an older release does not report it. */
-  balancing?: BalancingProgress
 }
 
 interface Status {

@@ -1,5 +1,6 @@
 import type { TenantId } from '../../base/ids.ts'
 import { sortsAfter, TopKStrings } from '../../base/top-k.ts'
+import type * as proto from '../../rpc/generated/mqtt.ts'
 import { REASON } from '../codec/index.ts'
 import { type Busy, type BusyQuery, findBusy } from '../metrics/top-clients.ts'
 import type { Services } from '../services.ts'
@@ -9,29 +10,9 @@ import type { LocalClients } from './local-clients.ts'
 import type { SessionDriver } from './session-driver.ts'
 
 /** A session whose client is connected to this node, as shown to operators. */
-export interface OpenSession {
+export interface OpenSession extends Omit<proto.Client, 'clientId' | 'node'> {
   client: string
-  user: string
-  address: string
-  listener: string
   protocol: 3 | 4 | 5
-  /** True if the session's subscriptions and message queue are kept in the replicated session store. */
-  persistent: boolean
-  /** When the client connected, in milliseconds since the Unix epoch. */
-  connectedAtMs: number
-  keepAliveSeconds: number
-  expirySeconds: number
-  subscriptions: number
-  /** Messages waiting in memory to be sent. Excludes messages in the stored queue. */
-  waitingMessages: number
-  waitingBytes: number
-  /** QoS 1 and 2 messages that were sent and are not fully acknowledged. */
-  inFlight: number
-  /** Bytes read since the client connected. */
-  bytesIn: number
-  bytesOut: number
-  /** Messages dropped because the client was too slow or they exceeded its maximum packet size. */
-  lost: number
 }
 
 export interface OpenPage {
@@ -41,19 +22,10 @@ export interface OpenPage {
   until: string | null
 }
 
-export interface TenantPage {
-  /** The tenants of this page, sorted by the UTF-8 bytes of their names. */
-  tenants: { tenant: string; connections: number }[]
-  /** Cursor for the next page: the last tenant name of this page. Null on the last page. */
-  until: string | null
-}
+export type TenantPage = proto.ListLocalTenantsResponse
 
 /** The server reference sent to an MQTT 5 client that is redirected. */
-export interface RedirectTarget {
-  reference: string
-  /** If true, the redirected client gets reason code 0x9D (Server moved) instead of 0x9C (Use another server). */
-  permanent: boolean
-}
+export type RedirectTarget = proto.Redirect
 
 /** Client ids scanned per event loop turn, which takes about 1 ms. */
 const SLICE = 8_192

@@ -1,22 +1,12 @@
 import type { Clock } from '../../base/clock.ts'
 import type { TenantId } from '../../base/ids.ts'
+import type { MoveLocalConnectionsRequest } from '../../rpc/generated/node.ts'
 import { REASON } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
 import type { Refusal } from '../session/effects.ts'
 
 /** A request to redirect connections to other nodes. */
-export interface RedirectRequest {
-  /** Maximum number of client connections that this redirect request closes. */
-  count: number
-  /** The number of connections to keep on this node. Redirecting stops when only this many are left. */
-  keep: number
-  perSecond: number
-  /**
-   * The servers to redirect clients to, and how many clients each should get. Any further clients are disconnected
-   * without an MQTT 5 Server Reference.
-   */
-  to: readonly { reference: string; count: number }[]
-}
+export type RedirectRequest = MoveLocalConnectionsRequest
 
 /** The part of a client's connection that is needed to choose it for a redirect and to close it. */
 interface Redirectable extends Pick<Client, 'tenant' | 'session' | 'disconnect'> {

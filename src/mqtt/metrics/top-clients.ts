@@ -1,26 +1,15 @@
 import type { TenantId } from '../../base/ids.ts'
+import type * as proto from '../../rpc/generated/mqtt.ts'
 import type { Services } from '../services.ts'
 import type { TrafficCounters } from './traffic-counters.ts'
 
 /** A client's traffic over the measurement interval, as rates per second. */
-export interface BusyClient {
-  tenant: string
+export interface BusyClient extends Omit<proto.ClientTraffic, 'clientId'> {
   client: string
-  bytesIn: number
-  bytesOut: number
-  /** Bytes currently buffered for the client. */
-  waitingBytes: number
-  /** Messages dropped for the client per second. */
-  lost: number
 }
 
 /** A tenant's traffic on this node, in messages per second. */
-export interface BusyTenant {
-  tenant: string
-  connections: number
-  messagesIn: number
-  messagesOut: number
-}
+export type BusyTenant = proto.TenantTraffic
 
 export interface Busy {
   /** The clients with the highest byte rates. */

@@ -1,7 +1,7 @@
 import type { TenantId } from '../../base/ids.ts'
 import type { QoS } from '../../base/message.ts'
 import { parseSharedFilter } from '../../base/topic.ts'
-import type { Dist, RouteChange, SubscriptionOptions } from '../../dist/index.ts'
+import type { Dist, RouteChange, SharedGroup, SubscriptionOptions } from '../../dist/index.ts'
 import { NO_QUOTAS, type QuotaIndex, type RateQuota } from '../../tenant/index.ts'
 import { type LocalTarget, type Subscriber, toTarget } from './subscriber.ts'
 
@@ -171,7 +171,7 @@ export class LocalTable {
     if (table.filters.size === 0 && table.groups.size === 0) this.#tenants.delete(tenant)
   }
 
-  join(key: GroupName, client: Subscriber, options: SubscriptionOptions, done: RouteDone): void {
+  join(key: SharedGroup, client: Subscriber, options: SubscriptionOptions, done: RouteDone): void {
     const table = this.#table(key.tenant)
     const name = groupKey(key.group, key.filter, key.ordered)
     let known = table.groups.get(name)
@@ -191,7 +191,7 @@ export class LocalTable {
     known.route.wait(done, (finished) => this.#change('add', groupRoute(key, count), finished))
   }
 
-  leave(key: GroupName, client: Subscriber): void {
+  leave(key: SharedGroup, client: Subscriber): void {
     const table = this.#tenants.get(key.tenant)
     const name = groupKey(key.group, key.filter, key.ordered)
     const known = table?.groups.get(name)
@@ -206,7 +206,7 @@ export class LocalTable {
   }
 
   /** Suspends a member of an ordered shared subscription, so that other members get its messages, or reinstates it. */
-  setSuspended(key: GroupName, client: Subscriber, isSuspended: boolean): void {
+  setSuspended(key: SharedGroup, client: Subscriber, isSuspended: boolean): void {
     const group = this.group(key.tenant, key.group, key.filter, key.ordered)
     if (group === undefined || group.suspended.has(client) === isSuspended) return
     if (isSuspended) group.suspended.add(client)
@@ -340,14 +340,9 @@ export function activeMemberCount({ members, suspended }: LocalGroup): number {
   return members.length - suspended.size
 }
 
-export interface GroupName {
-  tenant: TenantId
-  group: string
-  filter: string
-  ordered: boolean
-}
-
-type NodeRouteName = { kind: 'node'; tenant: TenantId; filter: string } | ({ kind: 'group'; count: number } & GroupName)
+type NodeRouteName =
+  | { kind: 'node'; tenant: TenantId; filter: string }
+  | ({ kind: 'group'; count: number } & SharedGroup)
 
 /**
  * Tracks whether one subscription route has reached the routing table, and holds the callbacks that wait for it. Only
@@ -397,7 +392,7 @@ function groupKey(group: string, filter: string, ordered: boolean): string {
  * Parses a key made by `groupKey` back into a shared subscription's group name, filter and ordering. Group names cannot
  * contain `/`.
  */
-function nameOfGroup(tenant: TenantId, key: string): GroupName {
+function nameOfGroup(tenant: TenantId, key: string): SharedGroup {
   const cut = key.indexOf('/', 2)
   return { tenant, ordered: key[0] === 'o', group: key.slice(2, cut), filter: key.slice(cut + 1) }
 }
@@ -407,6 +402,6 @@ function routeName(route: NodeRouteName): string {
   return `${route.tenant}\0${groupKey(route.group, route.filter, route.ordered)}\0`
 }
 
-function groupRoute({ tenant, group, filter, ordered }: GroupName, count: number): NodeRouteName {
+function groupRoute({ tenant, group, filter, ordered }: SharedGroup, count: number): NodeRouteName {
   return { tenant, group, filter, ordered, kind: 'group', count }
 }

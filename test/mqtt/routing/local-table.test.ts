@@ -2,8 +2,8 @@ import { ok } from 'node:assert/strict'
 import { describe, expect, test } from 'vitest'
 import { type Random, seededRandom } from '../../../src/base/clock.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
-import type { Dist, RouteChange } from '../../../src/dist/index.ts'
-import { firstRouteOf, type GroupName, LocalTable } from '../../../src/mqtt/routing/local-table.ts'
+import type { Dist, RouteChange, SharedGroup } from '../../../src/dist/index.ts'
+import { firstRouteOf, LocalTable } from '../../../src/mqtt/routing/local-table.ts'
 import { seeds } from '../../sim/seeds.ts'
 import { FakeSubscriber } from './fake-subscriber.ts'
 
@@ -60,7 +60,7 @@ function setup() {
   return { dist, table: new LocalTable(dist as unknown as Dist, 'n1', 100) }
 }
 
-const groupOf = (filter: string, ordered = false): GroupName => ({ tenant: TENANT, group: 'g', filter, ordered })
+const groupOf = (filter: string, ordered = false): SharedGroup => ({ tenant: TENANT, group: 'g', filter, ordered })
 
 describe('a subscription', () => {
   test('completes once its route is applied, also for the second subscriber of a filter', () => {
