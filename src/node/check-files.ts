@@ -14,17 +14,7 @@ import { EventBus } from '../events/event-bus.ts'
 import { makeSinks } from '../events/sinks/index.ts'
 import { loadCredentials, type PemFiles } from '../mqtt/listener/certificates.ts'
 import type { AuthPlugin } from '../plugin/contract.ts'
-import {
-  AUTH_SHAPE,
-  BALANCER_SHAPE,
-  EVENTS_SHAPE,
-  loadPlugin,
-  type PluginShape,
-  SETTINGS_SHAPE,
-  SUB_BROKER_SHAPE,
-  THROTTLE_SHAPE,
-  USER_PROPERTIES_SHAPE,
-} from '../plugin/loader.ts'
+import { loadPlugin, type PluginKind } from '../plugin/loader.ts'
 import { prepareDataDirectory } from './data-dir/data-dir.ts'
 import { dataDirectoryError } from './data-dir/errors.ts'
 import { httpEnvironment } from './http-environment.ts'
@@ -166,7 +156,7 @@ async function checkAuth(plugins: Config['plugins']): Promise<string[]> {
   const { auth, authFile, authJwt, authHttp } = plugins
   const load = async (start: boolean) => {
     const guard = { ...CONTEXT, events: new EventBus(CONTEXT) }
-    const loadModule = () => loadPlugin<AuthPlugin>('auth', auth, AUTH_SHAPE, process.cwd(), CONTEXT)
+    const loadModule = () => loadPlugin<AuthPlugin>('auth', auth, process.cwd(), CONTEXT)
     const { plugin } = await chooseAuth({ ...plugins, ...CONTEXT, folder: process.cwd() }, guard, loadModule)
     if (!start) return
     await plugin.start?.()
@@ -213,20 +203,18 @@ async function readText(path: string): Promise<string> {
  * Checks the plugin modules by importing them and calling their factories, as at start-up. The plugins are not started.
  */
 async function checkModules(plugins: Config['plugins']): Promise<string[]> {
-  const kinds: [keyof typeof plugins, string, readonly (string | null)[], PluginShape][] = [
-    ['events', 'event', plugins.events, EVENTS_SHAPE],
-    ['settings', 'settings', [plugins.settings], SETTINGS_SHAPE],
-    ['throttle', 'throttle', [plugins.throttle], THROTTLE_SHAPE],
-    ['balancer', 'balancer', [plugins.balancer], BALANCER_SHAPE],
-    ['userProperties', 'user properties', [plugins.userProperties], USER_PROPERTIES_SHAPE],
-    ['subBrokers', 'sub-broker', plugins.subBrokers, SUB_BROKER_SHAPE],
+  const kinds: [keyof typeof plugins, PluginKind, readonly (string | null)[]][] = [
+    ['events', 'event', plugins.events],
+    ['settings', 'settings', [plugins.settings]],
+    ['throttle', 'throttle', [plugins.throttle]],
+    ['balancer', 'balancer', [plugins.balancer]],
+    ['userProperties', 'user properties', [plugins.userProperties]],
+    ['subBrokers', 'sub-broker', plugins.subBrokers],
   ]
   const problems: string[] = []
-  for (const [key, kind, specifiers, shape] of kinds) {
+  for (const [key, kind, specifiers] of kinds) {
     for (const specifier of specifiers.filter((each) => each !== null)) {
-      problems.push(
-        ...(await attempt(`plugins.${key}`, () => loadPlugin(kind, specifier, shape, process.cwd(), CONTEXT))),
-      )
+      problems.push(...(await attempt(`plugins.${key}`, () => loadPlugin(kind, specifier, process.cwd(), CONTEXT))))
     }
   }
   return problems

@@ -1,4 +1,7 @@
 import { join } from 'node:path'
+import { NodeNames } from '../admin/node-names.ts'
+import { NodeClient } from '../admin/node-service/client.ts'
+import { legacyNodeAdapter } from '../admin/node-service/legacy.ts'
 import type { ClusterSummary } from '../admin/node-service/status.ts'
 import type { Random } from '../base/clock.ts'
 import type { ClusterClock } from '../base/cluster-clock.ts'
@@ -6,7 +9,7 @@ import type { HealthReason } from '../base/health.ts'
 import type { NodeId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
-import { MemberDirectory } from '../cluster/member-list.ts'
+import { type Member, MemberDirectory } from '../cluster/member-list.ts'
 import { hasStopped, identityOf, metadataOf, rpcAddressOf } from '../cluster/member-metadata.ts'
 import { Overlay } from '../cluster/overlay/index.ts'
 import { isStateful, servicesOf } from '../cluster/roles.ts'
@@ -42,6 +45,10 @@ type Waiting = Extract<UnderlayNotice, { type: 'waiting' }>
 
 /** Wires this node's cluster membership: SWIM, the state gossiped on top of it, RPC and the member list. */
 export class ClusterNode {
+  readonly members = (): readonly Member[] => this.memberList.list().members
+  readonly names = new NodeNames(this.members)
+  /** Calls the Node service of any member, including members that only understand the legacy control channel. */
+  readonly nodes: NodeClient
   readonly memberList: MemberDirectory
   readonly registry: OverlayRegistry
   readonly control: LegacyControl
@@ -73,13 +80,14 @@ export class ClusterNode {
     this.registry = new OverlayRegistry(this.overlay, underlay)
     this.memberList = new MemberDirectory(underlay, clock.system, config.cluster.name)
     this.services = new ServiceHub({
-      members: () => this.memberList.list().members,
+      members: this.members,
       registry: this.registry,
       transport: rpc.transport,
       expose: rpc.expose,
       clock: clock.system,
       random,
     })
+    this.nodes = new NodeClient(this.services, legacyNodeAdapter(this.control))
   }
 
   /**

@@ -1,4 +1,4 @@
-import { NodeNames } from '../admin/node-names.ts'
+import { followRecords } from '../admin/tenants/records.ts'
 import { withNodeNamesInErrors } from '../api/error-names.ts'
 import { type Api, type ApiOptions, startApi } from '../api/index.ts'
 import { configRoutes } from '../api/v1/config.ts'
@@ -29,12 +29,12 @@ import { type Services, startServices } from './services.ts'
 import { clusterRoutes } from './wiring/cluster-routes.ts'
 import { openConnectors } from './wiring/connectors.ts'
 import { serveNodeService } from './wiring/node-service.ts'
+import type { NodeParts } from './wiring/parts.ts'
 import { createRangeAdminServices } from './wiring/range-admin.ts'
 import { startRebalance } from './wiring/rebalance.ts'
 import { createReloader } from './wiring/reload.ts'
 import { nodeRoutes } from './wiring/routes.ts'
 import { startMetrics } from './wiring/telemetry.ts'
-import { followRecords } from './wiring/tenants.ts'
 import { openTraffic } from './wiring/traffic-rules.ts'
 
 // Loads the gRPC module early, during start-up of the storage engine. `startRpc` would otherwise import it later.
@@ -72,7 +72,7 @@ interface NodeCore extends Pick<Assembly, 'config' | 'context' | 'plugins'> {
 }
 
 interface HttpParts {
-  services: Services
+  version: string
   health(): Health
   routes: ApiOptions['routes']
   metrics: MetricSource[]
@@ -116,12 +116,13 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   // replicas. Only then may the marker be cleared.
   if (lossy) void ranges.store.flushed().then(settled)
   open(ranges)
-  const connectors = openConnectors({ ...core, services, log })
+  const serving = { config, cluster, ranges, services, plugins, clock, log }
+  const connectors = openConnectors(serving)
   stops.push(() => connectors.close())
   connectors.manager.start()
   await connectors.manager.configured(CONNECTORS_MS_MAX)
 
-  const { balancer, routes: trafficRoutes } = openTraffic({ cluster, ranges, plugin: plugins.balancer, log })
+  const { balancer, routes: trafficRoutes } = openTraffic(serving)
   const mqtt = config.node.roles.includes('mqtt')
     ? new MqttServer(
         { ...services.parts, ...plugins, balancer, clock, log: clientsLog, node: hostId },
@@ -154,21 +155,25 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   })
   cluster.control.serving = true
   const { left, depart } = leaveSignalOf(cluster)
-  const rangeAdmin = createRangeAdminServices(cluster, ranges, { clock, log, depart })
-  const rebalance = startRebalance({ cluster, mqtt, health, settings: config.mqtt.rebalance, clock, log })
+  const parts = { ...serving, mqtt }
+  const rangeAdmin = createRangeAdminServices(parts, depart)
+  const rebalance = startRebalance(parts, health)
   // Stop the connection rebalancer if start-up fails partway. A normal shutdown stops it earlier, in a step that is
   // registered below.
   stops.push(async () => rebalance.stop())
-  const parts = { config, cluster, ranges, rangeAdmin, services, plugins, mqtt, clock, log }
-  const { routes: maintenanceRoutes, logLevels } = serveNodeService({ ...parts, rebalance, status })
+  const { routes: maintenanceRoutes, logLevels } = serveNodeService({ ...parts, rangeAdmin, rebalance, status })
   const reloader = createReloader({ ...parts, context, connectors, logLevels, listening, api: () => starting })
   metrics.push(connectors.metrics)
   const adminRoutes = [...rebalanceRoutes(rebalance), ...trafficRoutes, ...maintenanceRoutes, ...connectors.routes]
   const routes = withNodeNamesInErrors(
-    [...clusterRoutes(cluster, status), ...nodeRoutes(parts), ...configRoutes(reloader), ...adminRoutes],
-    new NodeNames(() => cluster.memberList.list().members),
+    [...clusterRoutes(cluster, status), ...nodeRoutes(parts, rangeAdmin), ...configRoutes(reloader), ...adminRoutes],
+    cluster.names,
   )
-  const starting: Promise<Api> = startHttp(core, { services, health, routes, metrics, clientsLog }, stops)
+  const starting: Promise<Api> = startHttp(
+    parts,
+    { version: context.version, health, routes, metrics, clientsLog },
+    stops,
+  )
   const api = await starting
   stopApi = () => api.stop()
   listeners.push({ name: 'api', type: 'http', address: api.address })
@@ -245,25 +250,16 @@ function startNodeServices(
 
 /** Starts collecting node-level metrics, adds their source to `metrics`, and then starts the HTTP server. */
 async function startHttp(
-  { config, context, cluster, clock }: NodeCore,
-  { services, health, routes, metrics, clientsLog }: HttpParts,
+  parts: NodeParts & { clock: ClusterClock },
+  { version, health, routes, metrics, clientsLog }: HttpParts,
   stops: Assembly['stops'],
 ): Promise<Api> {
-  const { version, log } = context
+  const { config, clock, log } = parts
   // The InfluxDB export only sees metric sources that are registered before it starts. The HTTP API starts later, so
   // register a placeholder now that forwards to the API's certificate metrics once they exist.
   let apiMetrics: MetricSource | null = null
   metrics.push({ collect: (sink) => apiMetrics?.collect(sink) })
-  const nodeMetrics = startMetrics({
-    config,
-    version,
-    cluster,
-    services,
-    health,
-    sources: [...metrics],
-    clock,
-    log,
-  })
+  const nodeMetrics = startMetrics({ ...parts, version, health, sources: [...metrics] })
   stops.push(async () => nodeMetrics.stop())
   metrics.push(nodeMetrics)
   const api = await startApi({

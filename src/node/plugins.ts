@@ -24,18 +24,7 @@ import type {
 } from '../plugin/contract.ts'
 import { noRedirect, unlimited } from '../plugin/defaults.ts'
 import { type GuardOptions, PluginGuard } from '../plugin/guard.ts'
-import {
-  AUTH_SHAPE,
-  adoptPlugin,
-  BALANCER_SHAPE,
-  EVENTS_SHAPE,
-  loadPlugin,
-  type PluginShape,
-  SETTINGS_SHAPE,
-  SUB_BROKER_SHAPE,
-  THROTTLE_SHAPE,
-  USER_PROPERTIES_SHAPE,
-} from '../plugin/loader.ts'
+import { adoptPlugin, loadPlugin, type PluginKind } from '../plugin/loader.ts'
 import { SubBrokerDispatcher } from '../plugin/sub-broker.ts'
 import { guardUserProperties } from '../plugin/user-properties.ts'
 import { Quotas } from '../tenant/quota/quotas.ts'
@@ -106,10 +95,10 @@ const STOP_MS_MAX = 5_000
 export async function startPlugins(options: PluginHostOptions): Promise<Plugins> {
   const { clock, logger, objects } = options
   const created: Stoppable[] = []
-  const load: Load = async <Plugin>(kind: string, specifier: string, shape: PluginShape) => {
+  const load: Load = async <Plugin>(kind: PluginKind, specifier: string) => {
     const plugin = objects?.has(specifier)
-      ? await adoptPlugin<Plugin>(kind, specifier, shape, { clock, logger }, () => objects.get(specifier))
-      : await loadPlugin<Plugin>(kind, specifier, shape, options.folder, { clock, logger })
+      ? await adoptPlugin<Plugin>(kind, specifier, { clock, logger }, () => objects.get(specifier))
+      : await loadPlugin<Plugin>(kind, specifier, options.folder, { clock, logger })
     created.push(plugin as Stoppable)
     return plugin
   }
@@ -122,7 +111,7 @@ export async function startPlugins(options: PluginHostOptions): Promise<Plugins>
   }
 }
 
-type Load = <Plugin>(kind: string, specifier: string, shape: PluginShape) => Promise<Plugin>
+type Load = <Plugin>(kind: PluginKind, specifier: string) => Promise<Plugin>
 
 interface Stoppable {
   name: string
@@ -131,8 +120,8 @@ interface Stoppable {
 
 async function assemblePlugins(options: PluginHostOptions, load: Load): Promise<Plugins> {
   const { clock, logger } = options
-  const loadOr = <Plugin>(kind: string, specifier: string | null | undefined, shape: PluginShape, other: Plugin) =>
-    specifier ? load<Plugin>(kind, specifier, shape) : Promise.resolve(other)
+  const loadOr = <Plugin>(kind: PluginKind, specifier: string | null | undefined, other: Plugin) =>
+    specifier ? load<Plugin>(kind, specifier) : Promise.resolve(other)
 
   const events = new EventBus({ clock, logger })
   const log = new EventLog(
@@ -142,7 +131,7 @@ async function assemblePlugins(options: PluginHostOptions, load: Load): Promise<
   let endLog = events.add(log)
   const eventPlugins: EventPlugin[] = [log]
   for (const specifier of options.events ?? []) {
-    const plugin = await load<EventPlugin>('event', specifier, EVENTS_SHAPE)
+    const plugin = await load<EventPlugin>('event', specifier)
     events.add(plugin)
     eventPlugins.push(plugin)
   }
@@ -154,16 +143,11 @@ async function assemblePlugins(options: PluginHostOptions, load: Load): Promise<
     events,
     ...(options.deadlineMs !== undefined && { deadlineMs: options.deadlineMs }),
   }
-  const throttle = await loadOr('throttle', options.throttle, THROTTLE_SHAPE, unlimited)
-  const balancer = await loadOr('balancer', options.balancer, BALANCER_SHAPE, noRedirect)
-  const customizer = await loadOr<UserPropertiesPlugin | null>(
-    'user properties',
-    options.userProperties,
-    USER_PROPERTIES_SHAPE,
-    null,
-  )
+  const throttle = await loadOr('throttle', options.throttle, unlimited)
+  const balancer = await loadOr('balancer', options.balancer, noRedirect)
+  const customizer = await loadOr<UserPropertiesPlugin | null>('user properties', options.userProperties, null)
   const subBrokers = await loadSubBrokers(options.subBrokers ?? [], load, guardOptions)
-  const settingsPlugin = await loadOr<SettingsPlugin | null>('settings', options.settings, SETTINGS_SHAPE, null)
+  const settingsPlugin = await loadOr<SettingsPlugin | null>('settings', options.settings, null)
   const guards = {
     settings: new PluginGuard('settings', guardOptions),
     throttle: new PluginGuard('throttle', guardOptions),
@@ -176,7 +160,7 @@ async function assemblePlugins(options: PluginHostOptions, load: Load): Promise<
     guard: guards.settings,
     logger,
   })
-  const loadAuth = () => load<AuthPlugin>('auth', options.auth, AUTH_SHAPE)
+  const loadAuth = () => load<AuthPlugin>('auth', options.auth)
   const { plugin: authPlugin, trusted } = await chooseAuth(options, guardOptions, loadAuth)
   const auth = new GuardedAuth(authPlugin, { ...guardOptions, trusted })
   await startAuth(auth)
@@ -238,7 +222,7 @@ async function loadSubBrokers(
 ): Promise<Map<string, SubBrokerDispatcher>> {
   const subBrokers = new Map<string, SubBrokerDispatcher>()
   for (const specifier of specifiers) {
-    const plugin = await load<SubBrokerPlugin>('sub-broker', specifier, SUB_BROKER_SHAPE)
+    const plugin = await load<SubBrokerPlugin>('sub-broker', specifier)
     if (subBrokers.has(plugin.name)) {
       const text = `Cannot load sub-broker plugin "${specifier}": another plugin is already named "${plugin.name}"`
       throw new BrokerError('PLUGIN_FAILED', text)

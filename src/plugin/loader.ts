@@ -4,29 +4,30 @@ import { pathToFileURL } from 'node:url'
 import { BrokerError } from '../base/errors.ts'
 import type { PluginContext } from './contract.ts'
 
-/** The names of a plugin's methods. A name that ends with `?` is optional. */
-export type PluginShape = readonly string[]
+/** The functions that each kind of plugin must have. A name that ends in `?` is optional. */
+const SHAPES = {
+  auth: ['authenticate', 'authenticateExtended?', 'mayPublishWill?', 'start?', 'stop?'],
+  settings: ['provide'],
+  event: ['report', 'stop?'],
+  throttle: ['hasResource'],
+  balancer: ['redirect'],
+  'sub-broker': ['start', 'deliver', 'stop?'],
+  'user properties': ['userProperties'],
+}
 
-export const AUTH_SHAPE: PluginShape = ['authenticate', 'authenticateExtended?', 'mayPublishWill?', 'start?', 'stop?']
-export const SETTINGS_SHAPE: PluginShape = ['provide']
-export const EVENTS_SHAPE: PluginShape = ['report', 'stop?']
-export const THROTTLE_SHAPE: PluginShape = ['hasResource']
-export const BALANCER_SHAPE: PluginShape = ['redirect']
-export const SUB_BROKER_SHAPE: PluginShape = ['start', 'deliver', 'stop?']
-export const USER_PROPERTIES_SHAPE: PluginShape = ['userProperties']
+export type PluginKind = keyof typeof SHAPES
 
 /**
  * Loads a plugin module, given as a path relative to `directory` or as a package installed there. Its default export is
  * the plugin, or a factory function that takes a {@link PluginContext}. Throws PLUGIN_FAILED.
  */
 export function loadPlugin<Plugin>(
-  kind: string,
+  kind: PluginKind,
   specifier: string,
-  shape: PluginShape,
   directory: string,
   context: PluginContext,
 ): Promise<Plugin> {
-  return adoptPlugin(kind, specifier, shape, context, async () => {
+  return adoptPlugin(kind, specifier, context, async () => {
     const module = (await import(locate(specifier, directory))) as { default?: unknown }
     // CommonJS modules that were compiled from ES modules hold their default export one level deeper.
     const inner = module.default as { __esModule?: boolean; default?: unknown } | undefined
@@ -36,9 +37,8 @@ export function loadPlugin<Plugin>(
 
 /** Takes the plugin or factory function that `source` returns, and checks the plugin's shape. Throws PLUGIN_FAILED. */
 export async function adoptPlugin<Plugin>(
-  kind: string,
+  kind: PluginKind,
   specifier: string,
-  shape: PluginShape,
   context: PluginContext,
   source: () => unknown,
 ): Promise<Plugin> {
@@ -54,7 +54,7 @@ export async function adoptPlugin<Plugin>(
   if (typeof exported !== 'object' || exported === null) {
     throw fail('its default export must be the plugin or a function that returns it')
   }
-  for (const entry of shape) {
+  for (const entry of SHAPES[kind]) {
     const name = entry.replace('?', '')
     const member = (exported as Record<string, unknown>)[name]
     if (member === undefined && entry.endsWith('?')) continue

@@ -2,7 +2,6 @@ import type { ApiRoute, Schema } from '../../api/index.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { ROLES, servicesOf } from '../../cluster/roles.ts'
 import type { ClusterNode } from '../cluster-node.ts'
-import { nodeClientOf } from './node-client.ts'
 
 const member: Schema = {
   type: 'object',
@@ -21,8 +20,7 @@ const member: Schema = {
 
 /** API routes for members and services. `status` returns the status of this node. */
 export function clusterRoutes(cluster: ClusterNode, status: () => object): ApiRoute[] {
-  const { memberList, registry } = cluster
-  const nodes = nodeClientOf(cluster)
+  const { memberList, registry, nodes } = cluster
   const common = { method: 'GET', role: 'read', tag: 'cluster' } as const
   return [
     {

@@ -1,33 +1,17 @@
 import { ApiPublisher } from '../../admin/messages/publisher.ts'
-import { NodeNames } from '../../admin/node-names.ts'
 import type { ApiRoute } from '../../api/index.ts'
-import { type Clock, systemRandom } from '../../base/clock.ts'
+import { systemRandom } from '../../base/clock.ts'
 import type { NodeId } from '../../base/ids.ts'
-import type { Logger } from '../../base/logging.ts'
 import type { MetricSource } from '../../base/metrics.ts'
-import type { Config } from '../../config/index.ts'
 import { loadDriver } from '../../connectors/drivers.ts'
 import { type ConnectorManager, createConnectors } from '../../connectors/manager/index.ts'
 import { probe } from '../../connectors/probe.ts'
 import { InboxConnectorQueues } from '../../connectors/queue/index.ts'
 import { startRunner } from '../../connectors/runner/index.ts'
-import type { EventBus } from '../../events/index.ts'
-import type { SettingsSource } from '../../tenant/index.ts'
 import type { ClusterNode } from '../cluster-node.ts'
 import { httpEnvironment } from '../http-environment.ts'
-import type { RangeNode } from '../range-node.ts'
-import type { Services } from '../services.ts'
 import { startConnectorAdmin } from './connector-admin.ts'
-
-export interface ConnectorParts {
-  config: Config
-  cluster: ClusterNode
-  ranges: RangeNode
-  services: Services
-  plugins: { settings: SettingsSource; events: EventBus }
-  clock: Clock
-  log: Logger
-}
+import type { NodeParts } from './parts.ts'
 
 export interface NodeConnectors {
   manager: Pick<ConnectorManager, 'start' | 'configured' | 'stop'>
@@ -38,22 +22,15 @@ export interface NodeConnectors {
 }
 
 /** Wires the connectors' queues, runners and manager. No partition runs until the manager is started. */
-export function openConnectors({
-  config,
-  cluster,
-  ranges,
-  services,
-  plugins,
-  clock,
-  log,
-}: ConnectorParts): NodeConnectors {
+export function openConnectors(parts: Omit<NodeParts, 'mqtt'>): NodeConnectors {
+  const { config, cluster, ranges, services, plugins, clock, log } = parts
   const { inbox, dist, router, table, hlc, traffic } = services.parts
   const { settings, events } = plugins
   const { packetBytesMax } = config.mqtt.limits
   const random = systemRandom
   const publisher = new ApiPublisher({ router, settings, traffic, quotas: table.quotas, hlc, clock, packetBytesMax })
   const queues = new InboxConnectorQueues({ inbox, dist, router, hlc, publisher, events, clock, random })
-  const names = new NodeNames(() => cluster.memberList.list().members)
+
   const driverContext = () => ({
     clusterId: ranges.meta.state.cluster?.id ?? '',
     clock,
@@ -74,13 +51,13 @@ export function openConnectors({
     random,
     log,
     nodes: () => withoutDraining(alive, cluster),
-    nodeName: (node) => names.of(node),
+    nodeName: (node) => cluster.names.of(node),
     startRunner: (connector, partition) =>
       startRunner({ ...driverContext(), queues, loadDriver, random }, connector, partition),
     test: async (connector) => probe(await loadDriver(connector.definition.type), { ...driverContext(), connector }),
   })
   manager.follow()
-  const { routes, metrics } = startConnectorAdmin({ control, cluster, roles: config.node.roles, clock, log })
+  const { routes, metrics } = startConnectorAdmin(control, parts)
   const close = async () => {
     metrics.stop()
     await manager.stop()

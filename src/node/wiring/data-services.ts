@@ -1,27 +1,14 @@
 import { toStoredMessage } from '../../admin/messages/proto.ts'
-import { NodeNames } from '../../admin/node-names.ts'
-import type { Clock } from '../../base/clock.ts'
 import { hasMatchingRole } from '../../cluster/roles.ts'
 import { createDistClient, DIST_SERVICE, type DistClient, DistServer, legacyDist } from '../../dist/index.ts'
 import { INBOX_SERVICE, InboxClient, InboxServer, legacyInbox, serveLegacyInbox } from '../../inbox/index.ts'
 import { StoredSubscriptions } from '../../mqtt/index.ts'
-import type { SettingsSource } from '../../tenant/index.ts'
-import type { ClusterNode } from '../cluster-node.ts'
-import type { Services } from '../services.ts'
-
-export interface DataServiceParts {
-  /** The roles of this node, from the `node.roles` setting. */
-  roles: readonly string[]
-  cluster: ClusterNode
-  services: Services
-  settings: SettingsSource
-  clock: Clock
-}
+import type { NodeParts } from './parts.ts'
 
 /** Serves Dist on a node that has a route table or the `dist` role, and returns its client. */
-export function startDist({ roles, cluster, services }: DataServiceParts): DistClient {
-  const members = () => cluster.memberList.list().members
-  const names = new NodeNames(members)
+export function startDist({ config, cluster, services }: NodeParts): DistClient {
+  const { roles } = config.node
+  const { members, names } = cluster
   const idOf = (name: string) =>
     members().find(({ id, state }) => state !== 'left' && names.of(id) === name)?.id ?? name
   const client = createDistClient(cluster.services, legacyDist(cluster.control, idOf))
@@ -40,9 +27,10 @@ export function startDist({ roles, cluster, services }: DataServiceParts): DistC
  * Starts the Inbox (persistent session) service and returns its client. Nodes with the `inbox` role serve it. Nodes
  * with the `mqtt` role serve it too, because they enforce the tenants' quotas.
  */
-export function startInbox({ roles, cluster, services, settings, clock }: DataServiceParts): InboxClient {
+export function startInbox({ config, cluster, services, plugins, clock }: NodeParts): InboxClient {
+  const { roles } = config.node
   const { inbox, routes, table } = services.parts
-  const editor = new StoredSubscriptions({ inbox, routes, settings, quotas: table.quotas })
+  const editor = new StoredSubscriptions({ inbox, routes, settings: plugins.settings, quotas: table.quotas })
   const legacy = legacyInbox(cluster.control, () => server)
   const server: InboxServer = new InboxServer({
     inbox,

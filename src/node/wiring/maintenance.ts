@@ -1,39 +1,14 @@
-import { Drain } from '../../admin/maintenance/drain.ts'
+import { Drain, type DrainOptions } from '../../admin/maintenance/drain.ts'
 import { LogLevels } from '../../admin/maintenance/log-levels.ts'
-import { NodeNames } from '../../admin/node-names.ts'
-import type { NodeId } from '../../base/ids.ts'
-import type { Config } from '../../config/index.ts'
-import type { MqttServer, RedirectRequest } from '../../mqtt/index.ts'
-import { eventLevel, type LeveledLogger } from '../../telemetry/logging.ts'
-import type { ClusterNode } from '../cluster-node.ts'
-import type { Plugins } from '../plugins.ts'
-import type { RangeNode } from '../range-node.ts'
-import { nodeClientOf } from './node-client.ts'
-
-export interface MaintenanceParts {
-  config: Config
-  cluster: ClusterNode
-  ranges: RangeNode
-  /** The MQTT server, or null if this node has no mqtt role. */
-  mqtt: MqttServer | null
-  plugins: Plugins
-  redirectTargetsFor(node: NodeId): Promise<RedirectRequest['to'] | null>
-  log: LeveledLogger
-}
+import { eventLevel } from '../../telemetry/logging.ts'
+import type { NodeParts } from './parts.ts'
 
 /** Wires draining and log level changes for this node. */
-export function createMaintenance({
-  config,
-  cluster,
-  ranges,
-  mqtt,
-  plugins,
-  redirectTargetsFor,
-  log,
-}: MaintenanceParts): { logLevels: LogLevels; drain: Drain } {
-  const nodes = nodeClientOf(cluster)
-  const members = () => cluster.memberList.list().members
-  const names = new NodeNames(members)
+export function createMaintenance(
+  { config, cluster, ranges, mqtt, plugins, log }: NodeParts,
+  redirectTargetsFor: DrainOptions['redirectTargetsFor'],
+): { logLevels: LogLevels; drain: Drain } {
+  const { nodes, names } = cluster
   const logLevels = new LogLevels({
     nodes,
     names,

@@ -8,18 +8,14 @@ import { QuotaAdmin } from '../../admin/tenants/quota-admin.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { maintenanceRoutes } from '../../api/v1/maintenance.ts'
 import type { RangeAdminServices } from '../../api/v1/ranges.ts'
-import type { Clock } from '../../base/clock.ts'
 import { collectNodeStats } from '../../telemetry/node-stats.ts'
-import type { Services } from '../services.ts'
-import { createMaintenance, type MaintenanceParts } from './maintenance.ts'
-import { nodeClientOf } from './node-client.ts'
+import { createMaintenance } from './maintenance.ts'
+import type { NodeParts } from './parts.ts'
 
-export interface NodeServiceParts extends Omit<MaintenanceParts, 'redirectTargetsFor'> {
-  services: Services
+export interface NodeServiceParts extends NodeParts {
   rangeAdmin: RangeAdminServices
   rebalance: Rebalance
   status(): NodeStatus
-  clock: Clock
 }
 
 /** Serves the Node service. Returns the log levels, and the API routes that share their state with the service. */
@@ -28,11 +24,8 @@ export function serveNodeService(parts: NodeServiceParts): { routes: ApiRoute[];
   const { collector, rangeAdmin, names } = parts.rangeAdmin
   const { quotas, settings, events } = plugins
   const { traffic, retain } = services.parts
-  const nodes = nodeClientOf(cluster)
-  const { logLevels, drain } = createMaintenance({
-    ...parts,
-    redirectTargetsFor: (node) => rebalance.redirectTargetsFor(node),
-  })
+  const { nodes } = cluster
+  const { logLevels, drain } = createMaintenance(parts, (node) => rebalance.redirectTargetsFor(node))
   const startedMs = clock.monotonic()
   const server: NodeServerParts = {
     nodes,

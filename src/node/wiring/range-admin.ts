@@ -1,4 +1,3 @@
-import { NodeNames } from '../../admin/node-names.ts'
 import { BalancerAdmin } from '../../admin/ranges/balancer-admin.ts'
 import { Decommissioner } from '../../admin/ranges/decommission.ts'
 import { FeatureGateAdmin } from '../../admin/ranges/feature-gates.ts'
@@ -6,29 +5,15 @@ import { RangeAdmin } from '../../admin/ranges/range-admin.ts'
 import { RangeCollector } from '../../admin/ranges/range-collector.ts'
 import { storesOf } from '../../admin/ranges/stores.ts'
 import type { RangeAdminServices } from '../../api/v1/ranges.ts'
-import type { Clock } from '../../base/clock.ts'
-import type { Logger } from '../../base/logging.ts'
 import { isWanted } from '../../kv/balance/index.ts'
-import type { ClusterNode } from '../cluster-node.ts'
-import type { RangeNode } from '../range-node.ts'
-import { nodeClientOf } from './node-client.ts'
-
-export interface RangeAdminWiringOptions {
-  clock: Clock
-  log: Logger
-  /** Called when this node has been decommissioned. The node then stops permanently. */
-  depart(): void
-}
+import type { NodeParts } from './parts.ts'
 
 /** Wires the admin services for ranges, balancers, decommissioning and feature gates. */
 export function createRangeAdminServices(
-  cluster: ClusterNode,
-  ranges: RangeNode,
-  { clock, log, depart }: RangeAdminWiringOptions,
+  { cluster, ranges, clock, log }: NodeParts,
+  depart: () => void,
 ): RangeAdminServices {
-  const members = () => cluster.memberList.list().members
-  const names = new NodeNames(members)
-  const nodes = nodeClientOf(cluster)
+  const { members, names, nodes } = cluster
   const collector = new RangeCollector({
     nodes,
     members,
@@ -82,8 +67,7 @@ export function createRangeAdminServices(
     held: () => ranges.store.ranges().length,
     leadsMeta: () => ranges.store.led('cluster').length > 0,
   })
-  const isStopped = (store: string) =>
-    cluster.memberList.list().members.some(({ id, stopped }) => id === store && stopped)
+  const isStopped = (store: string) => members().some(({ id, stopped }) => id === store && stopped)
   const stores = () => storesOf(ranges.balanceController.clusterState(null), (store) => names.of(store), isStopped)
   const gates = new FeatureGateAdmin({ meta: ranges.metaRanges, state: () => ranges.meta.state, names })
   return {

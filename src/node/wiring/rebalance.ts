@@ -1,32 +1,17 @@
-import { Rebalance, type RebalanceSettings } from '../../admin/rebalance/rebalance.ts'
-import type { Clock } from '../../base/clock.ts'
+import { Rebalance } from '../../admin/rebalance/rebalance.ts'
 import type { Health } from '../../base/health.ts'
-import type { Logger } from '../../base/logging.ts'
-import type { MqttServer } from '../../mqtt/index.ts'
-import type { ClusterNode } from '../cluster-node.ts'
-import { nodeClientOf } from './node-client.ts'
-
-export interface RebalanceParts {
-  cluster: ClusterNode
-  /** The MQTT server, or null if this node lacks the `mqtt` role and so accepts no clients. */
-  mqtt: MqttServer | null
-  health(): Health
-  settings: RebalanceSettings
-  clock: Clock
-  log: Logger
-}
+import type { NodeParts } from './parts.ts'
 
 /** Starts connection rebalancing on this node. It is triggered by the API, by other nodes, or automatically. */
-export function startRebalance(parts: RebalanceParts): Rebalance {
-  const { cluster, mqtt, health, settings, clock, log } = parts
+export function startRebalance({ config, cluster, mqtt, clock, log }: NodeParts, health: () => Health): Rebalance {
   const rebalance = new Rebalance({
-    nodes: nodeClientOf(cluster),
+    nodes: cluster.nodes,
     redirector: mqtt?.redirector ?? null,
     health,
-    settings,
+    settings: config.mqtt.rebalance,
     clock,
     log,
-    members: () => cluster.memberList.list().members,
+    members: cluster.members,
     connections: () => mqtt?.connections ?? 0,
   })
   rebalance.start()

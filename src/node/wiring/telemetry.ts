@@ -1,27 +1,17 @@
-import type { Clock } from '../../base/clock.ts'
 import type { Health } from '../../base/health.ts'
-import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
-import type { Config } from '../../config/index.ts'
 import { EventLoopDelay } from '../../telemetry/event-loop-delay.ts'
 import { InfluxPush } from '../../telemetry/influx.ts'
 import { MetricReader } from '../../telemetry/metric-reader.ts'
 import { SysPublisher } from '../../telemetry/sys-publisher.ts'
-import type { ClusterNode } from '../cluster-node.ts'
 import { httpEnvironment } from '../http-environment.ts'
-import type { Services } from '../services.ts'
-import { nodeClientOf } from './node-client.ts'
+import type { NodeParts } from './parts.ts'
 
-export interface MetricsParts {
-  config: Config
+export interface MetricsParts extends NodeParts {
   version: string
-  cluster: ClusterNode
-  services: Services
   health(): Health
   /** The metric sources of /metrics. */
   sources: readonly MetricSource[]
-  clock: Clock
-  log: Logger
 }
 
 /** Starts publishing to `$SYS` and InfluxDB. Returns the source of the node-level metrics. */
@@ -31,12 +21,12 @@ export function startMetrics(parts: MetricsParts): MetricSource & { stop(): void
   const sys = new SysPublisher({
     options: config.mqtt.sys,
     version,
-    nodes: nodeClientOf(cluster),
+    nodes: cluster.nodes,
     router,
     hlc,
     clock,
     log,
-    members: () => cluster.memberList.list().members,
+    members: cluster.members,
   })
   sys.start()
   const own = { collect: (sink: MetricSink) => collectNode(sink, version, parts.health()) }

@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { followRecords } from '../../../src/admin/tenants/records.ts'
 import { type SettingList, SettingsAdmin } from '../../../src/admin/tenants/settings-admin.ts'
 import { checkAllowed } from '../../../src/api/auth.ts'
 import type { ApiRequest } from '../../../src/api/index.ts'
@@ -8,7 +9,6 @@ import { silentLogger } from '../../../src/base/logging.ts'
 import { formatSettings } from '../../../src/cli/commands/settings.ts'
 import type { MetaRanges } from '../../../src/kv/controller/bootstrap.ts'
 import type { MetaCommand, MetaQuery } from '../../../src/kv/meta/index.ts'
-import { followRecords } from '../../../src/node/wiring/tenants.ts'
 import { SettingsSource } from '../../../src/tenant/index.ts'
 import { LocalMeta } from '../../kv/meta/harness.ts'
 
