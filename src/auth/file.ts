@@ -13,7 +13,7 @@ import { FilePermissions, type FileSubject } from './file-permissions.ts'
 import { FileRuleSet } from './file-rules.ts'
 import { FileWatch, fingerprint } from './file-watch.ts'
 import { HashPool } from './hash-pool.ts'
-import { type CertificateMapping, NO_CERTIFICATE_MAPPING, readClaim } from './identity.ts'
+import { type CertificateMapping, NO_CERTIFICATE_MAPPING, readClaim, refused } from './identity.ts'
 import { isLineFormat, parseAclFile, parseUsersFile, userKey } from './users-file.ts'
 
 export interface FileAuthOptions {
@@ -323,8 +323,4 @@ async function readText(path: string): Promise<string> {
     const why = code === 'ENOENT' ? 'there is no such file; create it with "flockmq passwd"' : describeFileError(cause)
     throw new BrokerError('CONFIG_INVALID', `Cannot read "${path}": ${why}`, { cause })
   }
-}
-
-function refused(reasonCode: number, reason: string): AuthResult {
-  return { result: 'refused', reasonCode, reason }
 }

@@ -14,11 +14,7 @@ import type {
   SubscribeDecision,
 } from '../plugin/contract.ts'
 import { type GuardOptions, isPromise, type PluginCaller, PluginGuard } from '../plugin/guard.ts'
-import { isTenantName } from './identity.ts'
-
-type Refused = Extract<AuthResult, { result: 'refused' }>
-
-const UNAVAILABLE: Refused = { result: 'refused', reasonCode: 0x88, reason: 'authentication is not available' }
+import { isTenantName, UNAVAILABLE } from './identity.ts'
 
 export interface GuardedAuthOptions extends GuardOptions {
   /** True for a built-in plugin. Its permission checks cannot throw, so they are called without a guard. */

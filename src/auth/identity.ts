@@ -1,6 +1,6 @@
 import { BrokerError } from '../base/errors.ts'
 import { DEFAULT_TENANT, type TenantId } from '../base/ids.ts'
-import type { AuthRequest } from '../plugin/contract.ts'
+import type { AuthRequest, AuthResult } from '../plugin/contract.ts'
 
 /** A field of a certificate's subject (X.509 attribute CN, O or OU). */
 export type CertificateField = 'cn' | 'o' | 'ou' | 'none'
@@ -83,3 +83,10 @@ function readField(
   // missing.
   return typeof value === 'string' && value !== '' ? value : null
 }
+
+export function refused(reasonCode: number, reason: string): Extract<AuthResult, { result: 'refused' }> {
+  return { result: 'refused', reasonCode, reason }
+}
+
+/** The result when the authentication provider fails or does not respond: 0x88, Server unavailable. */
+export const UNAVAILABLE = refused(0x88, 'authentication is not available')

@@ -1,5 +1,7 @@
 /** Reads a connector's definition from a YAML or JSON file, or from standard input. */
+
 import { decodeText, describeFileError, readTextFileSync } from '../base/io/text-file.ts'
+import { isMapping } from '../base/mapping.ts'
 import { type ConfigFile, parseConfigText } from '../config/config-file.ts'
 import { type Environment, expandReferences, UnresolvedReference } from '../config/references.ts'
 import { CommandError, EXIT } from './exit.ts'
@@ -58,10 +60,6 @@ function expand(value: unknown, path: string[], file: ConfigFile, environment: E
   } catch (error) {
     throw error instanceof UnresolvedReference ? invalid(error.message) : error
   }
-}
-
-function isMapping(value: unknown): value is Mapping {
-  return typeof value === 'object' && value !== null && !Array.isArray(value)
 }
 
 async function readStdin(): Promise<string> {

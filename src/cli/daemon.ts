@@ -1,10 +1,9 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { closeSync, openSync } from 'node:fs'
 import { join } from 'node:path'
-import { BrokerError } from '../base/errors.ts'
 import { LOG_FILE, prepareDataDirectory } from '../node/data-dir/data-dir.ts'
 import { dataDirectoryError } from '../node/data-dir/errors.ts'
-import { findHolder } from '../node/data-dir/lock.ts'
+import { findHolder, inUse } from '../node/data-dir/lock.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { type ConfigFlags, loadFlags } from './load-config.ts'
 import type { Failure } from './report-error.ts'
@@ -19,13 +18,7 @@ export async function startDaemon(flags: ConfigFlags): Promise<number> {
   // Check the configuration and the lock first, so that these errors appear on the terminal before anything is spawned.
   const { config } = loadFlags(flags)
   const directory = prepareDataDirectory(config.node.data)
-  const holder = findHolder(directory)
-  if (holder) {
-    throw new BrokerError(
-      'CONFLICT',
-      `Cannot use the data directory "${directory}": it is in use by process ${holder.pid}; stop that process, or choose another directory with --data`,
-    )
-  }
+  if (findHolder(directory)) throw inUse(directory)
   const logFile = join(directory, LOG_FILE)
   const child = spawnDetached(flags, directory, logFile)
   const message = await waitForMessage(child, logFile)

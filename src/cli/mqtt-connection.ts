@@ -82,7 +82,7 @@ export function transportOf({ ca, cert, key, insecure }: AccessFlags, url: URL):
   return { tls, caSetting: '--ca' }
 }
 
-function readFile(file: string): Buffer {
+export function readFile(file: string): Buffer {
   try {
     return readFileSync(file)
   } catch (error) {

@@ -189,16 +189,8 @@ function describeInvalidHost(key: string, text: string): string {
   return 'is not an IP address or a host name; 0.0.0.0 or :: listens on all addresses'
 }
 
-function checkUrls({ plugins, metrics }: Config): string[] {
-  const urls = new Map([['metrics.influx.url', metrics.influx.url]])
-  if (plugins.auth === 'jwt') urls.set('plugins.authJwt.jwks', plugins.authJwt.jwks)
-  if (plugins.auth === 'http') {
-    urls.set('plugins.authHttp.url', plugins.authHttp.url).set('plugins.authHttp.checkUrl', plugins.authHttp.checkUrl)
-  }
-  for (const [name, { type, url }] of Object.entries(plugins.sinks)) {
-    if (type === 'webhook') urls.set(`plugins.sinks.${name}.url`, url)
-  }
-  return [...urls]
+function checkUrls(config: Config): string[] {
+  return [...outgoingUrls(config)]
     .filter(([, url]) => url !== null && !URL.canParse(url))
     .map(([key]) => `${key}: is not a valid URL; check the host and port, and percent-encode / ? # in a password`)
 }
@@ -240,4 +232,17 @@ function checkExposure(config: Config, listeners: [string, ListenerConfig][]): s
     )
   }
   return problems
+}
+
+/** Returns the URLs that the node sends HTTP requests to, by configuration key. An unset URL is null. */
+export function outgoingUrls({ plugins, metrics }: Config): Map<string, string | null> {
+  const urls = new Map([['metrics.influx.url', metrics.influx.url]])
+  if (plugins.auth === 'jwt') urls.set('plugins.authJwt.jwks', plugins.authJwt.jwks)
+  if (plugins.auth === 'http') {
+    urls.set('plugins.authHttp.url', plugins.authHttp.url).set('plugins.authHttp.checkUrl', plugins.authHttp.checkUrl)
+  }
+  for (const [name, { type, url }] of Object.entries(plugins.sinks)) {
+    if (type === 'webhook') urls.set(`plugins.sinks.${name}.url`, url)
+  }
+  return urls
 }

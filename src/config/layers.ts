@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { withoutValue } from '../base/io/yaml-document.ts'
+import { isMapping } from '../base/mapping.ts'
 import {
   entryOptions,
   type GroupOption,
@@ -418,8 +419,4 @@ function textsOf(raw: unknown): string[] {
 
 function isTextual({ type }: ScalarOption): boolean {
   return type === 'string' || type === 'secret' || type === 'list'
-}
-
-function isMapping(value: unknown): value is Record<string, unknown> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value)
 }

@@ -1,8 +1,10 @@
 /** Parses, validates and masks connector definitions. The options of each type are in `<type>/definition.ts`. */
+
 import { unescape as unescapeUrl } from 'node:querystring'
 import { isTenantName } from '../auth/identity.ts'
 import { BrokerError } from '../base/errors.ts'
 import { withoutValue } from '../base/io/yaml-document.ts'
+import { isMapping } from '../base/mapping.ts'
 import {
   entryOptions,
   isSecret,
@@ -279,8 +281,4 @@ function redactValue(spec: OptionSpec, value: unknown): unknown {
 
 function keyOf(path: string, name: string | number): string {
   return path === '' ? String(name) : `${path}.${name}`
-}
-
-export function isMapping(value: unknown): value is Values {
-  return typeof value === 'object' && value !== null && !Array.isArray(value)
 }

@@ -1,5 +1,7 @@
 /** The JSON form in which the Kafka and HTTP connectors send messages and client events. docs/connectors.md describes it. */
+
 import { isUtf8 } from 'node:buffer'
+import { asBuffer } from '../base/binary.ts'
 import { hlcToMs } from '../base/hlc.ts'
 import type { Message, QoS } from '../base/message.ts'
 import { decodeForwarded } from '../mqtt/codec/index.ts'
@@ -76,8 +78,4 @@ function propertiesOf(message: Message): EnvelopeProperties {
   if (correlationData !== undefined) properties.correlationData = asBuffer(correlationData).toString('base64')
   if (message.expirySeconds >= 0) properties.messageExpiryInterval = message.expirySeconds
   return properties
-}
-
-function asBuffer(bytes: Uint8Array): Buffer {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
 }

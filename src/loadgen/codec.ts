@@ -91,10 +91,7 @@ export function writeAck(into: Uint8Array, at: number, type: number, packetId: n
   return at + 4
 }
 
-export interface RingOptions {
-  version: Version
-  qos: Qos
-  retain: boolean
+export interface RingOptions extends Omit<PublishOptions, 'topic' | 'payload'> {
   /**
    * The payload size in bytes. It must be at least `STAMP_BYTES`, to hold the publisher, sequence number and send time.
    */

@@ -4,7 +4,7 @@
  */
 
 import { disconnectPacket } from './codec.ts'
-import { type Context, closeAll, linkOptions, noMessages, sleep } from './context.ts'
+import { type Context, closeAll, forEachBounded, linkOptions, noMessages, sleep } from './context.ts'
 import { clockMicros } from './latency.ts'
 import { Link } from './link.ts'
 import { rssMib } from './proc.ts'
@@ -76,12 +76,8 @@ export async function runIdle(context: Context): Promise<Measured> {
   return { ...window, ...noMessages, extra: memory }
 }
 
-async function openBounded(context: Context, links: readonly Link[]): Promise<void> {
-  let next = 0
-  const worker = async () => {
-    while (next < links.length) await timedOpen(context, links[next++]!)
-  }
-  await Promise.all(Array.from({ length: context.spec.inFlight }, worker))
+function openBounded(context: Context, links: readonly Link[]): Promise<void> {
+  return forEachBounded(links, (link) => timedOpen(context, link), context.spec.inFlight)
 }
 
 async function timedOpen(context: Context, link: Link): Promise<void> {

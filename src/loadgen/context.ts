@@ -72,7 +72,11 @@ function optionsAt({ target, spec, run, linkOverrides }: Context, node: number, 
 }
 
 /** Runs `task` for each item, at most 64 at a time. */
-export async function forEachBounded<T>(items: readonly T[], task: (item: T, index: number) => Promise<void>) {
+export async function forEachBounded<T>(
+  items: readonly T[],
+  task: (item: T, index: number) => Promise<void>,
+  concurrency = connectConcurrency,
+) {
   let next = 0
   const worker = async () => {
     while (next < items.length) {
@@ -80,7 +84,7 @@ export async function forEachBounded<T>(items: readonly T[], task: (item: T, ind
       await task(items[i]!, i)
     }
   }
-  await Promise.all(Array.from({ length: Math.min(connectConcurrency, items.length) }, worker))
+  await Promise.all(Array.from({ length: Math.min(concurrency, items.length) }, worker))
 }
 
 export function openAll(links: readonly Link[]): Promise<void> {

@@ -5,12 +5,14 @@
  * and copied in front of the next chunk. All connections also share one output slab, which is written once per turn and
  * can be reused as soon as the socket has taken it, nearly always within the write call.
  */
+
 import { connect, type Socket, type TcpNetConnectOpts } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { connect as connectTls, createSecureContext, type SecureContext } from 'node:tls'
 import { reasonName, reasonOfReturnCode } from '../mqtt/codec/reason.ts'
 import {
   CONNACK,
+  type ConnectOptions,
   encodeConnect,
   encodeSubscribe,
   pingPacket,
@@ -22,7 +24,6 @@ import {
   writeAck,
 } from './codec.ts'
 import { clockMicros } from './latency.ts'
-import type { Version } from './spec.ts'
 
 const chunkBytes = 256 * 1024
 /**
@@ -41,18 +42,11 @@ const inputView = new DataView(input.buffer, input.byteOffset, input.length)
 let slab = Buffer.allocUnsafeSlow(slabBytes)
 let slabEnd = 0
 
-export interface LinkOptions {
+export interface LinkOptions extends Omit<ConnectOptions, 'clean' | 'will'> {
   host: string
   port: number
-  version: Version
-  clientId: string
   clean?: boolean
-  sessionExpirySeconds?: number
   will?: boolean
-  username?: string
-  password?: Buffer
-  /** Default 0, which turns keep-alive off. */
-  keepAliveSeconds?: number
   /** The source address. Varying it allows more than 28,000 connections on loopback. */
   localAddress?: string
   /** Connect with TLS, without verifying the certificate. Default false. */

@@ -3,15 +3,15 @@
  * The phases are timed separately, and the main result is that of the drain.
  */
 
-import { disconnectPacket, PublishRing } from './codec.ts'
+import { disconnectPacket } from './codec.ts'
 import { type Context, closeAll, forEachBounded, linkOptions, openAll, openPersistent, untilDone } from './context.ts'
 import { planTraffic } from './plan.ts'
 import type { Measured } from './spec.ts'
 import { anomalyCounts } from './steady.ts'
+import { addPublishers, stallMs, storeMessages } from './store-messages.ts'
 import { OrderedTracker } from './tracker.ts'
-import { account, Flow, Publisher, Subscriber } from './traffic.ts'
+import { account, Flow, Subscriber } from './traffic.ts'
 
-const stallMs = 5000
 const sessionExpirySeconds = 600
 
 export async function runPersistentOffline(context: Context): Promise<Measured> {
@@ -24,7 +24,7 @@ export async function runPersistentOffline(context: Context): Promise<Measured> 
     (_, i) =>
       new Subscriber({ ...linkOptions(context, `s${i}`, 'subscriber', i), sessionExpirySeconds }, flow, i, trackers),
   )
-  flow.publishers.push(...plan.publishers.map((topics, i) => createPublisher(context, flow, topics, i)))
+  addPublishers(context, flow, plan.publishers, false)
   await forEachBounded(subscribers, async (subscriber, i) => {
     await openPersistent(context, subscriber, i)
     await subscriber.subscribe(plan.subscribers[i]!, spec.qos)
@@ -33,10 +33,11 @@ export async function runPersistentOffline(context: Context): Promise<Measured> 
   await openAll(flow.publishers)
 
   const stopProgress = meter.progress(context.report)
-  const stored = await store(context, flow)
+  const total = spec.connections * spec.messages
+  const names = { messages: 'messages for offline subscribers', rate: 'storedPerSecond', cpu: 'storeCpuMicros' }
+  const stored = await storeMessages(context, flow, total, names)
   meter.open()
   await forEachBounded(subscribers, (subscriber) => subscriber.open({ clean: false }))
-  const total = spec.connections * spec.messages
   await untilDone(
     () => trackers.reduce((sum, tracker) => sum + tracker.received, 0) >= total,
     () => meter.received,
@@ -48,40 +49,4 @@ export async function runPersistentOffline(context: Context): Promise<Measured> 
   await closeAll(subscribers, disconnectPacket)
   const extra = { ...stored, sessionsResumed: resumed, ...anomalyCounts(flow) }
   return { ...window, ...account(flow.publishers, [trackers]), extra }
-}
-
-function createPublisher(context: Context, flow: Flow, topics: string[], publisher: number): Publisher {
-  const { version, qos, payload, inFlight, onePerSegment, messages } = context.spec
-  const ring = new PublishRing({
-    version,
-    qos,
-    retain: false,
-    payloadBytes: payload,
-    publisher,
-    topics,
-    slotsMin: inFlight,
-  })
-  const how = { ring, qos, inFlight, onePerSegment, copies: null, openLoop: false }
-  const link = linkOptions(context, `p${publisher}`, 'publisher', publisher)
-  return new Publisher(link, flow, { ...how, limit: messages, untilReceived: false })
-}
-
-/** Publishes everything and waits for the acks. */
-async function store(context: Context, flow: Flow): Promise<Record<string, number>> {
-  const { meter, spec } = context
-  const acked = () => flow.publishers.reduce((sum, publisher) => sum + publisher.acked, 0)
-  const total = spec.connections * spec.messages
-  meter.open('storing')
-  flow.running = true
-  for (const publisher of flow.publishers) publisher.pump()
-  if (!(await untilDone(() => acked() >= total, acked, stallMs))) {
-    throw new Error(
-      `The broker acknowledged ${acked()} of ${total} messages for offline subscribers, then nothing for 5 s`,
-    )
-  }
-  flow.running = false
-  const window = meter.close()
-  const cpu =
-    window.brokerCpuPercent === null ? {} : { storeCpuMicros: (window.brokerCpuPercent * window.seconds * 1e4) / total }
-  return { storedPerSecond: total / window.seconds, ...cpu }
 }

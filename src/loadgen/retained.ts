@@ -4,7 +4,7 @@
  * from SUBSCRIBE.
  */
 
-import { disconnectPacket, PUBACK, PUBCOMP, PUBREC, PUBREL, PublishRing } from './codec.ts'
+import { disconnectPacket, PUBACK, PUBCOMP, PUBREC, PUBREL } from './codec.ts'
 import { type Context, closeAll, forEachBounded, linkOptions, openAll, untilDone } from './context.ts'
 import { clockMicros } from './latency.ts'
 import { Link } from './link.ts'
@@ -12,21 +12,23 @@ import type { Meter } from './meter.ts'
 import { topicRoot } from './plan.ts'
 import type { Measured } from './spec.ts'
 import { anomalyCounts } from './steady.ts'
+import { addPublishers, stallMs, storeMessages } from './store-messages.ts'
 import { SharedTracker } from './tracker.ts'
-import { Flow, Publisher } from './traffic.ts'
-
-const stallMs = 5000
+import { Flow } from './traffic.ts'
 
 export async function runRetained(context: Context): Promise<Measured> {
   const { spec, meter, run } = context
   const flow = new Flow(meter, context.signal)
   const root = topicRoot(spec, run)
   const topics = shareTopics(spec.connections, spec.messages, root)
-  flow.publishers.push(...topics.map((own, i) => createPublisher(context, flow, own, i)))
+  addPublishers(context, flow, topics, true)
   await openAll(flow.publishers)
   const stopProgress = meter.progress(context.report)
   context.leftovers.retained.push(...topics)
-  const set = await setAll(context, flow)
+  if (spec.qos === 0)
+    throw new Error('Scenario "retained" needs --qos 1 or 2: only an acknowledgement shows that a message is stored')
+  const names = { messages: 'retained messages', rate: 'setPerSecond', cpu: 'setCpuMicros' }
+  const set = await storeMessages(context, flow, spec.messages, names)
 
   const readers = topics.map((_, i) => new Reader(context, i, topics))
   await openAll(readers)
@@ -101,29 +103,4 @@ function shareTopics(publishers: number, messages: number, root: string): string
   const topics: string[][] = Array.from({ length: publishers }, () => [])
   for (let i = 0; i < messages; i++) topics[i % publishers]!.push(`${root}/${i % 100}/${String(i).padStart(7, '0')}`)
   return topics
-}
-
-function createPublisher(context: Context, flow: Flow, topics: string[], publisher: number): Publisher {
-  const { version, qos, payload, inFlight, onePerSegment } = context.spec
-  const ring = new PublishRing({ version, qos, retain: true, payloadBytes: payload, publisher, topics, slotsMin: 1 })
-  const how = { ring, qos, inFlight, onePerSegment, copies: null, openLoop: false }
-  const link = linkOptions(context, `p${publisher}`, 'publisher', publisher)
-  return new Publisher(link, flow, { ...how, limit: topics.length, untilReceived: false })
-}
-
-async function setAll(context: Context, flow: Flow): Promise<Record<string, number>> {
-  const { meter, spec } = context
-  if (spec.qos === 0)
-    throw new Error('Scenario "retained" needs --qos 1 or 2: only an acknowledgement shows that a message is stored')
-  const acked = () => flow.publishers.reduce((sum, publisher) => sum + publisher.acked, 0)
-  meter.open('storing')
-  flow.running = true
-  for (const publisher of flow.publishers) publisher.pump()
-  if (!(await untilDone(() => acked() >= spec.messages, acked, stallMs))) {
-    throw new Error(`The broker acknowledged ${acked()} of ${spec.messages} retained messages, then nothing for 5 s`)
-  }
-  flow.running = false
-  const { seconds, brokerCpuPercent } = meter.close()
-  const cpu = brokerCpuPercent === null ? {} : { setCpuMicros: (brokerCpuPercent * seconds * 1e4) / spec.messages }
-  return { setPerSecond: spec.messages / seconds, ...cpu }
 }

@@ -8,6 +8,7 @@ import { errorMessage } from '../base/errors.ts'
 import { proxyFor } from '../base/io/http-proxy.ts'
 import { decodeText, describeFileError } from '../base/io/text-file.ts'
 import { silentLogger } from '../base/logging.ts'
+import { outgoingUrls } from '../config/cross-validation.ts'
 import type { Config } from '../config/index.ts'
 import { loadTls } from '../connectors/tls.ts'
 import { EventBus } from '../events/event-bus.ts'
@@ -233,22 +234,10 @@ async function checkSinks({ sinks }: Config['plugins']): Promise<string[]> {
 }
 
 /** Validates the HTTP proxy environment variables that apply to the configured URLs, without making any request. */
-async function checkOutgoingHttp({ plugins, metrics }: Config): Promise<string[]> {
-  const urls = {
-    'metrics.influx.url': metrics.influx.url,
-    'plugins.authJwt.jwks': plugins.auth === 'jwt' ? plugins.authJwt.jwks : null,
-    'plugins.authHttp.url': plugins.auth === 'http' ? plugins.authHttp.url : null,
-    'plugins.authHttp.checkUrl': plugins.auth === 'http' ? plugins.authHttp.checkUrl : null,
-    ...Object.fromEntries(
-      Object.entries(plugins.sinks).map(([name, { type, url }]) => [
-        `plugins.sinks.${name}.url`,
-        type === 'webhook' ? url : null,
-      ]),
-    ),
-  }
+async function checkOutgoingHttp(config: Config): Promise<string[]> {
   const { variables } = httpEnvironment()
   const problems: string[] = []
-  for (const [key, url] of Object.entries(urls)) {
+  for (const [key, url] of outgoingUrls(config)) {
     if (isUrl(url)) problems.push(...(await attempt(key, () => proxyFor(new URL(url!), variables))))
   }
   return problems

@@ -1,4 +1,4 @@
-import { closeSync, existsSync, fsyncSync, openSync, rmSync } from 'node:fs'
+import { existsSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { BrokerError } from '../base/errors.ts'
 import { StateFile } from '../cluster/underlay/shell/state-file.ts'
@@ -84,9 +84,7 @@ function lossRefusal(path: string, alone: readonly string[]): BrokerError {
 }
 
 function writeMarker(mark: string): void {
-  const file = openSync(mark, 'w', 0o600)
-  fsyncSync(file)
-  closeSync(file)
+  writeFileSync(mark, '', { mode: 0o600, flush: true })
 }
 
 /** Opens the configured storage engine. Rejects with a one-line error if its data is not safe to use. */

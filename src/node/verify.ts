@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util'
 import { parseSharedFilter } from '../base/topic.ts'
 import { findRoute, type Receiver, verifyDist } from '../dist/index.ts'
 import { groupInbox, type SubscriptionCheck, verifyInbox } from '../inbox/index.ts'
@@ -44,14 +45,8 @@ function routeCheck(routes: Reader): SubscriptionCheck {
       damage(
         `The routing table entry of this subscription belongs to another session of the client (incarnation ${found.incarnation})`,
       )
-    else if (found.receiver.kind === 'inbox' && !isSame(found.receiver.options, options)) {
+    else if (found.receiver.kind === 'inbox' && !isDeepStrictEqual(found.receiver.options, options)) {
       damage('The stored subscription and its routing table entry have different subscription options')
     }
   }
-}
-
-function isSame(a: object, b: object): boolean {
-  const left = Object.entries(a)
-  const right = new Map(Object.entries(b))
-  return left.length === right.size && left.every(([name, value]) => right.get(name) === value)
 }

@@ -1,21 +1,13 @@
 import { compareUtf16 } from '../../base/top-k.ts'
-import type { ClusterState } from '../../kv/balance/index.ts'
+import type { ClusterState, StoreView } from '../../kv/balance/index.ts'
 
 /** A summary of one node's store, built from gossiped reports. */
-export interface StoreInfo {
+export interface StoreInfo extends Pick<StoreView, 'id' | 'alive' | 'full' | 'draining' | 'decommissioning'> {
   node: string
-  id: string
   /** The node's availability zone (`node.zone`), or null if it has none. */
   zone: string | null
-  alive: boolean
   /** Set if the node is down because it was stopped cleanly, rather than because it failed. */
   stopped?: true
-  /** The disk is almost full, so the store accepts only writes that free space. */
-  full: boolean
-  /** True if the node is handing its range leaderships over to other nodes, while keeping its replicas. */
-  draining: boolean
-  /** The node is giving up all its replicas to leave the cluster permanently. */
-  decommissioning: boolean
   /** Free disk space, or null if not reported. */
   freeBytes: number | null
   /** Total size of the store's ranges, as measured by their leaders. */

@@ -5,7 +5,8 @@ import type { TenantId } from '../../base/ids.ts'
 import type { EventBus } from '../../events/index.ts'
 import type { OpenSessions } from '../../mqtt/index.ts'
 import type { BrokerEvent } from '../../plugin/index.ts'
-import { CLIENTS_MAX, Trace, type TracedEvent, type TraceFilter } from './trace.ts'
+import type { TraceDefinition } from '../../rpc/generated/diagnostics.ts'
+import { CLIENTS_MAX, Trace, type TracedEvent } from './trace.ts'
 
 export interface LocalTracesOptions {
   /** The connected clients of this node, or null if it serves no MQTT clients. */
@@ -14,11 +15,7 @@ export interface LocalTracesOptions {
   clock: Clock
 }
 
-export interface TraceInfo extends TraceFilter {
-  id: string
-  /** When the trace stops recording, in ISO 8601. */
-  until: string
-}
+export type TraceInfo = TraceDefinition
 
 interface Running {
   tenant: TenantId

@@ -1,15 +1,10 @@
 import type { TenantId } from '../../base/ids.ts'
 import { topicMatches } from '../../base/topic.ts'
 import type { BrokerEvent, EventPlugin } from '../../plugin/index.ts'
+import type { TraceDefinition } from '../../rpc/generated/diagnostics.ts'
 
 /** Selects the events to trace. An event must match every field that is not null. */
-export interface TraceFilter {
-  client: string | null
-  /** The trace records only events whose topic matches this filter. */
-  topic: string | null
-  /** Selects clients that have been connected from this address at any time since the trace began. */
-  address: string | null
-}
+export type TraceFilter = Omit<TraceDefinition, 'id' | 'until'>
 
 export interface TracedEvent extends Omit<BrokerEvent, 'tenant'> {
   /**

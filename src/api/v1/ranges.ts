@@ -143,7 +143,7 @@ export function rangeRoutes({
       path: '/balancers/rules/:name',
       summary: 'Set a rule of the range balancers for the whole cluster.',
       body: { type: 'object', required: ['value'], properties: { value: { type: ['string', 'number', 'boolean'] } } },
-      handle: (request) => setRule(balancerAdmin, request),
+      handle: ({ params, body }) => balancerAdmin.set(params.name!, String((body as { value: unknown }).value)),
     },
     {
       ...balancers,
@@ -156,23 +156,8 @@ export function rangeRoutes({
   ]
 }
 
-function pageQuery({ service, after, limit }: ApiRequest['query']) {
-  const most = Number(limit ?? PAGE_MAX)
-  if (!Number.isInteger(most) || most < 1 || most > PAGE_MAX) {
-    throw new BrokerError('INVALID_ARGUMENT', `"limit" is "${limit}" and must be an integer from 1 to ${PAGE_MAX}`)
-  }
-  return { service: service ?? null, id: null, after: after ?? '', limit: most }
-}
-
-function setRule(balancerAdmin: BalancerAdmin, { params, body }: ApiRequest) {
-  const { value } = (body ?? {}) as { value?: unknown }
-  if (typeof value !== 'string' && typeof value !== 'number' && typeof value !== 'boolean') {
-    throw new BrokerError(
-      'INVALID_ARGUMENT',
-      'The body must be JSON with the rule\'s "value", such as {"value":"true"}',
-    )
-  }
-  return balancerAdmin.set(params.name!, String(value))
+function pageQuery({ service, after = '', limit }: ApiRequest['query']) {
+  return { service: service ?? null, id: null, after, limit: Number(limit ?? PAGE_MAX) }
 }
 
 /** Parses a range operation from the request. Nodes may be given by name or id. */

@@ -1,6 +1,5 @@
 import type { Rebalance, RebalanceParameters } from '../../admin/rebalance/rebalance.ts'
-import { BrokerError } from '../../base/errors.ts'
-import type { ApiRequest, ApiRoute } from '../index.ts'
+import type { ApiRoute } from '../index.ts'
 
 const PARAMETERS = {
   spreadPercent: {
@@ -21,7 +20,7 @@ export function rebalanceRoutes(rebalance: Rebalance): ApiRoute[] {
       role: 'read',
       summary: "Show each node's connection count and how many connections a rebalance would move.",
       query: PARAMETERS,
-      handle: ({ query }) => rebalance.info(parseParameters(numbersIn(query))),
+      handle: ({ query }) => rebalance.info(parseParameters(query)),
     },
     {
       ...place,
@@ -41,17 +40,9 @@ export function rebalanceRoutes(rebalance: Rebalance): ApiRoute[] {
   ]
 }
 
-function numbersIn({ spreadPercent, perSecond }: ApiRequest['query']): object {
-  const number = (text: string | undefined) => (text === undefined ? undefined : Number(text))
-  return { spreadPercent: number(spreadPercent), perSecond: number(perSecond) }
-}
-
+/** Reads the parameters from a query or a body that has passed the route's schema. */
 function parseParameters(given: unknown): RebalanceParameters {
   const { spreadPercent, perSecond } = (given ?? {}) as Record<string, unknown>
-  const number = (name: string, value: unknown) => {
-    if (value === undefined || value === null) return null
-    if (typeof value === 'number') return value
-    throw new BrokerError('INVALID_ARGUMENT', `"${name}" must be a number`)
-  }
-  return { spreadPercent: number('spreadPercent', spreadPercent), perSecond: number('perSecond', perSecond) }
+  const number = (value: unknown) => (value === undefined ? null : Number(value))
+  return { spreadPercent: number(spreadPercent), perSecond: number(perSecond) }
 }

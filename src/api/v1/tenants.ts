@@ -1,8 +1,8 @@
 import type { QuotaAdmin } from '../../admin/tenants/quota-admin.ts'
 import type { SettingsAdmin } from '../../admin/tenants/settings-admin.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { TenantId } from '../../base/ids.ts'
 import type { ApiRequest, ApiRoute, Schema } from '../index.ts'
+import { tenantOf } from './sessions.ts'
 
 const OWN = '/tenants/:tenant/settings'
 /**
@@ -95,19 +95,19 @@ export function settingsRoutes(admin: SettingsAdmin): ApiRoute[] {
       ...read,
       path: OWN,
       summary: "List a tenant's effective settings, each with its source and allowed values.",
-      handle: ({ params }) => admin.list(tenantIn(params)),
+      handle: ({ params }) => admin.list(tenantOf(params)),
     },
     {
       ...change,
       path: OWN,
       summary: "Change some of a tenant's settings atomically, for the whole cluster.",
-      handle: (request) => admin.change(tenantIn(request.params), changeIn(request)),
+      handle: (request) => admin.change(tenantOf(request.params), changeIn(request)),
     },
     {
       ...remove,
       path: `${OWN}/:name`,
       summary: "Remove one of a tenant's own settings, so that the default for all tenants applies.",
-      handle: (request) => admin.change(tenantIn(request.params), removalIn(request)),
+      handle: (request) => admin.change(tenantOf(request.params), removalIn(request)),
     },
     {
       ...read,
@@ -139,12 +139,8 @@ export function quotaRoute(admin: QuotaAdmin): ApiRoute {
     tag: 'settings',
     result: QUOTAS,
     summary: "Show a tenant's cluster-wide usage and limit for each quota.",
-    handle: ({ params }) => admin.list(tenantIn(params)),
+    handle: ({ params }) => admin.list(tenantOf(params)),
   }
-}
-
-function tenantIn({ tenant }: ApiRequest['params']): TenantId {
-  return tenant as TenantId
 }
 
 function changeIn(request: ApiRequest) {

@@ -18,11 +18,11 @@ import type {
 } from '../../plugin/contract.ts'
 import { type GuardOptions, PluginGuard, RequestDeclined } from '../../plugin/guard.ts'
 import { ExpiringMap } from '../expiring-map.ts'
+import { UNAVAILABLE } from '../identity.ts'
 import type { AuthHttpOptions } from './options.ts'
 import { readCheck, readConnectResponse } from './response.ts'
 
 const RESPONSE_BYTES_MAX = 256 * 1024
-const UNAVAILABLE: AuthResult = { result: 'refused', reasonCode: 0x88, reason: 'authentication is not available' }
 
 interface CachedDecision {
   allowed: boolean

@@ -1,7 +1,7 @@
 import type { JWTPayload } from 'jose'
 import { DEFAULT_TENANT, type TenantId } from '../../base/ids.ts'
 import type { AuthResult } from '../../plugin/contract.ts'
-import { isTenantName } from '../identity.ts'
+import { isTenantName, refused } from '../identity.ts'
 import { ALL_PERMISSIONS } from '../none.ts'
 import { readGrant } from '../permissions-parser.ts'
 import type { JwtOptions } from './options.ts'
@@ -14,17 +14,17 @@ export function readIdentity(payload: JWTPayload, clientId: string, options: Jwt
   }
   const tenant = options.tenantClaim === null ? DEFAULT_TENANT : text(options.tenantClaim)
   if (tenant === null || !isTenantName(tenant))
-    return refused(`the token has no valid tenant in claim "${options.tenantClaim}"`)
+    return refused(0x87, `the token has no valid tenant in claim "${options.tenantClaim}"`)
   const user = text(options.userClaim)
-  if (user === null) return refused(`the token has no user in claim "${options.userClaim}"`)
+  if (user === null) return refused(0x87, `the token has no user in claim "${options.userClaim}"`)
   if (options.clientIdClaim !== null && text(options.clientIdClaim) !== clientId) {
-    return refused('the token is for another client id')
+    return refused(0x87, 'the token is for another client id')
   }
   const permissions =
     options.permissionsClaim === null
       ? ALL_PERMISSIONS
       : readGrant(claimOf(payload, options.permissionsClaim) ?? {}, { tenant, user, clientId })
-  if (typeof permissions === 'string') return refused(`the permissions in the token ${permissions}`)
+  if (typeof permissions === 'string') return refused(0x87, `the permissions in the token ${permissions}`)
   const attributes: Record<string, string> = {}
   for (const claim of options.attributeClaims) {
     const value = claimOf(payload, claim)
@@ -46,8 +46,4 @@ function claimOf(payload: JWTPayload, name: string): unknown {
     value = (value as Record<string, unknown>)[part]
   }
   return value
-}
-
-function refused(reason: string): AuthResult {
-  return { result: 'refused', reasonCode: 0x87, reason }
 }

@@ -14,6 +14,7 @@ import type {
   ExtendedAuthRequest,
   ExtendedAuthResult,
 } from '../../plugin/contract.ts'
+import { refused } from '../identity.ts'
 import { readIdentity } from './claims.ts'
 import { RemoteKeys } from './jwks.ts'
 import { SigningKeys, signedBy } from './key-revocation.ts'
@@ -104,20 +105,15 @@ export class JwtAuth implements AuthPlugin, MetricSource {
   authenticate(request: AuthRequest): AuthResult | Promise<AuthResult> {
     const { username, password } = request
     const token = this.#options.tokenFrom === 'username' ? username : password && Buffer.from(password).toString()
-    return token ? this.#authenticateToken(token, request) : refused('a token is required')
+    return token ? this.#authenticateToken(token, request) : refused(0x86, 'a token is required')
   }
 
   /** Handles MQTT 5 enhanced authentication. The authentication data is the JWT, so the exchange has a single step. */
   async authenticateExtended(request: ExtendedAuthRequest): Promise<ExtendedAuthResult> {
     const { method, data } = request
-    if (method !== this.#options.method) {
-      return {
-        result: 'refused',
-        reasonCode: 0x8c,
-        reason: `the authentication method must be "${this.#options.method}"`,
-      }
-    }
-    if (data === null) return refused('a token is required as the authentication data')
+    if (method !== this.#options.method)
+      return refused(0x8c, `the authentication method must be "${this.#options.method}"`)
+    if (data === null) return refused(0x86, 'a token is required as the authentication data')
     const result = await this.#authenticateToken(Buffer.from(data).toString(), request)
     return result.result === 'accepted' ? { ...result, data: null } : result
   }
@@ -131,7 +127,9 @@ export class JwtAuth implements AuthPlugin, MetricSource {
   async #authenticateToken(token: string, request: AuthRequest): Promise<AuthResult> {
     const verified = await this.#verify(token)
     const result =
-      typeof verified === 'string' ? refused(verified) : readIdentity(verified.payload, request.clientId, this.#options)
+      typeof verified === 'string'
+        ? refused(0x86, verified)
+        : readIdentity(verified.payload, request.clientId, this.#options)
     if (result.result === 'refused') {
       this.#refused++
       return result
@@ -196,8 +194,4 @@ export class JwtAuth implements AuthPlugin, MetricSource {
     })
     return keys
   }
-}
-
-function refused(reason: string): Extract<AuthResult, { result: 'refused' }> {
-  return { result: 'refused', reasonCode: 0x86, reason }
 }

@@ -38,7 +38,6 @@ export class RemoteKeys implements KeySource {
   /** The earliest time at which the key set may be fetched again. */
   #notBeforeMs = Number.NEGATIVE_INFINITY
   #fetching: Promise<void> | null = null
-  fetchesTotal = 0
   failuresTotal = 0
   #stopped = false
   #cancel: () => void = () => {}
@@ -111,7 +110,6 @@ export class RemoteKeys implements KeySource {
 
   async #fetchNow(): Promise<void> {
     const { clock, logger } = this.#options
-    this.fetchesTotal++
     try {
       this.#keys = new KeySet(JSON.parse(await this.#options.fetch()) as JSONWebKeySet, true)
       this.#fetchedMs = clock.monotonic()

@@ -1,6 +1,7 @@
 /** Declares `flockmq bench`. The load generator is imported only when the command runs. */
-import { Argument, type Command, InvalidArgumentError, Option } from 'commander'
-import { collect, examples, withConfig, withMqttAccess } from '../common-options.ts'
+
+import { Argument, type Command, Option } from 'commander'
+import { collect, examples, integerBetween, withConfig, withMqttAccess } from '../common-options.ts'
 
 const MESSAGES = { qos: 0, payload: 64 }
 const STEADY = { ...MESSAGES, connections: 50, inFlight: 64, rate: 0, warmup: 1, seconds: 10 }
@@ -83,12 +84,4 @@ export function addBench(program: Command, finish: (exitCode: number) => void): 
       const { defaults } = BENCH_SCENARIOS[scenario as keyof typeof BENCH_SCENARIOS]
       finish(await bench(scenario, defaults, flags))
     })
-}
-
-function integerBetween(min: number, max: number): (text: string) => number {
-  return (text) => {
-    const value = Number(text)
-    if (text.trim() !== '' && Number.isInteger(value) && value >= min && value <= max) return value
-    throw new InvalidArgumentError(`It must be an integer from ${min} to ${max}.`)
-  }
 }

@@ -52,14 +52,11 @@ export async function check(path: string, flags: { json?: boolean }): Promise<nu
 }
 
 async function readAll(dataDir: DataDirectory): Promise<Findings> {
-  const { openEngine, storePath } = await import('../../node/engine.ts')
+  const { storePath } = await import('../../node/engine.ts')
   const found: Findings = { ranges: [], records: 0, tenants: new Map(), damage: [], damaged: 0 }
   // A node with `store.engine: memory` has no store directory.
   if (!existsSync(storePath(dataDir.path))) return found
-  const { config } = loadFlags({ data: dataDir.path, set: ['store.engine=auto', 'store.acceptLoss=false'] }, ['store.'])
-  const log = { ...silentLogger, error: (_fields: object, message: string) => printFailure(message) }
-  const context = { log, hostId: dataDir.hostId, dataPath: dataDir.path, version: version() }
-  const engine = await openEngine(config.store, context)
+  const engine = await openOfflineEngine(dataDir)
   try {
     await readStore(engine, found)
   } finally {
@@ -154,4 +151,13 @@ function readable(bytes: Uint8Array | undefined): string {
         : `\\x${byte.toString(16).padStart(2, '0')}`
   }
   return text
+}
+
+/** Opens the database of a stopped node with the engine that wrote it. Engine errors go to standard error. */
+export async function openOfflineEngine(dataDir: DataDirectory): Promise<Engine> {
+  const { openEngine } = await import('../../node/engine.ts')
+  const { config } = loadFlags({ data: dataDir.path, set: ['store.engine=auto', 'store.acceptLoss=false'] }, ['store.'])
+  const log = { ...silentLogger, error: (_fields: object, message: string) => printFailure(message) }
+  const context = { log, hostId: dataDir.hostId, dataPath: dataDir.path, version: version() }
+  return await openEngine(config.store, context)
 }

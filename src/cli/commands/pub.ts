@@ -1,4 +1,3 @@
-import { readFileSync } from 'node:fs'
 import { createInterface } from 'node:readline'
 import { buffer } from 'node:stream/consumers'
 import { showProperties } from '../../admin/messages/dto.ts'
@@ -6,7 +5,7 @@ import type { QoS } from '../../base/message.ts'
 import { type PublishProperties, REASON, reasonName } from '../../mqtt/codec/index.ts'
 import { describeReasonCode, type MqttClient } from '../../mqtt-client/client.ts'
 import { CommandError, EXIT } from '../exit.ts'
-import { type ClientFlags, checkTopic, connectClient, unlessLost } from '../mqtt-connection.ts'
+import { type ClientFlags, checkTopic, connectClient, readFile, unlessLost } from '../mqtt-connection.ts'
 import { publishOverApi, type TenantEndpoint, tenantEndpointOf } from '../pubsub-http.ts'
 
 export interface PubFlags extends ClientFlags {
@@ -106,17 +105,9 @@ function payloadsOf(flags: PubFlags): Payloads {
     )
   }
   if (message !== undefined) return [Buffer.from(message)]
-  if (file !== undefined) return [readPayload(file)]
+  if (file !== undefined) return [readFile(file)]
   if (lines) return linesOfStdin()
   return stdin ? allOfStdin() : [Buffer.alloc(0)]
-}
-
-function readPayload(file: string): Buffer {
-  try {
-    return readFileSync(file)
-  } catch (error) {
-    throw new CommandError(EXIT.usage, `Cannot read "${file}": ${(error as Error).message}`, { cause: error })
-  }
 }
 
 async function* linesOfStdin(): AsyncGenerator<Buffer> {

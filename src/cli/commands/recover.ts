@@ -1,13 +1,10 @@
 import { existsSync } from 'node:fs'
-import { silentLogger } from '../../base/logging.ts'
 import type { Recovery } from '../../kv/store/offline/unsafe-recovery.ts'
 import { isListening, readAddresses } from '../../node/data-dir/address-book.ts'
 import { type DataDirectory, openExistingDataDirectory } from '../../node/data-dir/data-dir.ts'
-import { version } from '../../node/version.ts'
 import { CommandError, EXIT } from '../exit.ts'
-import { loadFlags } from '../load-config.ts'
-import { printFailure } from '../report-error.ts'
 import { formatTable } from '../table.ts'
+import { openOfflineEngine } from './check.ts'
 
 export interface RecoverFlags {
   range?: string[]
@@ -50,7 +47,7 @@ export async function recover(path: string, flags: RecoverFlags): Promise<number
  * @param wanted range ids, or null for all ranges
  */
 async function recoverDataDir(dataDir: DataDirectory, wanted: readonly string[] | null, { yes, force }: RecoverFlags) {
-  const { openEngine, storePath } = await import('../../node/engine.ts')
+  const { storePath } = await import('../../node/engine.ts')
   const { planRecovery, recoveryWrites, votersOf } = await import('../../kv/store/offline/unsafe-recovery.ts')
   if (!existsSync(storePath(dataDir.path))) {
     throw new CommandError(
@@ -58,10 +55,7 @@ async function recoverDataDir(dataDir: DataDirectory, wanted: readonly string[] 
       `"${dataDir.path}" contains no ranges: its node used the memory engine, or never had a replica`,
     )
   }
-  const { config } = loadFlags({ data: dataDir.path, set: ['store.engine=auto', 'store.acceptLoss=false'] }, ['store.'])
-  const log = { ...silentLogger, error: (_fields: object, message: string) => printFailure(message) }
-  const context = { log, hostId: dataDir.hostId, dataPath: dataDir.path, version: version() }
-  const engine = await openEngine(config.store, context)
+  const engine = await openOfflineEngine(dataDir)
   try {
     const known = planRecovery(engine, dataDir.hostId)
     const missing = (wanted ?? []).filter((id) => !known.some(({ range }) => range === id))

@@ -1,9 +1,10 @@
 /** `flockmq cluster`: runs a cluster on this machine, with the logs of all nodes in one terminal. */
+
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { basename, join, relative, resolve } from 'node:path'
-import { type Command, InvalidArgumentError } from 'commander'
-import { collect, examples } from '../common-options.ts'
+import type { Command } from 'commander'
+import { collect, examples, integerBetween } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { loadFlags } from '../load-config.ts'
 import { BASE_PORT_MAX, howToConnect, MQTT_PORT, NODES_MAX, planNodes } from './plan.ts'
@@ -25,11 +26,11 @@ export function addLocalCluster(program: Command, finish: (exitCode: number) => 
   program
     .command('cluster')
     .description('Run a cluster on this machine until Ctrl-C, for development.')
-    .argument('[nodes]', `number of nodes, 1 to ${NODES_MAX}`, integerUpTo(NODES_MAX), 3)
+    .argument('[nodes]', `number of nodes, 1 to ${NODES_MAX}`, integerBetween(1, NODES_MAX), 3)
     .option(
       '--base-port <port>',
       'MQTT port of the first node; all other ports shift by the same amount',
-      integerUpTo(BASE_PORT_MAX),
+      integerBetween(1, BASE_PORT_MAX),
       MQTT_PORT,
     )
     .option('--data <directory>', 'directory that keeps the data between runs (default: a temporary directory)')
@@ -79,12 +80,4 @@ function commandName(): string {
   if (basename(program) === 'flockmq') return process.env.npm_command === 'exec' ? 'npx flockmq' : 'flockmq'
   const path = relative('.', program)
   return path.startsWith('..') || path === basename(path) ? program : path
-}
-
-function integerUpTo(max: number): (text: string) => number {
-  return (text) => {
-    const value = Number(text)
-    if (Number.isInteger(value) && value >= 1 && value <= max) return value
-    throw new InvalidArgumentError(`It must be an integer from 1 to ${max}.`)
-  }
 }

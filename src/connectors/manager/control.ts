@@ -1,6 +1,7 @@
 import { validateTenant } from '../../auth/identity.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
+import { isMapping } from '../../base/mapping.ts'
 import type {
   Backlog,
   Connector,
@@ -10,14 +11,7 @@ import type {
   ConnectorView,
   PartitionStatus,
 } from '../contract.ts'
-import {
-  invalidDefinition,
-  isConnectorName,
-  isMapping,
-  NAME_RULE,
-  parseDefinition,
-  redactDefinition,
-} from '../definition.ts'
+import { invalidDefinition, isConnectorName, NAME_RULE, parseDefinition, redactDefinition } from '../definition.ts'
 import type { ConnectorCatalog } from './catalog.ts'
 import type { ConnectorManager } from './manager.ts'
 import { type ConnectorRecord, keyOf, recordKey } from './records.ts'

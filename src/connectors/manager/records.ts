@@ -4,9 +4,11 @@
  *     connectors           <tenant>/<name>   a connector
  *     connectors-deleted   <id>              a tombstone: a deleted connector, without secrets, whose queues may still exist
  */
+
 import type { NodeId, TenantId } from '../../base/ids.ts'
+import { isMapping } from '../../base/mapping.ts'
 import type { ConnectorDefinition } from '../contract.ts'
-import { isMapping, restoreDefinition } from '../definition.ts'
+import { restoreDefinition } from '../definition.ts'
 
 /** Feature gate: connectors may be stored, and their queues may exist in the session store. */
 export const CONNECTORS_GATE = 'connectors'

@@ -38,17 +38,17 @@ export class ByteReader {
     this.fail(REASON.MALFORMED_PACKET, message)
   }
 
-  byte(field: string): number {
+  u8(field: string): number {
     return this.#has(1, field) ? this.buffer[this.at++]! : 0
   }
 
-  uint16(field: string): number {
+  u16(field: string): number {
     if (!this.#has(2, field)) return 0
     this.at += 2
     return this.buffer.readUInt16BE(this.at - 2)
   }
 
-  uint32(field: string): number {
+  u32(field: string): number {
     if (!this.#has(4, field)) return 0
     this.at += 4
     return this.buffer.readUInt32BE(this.at - 4)
@@ -65,7 +65,7 @@ export class ByteReader {
   }
 
   string(field: string): string {
-    const length = this.uint16(field)
+    const length = this.u16(field)
     if (!this.#has(length, field)) return ''
     const text = decodeUtf8(this.buffer, this.at, this.at + length)
     if (text === null) {
@@ -77,7 +77,7 @@ export class ByteReader {
   }
 
   binary(field: string): Buffer {
-    const length = this.uint16(field)
+    const length = this.u16(field)
     return this.#has(length, field) ? this.take(length) : Buffer.alloc(0)
   }
 
@@ -89,7 +89,7 @@ export class ByteReader {
 
   /** Reads a packet identifier, which must not be 0 [MQTT-2.2.1-3]. */
   packetId(): number {
-    const id = this.uint16('packet identifier')
+    const id = this.u16('packet identifier')
     if (id === 0 && this.failure === 0) this.fail(REASON.PROTOCOL_ERROR, 'packet identifier is 0')
     return id
   }

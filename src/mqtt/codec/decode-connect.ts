@@ -30,7 +30,7 @@ const USER_NAME_FLAG = 0x80
 export function decodeConnect(buffer: Buffer, first: number, body: number, end: number): Connect | DecodeError {
   const reader = new ByteReader(buffer, body, end)
   const name = reader.string('protocol name')
-  const level = reader.byte('protocol level')
+  const level = reader.u8('protocol level')
   if (reader.failure !== 0) return refusalOf(reader)
   if (name !== 'MQTT' && name !== 'MQIsdp') {
     return refusal(REASON.UNSUPPORTED_PROTOCOL_VERSION, `protocol name ${JSON.stringify(name)} is unknown`)
@@ -64,9 +64,9 @@ function answerTo(name: 'MQTT' | 'MQIsdp', level: number): ProtocolVersion {
 }
 
 function readConnect(reader: ByteReader, version: ProtocolVersion, bridge: boolean): Connect {
-  const flags = reader.byte('connect flags')
+  const flags = reader.u8('connect flags')
   checkFlags(reader, flags, version)
-  const keepAliveSeconds = reader.uint16('keep alive')
+  const keepAliveSeconds = reader.u16('keep alive')
   const properties = version === 5 ? readProperties<ConnectProperties>(reader, PACKET.CONNECT) : {}
   checkAuthentication(reader, properties)
   const clientId = reader.string('client identifier')
@@ -136,8 +136,8 @@ function checkAuthentication(reader: ByteReader, properties: ConnectProperties):
 }
 
 export function decodeConnack(reader: ByteReader, version: ProtocolVersion): Connack | DecodeError {
-  const flags = reader.byte('acknowledge flags')
-  const code = reader.byte('reason code')
+  const flags = reader.u8('acknowledge flags')
+  const code = reader.u8('reason code')
   // In MQTT 3.1, the CONNACK flags byte is reserved and is not checked.
   if (version > 3 && flags > 1) reader.malformed('reserved acknowledge flags are set') // [MQTT-3.2.2-1]
   const reasonCode = version === 5 ? code : reasonOfReturnCode(code)

@@ -73,7 +73,7 @@ function readFilter(reader: ByteReader, count: number): string {
 }
 
 function readSubscription(reader: ByteReader, filter: string, version: ProtocolVersion): Subscription {
-  const options = reader.byte('subscription options')
+  const options = reader.u8('subscription options')
   const qos = options & QOS
   const noLocal = version === 5 && (options & NO_LOCAL) !== 0
   const retainHandling = version === 5 ? (options & RETAIN_HANDLING) >> 4 : 0
@@ -96,7 +96,7 @@ function readReasonCodes(reader: ByteReader, type: number, version: ProtocolVers
   const codes: number[] = []
   if (reader.left === 0) reader.malformed('the packet must contain at least one reason code')
   while (reader.left > 0) {
-    const code = reader.byte('reason code')
+    const code = reader.u8('reason code')
     const allowed = version === 5 ? isReasonAllowed(type, code, true) : code <= 2 || code === FAILURE
     if (!allowed) reader.fail(REASON.PROTOCOL_ERROR, `reason code ${reasonName(code)} is not allowed in this packet`)
     codes.push(code)

@@ -189,7 +189,7 @@ function decodeAuth(reader: ByteReader, fromServer: boolean): Auth | DecodeError
 }
 
 function readReason(reader: ByteReader, type: number, fromServer: boolean): number {
-  const code = reader.byte('reason code')
+  const code = reader.u8('reason code')
   if (reader.failure === 0 && !isReasonAllowed(type, code, fromServer)) {
     reader.fail(REASON.PROTOCOL_ERROR, `reason code ${reasonName(code)} is not allowed in this packet`)
   }

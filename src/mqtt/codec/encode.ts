@@ -5,7 +5,9 @@
  *
  * Source: MQTT 5.0 chapter 3; 3.1.1 chapter 3.
  */
+
 import { assert, unreachable } from '../../base/assert.ts'
+import { asBuffer } from '../../base/binary.ts'
 import { ByteWriter } from './byte-writer.ts'
 import type {
   Ack,
@@ -31,10 +33,10 @@ const SERVER_UNAVAILABLE_3 = 3
 /** Encodes a packet into a new buffer. */
 export function encodePacket(packet: Packet, version: ProtocolVersion): Buffer {
   const writer = new ByteWriter()
-  writer.byte(firstByte(packet))
+  writer.u8(firstByte(packet))
   writeBody(writer, packet, version)
-  writer.insertVarint(1, writer.at - 1)
-  return writer.bytes()
+  writer.insertLength(1)
+  return asBuffer(writer.view())
 }
 
 /**
@@ -45,32 +47,14 @@ export function encodePacket(packet: Packet, version: ProtocolVersion): Buffer {
 export function encodeWithin(packet: Packet, version: ProtocolVersion, packetBytesMax: number): Buffer | null {
   const full = encodePacket(packet, version)
   if (full.length <= packetBytesMax) return full
-  if (version < 5 || !mayShrink(packet)) return null
+  // Only the packets that carry reason codes may lose properties.
+  if (version < 5 || !('reasonCode' in packet || 'reasonCodes' in packet)) return null
   const { reasonString: _, ...properties } = packet.properties as Suback['properties']
   const shorter = encodePacket({ ...packet, properties }, version)
   if (shorter.length <= packetBytesMax) return shorter
   const { userProperties: __, ...rest } = properties
   const shortest = encodePacket({ ...packet, properties: rest }, version)
   return shortest.length <= packetBytesMax ? shortest : null
-}
-
-type Shrinkable = Exclude<
-  Packet,
-  { type: 'connect' | 'publish' | 'subscribe' | 'unsubscribe' | 'pingreq' | 'pingresp' }
->
-
-function mayShrink(packet: Packet): packet is Shrinkable {
-  switch (packet.type) {
-    case 'connect':
-    case 'publish':
-    case 'subscribe':
-    case 'unsubscribe':
-    case 'pingreq':
-    case 'pingresp':
-      return false
-    default:
-      return true
-  }
 }
 
 function firstByte(packet: Packet): number {
@@ -101,7 +85,7 @@ function writeBody(writer: ByteWriter, packet: Packet, version: ProtocolVersion)
     case 'pubrec':
     case 'pubrel':
     case 'pubcomp':
-      writer.uint16(packet.packetId)
+      writer.u16(packet.packetId)
       writeReason(writer, packet, version)
       break
     case 'subscribe':
@@ -123,7 +107,7 @@ function writeBody(writer: ByteWriter, packet: Packet, version: ProtocolVersion)
     case 'auth':
       assert(version === 5, 'AUTH exists in MQTT 5.0 only')
       if (packet.reasonCode === REASON.SUCCESS && isEmpty(packet.properties)) break
-      writer.byte(packet.reasonCode)
+      writer.u8(packet.reasonCode)
       writeProperties(writer, PACKET.AUTH, packet.properties)
       break
     default:
@@ -139,7 +123,7 @@ function writeReason(writer: ByteWriter, packet: Ack | Disconnect, version: Prot
   if (version < 5) return
   const empty = isEmpty(packet.properties)
   if (packet.reasonCode === REASON.SUCCESS && empty) return
-  writer.byte(packet.reasonCode)
+  writer.u8(packet.reasonCode)
   if (!empty) writeProperties(writer, packetNumber(packet), packet.properties)
 }
 
@@ -150,14 +134,14 @@ function isEmpty(properties: object): boolean {
 function writeConnect(writer: ByteWriter, packet: Connect): void {
   const { will, username, password } = packet
   writer.string(packet.version === 3 ? 'MQIsdp' : 'MQTT')
-  writer.byte(packet.version | (packet.bridge ? BRIDGE_BIT : 0))
-  writer.byte(
+  writer.u8(packet.version | (packet.bridge ? BRIDGE_BIT : 0))
+  writer.u8(
     (packet.cleanStart ? 0x02 : 0) |
       (will === null ? 0 : 0x04 | (will.qos << 3) | (will.retain ? 0x20 : 0)) |
       (password === null ? 0 : 0x40) |
       (username === null ? 0 : 0x80),
   )
-  writer.uint16(packet.keepAliveSeconds)
+  writer.u16(packet.keepAliveSeconds)
   if (packet.version === 5) writeProperties(writer, PACKET.CONNECT, packet.properties)
   writer.string(packet.clientId)
   if (will !== null) {
@@ -171,38 +155,38 @@ function writeConnect(writer: ByteWriter, packet: Connect): void {
 
 function writeConnack(writer: ByteWriter, packet: Connack, version: ProtocolVersion): void {
   // Session Present must be 0 in a refusal [MQTT-3.2.2-6]. In MQTT 3.1 the flags byte is reserved.
-  writer.byte(packet.sessionPresent && packet.reasonCode === REASON.SUCCESS && version > 3 ? 1 : 0)
-  writer.byte(version === 5 ? packet.reasonCode : (connackReturnCode(packet.reasonCode) ?? SERVER_UNAVAILABLE_3))
+  writer.u8(packet.sessionPresent && packet.reasonCode === REASON.SUCCESS && version > 3 ? 1 : 0)
+  writer.u8(version === 5 ? packet.reasonCode : (connackReturnCode(packet.reasonCode) ?? SERVER_UNAVAILABLE_3))
   if (version === 5) writeProperties(writer, PACKET.CONNACK, packet.properties)
 }
 
 function writePublishBody(writer: ByteWriter, packet: Publish, version: ProtocolVersion): void {
   writer.string(packet.topic)
-  if (packet.qos > 0) writer.uint16(packet.packetId)
+  if (packet.qos > 0) writer.u16(packet.packetId)
   if (version === 5) writeProperties(writer, PACKET.PUBLISH, packet.properties)
   writer.raw(packet.payload)
 }
 
 function writeSubscribe(writer: ByteWriter, packet: Subscribe, version: ProtocolVersion): void {
-  writer.uint16(packet.packetId)
+  writer.u16(packet.packetId)
   if (version === 5) writeProperties(writer, PACKET.SUBSCRIBE, packet.properties)
   for (const { filter, qos, noLocal, retainAsPublished, retainHandling } of packet.subscriptions) {
     writer.string(filter)
     const options = (noLocal ? 4 : 0) | (retainAsPublished ? 8 : 0) | (retainHandling << 4)
-    writer.byte(version === 5 ? qos | options : qos)
+    writer.u8(version === 5 ? qos | options : qos)
   }
 }
 
 function writeUnsubscribe(writer: ByteWriter, packet: Unsubscribe, version: ProtocolVersion): void {
-  writer.uint16(packet.packetId)
+  writer.u16(packet.packetId)
   if (version === 5) writeProperties(writer, PACKET.UNSUBSCRIBE, packet.properties)
   for (const filter of packet.filters) writer.string(filter)
 }
 
 /** Writes the body of a SUBACK or UNSUBACK. In MQTT 3.x, every SUBACK failure is 0x80, and UNSUBACK has no codes. */
 function writeReasonCodes(writer: ByteWriter, packet: Suback | Unsuback, version: ProtocolVersion): void {
-  writer.uint16(packet.packetId)
+  writer.u16(packet.packetId)
   if (version === 5) writeProperties(writer, packetNumber(packet), packet.properties)
   else if (packet.type === 'unsuback') return
-  for (const code of packet.reasonCodes) writer.byte(version < 5 && code >= FAILURE ? FAILURE : code)
+  for (const code of packet.reasonCodes) writer.u8(version < 5 && code >= FAILURE ? FAILURE : code)
 }

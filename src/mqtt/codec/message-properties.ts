@@ -23,7 +23,7 @@ export type ForwardedProperties = Omit<MessageProperties, 'messageExpiryInterval
 export function encodeForwarded(properties: ForwardedProperties): Uint8Array {
   const writer = new ByteWriter()
   writeProperties(writer, PACKET.PUBLISH, properties)
-  const bytes = writer.bytes()
+  const bytes = writer.view()
   const length = readVarint(bytes, 0, bytes.length)
   return length === 0 ? NO_BYTES : bytes.subarray(varintSize(length))
 }

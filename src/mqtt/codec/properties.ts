@@ -20,7 +20,7 @@ export const WILL = 0
  */
 const USER_PROPERTIES_MAX = 16_384
 
-type WireType = 'byte' | 'flag' | 'uint16' | 'uint32' | 'varint' | 'string' | 'binary'
+type WireType = 'u8' | 'flag' | 'u16' | 'u32' | 'varint' | 'string' | 'binary'
 type Rule = 'bit' | 'positive' | 'alias' | 'topic' | null
 
 interface PropertyRow {
@@ -38,29 +38,29 @@ const ACKS = [PUBACK, PUBREC, PUBREL, PUBCOMP, SUBACK, UNSUBACK]
 const P = PROPERTY
 
 const TABLE: readonly PropertyRow[] = [
-  row(P.PAYLOAD_FORMAT_INDICATOR, 'payloadFormatIndicator', 'byte', 'bit', [PUBLISH, WILL]),
-  row(P.MESSAGE_EXPIRY_INTERVAL, 'messageExpiryInterval', 'uint32', null, [PUBLISH, WILL]),
+  row(P.PAYLOAD_FORMAT_INDICATOR, 'payloadFormatIndicator', 'u8', 'bit', [PUBLISH, WILL]),
+  row(P.MESSAGE_EXPIRY_INTERVAL, 'messageExpiryInterval', 'u32', null, [PUBLISH, WILL]),
   row(P.CONTENT_TYPE, 'contentType', 'string', null, [PUBLISH, WILL]),
   row(P.RESPONSE_TOPIC, 'responseTopic', 'string', 'topic', [PUBLISH, WILL]),
   row(P.CORRELATION_DATA, 'correlationData', 'binary', null, [PUBLISH, WILL]),
   row(P.SUBSCRIPTION_IDENTIFIER, 'subscriptionIdentifier', 'varint', 'positive', [PUBLISH, SUBSCRIBE]),
-  row(P.SESSION_EXPIRY_INTERVAL, 'sessionExpiryInterval', 'uint32', null, [CONNECT, CONNACK, DISCONNECT]),
+  row(P.SESSION_EXPIRY_INTERVAL, 'sessionExpiryInterval', 'u32', null, [CONNECT, CONNACK, DISCONNECT]),
   row(P.ASSIGNED_CLIENT_IDENTIFIER, 'assignedClientIdentifier', 'string', null, [CONNACK]),
-  row(P.SERVER_KEEP_ALIVE, 'serverKeepAlive', 'uint16', null, [CONNACK]),
+  row(P.SERVER_KEEP_ALIVE, 'serverKeepAlive', 'u16', null, [CONNACK]),
   row(P.AUTHENTICATION_METHOD, 'authenticationMethod', 'string', null, [CONNECT, CONNACK, AUTH]),
   row(P.AUTHENTICATION_DATA, 'authenticationData', 'binary', null, [CONNECT, CONNACK, AUTH]),
   row(P.REQUEST_PROBLEM_INFORMATION, 'requestProblemInformation', 'flag', 'bit', [CONNECT]),
-  row(P.WILL_DELAY_INTERVAL, 'willDelayInterval', 'uint32', null, [WILL]),
+  row(P.WILL_DELAY_INTERVAL, 'willDelayInterval', 'u32', null, [WILL]),
   row(P.REQUEST_RESPONSE_INFORMATION, 'requestResponseInformation', 'flag', 'bit', [CONNECT]),
   row(P.RESPONSE_INFORMATION, 'responseInformation', 'string', null, [CONNACK]),
   row(P.SERVER_REFERENCE, 'serverReference', 'string', null, [CONNACK, DISCONNECT]),
   row(P.REASON_STRING, 'reasonString', 'string', null, [CONNACK, ...ACKS, DISCONNECT, AUTH]),
-  row(P.RECEIVE_MAXIMUM, 'receiveMaximum', 'uint16', 'positive', [CONNECT, CONNACK]),
-  row(P.TOPIC_ALIAS_MAXIMUM, 'topicAliasMaximum', 'uint16', null, [CONNECT, CONNACK]),
-  row(P.TOPIC_ALIAS, 'topicAlias', 'uint16', 'alias', [PUBLISH]),
-  row(P.MAXIMUM_QOS, 'maximumQoS', 'byte', 'bit', [CONNACK]),
+  row(P.RECEIVE_MAXIMUM, 'receiveMaximum', 'u16', 'positive', [CONNECT, CONNACK]),
+  row(P.TOPIC_ALIAS_MAXIMUM, 'topicAliasMaximum', 'u16', null, [CONNECT, CONNACK]),
+  row(P.TOPIC_ALIAS, 'topicAlias', 'u16', 'alias', [PUBLISH]),
+  row(P.MAXIMUM_QOS, 'maximumQoS', 'u8', 'bit', [CONNACK]),
   row(P.RETAIN_AVAILABLE, 'retainAvailable', 'flag', 'bit', [CONNACK]),
-  row(P.MAXIMUM_PACKET_SIZE, 'maximumPacketSize', 'uint32', 'positive', [CONNECT, CONNACK]),
+  row(P.MAXIMUM_PACKET_SIZE, 'maximumPacketSize', 'u32', 'positive', [CONNECT, CONNACK]),
   row(P.WILDCARD_SUBSCRIPTION_AVAILABLE, 'wildcardSubscriptionAvailable', 'flag', 'bit', [CONNACK]),
   row(P.SUBSCRIPTION_IDENTIFIERS_AVAILABLE, 'subscriptionIdentifiersAvailable', 'flag', 'bit', [CONNACK]),
   row(P.SHARED_SUBSCRIPTION_AVAILABLE, 'sharedSubscriptionAvailable', 'flag', 'bit', [CONNACK]),
@@ -97,7 +97,7 @@ export function readPropertyList<T extends object>(reader: ByteReader, packetTyp
 }
 
 function readProperty(reader: ByteReader, packetType: number, bag: Bag): void {
-  const id = reader.byte('property identifier')
+  const id = reader.u8('property identifier')
   if (id === PROPERTY.USER_PROPERTY) {
     const list = (bag.userProperties ??= []) as [string, string][]
     if (list.length >= USER_PROPERTIES_MAX && packetType !== PACKET.PUBLISH) {
@@ -130,7 +130,7 @@ function readValue(reader: ByteReader, { wire, name, rule }: PropertyRow): unkno
     return text
   }
   if (wire === 'binary') return reader.binary(name)
-  const value = wire === 'flag' ? reader.byte(name) : reader[wire](name)
+  const value = wire === 'flag' ? reader.u8(name) : reader[wire](name)
   if (reader.failure !== 0) return value
   if (rule === 'bit' && value > 1) reader.fail(REASON.PROTOCOL_ERROR, `${name} is ${value}, but must be 0 or 1`)
   if (rule === 'positive' && value === 0) reader.fail(REASON.PROTOCOL_ERROR, `${name} is 0`)
@@ -141,7 +141,7 @@ function readValue(reader: ByteReader, { wire, name, rule }: PropertyRow): unkno
 /** Writes the property length and the properties, in the order of the table, user properties last. */
 export function writeProperties(writer: ByteWriter, packetType: number, properties: object): void {
   const bag = properties as Bag
-  const start = writer.at
+  const start = writer.length
   for (const entry of TABLE) {
     if ((entry.packets & (1 << packetType)) === 0) continue
     if (entry.id === PROPERTY.SUBSCRIPTION_IDENTIFIER && packetType === PACKET.PUBLISH) {
@@ -149,16 +149,16 @@ export function writeProperties(writer: ByteWriter, packetType: number, properti
     } else if (bag[entry.name] !== undefined) writeProperty(writer, entry, bag[entry.name])
   }
   for (const [name, value] of (bag.userProperties ?? []) as [string, string][]) {
-    writer.byte(PROPERTY.USER_PROPERTY)
+    writer.u8(PROPERTY.USER_PROPERTY)
     writer.string(name)
     writer.string(value)
   }
-  writer.insertVarint(start, writer.at - start)
+  writer.insertLength(start)
 }
 
 function writeProperty(writer: ByteWriter, { id, wire }: PropertyRow, value: unknown): void {
-  writer.byte(id)
-  if (wire === 'flag') writer.byte(value === true ? 1 : 0)
+  writer.u8(id)
+  if (wire === 'flag') writer.u8(value === true ? 1 : 0)
   else if (wire === 'string') writer.string(value as string)
   else if (wire === 'binary') writer.binary(value as Uint8Array)
   else writer[wire](value as number)

@@ -1,6 +1,7 @@
 import { createPrivateKey, type KeyObject, randomBytes } from 'node:crypto'
-import { readFile, stat } from 'node:fs/promises'
+import { readFile } from 'node:fs/promises'
 import { createSecureContext, type PeerCertificate } from 'node:tls'
+import { fingerprint } from '../../auth/file-watch.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { CertificateInfo, TlsOptions } from './contract.ts'
 import { earliestExpiryMs, type PemCertificate, parseCertificates, withTrustAnchors } from './pem.ts'
@@ -77,15 +78,7 @@ export async function loadCredentials(endpoint: string, tls: PemFiles): Promise<
  */
 export async function stampOf(tls: PemFiles): Promise<string> {
   const paths = [tls.cert, tls.key, tls.ca].filter((path) => path !== null)
-  const stamps = await Promise.all(
-    paths.map((path) =>
-      stat(path).then(
-        (file) => `${file.mtimeMs}:${file.ctimeMs}:${file.size}:${file.ino}`,
-        () => 'unreadable',
-      ),
-    ),
-  )
-  return stamps.join(' ')
+  return (await Promise.all(paths.map(fingerprint))).join(' ')
 }
 
 async function readPem(endpoint: string, option: string, path: string | null): Promise<Buffer> {

@@ -156,11 +156,8 @@ function formatIPv6(bytes: Buffer): string {
   const text = groups.join(':')
   const mapped = text.startsWith('0:0:0:0:0:ffff:')
   if (mapped) return bytes.subarray(12).join('.')
-  const run = [...text.matchAll(/(?<![^:])0(?::0)+(?![^:])/g)].sort((a, b) => b[0].length - a[0].length)[0]
-  if (run === undefined) return text
-  const head = text.slice(0, run.index).replace(/:$/, '')
-  const tail = text.slice(run.index + run[0].length).replace(/^:/, '')
-  return `${head}::${tail}`
+  // The URL serializer compresses the longest run of zero groups, as RFC 5952 requires.
+  return new URL(`http://[${text}]`).hostname.slice(1, -1)
 }
 
 /**

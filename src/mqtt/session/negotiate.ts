@@ -27,11 +27,6 @@ export interface Agreement {
   clientPacketBytesMax: number
   topicAliasMax: number
   clientTopicAliasMax: number
-  /**
-   * The client's Request Problem Information flag: if true, any packet may carry a reason string and user properties
-   * [MQTT-3.1.2-29].
-   */
-  problemInformation: boolean
   responseInformation: boolean
 }
 
@@ -71,7 +66,7 @@ export function negotiate(connect: Connect, settings: TenantSettings, node: Node
       clientPacketBytesMax: properties.maximumPacketSize ?? PACKET_BYTES_CEILING,
       topicAliasMax: five ? settings.topicAliasMax : 0,
       clientTopicAliasMax: five ? Math.min(properties.topicAliasMaximum ?? 0, settings.topicAliasMax) : 0,
-      problemInformation: properties.requestProblemInformation ?? true,
+
       responseInformation: properties.requestResponseInformation ?? false,
     },
   }

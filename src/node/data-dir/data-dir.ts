@@ -1,17 +1,14 @@
 import { randomUUID } from 'node:crypto'
 import {
-  closeSync,
   existsSync,
-  fsyncSync,
   lchownSync,
   lstatSync,
   mkdirSync,
-  openSync,
   readdirSync,
   readFileSync,
   renameSync,
   statSync,
-  writeSync,
+  writeFileSync,
 } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { BrokerError } from '../../base/errors.ts'
@@ -156,13 +153,7 @@ function writeFormat(path: string): NodeId {
   const content = { format: FORMAT, hostId, createdAt: new Date().toISOString() }
   const file = join(path, FORMAT_FILE)
   try {
-    const handle = openSync(`${file}.new`, 'w', 0o600)
-    try {
-      writeSync(handle, `${JSON.stringify(content, null, 2)}\n`)
-      fsyncSync(handle)
-    } finally {
-      closeSync(handle)
-    }
+    writeFileSync(`${file}.new`, `${JSON.stringify(content, null, 2)}\n`, { mode: 0o600, flush: true })
     renameSync(`${file}.new`, file)
     syncDirectory(path)
   } catch (error) {

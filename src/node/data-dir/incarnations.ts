@@ -1,4 +1,4 @@
-import { closeSync, fsyncSync, openSync, readFileSync, renameSync, writeSync } from 'node:fs'
+import { readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { BrokerError } from '../../base/errors.ts'
 import { syncDirectory } from '../../base/io/sync-directory.ts'
@@ -20,13 +20,7 @@ export class StoredIncarnations {
   next(): number {
     const next = this.#read() + 1
     try {
-      const handle = openSync(`${this.#file}.new`, 'w', 0o600)
-      try {
-        writeSync(handle, `${next}\n`)
-        fsyncSync(handle)
-      } finally {
-        closeSync(handle)
-      }
+      writeFileSync(`${this.#file}.new`, `${next}\n`, { mode: 0o600, flush: true })
       renameSync(`${this.#file}.new`, this.#file)
       syncDirectory(dirname(this.#file))
     } catch (error) {

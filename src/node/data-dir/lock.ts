@@ -10,7 +10,6 @@ import {
   statSync,
   unlinkSync,
   writeFileSync,
-  writeSync,
 } from 'node:fs'
 import { join } from 'node:path'
 import { BrokerError } from '../../base/errors.ts'
@@ -172,7 +171,7 @@ function isEngineLocked(directory: string): boolean {
   return ENGINE_LOCK_FILES.some((file) => isLocked(join(directory, file), 'exclusive'))
 }
 
-function inUse(directory: string): BrokerError {
+export function inUse(directory: string): BrokerError {
   const holder = readFile(directory, LOCK_FILE)
   const who =
     holder !== null && isAlive(holder)
@@ -193,10 +192,7 @@ function replaceStale(directory: string, own: LockHolder): void {
   if (!createExclusive(directory, TAKEOVER_FILE, own)) {
     const other = readFile(directory, TAKEOVER_FILE)
     if (other && !isAlive(other)) unlinkSync(join(directory, TAKEOVER_FILE))
-    throw new BrokerError(
-      'CONFLICT',
-      `Cannot use the data directory "${directory}": another flockmq is starting on it; try again`,
-    )
+    throw startInProgress(directory)
   }
   try {
     refuseIfHeld(directory, own)
@@ -214,22 +210,12 @@ function refuseIfHeld(directory: string, own: LockHolder): void {
   if (holder?.namespace !== undefined && own.namespace !== undefined) return
   if (holder && isAlive(holder)) throw inUse(directory)
   const age = holder === null ? ageMs(join(directory, LOCK_FILE)) : Number.POSITIVE_INFINITY
-  if (age < YOUNG_MS) {
-    throw new BrokerError(
-      'CONFLICT',
-      `Cannot use the data directory "${directory}": another flockmq is starting on it; try again`,
-    )
-  }
+  if (age < YOUNG_MS) throw startInProgress(directory)
 }
 
 function createExclusive(directory: string, name: string, holder: LockHolder): boolean {
   try {
-    const handle = openSync(join(directory, name), 'wx', 0o644)
-    try {
-      writeSync(handle, format(holder))
-    } finally {
-      closeSync(handle)
-    }
+    writeFileSync(join(directory, name), format(holder), { flag: 'wx', mode: 0o644 })
     return true
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'EEXIST') return false
@@ -262,4 +248,9 @@ function ageMs(file: string): number {
   } catch {
     return Number.POSITIVE_INFINITY
   }
+}
+
+function startInProgress(directory: string): BrokerError {
+  const reason = 'another flockmq is starting on it; try again'
+  return new BrokerError('CONFLICT', `Cannot use the data directory "${directory}": ${reason}`)
 }

@@ -1,5 +1,6 @@
 import { homedir, hostname } from 'node:os'
 import { BrokerError } from '../../base/errors.ts'
+import { isMapping } from '../../base/mapping.ts'
 import { type LoadedConfig, loadConfig } from '../../config/index.ts'
 import { memoryBytes } from '../memory-limits.ts'
 import type { BrokerConfig } from './types.ts'
@@ -16,7 +17,7 @@ const PLUGIN_LISTS = ['events', 'subBrokers']
 
 /** Validates the argument of `startBroker` and fills in the defaults. Throws CONFIG_INVALID with a line per problem. */
 export function loadEmbeddedConfig(given: BrokerConfig): EmbeddedConfig {
-  if (!isObject(given)) {
+  if (!isMapping(given as unknown)) {
     const example = '{ mqtt: { listeners: { tcp: { port: 1883 } } } }'
     throw new BrokerError('CONFIG_INVALID', `The configuration must be an object, such as ${example}`)
   }
@@ -62,9 +63,9 @@ function defaultsFor(given: BrokerConfig, isTemporary: boolean): BrokerConfig {
  * it came from a configuration file.
  */
 function withPluginNames(section: unknown, objects: Map<string, unknown>): unknown {
-  if (!isObject(section)) return section
+  if (!isMapping(section)) return section
   const nameOf = (name: string, plugin: unknown) => {
-    if (!isObject(plugin) && typeof plugin !== 'function') return plugin
+    if (!isMapping(plugin) && typeof plugin !== 'function') return plugin
     objects.set(name, plugin)
     return name
   }
@@ -75,8 +76,4 @@ function withPluginNames(section: unknown, objects: Map<string, unknown>): unkno
     named[key] = [section[key]].flat().map((plugin, index) => nameOf(`plugins.${key}[${index}]`, plugin))
   }
   return named
-}
-
-function isObject(value: unknown): value is Record<string, unknown> & BrokerConfig {
-  return typeof value === 'object' && value !== null && !Array.isArray(value)
 }

@@ -4,6 +4,7 @@ import { isTenantName } from '../../auth/index.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { DEFAULT_TENANT, type TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
+import { isMapping } from '../../base/mapping.ts'
 import type { Message } from '../../base/message.ts'
 import { isShared, isValidTopicFilter } from '../../base/topic.ts'
 import { decodeForwarded } from '../../mqtt/codec/index.ts'
@@ -44,7 +45,7 @@ const PUBLISH_RULES: OptionRules = {
   responseTopic: [isText, 'a string'],
   correlationData: [ArrayBuffer.isView, 'a Uint8Array'],
   userProperties: [
-    (value) => isObject(value) && Object.values(value).flat().every(isText),
+    (value) => isMapping(value) && Object.values(value).flat().every(isText),
     'an object of strings or lists of strings',
   ],
 }
@@ -185,7 +186,7 @@ function copyOf({ buffer, byteOffset, byteLength }: ArrayBufferView): Buffer {
 }
 
 function checkOptions(action: string, options: unknown, rules: OptionRules): void {
-  if (!isObject(options)) throw invalid(action, 'the options must be an object')
+  if (!isMapping(options)) throw invalid(action, 'the options must be an object')
   for (const [name, value] of Object.entries(options)) {
     if (!Object.hasOwn(rules, name)) {
       throw invalid(action, `unknown option ${quote(name)}; the options are ${Object.keys(rules).join(', ')}`)
@@ -193,10 +194,6 @@ function checkOptions(action: string, options: unknown, rules: OptionRules): voi
     const [isValid, expected] = rules[name]!
     if (value !== undefined && !isValid(value)) throw invalid(action, `"${name}" must be ${expected}`)
   }
-}
-
-function isObject(value: unknown): value is object {
-  return typeof value === 'object' && value !== null && !Array.isArray(value)
 }
 
 function invalid(action: string, why: string): BrokerError {

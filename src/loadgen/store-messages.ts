@@ -1,0 +1,39 @@
+/** The first phase of the scenarios that measure stored messages: publish them all and wait for the acknowledgements. */
+import { PublishRing } from './codec.ts'
+import { type Context, linkOptions, untilDone } from './context.ts'
+import { type Flow, Publisher } from './traffic.ts'
+
+/** How long the broker may make no progress before a scenario stops waiting for it. */
+export const stallMs = 5000
+
+/** Adds one publisher for each list of topics. A retained message is sent once per topic, others `spec.messages` times. */
+export function addPublishers(context: Context, flow: Flow, topicLists: readonly string[][], retain: boolean): void {
+  const { version, qos, payload, inFlight, onePerSegment, messages } = context.spec
+  const slotsMin = retain ? 1 : inFlight
+  for (const [publisher, topics] of topicLists.entries()) {
+    const ring = new PublishRing({ version, qos, retain, payloadBytes: payload, publisher, topics, slotsMin })
+    const how = { ring, qos, inFlight, onePerSegment, copies: null, openLoop: false, untilReceived: false }
+    const link = linkOptions(context, `p${publisher}`, 'publisher', publisher)
+    flow.publishers.push(new Publisher(link, flow, { ...how, limit: retain ? topics.length : messages }))
+  }
+}
+
+/** Publishes until `total` messages are acknowledged. Returns their rate and CPU cost under the given result names. */
+export async function storeMessages(
+  { meter }: Context,
+  flow: Flow,
+  total: number,
+  names: { messages: string; rate: string; cpu: string },
+): Promise<Record<string, number>> {
+  const acked = () => flow.publishers.reduce((sum, publisher) => sum + publisher.acked, 0)
+  meter.open('storing')
+  flow.running = true
+  for (const publisher of flow.publishers) publisher.pump()
+  if (!(await untilDone(() => acked() >= total, acked, stallMs))) {
+    throw new Error(`The broker acknowledged ${acked()} of ${total} ${names.messages}, then nothing for 5 s`)
+  }
+  flow.running = false
+  const { seconds, brokerCpuPercent } = meter.close()
+  const cpu = brokerCpuPercent === null ? {} : { [names.cpu]: (brokerCpuPercent * seconds * 1e4) / total }
+  return { [names.rate]: total / seconds, ...cpu }
+}
