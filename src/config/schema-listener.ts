@@ -42,6 +42,7 @@ export const LISTENER_OPTIONS = {
   },
   connectionsMax: {
     type: 'integer',
+    reload: 'always',
     default: null,
     absent: 'only mqtt.limits.connectionsMax applies',
     min: 1,
@@ -66,6 +67,7 @@ export const LISTENER_OPTIONS = {
     options: {
       cert: {
         type: 'string',
+        reload: 'if-set',
         path: true,
         default: null,
         absent: 'required for tls and wss',
@@ -73,6 +75,7 @@ export const LISTENER_OPTIONS = {
       },
       key: {
         type: 'string',
+        reload: 'if-set',
         path: true,
         default: null,
         absent: 'required for tls and wss',
@@ -80,6 +83,7 @@ export const LISTENER_OPTIONS = {
       },
       ca: {
         type: 'string',
+        reload: 'if-set',
         path: true,
         default: null,
         absent: "the system's CA certificates",

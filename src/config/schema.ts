@@ -117,7 +117,7 @@ export const SCHEMA = {
       'Authentication, event sinks and plugin modules. A module is a package name, or a path (./my.js) relative to the working directory.',
     options: PLUGIN_OPTIONS,
   },
-  connectors: CONNECTORS_OPTION,
+  connectors: { ...CONNECTORS_OPTION, reload: 'always' },
   dist: { type: 'group', sentence: 'Replication of subscriptions.', options: RANGE_OPTIONS },
   inbox: { type: 'group', sentence: 'Replication of persistent sessions and their queues.', options: RANGE_OPTIONS },
   retain: { type: 'group', sentence: 'Replication of retained messages.', options: RANGE_OPTIONS },

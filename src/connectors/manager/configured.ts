@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util'
 import { errorMessage, isTemporary } from '../../base/errors.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
@@ -12,15 +13,15 @@ interface Declaration {
 
 /**
  * Copies the connectors in this node's configuration file to the cluster's storage. It never deletes a connector. Each
- * is written once per node start, so nodes with different files do not keep overwriting each other. The node that
- * started last wins.
+ * is written once per node start, and once per reload that changes it, so nodes with different files do not keep
+ * overwriting each other. The node that wrote last wins.
  */
 export class ConfiguredConnectors {
   readonly #catalog: ConnectorCatalog
   readonly #self: NodeId
   readonly #log: Logger
-  readonly #declarations = new Map<string, Declaration>()
-  readonly #outcomes = new Map<string, 'stored' | 'refused'>()
+  #declarations = new Map<string, Declaration>()
+  readonly #outcomes = new WeakMap<Declaration, 'stored' | 'refused'>()
 
   constructor(
     definitions: Readonly<Record<string, ConnectorDefinition>>,
@@ -31,9 +32,33 @@ export class ConfiguredConnectors {
     this.#catalog = catalog
     this.#self = self
     this.#log = log
+    this.replace(definitions)
+  }
+
+  /** Replaces the definitions. Only the new and changed ones are written to the cluster again. */
+  replace(definitions: Readonly<Record<string, ConnectorDefinition>>): void {
+    const before = this.#declarations
+    this.#declarations = new Map()
     for (const [name, definition] of Object.entries(definitions)) {
-      this.#declarations.set(keyOf({ name, definition }), { name, definition })
+      const key = keyOf({ name, definition })
+      const known = before.get(key)
+      this.#declarations.set(key, isDeepStrictEqual(known?.definition, definition) ? known! : { name, definition })
     }
+  }
+
+  /** Returns one line for each new or changed definition that cannot replace the stored connector of its name. */
+  conflicts(definitions: Readonly<Record<string, ConnectorDefinition>>): string[] {
+    return Object.entries(definitions).flatMap(([name, definition]) => {
+      const key = keyOf({ name, definition })
+      const stored = this.#catalog.records.get(key)
+      if (stored === undefined || isDeepStrictEqual(this.#declarations.get(key)?.definition, definition)) return []
+      try {
+        this.#catalog.redefined(stored, definition)
+        return []
+      } catch (error) {
+        return [`connectors.${name}: ${errorMessage(error)}`]
+      }
+    })
   }
 
   /**
@@ -44,14 +69,14 @@ export class ConfiguredConnectors {
     const { records } = this.#catalog
     // Also include connectors that were saved earlier but whose record has disappeared. That happens when this node
     // abandons a cluster that it founded, in order to join an older one.
-    const unstored = [...this.#declarations.keys()].filter((key) => {
-      const outcome = this.#outcomes.get(key)
+    const unstored = [...this.#declarations].filter(([key, declaration]) => {
+      const outcome = this.#outcomes.get(declaration)
       return outcome === undefined || (outcome === 'stored' && !records.has(key))
     })
     const removed = [...records].filter(
       ([key, record]) => !this.#declarations.has(key) && record.declaredBy.includes(this.#self),
     )
-    return [...unstored, ...removed.map(([key]) => key)]
+    return [...unstored, ...removed].map(([key]) => key)
   }
 
   /**
@@ -64,10 +89,10 @@ export class ConfiguredConnectors {
     if (declaration === undefined) return this.#withdraw(key)
     try {
       await this.#declare(key, declaration)
-      this.#outcomes.set(key, 'stored')
+      this.#outcomes.set(declaration, 'stored')
     } catch (error) {
       if (isTemporary(error)) throw error
-      this.#outcomes.set(key, 'refused')
+      this.#outcomes.set(declaration, 'refused')
       this.#log.error(
         { ...logFields(declaration), reason: errorMessage(error) },
         'Cannot apply a connector definition from the configuration file',

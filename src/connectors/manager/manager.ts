@@ -3,7 +3,13 @@ import { DeadlineTimer } from '../../base/deadline-timer.ts'
 import { errorMessage } from '../../base/errors.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
-import type { ConnectorQueues, PartitionRunner, PartitionStatus, StartRunner } from '../contract.ts'
+import type {
+  ConnectorDefinition,
+  ConnectorQueues,
+  PartitionRunner,
+  PartitionStatus,
+  StartRunner,
+} from '../contract.ts'
 import { assignPartitions } from './assignment.ts'
 import type { ConnectorCatalog } from './catalog.ts'
 import type { ConfiguredConnectors } from './configured.ts'
@@ -121,6 +127,17 @@ export class ConnectorManager {
   async configured(waitMsMax: number): Promise<void> {
     if (this.#state === 'stopped' || this.#options.configured.pending().length === 0) return
     await this.#within(waitMsMax, new Promise<void>((resolve) => this.#onConfigured.push(resolve)))
+  }
+
+  /** Returns why these definitions cannot replace those of this node's configuration, one line per problem. */
+  conflicts(definitions: Readonly<Record<string, ConnectorDefinition>>): string[] {
+    return this.#options.configured.conflicts(definitions)
+  }
+
+  /** Replaces the connectors of this node's configuration. The changes are stored in the background. */
+  reconfigure(definitions: Readonly<Record<string, ConnectorDefinition>>): void {
+    this.#options.configured.replace(definitions)
+    this.#schedule(0)
   }
 
   async stop(): Promise<void> {

@@ -14,7 +14,7 @@ import { startConnectorAdmin } from './connector-admin.ts'
 import type { NodeParts } from './parts.ts'
 
 export interface NodeConnectors {
-  manager: Pick<ConnectorManager, 'start' | 'configured' | 'stop'>
+  manager: Pick<ConnectorManager, 'start' | 'configured' | 'conflicts' | 'reconfigure' | 'stop'>
   routes: ApiRoute[]
   metrics: MetricSource
   /** Call it after the clients have left, so that their last events are queued, and before the services stop. */

@@ -28,8 +28,11 @@ export interface ReloadParts {
 
 /** Wires the reload to the modules. Every key that the schema declares with `reload` must be applied here. */
 export function createReloader(parts: ReloadParts): ConfigReloader {
-  const { config, context } = parts
-  const check = async (next: Config) => [...(await checkReloadedFiles(next))]
+  const { config, context, connectors } = parts
+  const check = async (next: Config) => [
+    ...(await checkReloadedFiles(next)),
+    ...connectors.manager.conflicts(next.connectors),
+  ]
   const source = context.configSource ?? fixedSource(config)
   return new ConfigReloader(source, { check, apply: (next, previous) => apply(parts, next, previous) }, context.log)
 }
@@ -40,7 +43,7 @@ function fixedSource(config: Config): ConfigSource {
 }
 
 async function apply(parts: ReloadParts, config: Config, previous: Config): Promise<string[]> {
-  const { cluster, plugins, logLevels, mqtt, listening } = parts
+  const { cluster, plugins, connectors, logLevels, mqtt, listening } = parts
   const api = await parts.api()
   if (config.log.level !== previous.log.level) logLevels.configure(config.log.level)
   const tokens = apiTokens(config)
@@ -50,6 +53,7 @@ async function apply(parts: ReloadParts, config: Config, previous: Config): Prom
   }
   plugins.settings.configure(config.tenants)
   mqtt?.setLimits(mqttOptions(config))
+  connectors.manager.reconfigure(config.connectors)
 
   const files: string[] = []
   for (const listener of listening) {
