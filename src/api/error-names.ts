@@ -14,6 +14,7 @@ export function withNodeNamesInErrors(routes: readonly ApiRoute[], names: Pick<N
   }
   return routes.map((route) => {
     if ('handle' in route) return { ...route, handle: (request) => withNames(() => route.handle(request)) }
+    if ('download' in route) return { ...route, download: (request) => withNames(() => route.download(request)) }
     return { ...route, stream: (request, sink) => withNames(() => route.stream(request, sink)) }
   })
 }

@@ -12,6 +12,7 @@ import { MetricReader } from '../telemetry/metric-reader.ts'
 import { Exposition } from '../telemetry/prometheus.ts'
 import { ApiAuthenticator, type ApiToken } from './auth.ts'
 import { docsPage, PAGE_POLICY } from './docs-page.ts'
+import { Downloads } from './downloads.ts'
 import { openApi } from './openapi.ts'
 import type { ApiRoute } from './routes.ts'
 import { addRoutes, createServer, guarded } from './server.ts'
@@ -78,7 +79,7 @@ export async function startApi(options: ApiOptions): Promise<Api> {
   addProbes(server, options, new Exposition(new MetricReader([delay, streams, ...options.metrics], log)))
   if (options.probesOnly) server.all('/api/*', guarded('anybody'), refuseApi)
   else {
-    addRoutes(server, options.routes, streams)
+    addRoutes(server, options.routes, { streams, downloads: new Downloads(log) })
     addDocs(server, options.routes)
   }
   try {

@@ -56,8 +56,8 @@ interface RouteMetadata {
   result?: Schema
 }
 
-/** A route under `/api/v1`, which returns either one JSON response or an event stream. */
-export type ApiRoute = JsonRoute | StreamRoute
+/** A route under `/api/v1`, which returns one JSON response, an event stream or a binary download. */
+export type ApiRoute = JsonRoute | StreamRoute | DownloadRoute
 
 interface JsonRoute extends RouteMetadata {
   /**
@@ -75,4 +75,21 @@ interface StreamRoute extends RouteMetadata {
    * error response.
    */
   stream(request: ApiRequest, sink: EventSink): (() => void) | Promise<() => void>
+}
+
+/** A response that is not JSON. */
+export interface Download {
+  /** Chunks are read only as fast as the client receives them. */
+  body: Uint8Array | AsyncIterable<Uint8Array>
+  /** The media type. Default: `application/octet-stream`. */
+  type?: string
+  /** The name under which a browser saves the response. */
+  filename?: string
+}
+
+/** A route that responds with bytes. Its `result` only describes them. */
+interface DownloadRoute extends RouteMetadata {
+  method: 'GET'
+  /** A BrokerError that is thrown before the body's first chunk becomes an HTTP error response. */
+  download(request: ApiRequest): Download | Promise<Download>
 }

@@ -5,6 +5,7 @@ import { InvariantError } from '../base/assert.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { Logger } from '../base/logging.ts'
 import { type ApiAuthenticator, checkAllowed } from './auth.ts'
+import type { Downloads } from './downloads.ts'
 import { HttpError, PROBLEM_TYPE, type Problem, problemOf, problemOfError } from './problems.ts'
 import type { ApiCaller, ApiRequest, ApiRoute } from './routes.ts'
 import type { Streams } from './sse.ts'
@@ -73,13 +74,19 @@ export function createServer(callers: ApiAuthenticator, tls: TlsFiles | null, lo
   return server
 }
 
+/** The senders of the responses that are not JSON. */
+interface Responders {
+  streams: Streams
+  downloads: Downloads
+}
+
 /** Registers the routes under `/api/v1`, and the 404 and 405 responses. */
-export function addRoutes(server: FastifyInstance, routes: readonly ApiRoute[], streams: Streams): void {
-  for (const route of routes) if (route.body !== 'bytes') addRoute(server, route, streams)
+export function addRoutes(server: FastifyInstance, routes: readonly ApiRoute[], responders: Responders): void {
+  for (const route of routes) if (route.body !== 'bytes') addRoute(server, route, responders)
   void server.register(async (scope) => {
     scope.removeAllContentTypeParsers()
     scope.addContentTypeParser('*', { parseAs: 'buffer' }, (_request, body, done) => done(null, body))
-    for (const route of routes) if (route.body === 'bytes') addRoute(scope, route, streams)
+    for (const route of routes) if (route.body === 'bytes') addRoute(scope, route, responders)
   })
   server.setNotFoundHandler(async ({ method, url }, reply) => {
     const path = url.split('?', 1)[0]!
@@ -92,18 +99,19 @@ export function addRoutes(server: FastifyInstance, routes: readonly ApiRoute[], 
   })
 }
 
-function addRoute(server: FastifyInstance, route: ApiRoute, streams: Streams): void {
+function addRoute(server: FastifyInstance, route: ApiRoute, { streams, downloads }: Responders): void {
   const validation = new Validation(route)
   server.route({
     method: route.method,
     url: `/api/v1${route.path}`,
     ...guarded(route),
     ...(route.bodyBytesMax === undefined ? {} : { bodyLimit: route.bodyBytesMax }),
-    exposeHeadRoute: !('stream' in route),
+    exposeHeadRoute: 'handle' in route,
     handler: async (request, reply) => {
       const apiRequest = toApiRequest(request)
       await validation.check(apiRequest)
       if ('handle' in route) return await route.handle(apiRequest)
+      if ('download' in route) return await downloads.serve(reply, () => route.download(apiRequest))
       await streams.serve(reply.raw, apiRequest.params.tenant ?? '', (sink) => route.stream(apiRequest, sink))
       return reply.hijack()
     },

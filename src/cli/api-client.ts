@@ -47,7 +47,7 @@ export async function apiRequestTo<Result>(target: Target, request: CliApiReques
 
 /**
  * Sends an API request and returns the response stream, which is readable until it ends or `signal` aborts. Throws
- * unless the status is 200.
+ * unless the status is 200. The error's cause is the problem response, if there is one.
  */
 export async function openApiStream(
   target: Target,
@@ -60,7 +60,8 @@ export async function openApiStream(
   )
   const { statusCode } = response
   if (statusCode === 200) return response
-  const { detail } = (parsed(await readText(response).catch(() => '')) ?? {}) as Partial<Problem>
+  const problem = (parsed(await readText(response).catch(() => '')) ?? {}) as Partial<Problem>
+  const { detail } = problem
   if (statusCode === 401) {
     const which =
       target.pid === null
@@ -69,7 +70,7 @@ export async function openApiStream(
     failed(target, request, new Error(`an API token is required; ${which}`))
   }
   if (detail === undefined) failed(target, request, new Error(`HTTP ${statusCode}`))
-  throw new CommandError(EXIT.failed, detail)
+  throw new CommandError(EXIT.failed, detail, { cause: problem })
 }
 
 function failed({ pid, api }: Target, { to }: CliApiRequest, cause: Error): never {

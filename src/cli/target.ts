@@ -71,13 +71,13 @@ function tokenOf(config: Config): string | null {
 }
 
 /** Validates an API URL. The error does not repeat the URL, which may contain a secret. */
-function checkedUrl(text: string): string {
+export function checkedUrl(text: string, source = '--api or FLOCKMQ_API_URL'): string {
   const url = URL.canParse(text) ? new URL(text) : null
   if (url !== null && /^https?:$/.test(url.protocol) && url.username + url.password + url.search === '') {
     return url.origin + url.pathname.replace(/\/+$/, '')
   }
   const wanted = 'such as https://n1.example:8091, without a user or a query'
-  throw new CommandError(EXIT.usage, `--api or FLOCKMQ_API_URL must be the HTTP address of a node, ${wanted}`)
+  throw new CommandError(EXIT.usage, `${source} must be the HTTP address of a node, ${wanted}`)
 }
 
 /** Reads a token file. The error does not repeat the path, which may be the token itself, passed by mistake. */

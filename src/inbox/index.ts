@@ -3,6 +3,7 @@ import type { Logger } from '../base/logging.ts'
 import type { RangeObserver } from '../kv/range/coprocessor.ts'
 import type { WatchReplicas } from '../kv/store/replica-observer.ts'
 import type { Inbox, InboxUsageByTenant } from './contract.ts'
+import { InboxExporter } from './export.ts'
 import type { InboxRanges } from './feed/types.ts'
 import type { Incarnations, LeasePorts } from './leases/contract.ts'
 import { NodeLeases } from './leases/node-leases.ts'
@@ -14,6 +15,8 @@ import { InboxStoreClient, type OtherInboxes } from './store-client.ts'
 
 export { INBOX_SERVICE, InboxClient } from './client.ts'
 export type * from './contract.ts'
+export type { ExportedInbox, InboxExporter } from './export.ts'
+export type { ExportPosition } from './store/export.ts'
 export { BACKUP_GATE, INBOX_FEATURES } from './features.ts'
 export type { InboxRanges } from './feed/types.ts'
 export type { Incarnations, LeasePorts } from './leases/contract.ts'
@@ -68,7 +71,7 @@ const STANDALONE: LeasePorts = {
  * Creates one node's `inbox` service, which stores persistent sessions: its ranges, the readers that deliver queued
  * messages, and its client.
  */
-export function createInbox(options: InboxOptions): Inbox & { readonly stored: InboxUsageByTenant } {
+export function createInbox(options: InboxOptions): Inbox & { readonly stored: InboxUsageByTenant; readonly exporter: InboxExporter } {
   const { clock, defer, log, node, incarnations, others, isOpen, leases: ports = STANDALONE } = options
   const observer = new InboxObserver(log, defer)
   const leases = new NodeLeases({
@@ -94,5 +97,5 @@ export function createInbox(options: InboxOptions): Inbox & { readonly stored: I
     isOpen,
   })
   leases.holder.renew = (incarnation) => client.renewed(incarnation)
-  return client
+  return Object.assign(client, { exporter: new InboxExporter(ranges) })
 }

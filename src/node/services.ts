@@ -9,7 +9,7 @@ import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import { createDist, type DistService } from '../dist/index.ts'
 import type { EventBus, ReservedTopics } from '../events/index.ts'
 import {
-  createInbox,
+  createInbox, type InboxExporter,
   type InboxUsage,
   type InboxUsageByTenant,
   type Incarnations,
@@ -31,7 +31,7 @@ import {
   SessionRoutes,
   TenantTraffic,
 } from '../mqtt/index.ts'
-import { createRetain, type Retain, type RetainStats } from '../retain/index.ts'
+import { createRetain, type RetainExporter, type Retain, type RetainStats } from '../retain/index.ts'
 import type { Peers } from '../rpc/index.ts'
 import type { StoredTotals } from '../telemetry/node-stats.ts'
 import { retainedPortions, storedPortions } from '../telemetry/tenant-usage.ts'
@@ -97,6 +97,8 @@ export interface Services extends MetricSource {
   parts: Pick<MqttParts, 'router' | 'table' | 'inbox' | 'retain' | 'routes' | 'hlc' | 'clients' | 'traffic'> & {
     dist: DistService
   }
+  /** The bulk readers that a backup uses. */
+  exporters: { inbox: InboxExporter; retain: RetainExporter }
   health(): Health
   stop(): Promise<void>
 }
@@ -247,6 +249,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
   return {
     parts: { router, table, dist, inbox, retain, routes, hlc, traffic, ...joined?.parts },
     health: () => ranges.readiness?.health() ?? standaloneHealth([...ranges.health(), ...loading()]),
+    exporters: { inbox: inbox.exporter, retain: retain.exporter },
     portions,
     stored,
     storedByTenant: () => storedByTenant(ranges, inbox.stored, retain),

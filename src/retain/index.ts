@@ -1,6 +1,7 @@
 import type { Clock } from '../base/clock.ts'
 import type { RangeObserver } from '../kv/range/coprocessor.ts'
 import type { Retain } from './contract.ts'
+import { RetainExporter } from './export.ts'
 import { RetainObserver } from './observer.ts'
 import type { RetainRanges } from './ranges.ts'
 import type { OtherNodes } from './remote-write-barrier.ts'
@@ -12,6 +13,7 @@ import { RetainStoreClient } from './store-client.ts'
 export { createRetainClient, RETAIN_SERVICE, type RetainClient } from './client.ts'
 export type * from './contract.ts'
 export { RetainFull } from './errors.ts'
+export type { RetainExporter } from './export.ts'
 export type { RetainRanges } from './ranges.ts'
 export { PAGE_MESSAGES_MAX, RetainServer } from './server.ts'
 export { type RetainCoprocessor, retainCoprocessor } from './store/coprocessor.ts'
@@ -33,8 +35,9 @@ export interface RetainOptions {
 }
 
 /** Creates the `retain` service of one node: its ranges and its client. */
-export function createRetain(options: RetainOptions): Retain {
+export function createRetain(options: RetainOptions): Retain & { readonly exporter: RetainExporter } {
   const { serve, clock, others } = options
   const observer = new RetainObserver()
-  return new RetainStoreClient(serve(retainCoprocessor, observer, { commandBytes }), observer, clock, others)
+  const ranges = serve(retainCoprocessor, observer, { commandBytes })
+  return Object.assign(new RetainStoreClient(ranges, observer, clock, others), { exporter: new RetainExporter(ranges) })
 }

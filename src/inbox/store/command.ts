@@ -16,6 +16,7 @@ import type {
   Will,
   WillOwner,
 } from '../contract.ts'
+import type { ExportQuery, ExportResult } from './export.ts'
 import type { TimerKind } from './schema.ts'
 
 /**
@@ -304,6 +305,7 @@ export type Query =
   | { type: 'queue'; key: Uint8Array }
   /** Reads the state of a connector's queue. */
   | { type: 'backlog'; key: Uint8Array }
+  | ExportQuery
 
 export type InboxQueryResult =
   | null
@@ -337,6 +339,7 @@ export type InboxQueryResult =
   | { type: 'filters'; subscriptions: InboxSubscription[] }
   | { type: 'queue'; messages: number; bytes: number }
   | (ConnectorBacklog & { type: 'backlog' })
+  | ExportResult
 
 /** The state of a session's queue at the moment a connection starts reading it. */
 export interface FeedStart {

@@ -7,6 +7,7 @@ import type { Scan } from '../../kv/engine/engine.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { InboxHead, InboxSubscription } from '../contract.ts'
 import type { InboxQueryResult, InboxRef, Location, Query } from './command.ts'
+import { exportPage, exportScan } from './export.ts'
 import { assignedPrefix } from './group-entries.ts'
 import { decodeGroup } from './group-record.ts'
 import { decodeEntry } from './queue-entry-codec.ts'
@@ -84,6 +85,8 @@ export function query(request: Query, reader: Reader, context: QueryContext): In
     }
     case 'backlog':
       return readBacklog(request.key, reader, context.nowMs)
+    case 'export':
+      return exportPage(request, reader, context)
   }
 }
 
@@ -141,6 +144,7 @@ function hasPendingWill(reader: Reader, key: Uint8Array): boolean {
  * than memory.
  */
 export function scanOf(request: Query): Scan | null {
+  if (request.type === 'export') return exportScan(request)
   if (request.type !== 'entries') return null
   const { key, incarnation, from, to, limit, bytesMax } = request
   const prefix = partStart(key, incarnation, PART_ENTRY)

@@ -28,6 +28,10 @@ export function isReleased(value: Uint8Array): boolean {
   return (value[0]! & RELEASED) !== 0
 }
 
+export function qosOf(value: Uint8Array): QoS {
+  return (value[0]! & 3) as QoS
+}
+
 type Delivery = Pick<FeedEntry, 'qos' | 'retain' | 'standing' | 'subscriptionIds'>
 
 function flagsOf({ qos, retain, standing }: Delivery): number {

@@ -1,7 +1,19 @@
 import { ApiPublisher } from '../../admin/messages/publisher.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { type RangeAdminServices, rangeRoutes } from '../../api/v1/ranges.ts'
+<<<<<<< HEAD
 import { MqttServiceClient } from '../../mqtt/index.ts'
+=======
+import type { Clock } from '../../base/clock.ts'
+import type { Logger } from '../../base/logging.ts'
+import type { Config } from '../../config/index.ts'
+import { type MqttServer, MqttServiceClient } from '../../mqtt/index.ts'
+import type { ClusterNode } from '../cluster-node.ts'
+import type { Plugins } from '../plugins.ts'
+import type { RangeNode } from '../range-node.ts'
+import type { Services } from '../services.ts'
+import { wireBackup } from './backup.ts'
+>>>>>>> de1ac3ab (Export sessions, retained messages and metadata as backup pages)
 import { messageRoutes } from './messages.ts'
 import type { NodeParts } from './parts.ts'
 import { sessionRoutes } from './sessions.ts'
@@ -17,6 +29,7 @@ export function nodeRoutes(parts: NodeParts, rangeAdmin: RangeAdminServices): Ap
   const mqttClient = new MqttServiceClient(cluster.services, cluster.control)
   return [
     ...rangeRoutes(rangeAdmin),
+    ...wireBackup(parts),
     ...messageRoutes({
       services: services.parts,
       publisher,

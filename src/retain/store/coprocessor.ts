@@ -17,6 +17,7 @@ import {
   type RetainResponse,
   type SetCommand,
 } from './codec.ts'
+import { type ExportQuery, type ExportResult, exportPage, exportScan } from './export.ts'
 import { TopicMatcher } from './matcher.ts'
 import {
   afterSubtree,
@@ -41,13 +42,14 @@ export type RetainQuery =
   | { type: 'get'; key: Uint8Array }
   | { type: 'match'; tenant: TenantId; filter: string; from: Uint8Array; messagesMax: number; bytesMax: number }
   | { type: 'usage'; tenant: TenantId }
+  | ExportQuery
 
 export type RetainQueryResult =
   /**
    * The result of a query for retained messages or for their usage. In a page of messages, `next` is the key to
    * continue from, which may be in the next range, or null if no further topic can match the filter.
    */
-  { type: 'page'; messages: Message[]; next: Uint8Array | null } | { type: 'usage'; usage: Usage }
+  { type: 'page'; messages: Message[]; next: Uint8Array | null } | { type: 'usage'; usage: Usage } | ExportResult
 
 export type RetainCoprocessor = Coprocessor<RetainCommand, RetainResponse, RetainQuery, RetainQueryResult, UsageUpdate>
 
@@ -77,6 +79,7 @@ export const retainCoprocessor: RetainCoprocessor = {
   clampTimestamps,
   mutate: (commands, reader, context) => new Entry(reader, context).run(commands),
   query,
+  scanOf: (request) => (request.type === 'export' ? exportScan(request) : null),
   cutNear,
   due,
   nextDueMs,
@@ -275,6 +278,8 @@ function query(request: RetainQuery, reader: Reader, context: QueryContext): Ret
     }
     case 'match':
       return match(request, reader, context)
+    case 'export':
+      return exportPage(request, reader, context)
     case 'usage': {
       const usage = readUsage(reader, context.boundary, tenantStart(request.tenant))
       return { type: 'usage', usage }

@@ -1,13 +1,17 @@
 import { randomBytes } from 'node:crypto'
-import { open, rename, rm, writeFile } from 'node:fs/promises'
+import { open, realpath, rename, rm, stat, writeFile } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { syncDirectory } from '../../../base/io/sync-directory.ts'
 
 /**
- * Writes a backup to a file that only its owner can read. The bytes go to a temporary file, which replaces `path` once
+ * Writes a backup to a file that only its owner can read. The bytes go to a temporary file, which replaces the given one once
  * it is complete and on disk. A failure therefore leaves an earlier backup of the same name intact.
  */
-export async function writeBackupFile(path: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
+export async function writeBackupFile(given: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
+  const existing = await stat(given).catch(() => null)
+  // Renaming would replace a device or a named pipe instead of writing to it.
+  if (existing !== null && !existing.isFile()) return await writeFile(given, chunks)
+  const path = existing === null ? given : await realpath(given)
   const temporary = `${path}.${randomBytes(4).toString('hex')}.partial`
   const file = await open(temporary, 'wx', 0o600)
   try {

@@ -1,0 +1,57 @@
+/** The position of a backup in progress. It names only keys, so any node of the cluster can continue from it. */
+import { BinaryReader, BinaryWriter, binaryFormat } from '../../base/binary.ts'
+import { BrokerError } from '../../base/errors.ts'
+import type { ExportPosition } from '../../inbox/index.ts'
+
+/** The stages of a backup, in order. Groups follow sessions, because a group is restored through its members. */
+export const STAGES = ['settings', 'roles', 'users', 'tokens', 'bans', 'connectors', 'sessions', 'shared', 'retained'] as const
+
+export interface BackupCursor {
+  /** The id of the cluster that issued the cursor. */
+  cluster: string
+  stage: (typeof STAGES)[number]
+  /** Null at the start of the stage. Only the stages that read inboxes use `inside`. */
+  position: ExportPosition | null
+}
+
+const VERSION = 1
+const FORMAT = binaryFormat('the backup cursor', 'INVALID_ARGUMENT')
+
+export function encodeCursor({ cluster, stage, position }: BackupCursor): string {
+  const writer = new BinaryWriter()
+  writer.u8(VERSION)
+  writer.text(cluster)
+  writer.u8(STAGES.indexOf(stage))
+  if (position !== null) writer.bytes(position.from)
+  if (position?.inside) {
+    const { incarnation, tail, sentUpTo, sequence, filter } = position.inside
+    for (const number of [incarnation, tail, sentUpTo, sequence]) writer.varint(number)
+    if (filter !== null) writer.text(filter)
+  }
+  return writer.finish().toString('base64url')
+}
+
+/** Throws INVALID_ARGUMENT if the text is not a cursor. */
+export function decodeCursor(text: string): BackupCursor {
+  const reader = new BinaryReader(Buffer.from(text, 'base64url'), FORMAT)
+  if (reader.u8() !== VERSION) throw invalid()
+  const cluster = reader.text()
+  const stage = STAGES[reader.u8()]
+  if (stage === undefined) throw invalid()
+  if (reader.done) return { cluster, stage, position: null }
+  const from = reader.bytes()
+  if (reader.done) return { cluster, stage, position: { from, inside: null } }
+  const inside = {
+    incarnation: reader.varint(),
+    tail: reader.varint(),
+    sentUpTo: reader.varint(),
+    sequence: reader.varint(),
+    filter: reader.done ? null : reader.text(),
+  }
+  reader.end()
+  return { cluster, stage, position: { from, inside } }
+}
+
+function invalid(): BrokerError {
+  return new BrokerError('INVALID_ARGUMENT', 'Invalid backup cursor: pass the cursor of the previous page unchanged')
+}

@@ -1,0 +1,42 @@
+import type { Clock } from '../../base/clock.ts'
+import { BrokerError, ERRORS } from '../../base/errors.ts'
+import type { Logger } from '../../base/logging.ts'
+import type { BackupExport, BackupScope } from './export.ts'
+import { assembleBackup, type BackupPage } from './pages.ts'
+
+export interface BackupDownloadParts {
+  pages: Pick<BackupExport, 'page'>
+  /** The program and version that the header names. */
+  source: string
+  clock: Clock
+  log: Logger
+}
+
+/** How long a page is retried. It outlasts an election, and stays below the idle timeout of a download. */
+const RETRY_MS_MAX = 40_000
+const RETRY_DELAY_MS = 500
+
+/** Yields a whole backup. A failure of the first page is not retried, so that the caller gets a prompt error. */
+export function downloadBackup(parts: BackupDownloadParts, scope: BackupScope, by: string): AsyncGenerator<Buffer> {
+  const { pages, source, clock, log } = parts
+  const { tenant } = scope
+  const readPage = async (cursor: string | null): Promise<BackupPage> => {
+    for (const untilMs = clock.monotonic() + RETRY_MS_MAX; ; ) {
+      try {
+        return await pages.page(scope, cursor)
+      } catch (error) {
+        if (cursor === null || !isRetryable(error) || clock.monotonic() >= untilMs) throw error
+      }
+      await new Promise<void>((resolve) => void clock.after(RETRY_DELAY_MS, resolve))
+    }
+  }
+  return assembleBackup({
+    header: { createdAtMs: Math.floor(clock.now()), source, tenant },
+    readPage,
+    onEnd: ({ bytes, checksum }) => log.info({ tenant, by, bytes, checksum }, 'Backup downloaded'),
+  })
+}
+
+function isRetryable(error: unknown): boolean {
+  return error instanceof BrokerError && ERRORS[error.code].retry !== 'never'
+}

@@ -1,0 +1,197 @@
+import { asBuffer } from '../../base/binary.ts'
+import type { Clock } from '../../base/clock.ts'
+import { connectorInboxPrefix, parseConnectorInbox } from '../../base/connector-inbox.ts'
+import { BrokerError } from '../../base/errors.ts'
+import type { TenantId } from '../../base/ids.ts'
+import { redactDefinition } from '../../connectors/definition.ts'
+import { CONNECTORS_SECTION, decodeRecord, recordKey } from '../../connectors/manager/records.ts'
+import { BACKUP_GATE, type ExportedInbox, type ExportPosition, type InboxExporter } from '../../inbox/index.ts'
+import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
+import type { MetaObserver, Setting } from '../../kv/meta/index.ts'
+import type { RecordStore, RecordTable } from '../../kv/records/index.ts'
+import type { RetainExporter } from '../../retain/index.ts'
+import { TENANT_SECTION } from '../tenants/records.ts'
+import { type BackupCursor, decodeCursor, encodeCursor, STAGES } from './cursor.ts'
+import { BLOCK_BYTES, BLOCK_RECORDS_MAX, RecordEncoder, SETTING_SECTIONS, type SettingRecord } from './format/index.ts'
+import { recordsOfInbox } from './inbox-records.ts'
+import type { BackupPage } from './pages.ts'
+
+export interface BackupExportParts {
+  meta: Pick<MetaObserver, 'state'>
+  metaRanges: Pick<MetaRanges, 'query'>
+  clock: Clock
+  records: Pick<RecordStore, 'sync' | 'scan'>
+  inbox: InboxExporter
+  retain: RetainExporter
+}
+
+export interface BackupScope {
+  /** The tenant to back up, or null for the whole cluster. */
+  tenant: TenantId | null
+  /** False replaces the connectors' secrets by a placeholder. */
+  withSecrets: boolean
+}
+
+/** Maximum storage reads for one page, which bounds the time of a request even if the reads return nothing. */
+const READS_MAX = 32
+/** Maximum users, roles, tokens or bans in one read. */
+const ROWS_MAX = 2_000
+const CATCH_UP_MS_MAX = 2_000
+const CATCH_UP_POLL_MS = 10
+/** The cluster metadata is stored in a single range, so a request with any key reaches it. */
+const ANY_KEY = new Uint8Array(1)
+
+/**
+ * Reads the stored state of a running cluster as pages of backup records. It keeps nothing between pages, and every
+ * read is linearizable. So a backup contains whatever was stored during its whole run, whichever nodes serve it.
+ */
+export class BackupExport {
+  readonly #parts: BackupExportParts
+
+  constructor(parts: BackupExportParts) {
+    this.#parts = parts
+  }
+
+  /** Returns about 1 MiB of records. @param after the previous page's `next`, or null for the first page */
+  async page(scope: BackupScope, after: string | null): Promise<BackupPage> {
+    const given = after === null ? null : decodeCursor(after)
+    await this.#catchUp()
+    const cluster = this.#checkCluster(given)
+    const encoder = new RecordEncoder()
+    let cursor: BackupCursor | null = given ?? { cluster, stage: STAGES[0], position: null }
+    for (let reads = 0; cursor !== null && reads < READS_MAX && !isFull(encoder); reads++) {
+      const position: ExportPosition | null = await this.#read(scope, cursor, encoder)
+      const stage: BackupCursor['stage'] | undefined = STAGES[STAGES.indexOf(cursor.stage) + (position === null ? 1 : 0)]
+      cursor = stage === undefined ? null : { cluster, stage, position }
+    }
+    return { block: encoder.finish(), next: cursor === null ? null : encodeCursor(cursor) }
+  }
+
+  /** Waits until this node's replica has all committed settings, users and connectors, which are read locally. */
+  async #catchUp(): Promise<void> {
+    const { meta, metaRanges, records, clock } = this.#parts
+    // Any query returns the leader's revision.
+    const query = { type: 'setting', section: TENANT_SECTION, name: BACKUP_GATE } as const
+    const [{ revision }] = await Promise.all([metaRanges.query(ANY_KEY, query), records.sync()])
+    for (const untilMs = clock.monotonic() + CATCH_UP_MS_MAX; meta.state.revision < revision; ) {
+      if (clock.monotonic() >= untilMs) {
+        throw new BrokerError('UNAVAILABLE', "Cannot back up: this node's copy of the cluster metadata is out of date")
+      }
+      await new Promise<void>((resolve) => void clock.after(CATCH_UP_POLL_MS, resolve))
+    }
+  }
+
+  /** Returns the cluster's id. Throws unless the cluster can be backed up and has issued the cursor. */
+  #checkCluster(cursor: BackupCursor | null): string {
+    const { state } = this.#parts.meta
+    if (state.cluster === null) throw new BrokerError('UNAVAILABLE', 'Cannot back up: the node is not in a cluster yet')
+    if (!state.isOpen(BACKUP_GATE)) {
+      const advice = 'upgrade all nodes and release the gates (see `flockmq gates`)'
+      throw new BrokerError('CONFLICT', `Cannot back up while the feature gate "${BACKUP_GATE}" is closed: ${advice}`)
+    }
+    if (cursor !== null && cursor.cluster !== state.cluster.id) {
+      throw new BrokerError('INVALID_ARGUMENT', 'Cannot continue the backup: it was begun in another cluster')
+    }
+    return state.cluster.id
+  }
+
+  /** Adds the records of one storage read. Returns the next position, or null at the end of the stage. */
+  async #read(scope: BackupScope, { stage, position }: BackupCursor, encoder: RecordEncoder): Promise<ExportPosition | null> {
+    const { inbox, retain } = this.#parts
+    switch (stage) {
+      case 'settings':
+        return this.#readSettings(scope, position, encoder)
+      case 'connectors':
+        return this.#readConnectors(scope, position, encoder)
+      case 'sessions':
+      case 'shared': {
+        const { inboxes, next } = await inbox.page(stage, scope.tenant, position)
+        for (const each of inboxes) {
+          if (!this.#isOrphan(each)) for (const record of recordsOfInbox(each)) encoder.add(record)
+        }
+        return next
+      }
+      case 'retained': {
+        const { messages, next } = await retain.page(scope.tenant, position?.from ?? null)
+        for (const each of messages) encoder.add({ type: 'retained', ...each })
+        return next === null ? null : { from: next, inside: null }
+      }
+      default:
+        return this.#readRows(stage, scope, position, encoder)
+    }
+  }
+
+  #readSettings({ tenant }: BackupScope, position: ExportPosition | null, encoder: RecordEncoder): ExportPosition | null {
+    const { state } = this.#parts.meta
+    const own = tenant === null ? null : state.setting(TENANT_SECTION, tenant)
+    const settings = tenant === null ? SETTING_SECTIONS.flatMap((each) => this.#settingsIn(each)) : own ? [own] : []
+    return readInOrder(settings, position, encoder, ({ section, name, value }) => {
+      encoder.add({ type: 'setting', section: section as SettingRecord['section'], name, value })
+    })
+  }
+
+  #readConnectors(scope: BackupScope, position: ExportPosition | null, encoder: RecordEncoder): ExportPosition | null {
+    return readInOrder(this.#settingsIn(CONNECTORS_SECTION), position, encoder, (setting) => {
+      if (scope.tenant !== null && !setting.name.startsWith(recordKey(scope.tenant, ''))) return
+      const record = decodeRecord(setting.value)
+      if (record === null) {
+        const reason = `this version cannot read the connector "${setting.name}". Use a node of the newest version`
+        throw new BrokerError('CONFLICT', `Cannot back up: ${reason}`)
+      }
+      const { name, paused } = record
+      const complete = JSON.stringify(record.definition)
+      const definition = scope.withSecrets ? complete : JSON.stringify(redactDefinition(record.definition))
+      const tenant = record.definition.tenant as TenantId
+      encoder.add({ type: 'connector', tenant, name, paused, definition, redacted: definition !== complete })
+    })
+  }
+
+  #readRows(table: RecordTable, scope: BackupScope, position: ExportPosition | null, encoder: RecordEncoder): ExportPosition | null {
+    const [tenant = '', name = ''] = textOf(position).split(/\0(.*)/s)
+    const after = position === null ? null : { tenant: scope.tenant ?? tenant, name }
+    const { records, next } = this.#parts.records.scan({ table, tenant: scope.tenant ?? undefined, after, limit: ROWS_MAX })
+    for (const { tenant, name, value } of records) encoder.add({ type: 'row', table, tenant, name, value })
+    return next === null ? null : positionOf(`${next.tenant}\0${next.name}`)
+  }
+
+  #settingsIn(section: string): Setting[] {
+    return [...(this.#parts.meta.state.settings.get(section)?.values() ?? [])]
+  }
+
+  /** Whether an inbox is the queue of a deleted connector, which is about to be removed. */
+  #isOrphan({ owner, tenant, inbox }: ExportedInbox): boolean {
+    if (owner !== 'connector') return false
+    const setting = this.#parts.meta.state.setting(CONNECTORS_SECTION, recordKey(tenant, parseConnectorInbox(inbox).name))
+    const record = setting === null ? null : decodeRecord(setting.value)
+    return record === null || !inbox.startsWith(connectorInboxPrefix(record))
+  }
+}
+
+/** A read returns far fewer records than half of a block's limit, so one more always fits. */
+function isFull(encoder: RecordEncoder): boolean {
+  return encoder.bytes >= BLOCK_BYTES || encoder.count >= BLOCK_RECORDS_MAX / 2
+}
+
+/** Visits the settings from `position` on, until the page is full. Returns the position of the first one left out. */
+function readInOrder(
+  settings: readonly Setting[],
+  position: ExportPosition | null,
+  encoder: RecordEncoder,
+  visit: (setting: Setting) => void,
+): ExportPosition | null {
+  const from = textOf(position)
+  const keyed = settings.map((setting) => ({ key: `${setting.section}\0${setting.name}`, setting }))
+  for (const { key, setting } of keyed.filter(({ key }) => key >= from).sort((a, b) => (a.key < b.key ? -1 : 1))) {
+    if (isFull(encoder)) return positionOf(key)
+    visit(setting)
+  }
+  return null
+}
+
+function positionOf(text: string): ExportPosition {
+  return { from: Buffer.from(text), inside: null }
+}
+
+function textOf(position: ExportPosition | null): string {
+  return position === null ? '' : asBuffer(position.from).toString()
+}

@@ -1,0 +1,53 @@
+/**
+ * Assembles a backup from pages. A node does this for a download, and `flockmq backup` does it with pages that it
+ * fetches. Over HTTP, a page is `length of the next cursor u32 BE | next cursor | RecordBlock`.
+ */
+import { randomUUID } from 'node:crypto'
+import { BrokerError } from '../../base/errors.ts'
+import { type BackupHeader, type BackupProgress, type BackupSummary, BackupWriter } from './format/index.ts'
+
+export interface BackupPage {
+  /** Encoded records. It may be empty. */
+  block: Uint8Array
+  /** The cursor of the next page, or null on the last page. */
+  next: string | null
+}
+
+export function encodePage({ block, next }: BackupPage): Buffer {
+  const cursor = Buffer.from(next ?? '')
+  const length = Buffer.alloc(4)
+  length.writeUInt32BE(cursor.length)
+  return Buffer.concat([length, cursor, block])
+}
+
+export function decodePage(bytes: Buffer): BackupPage {
+  const end = bytes.length < 4 ? Infinity : 4 + bytes.readUInt32BE(0)
+  if (end > bytes.length) throw new BrokerError('INVALID_ARGUMENT', 'The response is not a page of a backup')
+  return { block: bytes.subarray(end), next: end === 4 ? null : bytes.toString('utf8', 4, end) }
+}
+
+export interface BackupAssembly {
+  header: Omit<BackupHeader, 'id'>
+  /** Reads the page at a cursor, or the first page for null. */
+  readPage(cursor: string | null): Promise<BackupPage>
+  onProgress?(progress: BackupProgress): void
+  onEnd(summary: BackupSummary): void
+}
+
+/** Yields the bytes of a backup. It yields nothing until the first page has been read, and reads one page ahead. */
+export async function* assembleBackup({ header, readPage, onProgress, onEnd }: BackupAssembly): AsyncGenerator<Buffer> {
+  const writer = new BackupWriter({ id: randomUUID(), ...header })
+  let page: BackupPage | null = await readPage(null)
+  yield writer.start()
+  while (page !== null) {
+    const following: Promise<BackupPage> | null = page.next === null ? null : readPage(page.next)
+    // A failure is thrown below, unless the consumer stops first.
+    following?.catch(() => {})
+    if (page.block.length > 0) yield writer.block(page.block)
+    onProgress?.({ bytes: writer.bytes, counts: writer.counts })
+    page = await following
+  }
+  const { trailer, summary } = writer.finish()
+  yield trailer
+  onEnd(summary)
+}

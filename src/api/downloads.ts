@@ -1,0 +1,60 @@
+import { Readable } from 'node:stream'
+import type { FastifyReply } from 'fastify'
+import { BrokerError } from '../base/errors.ts'
+import type { Logger } from '../base/logging.ts'
+import type { Download } from './routes.ts'
+
+/** Maximum binary responses in progress on one node. Each holds a few chunks in memory. */
+const DOWNLOADS_MAX = 8
+/** A download is aborted after this long without progress, so that a stalled client does not keep its slot. */
+const IDLE_MS_MAX = 60_000
+
+/** Sends binary responses, and reads each body only as fast as its client receives it. */
+export class Downloads {
+  readonly #log: Logger
+  #open = 0
+
+  constructor(log: Logger) {
+    this.#log = log
+  }
+
+  /**
+   * An error before the first chunk is thrown, and so becomes a problem response. A later one closes the connection
+   * without the final chunk, so the client cannot mistake the response for a complete one.
+   */
+  async serve(reply: FastifyReply, start: () => Download | Promise<Download>): Promise<FastifyReply> {
+    if (this.#open >= DOWNLOADS_MAX) {
+      throw new BrokerError('OVERLOADED', `This node is already serving ${DOWNLOADS_MAX} downloads: retry later`)
+    }
+    if (reply.raw.destroyed) throw new BrokerError('CANCELLED', 'The client has disconnected')
+    this.#open++
+    reply.raw.once('close', () => this.#open--)
+    const { body, filename, type = 'application/octet-stream' } = await start()
+    const payload = body instanceof Uint8Array ? body : Readable.from(await this.#begin(body), { objectMode: false })
+    reply.raw.setTimeout(IDLE_MS_MAX, () => reply.raw.destroy())
+    reply.type(type).header('cache-control', 'no-store')
+    if (filename !== undefined) {
+      reply.header('content-disposition', `attachment; filename="${filename.replaceAll(/[^\w.-]/g, '_')}"`)
+    }
+    return reply.send(payload)
+  }
+
+  /** Waits for the first chunk of a body, and returns all its chunks. */
+  async #begin(body: AsyncIterable<Uint8Array>): Promise<AsyncIterable<Uint8Array>> {
+    const log = this.#log
+    const chunks = body[Symbol.asyncIterator]()
+    const first = await chunks.next()
+    return (async function* () {
+      try {
+        for (let chunk = first; !chunk.done; chunk = await chunks.next().catch(logFailure)) yield chunk.value
+      } finally {
+        await chunks.return?.()
+      }
+    })()
+
+    function logFailure(error: unknown): never {
+      log.warn({ err: error }, 'HTTP API download failed: closing the connection')
+      throw error
+    }
+  }
+}

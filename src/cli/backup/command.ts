@@ -1,0 +1,42 @@
+import { type Command, Option } from 'commander'
+import { collect, examples, integerFrom, withNode } from '../common-options.ts'
+
+/** Adds `backup` and `backup verify`. Their code is loaded on use, to keep protobuf out of other commands' start-up. */
+export function addBackup(program: Command, finish: (exitCode: number) => void): void {
+  const command = withNode(program.command('backup'))
+    .description('Back up a running cluster, or one tenant, to a file.')
+    .argument('<file>', 'backup file to write, or - for standard output')
+    .option('--tenant <tenant>', 'back up only this tenant')
+    .addOption(
+      new Option(
+        '--fallback <url>',
+        'API of a node to continue on if the selected node fails; may be repeated (default: the other members)',
+      ).argParser(collect),
+    )
+    .option('--timeout <seconds>', 'how long to retry without progress', integerFrom(1), 120)
+    .option('--quiet', 'print no progress and no summary')
+    .option('--json', 'print the summary as JSON')
+    .addHelpText(
+      'after',
+      examples(
+        'flockmq backup cluster.backup',
+        'flockmq backup acme.backup --tenant acme',
+        'flockmq backup - | gzip > cluster.backup.gz',
+        'flockmq backup verify cluster.backup',
+      ),
+    )
+    .action(async (file, flags) => finish(await (await import('./create.ts')).createBackup(file, flags)))
+  command
+    .command('verify')
+    .description('Check that a backup is complete and intact, and show what it contains. It needs no running node.')
+    .argument('<file>', 'backup file to read, or - for standard input')
+    .option('--quiet', 'print no progress')
+    .option('--json', 'print JSON')
+    .addHelpText(
+      'after',
+      examples('flockmq backup verify cluster.backup', 'gunzip < cluster.backup.gz | flockmq backup verify -'),
+    )
+    .action(async (file, _flags, own: Command) => {
+      finish(await (await import('./verify.ts')).verify(file, own.optsWithGlobals()))
+    })
+}

@@ -1,0 +1,90 @@
+import { pipeline } from 'node:stream/promises'
+import { type BackupSummary, writeBackupFile } from '../../admin/backup/format/index.ts'
+import { assembleBackup } from '../../admin/backup/pages.ts'
+import { isTenantName } from '../../auth/identity.ts'
+import { escapeLines } from '../../base/escape.ts'
+import { describeFileError } from '../../base/io/text-file.ts'
+import { version } from '../../node/version.ts'
+import { tenantPath } from '../common-options.ts'
+import { CommandError, EXIT } from '../exit.ts'
+import type { ShowFlags } from '../output.ts'
+import { Progress } from '../progress.ts'
+import { printFailure } from '../report-error.ts'
+import { formatJson } from '../table.ts'
+import { checkedUrl, type Target, targetOf } from '../target.ts'
+import { discoverApis, PageClient } from './page-client.ts'
+import { formatProgress, formatSummary } from './summary.ts'
+
+export interface BackupFlags extends ShowFlags {
+  tenant?: string
+  fallback?: string[]
+  timeout: number
+  quiet?: boolean
+}
+
+const STOP_SIGNALS = ['SIGINT', 'SIGTERM'] as const
+
+/** Backs up a running cluster. @param file `-` for standard output */
+export async function createBackup(file: string, flags: BackupFlags): Promise<number> {
+  const { tenant = null } = flags
+  if (tenant !== null && !isTenantName(tenant)) throw new CommandError(EXIT.usage, `"${tenant}" is not a tenant name`)
+  if (file === '-' && process.stdout.isTTY) {
+    throw new CommandError(EXIT.usage, 'A backup is binary: redirect standard output, or name a file')
+  }
+  const progress = new Progress(flags.quiet)
+  const stopped = new AbortController()
+  const client = new PageClient({
+    targets: await targetsOf(flags),
+    path: `${tenant === null ? '' : tenantPath(tenant)}/backup/pages`,
+    retryMsMax: flags.timeout * 1000,
+    signal: stopped.signal,
+    onRetry: (message) => {
+      progress.end()
+      printFailure(message)
+    },
+  })
+  // With `-`, standard output carries the backup itself.
+  const output = file === '-' ? process.stderr : process.stdout
+  let summary: BackupSummary | undefined
+  const chunks = assembleBackup({
+    header: { createdAtMs: Date.now(), source: `flockmq ${version()}`, tenant },
+    readPage: (cursor) => client.read(cursor),
+    onProgress: (done) => progress.update(() => `Backed up ${formatProgress(done)}`),
+    onEnd: (complete) => {
+      summary = complete
+    },
+  })
+  // Stopping through the signal lets the temporary file be removed.
+  const stop = () => stopped.abort()
+  if (file !== '-') for (const signal of STOP_SIGNALS) process.once(signal, stop)
+  try {
+    await (file === '-' ? writeToStdout(chunks) : writeBackupFile(file, chunks))
+  } catch (error) {
+    if (stopped.signal.aborted) throw new CommandError(EXIT.failed, 'Interrupted: no backup was written')
+    if ((error as NodeJS.ErrnoException).syscall === undefined) throw error
+    throw new CommandError(EXIT.failed, `Cannot write "${file}": ${describeFileError(error)}`)
+  } finally {
+    for (const signal of STOP_SIGNALS) process.off(signal, stop)
+    stop()
+    progress.end()
+  }
+  if (flags.json) output.write(formatJson(summary, 2))
+  else if (!flags.quiet) output.write(escapeLines(`The backup is complete.\n${formatSummary(summary!)}`))
+  return EXIT.ok
+}
+
+async function writeToStdout(chunks: AsyncIterable<Uint8Array>): Promise<void> {
+  // Other commands exit with code 0 on a broken pipe. Here it means that the backup is incomplete.
+  process.stdout.prependListener('error', (error) => {
+    printFailure(`Cannot write the backup to standard output: ${describeFileError(error)}`)
+    process.exit(EXIT.failed)
+  })
+  await pipeline(chunks, process.stdout, { end: false })
+}
+
+/** Returns the selected node, followed by the nodes to continue on if it fails. */
+async function targetsOf(flags: BackupFlags): Promise<Target[]> {
+  const target = targetOf(flags)
+  const others = flags.fallback?.map((url) => checkedUrl(url, '--fallback')) ?? (await discoverApis(target))
+  return [target, ...others.map((api) => ({ ...target, api, pid: null }))]
+}

@@ -1,0 +1,119 @@
+import { buffer } from 'node:stream/consumers'
+import { setTimeout as delay } from 'node:timers/promises'
+import { type BackupPage, decodePage } from '../../admin/backup/pages.ts'
+import type { Problem } from '../../api/problems.ts'
+import { errorMessage } from '../../base/errors.ts'
+import { isLoopback } from '../../base/io/loopback.ts'
+import type { Member, MemberList } from '../../cluster/member-list.ts'
+import { apiRequestTo, openApiStream } from '../api-client.ts'
+import { CommandError, EXIT } from '../exit.ts'
+import type { Target } from '../target.ts'
+
+export interface PageClientOptions {
+  /** The selected node, followed by the nodes to continue on if it fails. */
+  targets: readonly Target[]
+  /** The path of the pages, relative to `/api/v1`. */
+  path: string
+  /** How long one page is retried. */
+  retryMsMax: number
+  signal: AbortSignal
+  onRetry(message: string): void
+}
+
+/** Longer than a node's own timeout for a range, so that the user gets the node's error. */
+const REQUEST_MS_MAX = 20_000
+const DISCOVERY_MS_MAX = 3_000
+const RETRY_DELAY_MS = 500
+
+/** Fetches the pages of a backup. It retries a page that fails, on each node in turn. */
+export class PageClient {
+  readonly #options: PageClientOptions
+  #current = 0
+
+  constructor(options: PageClientOptions) {
+    this.#options = options
+  }
+
+  async read(cursor: string | null): Promise<BackupPage> {
+    const { targets, retryMsMax, signal, onRetry } = this.#options
+    const untilMs = performance.now() + retryMsMax
+    const reported = new Set<number>()
+    for (;;) {
+      try {
+        return await this.#fetch(targets[this.#current]!, cursor)
+      } catch (error) {
+        signal.throwIfAborted()
+        if (!this.#mayRetry(error, cursor)) throw error
+        if (performance.now() >= untilMs) {
+          throw new CommandError(EXIT.failed, `No progress for ${retryMsMax / 1000} s (--timeout): ${errorMessage(error)}`)
+        }
+        if (!reported.has(this.#current)) onRetry(`${errorMessage(error)}; retrying`)
+        reported.add(this.#current)
+      }
+      // Only a cursor identifies the cluster, so the first page must come from the selected node.
+      if (cursor !== null) this.#current = (this.#current + 1) % targets.length
+      await delay(RETRY_DELAY_MS, undefined, { signal })
+    }
+  }
+
+  #mayRetry(error: unknown, cursor: string | null): boolean {
+    if (this.#current > 0) return true
+    const { status, code } = ((error as Error).cause ?? {}) as Partial<Problem>
+    // Without a problem response, the node is unreachable. At the start, that is most likely a wrong address.
+    if (status === undefined) return cursor !== null
+    return status >= 503 || code === 'NOT_LEADER' || code === 'EPOCH_MISMATCH'
+  }
+
+  async #fetch(target: Target, cursor: string | null): Promise<BackupPage> {
+    const { path, signal } = this.#options
+    const request = { to: 'read the backup', path: cursor === null ? path : `${path}?after=${encodeURIComponent(cursor)}` }
+    const attempt = new AbortController()
+    const abort = () => attempt.abort()
+    const timer = setTimeout(abort, REQUEST_MS_MAX)
+    signal.addEventListener('abort', abort)
+    try {
+      signal.throwIfAborted()
+      const response = await openApiStream(target, request, attempt.signal)
+      return decodePage(
+        await buffer(response).catch((error) => {
+          throw new CommandError(EXIT.failed, `The response of ${target.api} was cut off: ${errorMessage(error)}`)
+        }),
+      )
+    } finally {
+      clearTimeout(timer)
+      signal.removeEventListener('abort', abort)
+    }
+  }
+}
+
+type MemberDetail = Member & { status: { listeners?: { name: string; address: string }[] } | null }
+
+/** Returns the API URLs of the cluster's other nodes. It returns none if the token may not list the members. */
+export async function discoverApis(target: Target): Promise<string[]> {
+  const get = <Result>(path: string) =>
+    apiRequestTo<Result>(target, { to: 'list the members', path, msMax: DISCOVERY_MS_MAX }).catch(() => null)
+  const members = (await get<MemberList>('/members'))?.members ?? []
+  const others = members.filter(({ self, state, roles }) => !self && state === 'alive' && roles.includes('api'))
+  const details = await Promise.all(others.map(({ id }) => get<MemberDetail>(`/members/${encodeURIComponent(id)}`)))
+  return details.flatMap((member) => {
+    const listener = member?.status?.listeners?.find(({ name }) => name === 'api')
+    return (member && listener && reachableUrl(listener.address, member.address, target.api)) ?? []
+  })
+}
+
+/**
+ * Returns the URL at which this command can reach a member's API, or null if the token should not be sent there.
+ * @param listener the URL that the member listens on, possibly with a wildcard address
+ * @param gossip the member's gossip address, as `host:port`
+ * @param selected the URL of the node that the user selected
+ */
+export function reachableUrl(listener: string, gossip: string, selected: string): string | null {
+  if (!URL.canParse(listener)) return null
+  const url = new URL(listener)
+  const { protocol, hostname } = new URL(selected)
+  const host = gossip.slice(0, gossip.lastIndexOf(':'))
+  if (url.hostname === '0.0.0.0' || url.hostname === '[::]') url.hostname = host
+  // A member's loopback address means this machine only if the whole cluster runs here.
+  if (isLoopback(url.hostname) && !(isLoopback(host) && isLoopback(hostname))) return null
+  return url.protocol === protocol ? url.origin : null
+}

@@ -1,0 +1,265 @@
+/**
+ * The query that reads sessions, shared groups and their queues in bulk, for a backup. A page covers many inboxes and
+ * may end inside one. Its position is a key, so it stays valid across splits, merges and leader changes.
+ */
+import { compareBytes, earlierEnd, equalKeys, laterStart } from '../../kv/engine/bytes.ts'
+import type { Cursor, Scan } from '../../kv/engine/engine.ts'
+import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
+import type { InboxSubscription } from '../contract.ts'
+import { assignedPrefix } from './group-entries.ts'
+import { decodeGroup } from './group-record.ts'
+import { isReleased, packetIdOf, qosOf } from './queue-entry-codec.ts'
+import {
+  decodeNumbers,
+  decodeQueueState,
+  decodeSession,
+  decodeSubscription,
+  type QueueLimits,
+  type QueueState,
+  type Session,
+  sessionEndMs,
+} from './records.ts'
+import {
+  after,
+  inboxEnd,
+  isConnectorStart,
+  isGroupStart,
+  isTransientMember,
+  KIND_GROUP,
+  KIND_NUMBERS,
+  KIND_QUEUE_STATE,
+  KIND_SESSION,
+  PART_ENTRY,
+  PART_FILTER,
+  partStart,
+  rangeMetadataEnd,
+  sequenceKey,
+  sequenceOf,
+  startOf,
+  textKey,
+  textOf,
+  withKind,
+} from './schema.ts'
+import { createRecordReader } from './wire.ts'
+
+/** `shared` selects the queues of shared groups and connectors. */
+export type ExportKind = 'sessions' | 'shared'
+
+export interface ExportPosition {
+  /** The key at which the page starts. */
+  from: Uint8Array
+  /** Set if the previous page ended inside the inbox whose key prefix is `from`. */
+  inside: InboxPosition | null
+}
+
+/**
+ * A position within one inbox. `tail` and `sentUpTo` are fixed when the inbox is first read. The export of a growing
+ * queue therefore ends, and the entries that it reports as sent are at the front.
+ */
+export interface InboxPosition {
+  incarnation: number
+  tail: number
+  sentUpTo: number
+  /** The next subscription's filter, or null once all subscriptions have been read. */
+  filter: string | null
+  /** The next entry's sequence number. */
+  sequence: number
+}
+
+export interface ExportQuery extends ExportPosition {
+  type: 'export'
+  kind: ExportKind
+  /** The key at which the export ends. */
+  to: Uint8Array
+}
+
+export interface ExportResult {
+  type: 'export'
+  parts: InboxPart[]
+  next: ExportPosition | null
+}
+
+/** What one page contains of an inbox. */
+export interface InboxPart {
+  key: Uint8Array
+  /** Null if an earlier page contained the beginning of the inbox. */
+  start: { session: Session | null; limits: QueueLimits; receivedPacketIds: number[] } | null
+  subscriptions: InboxSubscription[]
+  entries: [sequence: number, packetId: number, member: string, value: Uint8Array][]
+}
+
+/** Maximum size of a page. A single larger entry gets a page of its own. */
+const PAGE_BYTES_MAX = 2 ** 20
+/** Work limit of one query, which blocks the event loop. Reading a key costs 1, about 3 us on RocksDB. */
+const PAGE_COST_MAX = 4_000
+const SEEK_COST = 12
+
+export function exportPage(query: ExportQuery, reader: Reader, { boundary, nowMs }: QueryContext): ExportResult {
+  const start = laterStart(query.from, boundary.start)!
+  const end = earlierEnd(query.to, boundary.end)!
+  const rest = compareBytes(end, query.to) < 0 ? { from: end, inside: null } : null
+  if (compareBytes(start, end) >= 0) return { type: 'export', parts: [], next: rest }
+  const cursor = reader.cursor({ start, end })
+  try {
+    const page = new PageReader(reader, cursor, nowMs)
+    const next = page.read(query) ?? rest
+    return { type: 'export', parts: page.parts, next }
+  } finally {
+    cursor.close()
+  }
+}
+
+/** Returns the keys that an export query is likely to read, so that they can be prefetched from disk. */
+export function exportScan({ kind, from, to, inside }: ExportQuery): Scan | null {
+  if (inside === null && kind === 'shared') return null
+  const start = inside === null ? from : sequenceKey(partStart(from, inside.incarnation, PART_ENTRY), inside.sequence)
+  return compareBytes(start, to) < 0 ? { start, end: to, keysMax: PAGE_COST_MAX, bytesMax: PAGE_BYTES_MAX } : null
+}
+
+class PageReader {
+  readonly parts: InboxPart[] = []
+  readonly #reader: Reader
+  readonly #cursor: Cursor
+  readonly #nowMs: number
+  #bytes = 0
+  #cost = 0
+
+  constructor(reader: Reader, cursor: Cursor, nowMs: number) {
+    this.#reader = reader
+    this.#cursor = cursor
+    this.#nowMs = nowMs
+  }
+
+  /** Fills the page. Returns the position of the next page, or null if the cursor has reached its end. */
+  read({ kind, from, inside }: ExportQuery): ExportPosition | null {
+    for (let found = this.#cursor.next(); found; ) {
+      const start = startOf(this.#cursor.key)
+      if (start === null) {
+        found = this.#seek(rangeMetadataEnd(undefined))
+        continue
+      }
+      const key = Buffer.from(start)
+      const resumed = equalKeys(key, from) ? inside : null
+      if (this.#cost >= PAGE_COST_MAX || this.#bytes >= PAGE_BYTES_MAX) return { from: key, inside: null }
+      const isShared = isGroupStart(key) || isConnectorStart(key)
+      if (isShared !== (kind === 'shared')) {
+        // Within a tenant, the shared queues sort before the sessions.
+        const tenant = key.subarray(0, key.indexOf(0) + 1)
+        found = this.#seek(isShared ? withKind(tenant, 2) : after(tenant))
+        continue
+      }
+      const stopped = this.#readInbox(key, resumed)
+      if (stopped !== null) return { from: key, inside: stopped }
+      found = this.#seek(inboxEnd(key))
+    }
+    return null
+  }
+
+  /** Returns the position at which the page became full, or null if the inbox is complete. */
+  #readInbox(key: Buffer, resumed: InboxPosition | null): InboxPosition | null {
+    const session = this.#record(key, KIND_SESSION, decodeSession)
+    const queue = this.#record(key, KIND_QUEUE_STATE, decodeQueueState)
+    if (queue === null || (resumed !== null && resumed.incarnation !== queue.incarnation)) return null
+    const part: InboxPart = { key, start: null, subscriptions: [], entries: [] }
+    const position = resumed === null ? this.#begin(part, session, queue) : { ...resumed }
+    if (position === null) return null
+    this.parts.push(part)
+    const isComplete = this.#readFilters(part, position) && this.#readEntries(part, position, queue)
+    return isComplete ? null : position
+  }
+
+  /** Reads one of an inbox's first records: from the cursor if it is there, which is faster than a point lookup. */
+  #record<Value>(key: Buffer, kind: number, decode: (bytes: Uint8Array) => Value): Value | null {
+    const cursor = this.#cursor
+    const wanted = withKind(key, kind)
+    if (cursor.valid && cursor.key[key.length] === KIND_SESSION && kind !== KIND_SESSION) cursor.next()
+    const bytes = cursor.valid && equalKeys(cursor.key, wanted) ? cursor.value : this.#reader.get(wanted)
+    return bytes === undefined ? null : decode(bytes)
+  }
+
+  /** Adds the beginning of an inbox to `part`. Returns null if the inbox does not belong in a backup. */
+  #begin(part: InboxPart, session: Session | null, queue: QueueState): InboxPosition | null {
+    const { key } = part
+    const isClient = session !== null && !isConnectorStart(key)
+    // A clean session is stored only for its will, and ends with its connection.
+    if (isClient && (session.expirySeconds === 0 || sessionEndMs(session) <= this.#nowMs)) return null
+    const numbers = isClient ? this.#reader.get(withKind(key, KIND_NUMBERS)) : undefined
+    const received = numbers === undefined ? [] : decodeNumbers(numbers).received
+    const receivedPacketIds = received.filter(({ refused }) => refused === null).map(({ packetId }) => packetId)
+    part.start = { session, limits: queue.limits, receivedPacketIds }
+    this.#bytes += key.length + (session?.user.length ?? 0) * 3 + received.length * 4 + 256
+    this.#cost += SEEK_COST
+    const { incarnation, head, tail, window } = queue
+    const sentUpTo = queue.attached || session === null ? Math.min(window, tail) : queue.sentUpTo
+    return { incarnation, tail, sentUpTo, filter: isClient && session.filters > 0 ? '' : null, sequence: head }
+  }
+
+  /** Advances `position` over the subscriptions. Returns false if the page became full. */
+  #readFilters({ key, subscriptions }: InboxPart, position: InboxPosition): boolean {
+    if (position.filter === null) return true
+    const cursor = this.#cursor
+    const prefix = partStart(key, position.incarnation, PART_FILTER)
+    const end = after(prefix)
+    let found = this.#seek(textKey(prefix, position.filter))
+    for (; found && compareBytes(cursor.key, end) < 0; found = cursor.next()) {
+      position.filter = textOf(cursor.key, prefix)
+      if (!this.#reserve(cursor.key.length)) return false
+      subscriptions.push(decodeSubscription(position.filter, cursor.value))
+    }
+    position.filter = null
+    return true
+  }
+
+  /** Advances `position` over the queue. Returns false if the page became full. */
+  #readEntries({ key, entries }: InboxPart, position: InboxPosition, queue: QueueState): boolean {
+    if (queue.messages === 0) return true
+    const cursor = this.#cursor
+    const prefix = partStart(key, position.incarnation, PART_ENTRY)
+    const end = sequenceKey(prefix, position.tail + 1)
+    const bindings = isGroupStart(key) ? this.#bindingsOf(key, position) : null
+    let found = this.#seek(sequenceKey(prefix, Math.max(position.sequence, queue.head)))
+    for (; found && compareBytes(cursor.key, end) < 0; found = cursor.next()) {
+      const { value } = cursor
+      const sequence = (position.sequence = sequenceOf(cursor.key))
+      const isSent = sequence <= position.sentUpTo && qosOf(value) > 0
+      const binding = isSent ? bindings?.get(sequence) : undefined
+      const member = binding?.member ?? ''
+      if (!this.#reserve(value.length + member.length * 3)) return false
+      const packetId = isSent && bindings === null ? packetIdOf(sequence) : (binding?.packetId ?? 0)
+      // A message that was delivered after the export of its queue began is no longer stored.
+      if (packetId !== 0 || !isReleased(value)) entries.push([sequence, packetId, member, Buffer.from(value)])
+    }
+    return true
+  }
+
+  /** Returns the QoS 2 deliveries that have begun to a group's persistent members, by sequence number. */
+  #bindingsOf(key: Uint8Array, position: InboxPosition): Map<number, { member: string; packetId: number }> {
+    const bindings = new Map<number, { member: string; packetId: number }>()
+    if (position.sequence > position.sentUpTo) return bindings
+    const cursor = this.#cursor
+    for (const member of decodeGroup(this.#reader.get(withKind(key, KIND_GROUP))!).members) {
+      if (member.assigned === 0 || isTransientMember(member)) continue
+      const prefix = assignedPrefix(key, position.incarnation, member.inbox)
+      const end = after(prefix)
+      let found = cursor.seek(sequenceKey(prefix, position.sequence))
+      for (; found && compareBytes(cursor.key, end) < 0; found = cursor.next()) {
+        const packetId = cursor.value.length === 0 ? 0 : createRecordReader(cursor.value).varint()
+        if (packetId !== 0) bindings.set(sequenceOf(cursor.key), { member: member.inbox, packetId })
+      }
+    }
+    return bindings
+  }
+
+  /** Accounts for one subscription or entry. Returns false if it does not fit. The first of a page always fits. */
+  #reserve(bytes: number): boolean {
+    if (this.#bytes > 0 && (this.#bytes + bytes > PAGE_BYTES_MAX || this.#cost >= PAGE_COST_MAX)) return false
+    this.#bytes += bytes + 16
+    this.#cost++
+    return true
+  }
+
+  #seek(key: Uint8Array): boolean {
+    this.#cost += SEEK_COST
+    return this.#cursor.seek(key)
+  }
+}
