@@ -1,19 +1,15 @@
 import { ApiPublisher } from '../../admin/messages/publisher.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { type RangeAdminServices, rangeRoutes } from '../../api/v1/ranges.ts'
-<<<<<<< HEAD
-import { MqttServiceClient } from '../../mqtt/index.ts'
-=======
 import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Config } from '../../config/index.ts'
-import { type MqttServer, MqttServiceClient } from '../../mqtt/index.ts'
+import { type MqttServer, MqttServiceClient, MqttServiceClient } from '../../mqtt/index.ts'
 import type { ClusterNode } from '../cluster-node.ts'
 import type { Plugins } from '../plugins.ts'
 import type { RangeNode } from '../range-node.ts'
 import type { Services } from '../services.ts'
 import { wireBackup } from './backup.ts'
->>>>>>> de1ac3ab (Export sessions, retained messages and metadata as backup pages)
 import { messageRoutes } from './messages.ts'
 import type { NodeParts } from './parts.ts'
 import { sessionRoutes } from './sessions.ts'
