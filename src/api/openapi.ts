@@ -125,7 +125,8 @@ function bodyOf(body: Schema | 'bytes'): object {
 
 function responseOf(route: ApiRoute): object {
   const { result } = route
-  if ('download' in route) return { 'application/octet-stream': { schema: { type: 'string', format: 'binary', ...result } } }
+  if ('download' in route)
+    return { 'application/octet-stream': { schema: { type: 'string', format: 'binary', ...result } } }
   if ('stream' in route) {
     const schema = { type: 'string', description: 'Server-sent events. Each has an `event` name and JSON `data`.' }
     return { 'text/event-stream': { schema: result === undefined ? schema : { ...schema, 'x-events': result } } }

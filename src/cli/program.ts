@@ -1,6 +1,7 @@
 import { Argument, Command, Option } from 'commander'
 import { exampleFile, jsonSchema, printConfig } from '../config/index.ts'
 import { version } from '../node/version.ts'
+import { addBackup } from './backup/command.ts'
 import { addBench } from './commands/bench-options.ts'
 import { check } from './commands/check.ts'
 import { addClients } from './commands/clients.ts'
@@ -41,6 +42,7 @@ const COMMAND_GROUPS = {
   'Clients:': ['sessions', 'subs', 'kick', 'explain', 'trace', 'traces', 'top'],
   'Tenants and users:': ['tenants', 'settings', 'quotas', 'traffic', 'passwd'],
   'Cluster:': ['cluster', 'members', 'services', 'ranges', 'stores', 'balancers', 'rebalance', 'decommission', 'gates'],
+  'Backup:': ['backup'],
   'Offline repair:': ['check', 'recover'],
   'Configuration and help:': ['config', 'completion', 'help'],
 }
@@ -68,6 +70,7 @@ export function createProgram(finish: (exitCode: number) => void): Command {
   addSettings(program, finish)
   addQuotas(program, finish)
   addTraffic(program, finish)
+  addBackup(program, finish)
   addCheck(program, finish)
   addPasswd(program, finish)
   addConfig(program, finish)

@@ -22,7 +22,9 @@ export class Progress {
     this.#hasLine = this.#isTerminal
     const text = describe()
     // A line that wraps could not be rewritten.
-    process.stderr.write(this.#isTerminal ? CLEAR_LINE + text.slice(0, (process.stderr.columns || 80) - 1) : `${text}\n`)
+    process.stderr.write(
+      this.#isTerminal ? CLEAR_LINE + text.slice(0, (process.stderr.columns || 80) - 1) : `${text}\n`,
+    )
   }
 
   /** Removes the progress line. Call it before printing anything else. */

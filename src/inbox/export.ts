@@ -36,7 +36,12 @@ export class InboxExporter {
   ): Promise<{ inboxes: ExportedInbox[]; next: ExportPosition | null }> {
     const { start, end } = tenant === null ? ALL_TENANTS : pageBounds(tenant, '', null)
     const at = position !== null && compareBytes(position.from, start) >= 0 ? position : { from: start, inside: null }
-    const { parts, next } = (await this.#ranges.query(at.from, { type: 'export', kind, to: end, ...at })) as ExportResult
+    const { parts, next } = (await this.#ranges.query(at.from, {
+      type: 'export',
+      kind,
+      to: end,
+      ...at,
+    })) as ExportResult
     return { inboxes: parts.map(decodePart), next }
   }
 }

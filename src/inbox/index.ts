@@ -16,13 +16,13 @@ import { InboxStoreClient, type OtherInboxes } from './store-client.ts'
 export { INBOX_SERVICE, InboxClient } from './client.ts'
 export type * from './contract.ts'
 export type { ExportedInbox, InboxExporter } from './export.ts'
-export type { ExportPosition } from './store/export.ts'
 export { BACKUP_GATE, INBOX_FEATURES } from './features.ts'
 export type { InboxRanges } from './feed/types.ts'
 export type { Incarnations, LeasePorts } from './leases/contract.ts'
 export { legacyInbox, serveLegacyInbox } from './legacy.ts'
 export { InboxServer } from './server.ts'
 export { type InboxCoprocessor, inboxCoprocessor } from './store/coprocessor.ts'
+export type { ExportPosition } from './store/export.ts'
 export { NO_CONNECTION } from './store/records.ts'
 export { groupInbox, inboxStart, ownerNameOf } from './store/schema.ts'
 export { type SubscriptionCheck, verifyInbox } from './store/verify.ts'
@@ -71,7 +71,9 @@ const STANDALONE: LeasePorts = {
  * Creates one node's `inbox` service, which stores persistent sessions: its ranges, the readers that deliver queued
  * messages, and its client.
  */
-export function createInbox(options: InboxOptions): Inbox & { readonly stored: InboxUsageByTenant; readonly exporter: InboxExporter } {
+export function createInbox(
+  options: InboxOptions,
+): Inbox & { readonly stored: InboxUsageByTenant; readonly exporter: InboxExporter } {
   const { clock, defer, log, node, incarnations, others, isOpen, leases: ports = STANDALONE } = options
   const observer = new InboxObserver(log, defer)
   const leases = new NodeLeases({

@@ -9,7 +9,8 @@ import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import { createDist, type DistService } from '../dist/index.ts'
 import type { EventBus, ReservedTopics } from '../events/index.ts'
 import {
-  createInbox, type InboxExporter,
+  createInbox,
+  type InboxExporter,
   type InboxUsage,
   type InboxUsageByTenant,
   type Incarnations,
@@ -31,7 +32,7 @@ import {
   SessionRoutes,
   TenantTraffic,
 } from '../mqtt/index.ts'
-import { createRetain, type RetainExporter, type Retain, type RetainStats } from '../retain/index.ts'
+import { createRetain, type Retain, type RetainExporter, type RetainStats } from '../retain/index.ts'
 import type { Peers } from '../rpc/index.ts'
 import type { StoredTotals } from '../telemetry/node-stats.ts'
 import { retainedPortions, storedPortions } from '../telemetry/tenant-usage.ts'
@@ -96,9 +97,9 @@ export interface Services extends MetricSource {
   storedByTenant(): { sessions: ReadonlyMap<string, InboxUsage>; retained: ReadonlyMap<string, RetainStats> }
   parts: Pick<MqttParts, 'router' | 'table' | 'inbox' | 'retain' | 'routes' | 'hlc' | 'clients' | 'traffic'> & {
     dist: DistService
+    inbox: { readonly exporter: InboxExporter }
+    retain: { readonly exporter: RetainExporter }
   }
-  /** The bulk readers that a backup uses. */
-  exporters: { inbox: InboxExporter; retain: RetainExporter }
   health(): Health
   stop(): Promise<void>
 }
@@ -249,7 +250,6 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
   return {
     parts: { router, table, dist, inbox, retain, routes, hlc, traffic, ...joined?.parts },
     health: () => ranges.readiness?.health() ?? standaloneHealth([...ranges.health(), ...loading()]),
-    exporters: { inbox: inbox.exporter, retain: retain.exporter },
     portions,
     stored,
     storedByTenant: () => storedByTenant(ranges, inbox.stored, retain),

@@ -28,6 +28,9 @@ export class RetainExporter {
     const to = tenant === null ? ALL_TENANTS.end : afterSubtree(start)
     const from = laterStart(position ?? start, start)!
     const { slots, next } = (await this.#ranges.query(from, { type: 'export', from, to })) as ExportResult
-    return { messages: slots.map(([key, value]) => ({ tenant: tenantOf(key), message: readSlotMessage(key, value) })), next }
+    return {
+      messages: slots.map(([key, value]) => ({ tenant: tenantOf(key), message: readSlotMessage(key, value) })),
+      next,
+    }
   }
 }

@@ -4,7 +4,17 @@ import { BrokerError } from '../../base/errors.ts'
 import type { ExportPosition } from '../../inbox/index.ts'
 
 /** The stages of a backup, in order. Groups follow sessions, because a group is restored through its members. */
-export const STAGES = ['settings', 'roles', 'users', 'tokens', 'bans', 'connectors', 'sessions', 'shared', 'retained'] as const
+export const STAGES = [
+  'settings',
+  'roles',
+  'users',
+  'tokens',
+  'bans',
+  'connectors',
+  'sessions',
+  'shared',
+  'retained',
+] as const
 
 export interface BackupCursor {
   /** The id of the cluster that issued the cursor. */

@@ -61,7 +61,8 @@ export class BackupExport {
     let cursor: BackupCursor | null = given ?? { cluster, stage: STAGES[0], position: null }
     for (let reads = 0; cursor !== null && reads < READS_MAX && !isFull(encoder); reads++) {
       const position: ExportPosition | null = await this.#read(scope, cursor, encoder)
-      const stage: BackupCursor['stage'] | undefined = STAGES[STAGES.indexOf(cursor.stage) + (position === null ? 1 : 0)]
+      const stage: BackupCursor['stage'] | undefined =
+        STAGES[STAGES.indexOf(cursor.stage) + (position === null ? 1 : 0)]
       cursor = stage === undefined ? null : { cluster, stage, position }
     }
     return { block: encoder.finish(), next: cursor === null ? null : encodeCursor(cursor) }
@@ -96,7 +97,11 @@ export class BackupExport {
   }
 
   /** Adds the records of one storage read. Returns the next position, or null at the end of the stage. */
-  async #read(scope: BackupScope, { stage, position }: BackupCursor, encoder: RecordEncoder): Promise<ExportPosition | null> {
+  async #read(
+    scope: BackupScope,
+    { stage, position }: BackupCursor,
+    encoder: RecordEncoder,
+  ): Promise<ExportPosition | null> {
     const { inbox, retain } = this.#parts
     switch (stage) {
       case 'settings':
@@ -121,7 +126,11 @@ export class BackupExport {
     }
   }
 
-  #readSettings({ tenant }: BackupScope, position: ExportPosition | null, encoder: RecordEncoder): ExportPosition | null {
+  #readSettings(
+    { tenant }: BackupScope,
+    position: ExportPosition | null,
+    encoder: RecordEncoder,
+  ): ExportPosition | null {
     const { state } = this.#parts.meta
     const own = tenant === null ? null : state.setting(TENANT_SECTION, tenant)
     const settings = tenant === null ? SETTING_SECTIONS.flatMap((each) => this.#settingsIn(each)) : own ? [own] : []
@@ -146,10 +155,20 @@ export class BackupExport {
     })
   }
 
-  #readRows(table: RecordTable, scope: BackupScope, position: ExportPosition | null, encoder: RecordEncoder): ExportPosition | null {
+  #readRows(
+    table: RecordTable,
+    scope: BackupScope,
+    position: ExportPosition | null,
+    encoder: RecordEncoder,
+  ): ExportPosition | null {
     const [tenant = '', name = ''] = textOf(position).split(/\0(.*)/s)
     const after = position === null ? null : { tenant: scope.tenant ?? tenant, name }
-    const { records, next } = this.#parts.records.scan({ table, tenant: scope.tenant ?? undefined, after, limit: ROWS_MAX })
+    const { records, next } = this.#parts.records.scan({
+      table,
+      tenant: scope.tenant ?? undefined,
+      after,
+      limit: ROWS_MAX,
+    })
     for (const { tenant, name, value } of records) encoder.add({ type: 'row', table, tenant, name, value })
     return next === null ? null : positionOf(`${next.tenant}\0${next.name}`)
   }
@@ -161,7 +180,10 @@ export class BackupExport {
   /** Whether an inbox is the queue of a deleted connector, which is about to be removed. */
   #isOrphan({ owner, tenant, inbox }: ExportedInbox): boolean {
     if (owner !== 'connector') return false
-    const setting = this.#parts.meta.state.setting(CONNECTORS_SECTION, recordKey(tenant, parseConnectorInbox(inbox).name))
+    const setting = this.#parts.meta.state.setting(
+      CONNECTORS_SECTION,
+      recordKey(tenant, parseConnectorInbox(inbox).name),
+    )
     const record = setting === null ? null : decodeRecord(setting.value)
     return record === null || !inbox.startsWith(connectorInboxPrefix(record))
   }

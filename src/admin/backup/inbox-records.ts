@@ -18,7 +18,8 @@ function ownerOf(
   { session, limits, receivedPacketIds }: NonNullable<ExportedInbox['start']>,
 ): QueueOwner {
   if (owner === 'connector') return { type: 'connectorQueue', tenant, ...parseConnectorInbox(inbox) }
-  if (session === null) return { type: 'group', tenant, filter: ownerNameOf(inbox), limits: { ...limits, filtersMax: 0 } }
+  if (session === null)
+    return { type: 'group', tenant, filter: ownerNameOf(inbox), limits: { ...limits, filtersMax: 0 } }
   const { user, address, protocol, expirySeconds, filtersMax } = session
   return {
     type: 'session',

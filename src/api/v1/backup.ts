@@ -1,7 +1,7 @@
 import { type BackupDownloadParts, downloadBackup } from '../../admin/backup/download.ts'
 import type { BackupScope } from '../../admin/backup/export.ts'
 import { encodePage } from '../../admin/backup/pages.ts'
-import { validateTenant } from '../../auth/index.ts'
+import { validateTenant } from '../../auth/identity.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { ApiRequest, ApiRoute, Schema } from '../index.ts'
 

@@ -45,7 +45,10 @@ export class PageClient {
         signal.throwIfAborted()
         if (!this.#mayRetry(error, cursor)) throw error
         if (performance.now() >= untilMs) {
-          throw new CommandError(EXIT.failed, `No progress for ${retryMsMax / 1000} s (--timeout): ${errorMessage(error)}`)
+          throw new CommandError(
+            EXIT.failed,
+            `No progress for ${retryMsMax / 1000} s (--timeout): ${errorMessage(error)}`,
+          )
         }
         if (!reported.has(this.#current)) onRetry(`${errorMessage(error)}; retrying`)
         reported.add(this.#current)
@@ -66,7 +69,10 @@ export class PageClient {
 
   async #fetch(target: Target, cursor: string | null): Promise<BackupPage> {
     const { path, signal } = this.#options
-    const request = { to: 'read the backup', path: cursor === null ? path : `${path}?after=${encodeURIComponent(cursor)}` }
+    const request = {
+      to: 'read the backup',
+      path: cursor === null ? path : `${path}?after=${encodeURIComponent(cursor)}`,
+    }
     const attempt = new AbortController()
     const abort = () => attempt.abort()
     const timer = setTimeout(abort, REQUEST_MS_MAX)

@@ -15,6 +15,13 @@ export interface BackupWiring {
 }
 
 export function wireBackup({ ranges, services, clock, log }: BackupWiring): ApiRoute[] {
-  const pages = new BackupExport({ meta: ranges.meta, metaRanges: ranges.metaRanges, records: ranges.records, clock, ...services.exporters })
+  const pages = new BackupExport({
+    meta: ranges.meta,
+    metaRanges: ranges.metaRanges,
+    records: ranges.records,
+    clock,
+    inbox: services.parts.inbox.exporter,
+    retain: services.parts.retain.exporter,
+  })
   return backupRoutes({ pages, source: `flockmq ${version()}`, clock, log })
 }
