@@ -7,13 +7,17 @@ import { globMatches } from './glob.ts'
  * An ordered list of topic rules. The first rule that matches the client and the topic wins; if none does, `byDefault`
  * applies.
  *
- * A subscription is treated as the set of all topics that its filter matches. It is allowed only if an allow pattern
- * covers that whole set before any deny pattern overlaps it. A client may therefore receive every message of an allowed
- * subscription.
+ * A subscription is treated as the set of all topics that its filter matches. It is fully allowed if an allow pattern
+ * covers that whole set before any deny pattern overlaps it.
  */
 export interface Acl {
   byDefault: 'allow' | 'deny'
   rules: readonly AclRule[]
+  /**
+   * What happens to a subscription that is only partly allowed. `refuse`, the default, denies it. `filter` grants it
+   * and delivers only the allowed topics.
+   */
+  partialSubscriptions?: 'refuse' | 'filter'
 }
 
 export interface AclRule {
@@ -29,7 +33,19 @@ export interface AclRule {
   topics: readonly TopicTemplate[]
 }
 
-interface Entry {
+/** How the rules of one client are evaluated. */
+export interface AclMode {
+  allowByDefault: boolean
+  /**
+   * Which subscriptions are granted: those that are fully allowed, those that are at least partly allowed, or any.
+   * Except with `full`, deliveries must be filtered.
+   */
+  subscriptions: 'full' | 'partial' | 'any'
+  /** Whether a deny rule that starts with a wildcard also matches topics that start with `$`. */
+  denyMatchesDollar: boolean
+}
+
+export interface AclEntry {
   /** The position of the rule in the ACL. The first matching rule wins. */
   order: number
   allow: boolean
@@ -38,13 +54,17 @@ interface Entry {
 
 /** Indexes ACL rules by user name, so that an ACL with thousands of per-user rules stays cheap to evaluate. */
 export class AclIndex {
-  readonly #byDefault: boolean
+  readonly #mode: AclMode
   readonly #ofUser = new Map<string, number[]>()
   readonly #ofAny: number[] = []
   readonly #rules: readonly AclRule[]
 
   constructor(acl: Acl) {
-    this.#byDefault = acl.byDefault === 'allow'
+    this.#mode = {
+      allowByDefault: acl.byDefault === 'allow',
+      subscriptions: acl.partialSubscriptions === 'filter' ? 'partial' : 'full',
+      denyMatchesDollar: true,
+    }
     this.#rules = acl.rules
     for (const [order, rule] of acl.rules.entries()) {
       if (rule.users === null || rule.users.some((user) => user.includes('*'))) {
@@ -63,8 +83,8 @@ export class AclIndex {
    * Compiles the ACL of one client. `shared` is true if the result is the same for all clients of this user and tenant.
    */
   compile(subject: AclSubject): { acl: ClientAcl; shared: boolean } {
-    const publish: Entry[] = []
-    const subscribe: Entry[] = []
+    const publish: AclEntry[] = []
+    const subscribe: AclEntry[] = []
     let shared = true
     for (const order of this.#candidates(subject.user)) {
       const rule = this.#rules[order]!
@@ -79,7 +99,7 @@ export class AclIndex {
         if (rule.action !== 'publish') subscribe.push(entry)
       }
     }
-    return { acl: new ClientAcl(publish, subscribe, this.#byDefault), shared }
+    return { acl: new ClientAcl(publish, subscribe, this.#mode), shared }
   }
 
   #candidates(user: string): readonly number[] {
@@ -92,10 +112,17 @@ export class AclIndex {
 export class ClientAcl {
   readonly #publish: Decisions
   readonly #subscribe: Decisions
+  readonly #grants: AclMode['subscriptions']
 
-  constructor(publish: readonly Entry[], subscribe: readonly Entry[], byDefault: boolean) {
-    this.#publish = new Decisions(publish, byDefault)
-    this.#subscribe = new Decisions(subscribe, byDefault)
+  constructor(publish: readonly AclEntry[], subscribe: readonly AclEntry[], mode: AclMode) {
+    this.#publish = new Decisions(publish, mode)
+    this.#subscribe = new Decisions(subscribe, mode)
+    this.#grants = mode.subscriptions
+  }
+
+  /** True if a granted subscription may match topics that {@link receive} denies. */
+  get filtersDeliveries(): boolean {
+    return this.#grants !== 'full'
   }
 
   publish(topic: string): boolean {
@@ -106,11 +133,18 @@ export class ClientAcl {
     return this.#subscribe.decide(topic)
   }
 
-  /** A shared subscription is authorized by the topic filter that follows its share name. */
+  /**
+   * A shared subscription is authorized by the topic filter that follows its share name. It is never granted if all of
+   * it is denied, because the client would take messages from the other members only to drop them.
+   */
   subscribe(filter: string): boolean {
-    if (!isShared(filter)) return this.#subscribe.decideFilter(filter)
+    if (!isShared(filter)) return this.#grants === 'any' || this.#grantsFilter(filter)
     const shared = parseSharedFilter(filter)
-    return shared !== null && this.#subscribe.decideFilter(shared.filter)
+    return shared !== null && this.#grantsFilter(shared.filter)
+  }
+
+  #grantsFilter(filter: string): boolean {
+    return this.#grants === 'full' ? this.#subscribe.decideFilter(filter) : this.#subscribe.mayAllowPart(filter)
   }
 }
 
@@ -121,14 +155,16 @@ export class ClientAcl {
  */
 class Decisions {
   /** For each topic filter without wildcards, the first ACL rule that names it. */
-  readonly #literals = new Map<string, Entry>()
-  readonly #patterns: Entry[] = []
-  readonly #inOrder: readonly Entry[]
+  readonly #literals = new Map<string, AclEntry>()
+  readonly #patterns: AclEntry[] = []
+  readonly #inOrder: readonly AclEntry[]
   readonly #byDefault: boolean
+  readonly #denyMatchesDollar: boolean
 
-  constructor(entries: readonly Entry[], byDefault: boolean) {
+  constructor(entries: readonly AclEntry[], mode: AclMode) {
     this.#inOrder = entries
-    this.#byDefault = byDefault
+    this.#byDefault = mode.allowByDefault
+    this.#denyMatchesDollar = mode.denyMatchesDollar
     for (const entry of entries) {
       if (hasWildcard(entry.filter)) this.#patterns.push(entry)
       else if (!this.#literals.has(entry.filter)) this.#literals.set(entry.filter, entry)
@@ -141,7 +177,7 @@ class Decisions {
     for (let i = 0; i < this.#patterns.length; i++) {
       const entry = this.#patterns[i]!
       if (entry.order > before) break
-      if (topicMatches(entry.filter, maskDollar(entry, topic))) return entry.allow
+      if (topicMatches(entry.filter, this.#maskDollar(entry, topic))) return entry.allow
     }
     return literal === undefined ? this.#byDefault : literal.allow
   }
@@ -151,23 +187,39 @@ class Decisions {
     for (const entry of this.#inOrder) {
       if (entry.allow) {
         if (filterCovers(entry.filter, filter)) return true
-      } else if (filtersOverlap(entry.filter, maskDollar(entry, filter))) {
+      } else if (filtersOverlap(entry.filter, this.#maskDollar(entry, filter))) {
         return false
       }
     }
     return this.#byDefault
   }
-}
 
-/**
- * Returns the topic to match against an ACL rule, with its leading `$` replaced if the rule is a wildcard deny.
- * Normally a leading wildcard does not match topics that begin with `$` [MQTT-4.7.2-1]. That is right for allow rules,
- * but a rule that denies `#` is meant to deny everything.
- */
-function maskDollar(entry: Entry, topicOrFilter: string): string {
-  if (entry.allow || topicOrFilter.charCodeAt(0) !== 0x24) return topicOrFilter
-  const first = entry.filter.charCodeAt(0)
-  return first === 0x23 || first === 0x2b ? `_${topicOrFilter.slice(1)}` : topicOrFilter
+  /**
+   * False if the rules deny every topic that the filter matches. It may be true for a filter that only several deny
+   * rules cover together, which is harmless because each delivery is checked.
+   */
+  mayAllowPart(filter: string): boolean {
+    if (!hasWildcard(filter)) return this.decide(filter)
+    for (const entry of this.#inOrder) {
+      if (entry.allow) {
+        if (filtersOverlap(entry.filter, filter)) return true
+      } else if (filterCovers(entry.filter, this.#maskDollar(entry, filter))) {
+        return false
+      }
+    }
+    return this.#byDefault
+  }
+
+  /**
+   * Returns the topic to match against an ACL rule, with its leading `$` replaced if the rule is a wildcard deny.
+   * Normally a leading wildcard does not match topics that begin with `$` [MQTT-4.7.2-1]. That is right for allow rules,
+   * but a rule that denies `#` is meant to deny everything.
+   */
+  #maskDollar(entry: AclEntry, topicOrFilter: string): string {
+    if (entry.allow || topicOrFilter.charCodeAt(0) !== 0x24 || !this.#denyMatchesDollar) return topicOrFilter
+    const first = entry.filter.charCodeAt(0)
+    return first === 0x23 || first === 0x2b ? `_${topicOrFilter.slice(1)}` : topicOrFilter
+  }
 }
 
 function matchesAny(patterns: readonly string[] | null, text: string): boolean {

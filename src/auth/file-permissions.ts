@@ -46,6 +46,11 @@ export class FilePermissions implements Permissions {
     return !this.#current.rules.admits(this.#subject)
   }
 
+  get filtersDeliveries(): boolean {
+    if (this.#rules !== this.#current.rules) this.#refresh()
+    return this.#acl?.filtersDeliveries === true
+  }
+
   publish(topic: string): boolean {
     if (this.#rules !== this.#current.rules) this.#refresh()
     else if (topic === this.#lastTopic) return this.#lastDecision

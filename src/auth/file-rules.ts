@@ -1,6 +1,7 @@
 import { DEFAULT_TENANT } from '../base/ids.ts'
-import { AclIndex, type ClientAcl } from './acl.ts'
+import { type Acl, AclIndex, type ClientAcl } from './acl.ts'
 import type { FileRules, FileSubject } from './file-permissions.ts'
+import { MosquittoAcl } from './mosquitto-acl.ts'
 import { costMicroseconds, decoyPassword, type StoredPassword, verifyPassword } from './password.ts'
 import { type FileUser, type UsersFile, userKey } from './users-file.ts'
 
@@ -16,15 +17,15 @@ export class FileRuleSet implements FileRules {
    */
   readonly decoy: StoredPassword
   readonly #anonymous: boolean
-  readonly #acl: AclIndex | null
+  readonly #acl: AclIndex | MosquittoAcl | null
   readonly #shared = new Map<string, ClientAcl>()
 
-  constructor(file: UsersFile) {
+  constructor(file: Omit<UsersFile, 'acl'> & { acl: Acl | MosquittoAcl | null }) {
     const passwords = [...file.users.values()].map((user) => user.password)
     this.users = file.users
     this.decoy = decoyPassword(passwords.filter((password) => password !== null))
     this.#anonymous = file.anonymous
-    this.#acl = file.acl === null ? null : new AclIndex(file.acl)
+    this.#acl = file.acl === null || file.acl instanceof MosquittoAcl ? file.acl : new AclIndex(file.acl)
   }
 
   static empty(): FileRuleSet {

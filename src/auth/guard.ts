@@ -126,6 +126,12 @@ class GuardedPermissions implements Permissions {
     return this.#guard.callSync('atHand', this.#caller, () => this.#permissions.atHand === true, false)
   }
 
+  /** True if the plugin throws, so that a plugin failure does not turn the filtering off. */
+  get filtersDeliveries(): boolean {
+    const invoke = () => this.#permissions.filtersDeliveries === true
+    return this.#guard.callSync('filtersDeliveries', this.#caller, invoke, true)
+  }
+
   /**
    * Whether the client's credentials were revoked. False if the plugin throws, so that a plugin failure does not
    * disconnect clients.

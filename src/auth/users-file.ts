@@ -5,6 +5,7 @@ import { findChoice, readBoolean } from '../base/option-value.ts'
 import type { Acl, AclRule } from './acl.ts'
 import { TopicTemplate } from './acl-template.ts'
 import { isTenantName, splitUserName } from './identity.ts'
+import { isMosquittoAcl, MosquittoAcl } from './mosquitto-acl.ts'
 import { parseStoredPassword, type StoredPassword } from './password.ts'
 
 /** The validated content of a users file. */
@@ -61,9 +62,9 @@ export function parseUsersFile(text: string, file: string): UsersFile {
   }
 }
 
-/** Parses a file that contains only the `acl:` section. */
-export function parseAclFile(text: string, file: string): Acl {
-  rejectMosquittoAcl(text, file)
+/** Parses an ACL file: YAML with only the `acl:` section, or mosquitto's `acl_file`. */
+export function parseAclFile(text: string, file: string): Acl | MosquittoAcl {
+  if (isMosquittoAcl(text)) return new MosquittoAcl(text, file)
   const reader = new Reader(text, file)
   if (reader.fields([], ['acl']).acl === undefined) throw reader.error([], 'missing "acl:"')
   return readAcl(reader)
@@ -84,8 +85,7 @@ export function isLineFormat(text: string, file = 'users.yml'): boolean {
 function rejectMosquittoAcl(text: string, file: string): void {
   const line = text.split('\n').findIndex((each) => /^(user|topic|pattern)[ \t]+[^\s:]/.test(each))
   if (line < 0) return
-  const advice = 'write the rules in YAML under "acl:" (docs/configuration.md shows how to convert them)'
-  throw invalid(file, line + 1, `this is a mosquitto ACL file, which is not supported; ${advice}`)
+  throw invalid(file, line + 1, 'this is a mosquitto ACL file, not a users file; name it in plugins.authFile.acl')
 }
 
 function parseLines(text: string, file: string): UsersFile {
@@ -138,13 +138,18 @@ function addUser(
 }
 
 function readAcl(reader: Reader): Acl {
-  const given = reader.fields(['acl'], ['default', 'rules'])
+  const given = reader.fields(['acl'], ['default', 'rules', 'partialSubscriptions'])
   const byDefault = given.default === undefined ? 'deny' : reader.choice(['acl', 'default'], ['allow', 'deny'])
   const rules: AclRule[] = []
   if (given.rules !== undefined) {
     for (let i = 0; i < reader.list(['acl', 'rules']).length; i++) rules.push(readRule(reader, ['acl', 'rules', i]))
   }
-  return { byDefault, rules }
+  if (given.partialSubscriptions === undefined) return { byDefault, rules }
+  return {
+    byDefault,
+    rules,
+    partialSubscriptions: reader.choice(['acl', 'partialSubscriptions'], ['refuse', 'filter']),
+  }
 }
 
 function readRule(reader: Reader, path: Path): AclRule {

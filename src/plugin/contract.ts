@@ -108,6 +108,11 @@ export interface Permissions {
    * (MQTT 5: 0x87).
    */
   readonly revoked?: boolean
+  /**
+   * Set this to true if {@link subscribe} grants filters that are only partly allowed. The broker then delivers only the
+   * topics that {@link receive} allows. It may cache those decisions until {@link AuthPlugin.generation} changes.
+   */
+  readonly filtersDeliveries?: boolean
   publish(topic: string, qos: QoS, retain: boolean): PublishDecision | Promise<PublishDecision>
   /**
    * Authorizes a subscription. False denies it with 0x87, and a number (0x80 or higher) with that MQTT 5 reason code.
@@ -116,7 +121,8 @@ export interface Permissions {
    */
   subscribe(filter: string, qos: QoS): SubscribeDecision | Promise<SubscribeDecision>
   /**
-   * Returns whether the client may receive a retained message on `topic`.
+   * Returns whether the client may receive a retained message on `topic`, or any message if {@link filtersDeliveries}
+   * is set.
    *
    * If the rules are evaluated locally ({@link atHand}), the broker also calls this for every message to a persistent
    * session. Such a session may still hold subscriptions that are now denied, and those must deliver nothing.

@@ -103,7 +103,7 @@ acl:
     [`acl:\n  rules:\n    - { deny: both, topics: "a/\${clientid}" }`, 'is not expanded in this file'],
     ['# no rules\n', 'the file is empty'],
     ['acl:\n\tdefault: allow', 'line 2: tabs are not allowed'],
-    ['# rules\nuser carol\ntopic read a/#', 'line 2: this is a mosquitto ACL file'],
+    ['# rules\nuser carol\ntopic reed a/#', 'line 3: expected read, write, readwrite or deny'],
   ])('%j is refused with its cause', (text, problem) => {
     expect(problemOf(text, parseAclFile)).toContain(problem)
   })

@@ -31,7 +31,7 @@ test('config check reports every file with its own cause', async () => {
   mkdirSync(join(home, 'foreign'))
   write('foreign/notes.txt', '')
   write('plain.txt', 'carol:hush\n')
-  write('old.acl', 'user carol\ntopic read a/#\n')
+  write('old.acl', 'user carol\ntopics read a/#\n')
   write('shapeless.mjs', 'export default {}')
   const yaml = `
 node: { data: ~/foreign }
