@@ -356,7 +356,7 @@ export class SessionDriver implements SessionHandler, AttachingClient {
       case 'reauthenticated':
         this.#services.clientEvents.authenticatedAgain(this)
         this.#inbound!.permissionsChanged(effect.identity.permissions)
-        return this.enforceAcl()
+        return this.#subscriptionHandler!.permissionsReplaced()
       case 'close':
         return this.#close(effect)
     }

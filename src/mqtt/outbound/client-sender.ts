@@ -41,6 +41,11 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   readonly outputBytesMax: number
   readonly individual: boolean
   readonly outbound: Outbound
+  /**
+   * True once the client may hold a partly allowed subscription, so that deliveries are checked against its ACL. It is
+   * never reset, because such a subscription briefly outlives the rules that granted it.
+   */
+  filtersDeliveries = false
   #streaming = false
   #lostMessages = 0
   /** Sends retained messages. Created on the client's first SUBSCRIBE. */
@@ -94,9 +99,43 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     this.#streaming = streaming
   }
 
+  mayReceive(topic: string): boolean {
+    if (!this.filtersDeliveries) return true
+    const { permissions } = this.#client.session.identity!
+    return permissions.all || permissions.receive(topic)
+  }
+
   deliver(message: Publication, target: LocalTarget): void {
+    // An ordinary subscription was checked when the topic's fan-out was built. A group member is chosen per message.
+    if (this.filtersDeliveries && target.group !== null && !this.mayReceive(message.topic)) {
+      return this.#reportDenied(message.topic, message.qos)
+    }
     if (this.#streaming) this.noteLive(message.topic, message.timestamp)
     this.outbound.deliver(message, target)
+  }
+
+  /** Sends entries of the session's own queue, or of a shared subscription's queue, that the client may receive. */
+  deliverEntries(feed: Feed, entries: readonly FeedEntry[], queue: 'own' | 'shared'): void {
+    const allowed = this.filtersDeliveries ? entries.flatMap((entry) => this.#filterEntry(feed, entry, queue)) : entries
+    this.outbound.deliverEntries(feed, allowed)
+  }
+
+  /**
+   * Removes a queue entry that the ACL denies. A QoS 2 entry that an earlier connection may have sent is replaced by its
+   * PUBREL, which frees the packet id at the client without revealing the message.
+   */
+  #filterEntry(feed: Feed, entry: FeedEntry, queue: 'own' | 'shared'): FeedEntry | [] {
+    const { message, qos, dup, packetId, sequence } = entry
+    if (message === null || this.mayReceive(message.topic)) return entry
+    if (dup && qos === 2 && packetId !== 0) return { ...entry, message: null, released: true }
+    if (queue === 'shared') this.#reportDenied(message.topic, qos)
+    if (qos > 0) feed.acknowledge(sequence)
+    return []
+  }
+
+  /** Reports a shared subscription's message as dropped, because no other member gets it. */
+  #reportDenied(topic: string, qos: number): void {
+    this.#services.events.drop('not-authorized', this.#client.tenant, this.clientId, topic, qos as QoS)
   }
 
   noteLive(topic: string, timestamp: number): void {

@@ -115,7 +115,8 @@ export class Fanout {
   #addLocal(entry: FanoutEntry, filters: readonly string[], table: LocalTable): void {
     if (filters.length === 1) {
       const subscribers = table.subscribers(entry.tenant, filters[0]!)
-      if (subscribers) for (const [subscriber, options] of subscribers) this.#addTarget(toTarget(subscriber, options))
+      if (subscribers)
+        for (const [subscriber, options] of subscribers) this.#addTarget(toTarget(subscriber, options), entry.topic)
       return
     }
     const merged = new Map<Subscriber, LocalTarget>()
@@ -128,10 +129,11 @@ export class Fanout {
         else merged.set(subscriber, toTarget(subscriber, options))
       }
     }
-    for (const target of merged.values()) this.#addTarget(target)
+    for (const target of merged.values()) this.#addTarget(target, entry.topic)
   }
 
-  #addTarget(target: LocalTarget): void {
+  #addTarget(target: LocalTarget, topic: string): void {
+    if (target.subscriber.mayReceive?.(topic) === false) return
     this.targets.push(target)
     this.bytes += TARGET_BYTES + (target.overlapping?.length ?? 0) * OVERLAPPING_BYTES
     const subscriber = target.subscriber

@@ -66,8 +66,15 @@ export interface LocalGroup {
   readonly rate: RateQuota
 }
 
+interface LocalFilter {
+  readonly subscribers: Map<Subscriber, SubscriptionOptions>
+  readonly route: RouteState
+  /** The last ACL version for which {@link LocalTable.aclChanged} discarded the filter's cached fan-outs. */
+  aclGeneration: number | null
+}
+
 interface TenantTable {
-  filters: Map<string, { subscribers: Map<Subscriber, SubscriptionOptions>; route: RouteState }>
+  filters: Map<string, LocalFilter>
   groups: Map<string, LocalGroup>
   subscriptions: number
   /** Number of the tenant's subscriptions on this node that are shared subscriptions. */
@@ -149,7 +156,7 @@ export class LocalTable {
     const table = this.#table(tenant)
     let known = table.filters.get(filter)
     if (known === undefined) {
-      known = { subscribers: new Map(), route: new RouteState() }
+      known = { subscribers: new Map(), route: new RouteState(), aclGeneration: null }
       table.filters.set(filter, known)
     }
     if (!known.subscribers.has(client)) this.#count(tenant, table, 1, 0)
@@ -169,6 +176,17 @@ export class LocalTable {
     table.filters.delete(filter)
     this.#updateInBackground({ tenant, filter, kind: 'node' })
     if (table.filters.size === 0 && table.groups.size === 0) this.#tenants.delete(tenant)
+  }
+
+  /**
+   * Discards the cached fan-outs of a filter, because they contain its subscribers' ACL decisions. This happens once per
+   * ACL `generation`, however many clients share the filter. Pass null for a change that concerns only one client.
+   */
+  aclChanged(tenant: TenantId, filter: string, generation: number | null): void {
+    const known = this.#tenants.get(tenant)?.filters.get(filter)
+    if (known === undefined || (generation !== null && known.aclGeneration === generation)) return
+    known.aclGeneration = generation
+    this.#dist.touch(tenant, filter)
   }
 
   join(key: SharedGroup, client: Subscriber, options: SubscriptionOptions, done: RouteDone): void {

@@ -23,6 +23,11 @@ export interface Subscriber {
    * be reported to `noteLive`, so that an older retained message on its topic is not sent after it.
    */
   streaming: boolean
+  /**
+   * False if the subscriber's ACL denies a topic that its subscription matches. The result is cached in the topic's
+   * fan-out. If the method is absent, the subscriber receives every topic.
+   */
+  mayReceive?(topic: string): boolean
   noteLive(topic: string, timestamp: number): void
   /**
    * Counts dropped messages: the client reads too slowly, the packet is too large for it, or its tenant exceeded a

@@ -338,10 +338,11 @@ export class PersistentSubscriptions implements Subscriptions {
   #deliver(feed: Feed, entries: readonly FeedEntry[]): void {
     if (this.#client.session.state !== 'open') return
     const kept = this.#sender.withoutStaleRetained(feed, entries)
-    // Check the ACL only for the session's own queue. If the ACL denies a shared subscription, the client is removed
-    // from it instead, and other members get its messages.
-    const allowed = feed === this.#feed ? withoutDenied(this.#client, this.#services.events, feed, kept) : kept
-    this.#sender.outbound.deliverEntries(feed, allowed)
+    if (feed !== this.#feed) return this.#sender.deliverEntries(feed, kept, 'shared')
+    // The session keeps a subscription that the ACL has withdrawn, so its own queue is checked under every kind of ACL.
+    const isFiltered = this.#sender.filtersDeliveries
+    const allowed = isFiltered ? kept : withoutDenied(this.#client, this.#services.events, feed, kept)
+    this.#sender.deliverEntries(feed, allowed, 'own')
   }
 
   /**

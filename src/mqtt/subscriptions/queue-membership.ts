@@ -109,6 +109,6 @@ export class QueueMembership {
     if (sender.streaming) {
       for (const { message } of entries) if (message !== null) sender.noteLive(message.topic, message.timestamp)
     }
-    sender.outbound.deliverEntries(feed, entries)
+    sender.deliverEntries(feed, entries, 'shared')
   }
 }

@@ -70,6 +70,7 @@ export class SubscriptionHandler {
     this.#reads = reads
     this.#sender = sender
     this.#services = services
+    if (resumed.length > 0) sender.filtersDeliveries = client.session.identity!.permissions.filtersDeliveries === true
     this.subscriptions = client.persistent
       ? new PersistentSubscriptions(client, sender, services, resumed)
       : new TransientSubscriptions(client, reads, sender, services)
@@ -80,6 +81,7 @@ export class SubscriptionHandler {
     const client = this.#client
     this.#sender.expectRetained(this.subscriptions)
     this.#reads.subscribeBegan(packet.subscriptions.length)
+    this.#startFilteringIfNeeded()
     const { permissions } = client.session.identity!
     const decided = (allowed: SubscribeDecision[]) => client.step({ type: 'subscribe', packet, allowed })
     if (permissions.all) return decided(packet.subscriptions.map(() => true))
@@ -133,6 +135,7 @@ export class SubscriptionHandler {
     const { session } = this.#client
     const { permissions } = session.identity!
     const { generation } = this.#services.auth
+    this.#startFilteringIfNeeded()
     const allowed = permissions.all || (await permissions.subscribe(subscription.filter, subscription.qos))
     if (session.state !== 'open') return null
     const request = checkAdminSubscription(subscription, allowed, session.settings!)
@@ -155,6 +158,8 @@ export class SubscriptionHandler {
     const { permissions } = session.identity!
     if (permissions.revoked === true)
       return void client.disconnect(REASON.NOT_AUTHORIZED, "The user's access was revoked")
+    if (this.subscriptions.size + this.#revoked.length > 0) this.#startFilteringIfNeeded()
+    if (this.#sender.filtersDeliveries) this.subscriptions.aclChanged?.(this.#services.auth.generation)
     if (permissions.atHand !== true) return
     this.#restoreAllowed(permissions)
     const subscriptions = this.subscriptions.list()
@@ -180,6 +185,19 @@ export class SubscriptionHandler {
    */
   enforceAclSince(generation: number): void {
     if (generation !== this.#services.auth.generation) this.enforceAcl()
+  }
+
+  /** Applies the permissions that the client got by re-authenticating. */
+  permissionsReplaced(): void {
+    if (this.#sender.filtersDeliveries) this.subscriptions.aclChanged?.(null)
+    this.enforceAcl()
+  }
+
+  /** Turns on filtering at delivery if the client's permissions may grant a partly allowed subscription. */
+  #startFilteringIfNeeded(): void {
+    if (this.#sender.filtersDeliveries || this.#client.session.identity!.permissions.filtersDeliveries !== true) return
+    this.#sender.filtersDeliveries = true
+    this.subscriptions.aclChanged?.(null)
   }
 
   #restoreAllowed(permissions: Permissions): void {

@@ -23,6 +23,11 @@ export interface Subscriptions {
   unsubscribe(filters: readonly string[]): Promise<boolean[]>
   /** Called when the tenant's settings have changed. */
   settingsChanged?(): void
+  /**
+   * Discards cached decisions about which topics the client may receive.
+   * @param generation the new version of the ACL, or null if only this client's permissions changed
+   */
+  aclChanged?(generation: number | null): void
   /** Stops delivering messages for the session's subscriptions. Called when the client's connection closes. */
   close(): void
   /**

@@ -76,6 +76,10 @@ export class TransientSubscriptions implements Subscriptions {
     })
   }
 
+  aclChanged(generation: number | null): void {
+    for (const filter of this.#filters.keys()) this.#services.table.aclChanged(this.#client.tenant, filter, generation)
+  }
+
   close(): void {
     this.#ackTimeout?.close()
     for (const filter of this.#filters.keys()) this.#remove(filter)
