@@ -4,7 +4,7 @@
  *     npx tsc -p bench/tsconfig.json && node build/dev/bench/micro/permissions.js
  */
 
-import { AclIndex } from '../../src/auth/acl.ts'
+import { type Acl, AclIndex } from '../../src/auth/acl.ts'
 import { parseAclFile } from '../../src/auth/users-file.ts'
 import { systemClock } from '../../src/base/clock.ts'
 import type { TenantId } from '../../src/base/ids.ts'
@@ -28,7 +28,7 @@ function nanoseconds(work: (i: number) => boolean): number {
 
 const patterns = Array.from({ length: 20 }, (_, i) => `"site-${i}/+/state/#"`)
 const rules = parseAclFile(`acl: { rules: [{ allow: publish, topics: [${patterns.join(', ')}] }] }`, 'acl.yml')
-const { acl } = new AclIndex(rules).compile({ tenant: TENANT, user: 'alice', clientId: 'c1' })
+const { acl } = new AclIndex(rules as Acl).compile({ tenant: TENANT, user: 'alice', clientId: 'c1' })
 const topics = Array.from({ length: 64 }, (_, i) => `site-${i % 20}/room-${i}/state/temperature`)
 const bus = new EventBus({ clock: systemClock, logger: silentLogger })
 

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { AclIndex, type ClientAcl } from '../../src/auth/acl.ts'
+import { type Acl, AclIndex, type ClientAcl } from '../../src/auth/acl.ts'
 import type { AclSubject } from '../../src/auth/acl-template.ts'
 import { TopicTemplate } from '../../src/auth/acl-template.ts'
 import { parseAclFile } from '../../src/auth/users-file.ts'
@@ -10,7 +10,9 @@ const ALICE: AclSubject = { tenant: 'acme', user: 'alice', clientId: 'c1' }
 
 function compile(rules: readonly string[], subject: Partial<AclSubject> = {}, byDefault = 'deny'): ClientAcl {
   const text = ['acl:', `  default: ${byDefault}`, '  rules:', ...rules.map((rule) => `    - {${rule}}`)].join('\n')
-  return new AclIndex(parseAclFile(rules.length === 0 ? `acl: {default: ${byDefault}}` : text, 'acl.yml')).compile({
+  return new AclIndex(
+    parseAclFile(rules.length === 0 ? `acl: {default: ${byDefault}}` : text, 'acl.yml') as Acl,
+  ).compile({
     ...ALICE,
     ...subject,
   }).acl
@@ -83,7 +85,7 @@ describe('the clients that a rule applies to', () => {
 
   test('clients of one user share a compiled ACL unless it depends on the client id', () => {
     const shared = (rule: string) =>
-      new AclIndex(parseAclFile(`acl: {rules: [{${rule}}]}`, 'acl.yml')).compile(ALICE).shared
+      new AclIndex(parseAclFile(`acl: {rules: [{${rule}}]}`, 'acl.yml') as Acl).compile(ALICE).shared
     expect(shared('allow: both, topics: "a/%u/%t"')).toBe(true)
     expect(shared('allow: both, topics: "a/%c"')).toBe(false)
     expect(shared('allow: both, client: "c*", topics: a')).toBe(false)

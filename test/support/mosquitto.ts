@@ -1,0 +1,42 @@
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { existsSync, writeFileSync } from 'node:fs'
+import { userInfo } from 'node:os'
+import { delimiter, join } from 'node:path'
+import { freePorts } from './free-ports.ts'
+
+/** Debian installs the broker in /usr/sbin, which is not on an ordinary user's PATH. */
+const PROGRAM = [...(process.env.PATH ?? '').split(delimiter), '/usr/sbin']
+  .map((directory) => join(directory, 'mosquitto'))
+  .find(existsSync)
+
+export const canRunMosquitto: boolean = PROGRAM !== undefined
+
+export interface Mosquitto {
+  port: number
+  /** Stops the broker with SIGTERM, which makes it write its persistence file. */
+  stop(): Promise<void>
+}
+
+/** Starts a mosquitto broker on a free loopback port, with these lines added to its configuration. */
+export async function startMosquitto(directory: string, lines: readonly string[]): Promise<Mosquitto> {
+  const [port] = await freePorts(1)
+  const file = join(directory, 'mosquitto.conf')
+  const common = [`listener ${port} 127.0.0.1`, `user ${userInfo().username}`, 'allow_anonymous true']
+  writeFileSync(file, `${[...common, 'set_tcp_nodelay true', 'log_dest stderr', ...lines].join('\n')}\n`)
+  const child = spawn(PROGRAM!, ['-c', file], { stdio: ['ignore', 'ignore', 'pipe'] })
+  const closed = once(child, 'close')
+  let log = ''
+  await new Promise<void>((resolve, reject) => {
+    child.stderr.on('data', (text) => {
+      log += text
+      if (/version \S+ running/.test(log)) resolve()
+    })
+    closed.then(() => reject(new Error(`mosquitto exited:\n${log}`)), reject)
+  })
+  const stop = async () => {
+    child.kill('SIGTERM')
+    await closed
+  }
+  return { port: port!, stop }
+}
