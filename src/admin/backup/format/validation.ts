@@ -19,7 +19,7 @@ const STRING_BYTES_MAX = 65_535
 const PACKET_ID_MAX = 65_535
 const SUBSCRIPTION_ID_MAX = 268_435_455
 /** The number of packet ids that a session's queue uses in turn. */
-const SESSION_PACKET_IDS = 32_767
+export const SESSION_PACKET_IDS = 32_767
 /** The latest time that a JavaScript Date can represent. */
 const TIME_MS_MAX = 8.64e15
 

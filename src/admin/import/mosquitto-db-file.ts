@@ -1,0 +1,298 @@
+/**
+ * Reads `mosquitto.db`, versions 5 and 6 (mosquitto 1.6 to 2.x).
+ *
+ * ```
+ * file          magic 15 | unused u32 | version u32 | chunk ...
+ * chunk         type u32 | length u32 | body
+ * 2 message     id u64 | expires i64 | payload u32 | packet id u16 | publisher u16 | user u16 | topic u16 | port u16 |
+ *               qos u8 | retain u8 | publisher | user | topic | payload | properties
+ * 3 queue entry message id u64 | packet id u16 | client u16 | qos u8 | state u8 | retain << 4 + dup u8 | direction u8 |
+ *               client | properties
+ * 4 retained    message id u64
+ * 5 subscription  identifier u32 | client u16 | filter u16 | qos u8 | options u8 | padding 2 | client | filter
+ * 6 client      expires i64 | interval u32 | last packet id u16 | client u16 |
+ *               (version 6: port u16 | user u16 | padding 0 or 4) | client | user
+ * ```
+ *
+ * 64-bit fields have the byte order of the machine, which is assumed to be little endian. The others are big endian.
+ * The format has no checksum and no end marker, so a file that is cut between two chunks looks complete.
+ */
+import { BrokerError } from '../../base/errors.ts'
+import { NO_BYTES, type QoS } from '../../base/message.ts'
+import { ByteReader } from '../../mqtt/codec/byte-reader.ts'
+import { PACKET } from '../../mqtt/codec/packet-type.ts'
+import { readProperties } from '../../mqtt/codec/properties.ts'
+import { stripProperties } from '../../mqtt/codec/property-bytes.ts'
+import { decodeUtf8 } from '../../mqtt/codec/utf8.ts'
+import { readVarint, varintSize } from '../../mqtt/codec/varint.ts'
+
+const MAGIC = Buffer.from('\x00\xb5\x00mosquitto db', 'latin1')
+const FILE_HEADER_BYTES = MAGIC.length + 8
+const CHUNK_HEADER_BYTES = 8
+const CHUNK = { config: 1, message: 2, entry: 3, retained: 4, subscription: 5, client: 6 } as const
+/** The largest MQTT packet, plus space for the names that a message chunk adds. */
+const CHUNK_BYTES_MAX = 257 * 1024 * 1024
+/** Bounds the memory of the index, and stays below the maximum size of a `Map`. */
+const CHUNKS_MAX = 16_000_000
+/** A later time, in seconds since 1970, indicates damage or the other byte order. */
+const TIME_MAX = 2n ** 40n
+const STATE = { awaitsPuback: 3, awaitsPubrec: 5, resendsPubrel: 6, awaitsPubrel: 7, awaitsPubcomp: 9 } as const
+
+/** Random access to the file. The caller stays within `size`, and may keep the returned bytes. */
+export interface ByteSource {
+  readonly size: number
+  read(offset: number, length: number): Buffer
+}
+
+export interface DbMessage {
+  topic: string
+  payload: Uint8Array
+  qos: QoS
+  retain: boolean
+  properties: Uint8Array
+  publisher: string
+  /** Unix time in seconds, or 0 for never. */
+  expiresAt: number
+}
+
+export interface DbEntry {
+  messageId: bigint
+  packetId: number
+  qos: QoS
+  retain: boolean
+  subscriptionIds: number[]
+  /**
+   * For a delivery: `queued`, `sent`, or `released` once the client has sent PUBREC. For the client's own QoS 2 publish:
+   * `received` if it awaits PUBREL, or `unacknowledged` if mosquitto has not sent PUBREC.
+   */
+  stage: 'queued' | 'sent' | 'released' | 'received' | 'unacknowledged'
+}
+
+export interface DbSubscription {
+  filter: string
+  qos: QoS
+  noLocal: boolean
+  retainAsPublished: boolean
+  subscriptionId: number
+}
+
+export interface DbClient {
+  clientId: string
+  user: string
+  expirySeconds: number
+  /** Unix time in seconds, or 0 if the client was connected or its session never expires. */
+  expiresAt: number
+  subscriptions: Map<string, DbSubscription>
+  entries: DbEntry[]
+}
+
+/** An index of the file. Messages stay on disk until {@link message} reads them. */
+export class MosquittoDb {
+  readonly clients = new Map<string, DbClient>()
+  /** The ids of the retained messages. */
+  readonly retained = new Set<bigint>()
+  /** The number of chunks of an unknown type, or for a client that the file does not list. */
+  ignoredChunks = 0
+  readonly #messageOffsets = new Map<bigint, number>()
+  readonly #source: ByteSource
+  readonly #name: string
+
+  /** Checks and indexes the whole file. Throws INVALID_ARGUMENT with the cause if it is not valid. */
+  constructor(source: ByteSource, name: string) {
+    this.#source = source
+    this.#name = name
+    const version = this.#readVersion()
+    for (let offset = FILE_HEADER_BYTES, count = 1; offset < source.size; count++) {
+      if (count > CHUNKS_MAX) throw unreadable(name, `it has more than ${CHUNKS_MAX} records`)
+      const chunk = this.#chunkAt(offset)
+      this.#index(chunk, version)
+      offset += CHUNK_HEADER_BYTES + chunk.body.length
+    }
+  }
+
+  /** Returns a stored message, or null if the file lacks it. mosquitto omits some `$SYS` messages. */
+  message(id: bigint): DbMessage | null {
+    const offset = this.#messageOffsets.get(id)
+    return offset === undefined ? null : readMessage(this.#chunkAt(offset))
+  }
+
+  #readVersion(): number {
+    const header = this.#source.read(0, Math.min(FILE_HEADER_BYTES, this.#source.size))
+    if (header.length < FILE_HEADER_BYTES || !header.subarray(0, MAGIC.length).equals(MAGIC)) {
+      throw unreadable(this.#name, 'it is not a mosquitto persistence file')
+    }
+    const version = header.readUInt32BE(MAGIC.length + 4)
+    if (version === 5 || version === 6) return version
+    const advice = version < 5 ? '; start and stop mosquitto 2.0 with it once to upgrade it' : ''
+    throw unreadable(this.#name, `it has format version ${version}, and only 5 and 6 are supported${advice}`)
+  }
+
+  #chunkAt(offset: number): Chunk {
+    const left = this.#source.size - offset - CHUNK_HEADER_BYTES
+    const header = left < 0 ? null : this.#source.read(offset, CHUNK_HEADER_BYTES)
+    const length = header?.readUInt32BE(4) ?? 0
+    if (length > CHUNK_BYTES_MAX) throw unreadable(this.#name, `the record at byte ${offset} has an invalid length`)
+    if (header === null || length > left)
+      throw unreadable(this.#name, `it is truncated in the record at byte ${offset}`)
+    const body = this.#source.read(offset + CHUNK_HEADER_BYTES, length)
+    return new Chunk(header.readUInt32BE(0), body, offset, this.#name)
+  }
+
+  #index(chunk: Chunk, version: number): void {
+    switch (chunk.type) {
+      case CHUNK.config:
+        if (chunk.take(10)[9] !== 8) throw chunk.damaged('message ids that are not 64 bits wide')
+        return
+      case CHUNK.message:
+        readMessage(chunk)
+        return void this.#messageOffsets.set(chunk.body.readBigUInt64LE(0), chunk.offset)
+      case CHUNK.retained:
+        return void this.retained.add(chunk.take(8).readBigUInt64LE(0))
+      case CHUNK.client: {
+        const client = readClient(chunk, version)
+        if (this.clients.has(client.clientId)) throw chunk.damaged('a duplicate client id')
+        return void this.clients.set(client.clientId, client)
+      }
+      case CHUNK.entry: {
+        const [clientId, entry] = readEntry(chunk)
+        return void this.#clientOf(clientId)?.entries.push(entry)
+      }
+      case CHUNK.subscription: {
+        const [clientId, subscription] = readSubscription(chunk)
+        return void this.#clientOf(clientId)?.subscriptions.set(subscription.filter, subscription)
+      }
+      default:
+        this.ignoredChunks++
+    }
+  }
+
+  #clientOf(clientId: string): DbClient | undefined {
+    if (!this.clients.has(clientId)) this.ignoredChunks++
+    return this.clients.get(clientId)
+  }
+}
+
+function readMessage(chunk: Chunk): DbMessage {
+  const fixed = chunk.take(32)
+  const publisher = chunk.text(fixed.readUInt16BE(22))
+  chunk.take(fixed.readUInt16BE(24))
+  const topic = chunk.text(fixed.readUInt16BE(26))
+  const payload = chunk.take(fixed.readUInt32BE(16))
+  const properties = chunk.properties().forwarded
+  const expiresAt = chunk.time(fixed, 8)
+  return { topic, payload, qos: chunk.qos(fixed[30]!), retain: fixed[31] !== 0, properties, publisher, expiresAt }
+}
+
+function readEntry(chunk: Chunk): [clientId: string, entry: DbEntry] {
+  const fixed = chunk.take(16)
+  const clientId = chunk.text(fixed.readUInt16BE(10))
+  const entry = {
+    messageId: fixed.readBigUInt64LE(0),
+    packetId: fixed.readUInt16BE(8),
+    qos: chunk.qos(fixed[12]!),
+    retain: fixed[14]! >> 4 !== 0,
+    subscriptionIds: chunk.properties().subscriptionIds,
+    stage: stageOf(fixed[13]!, (fixed[14]! & 0x0f) !== 0, fixed[15] === 0),
+  }
+  return [clientId, entry]
+}
+
+function stageOf(state: number, dup: boolean, isInbound: boolean): DbEntry['stage'] {
+  if (isInbound) return state === STATE.awaitsPubrel ? 'received' : 'unacknowledged'
+  if (state === STATE.resendsPubrel || state === STATE.awaitsPubcomp) return 'released'
+  return dup || state === STATE.awaitsPuback || state === STATE.awaitsPubrec ? 'sent' : 'queued'
+}
+
+function readSubscription(chunk: Chunk): [clientId: string, subscription: DbSubscription] {
+  const fixed = chunk.take(12)
+  const clientId = chunk.text(fixed.readUInt16BE(4))
+  const subscription = {
+    filter: chunk.text(fixed.readUInt16BE(6)),
+    qos: chunk.qos(fixed[8]!),
+    noLocal: (fixed[9]! & 0x04) !== 0,
+    retainAsPublished: (fixed[9]! & 0x08) !== 0,
+    subscriptionId: fixed.readUInt32BE(0),
+  }
+  return [clientId, subscription]
+}
+
+function readClient(chunk: Chunk, version: number): DbClient {
+  const fixed = chunk.take(version === 5 ? 16 : 20)
+  const idBytes = fixed.readUInt16BE(14)
+  const userBytes = version === 5 ? 0 : fixed.readUInt16BE(18)
+  const padding = chunk.body.length - fixed.length - idBytes - userBytes
+  if (padding !== 0 && padding !== 4) throw chunk.damaged('an invalid length')
+  chunk.take(padding)
+  return {
+    clientId: chunk.text(idBytes),
+    // For an anonymous client, mosquitto 2.0.11 repeats the previous client's user name, often followed by arbitrary
+    // memory. Such a name contains U+0000 and does not decode.
+    user: decodeUtf8(chunk.take(userBytes), 0, userBytes) ?? '',
+    expirySeconds: fixed.readUInt32BE(8),
+    expiresAt: chunk.time(fixed, 0),
+    subscriptions: new Map(),
+    entries: [],
+  }
+}
+
+/** Reads the fields of one chunk in order, and throws if one is invalid or exceeds the chunk. */
+class Chunk {
+  readonly type: number
+  readonly body: Buffer
+  readonly offset: number
+  readonly #file: string
+  #at = 0
+
+  constructor(type: number, body: Buffer, offset: number, file: string) {
+    this.type = type
+    this.body = body
+    this.offset = offset
+    this.#file = file
+  }
+
+  take(length: number): Buffer {
+    if (this.#at + length > this.body.length) throw this.damaged('an invalid length')
+    this.#at += length
+    return this.body.subarray(this.#at - length, this.#at)
+  }
+
+  text(length: number): string {
+    const text = decodeUtf8(this.take(length), 0, length)
+    if (text === null) throw this.damaged('text that is not valid UTF-8')
+    return text
+  }
+
+  qos(value: number): QoS {
+    if (value > 2) throw this.damaged('an invalid QoS')
+    return value as QoS
+  }
+
+  time(fixed: Buffer, at: number): number {
+    const seconds = fixed.readBigUInt64LE(at)
+    if (seconds > TIME_MAX) throw this.damaged('an invalid time, or was written by a big-endian machine')
+    return Number(seconds)
+  }
+
+  /** Reads the MQTT 5 properties that end the chunk. `forwarded` has the encoded ones that subscribers receive. */
+  properties(): { forwarded: Uint8Array; subscriptionIds: number[] } {
+    const { body } = this
+    if (this.#at === body.length) return { forwarded: NO_BYTES, subscriptionIds: [] }
+    const reader = new ByteReader(body, this.#at, body.length)
+    const values = readProperties<{ subscriptionIdentifiers?: number[] }>(reader, PACKET.PUBLISH)
+    if (reader.failure !== 0) throw this.damaged('invalid MQTT properties')
+    const length = readVarint(body, this.#at, body.length)
+    const start = this.#at + varintSize(length)
+    return {
+      forwarded: stripProperties(body, start, start + length),
+      subscriptionIds: values.subscriptionIdentifiers ?? [],
+    }
+  }
+
+  damaged(problem: string): BrokerError {
+    return unreadable(this.#file, `the record at byte ${this.offset} has ${problem}`)
+  }
+}
+
+export function unreadable(file: string, problem: string): BrokerError {
+  return new BrokerError('INVALID_ARGUMENT', `Cannot read "${file}": ${problem}`)
+}

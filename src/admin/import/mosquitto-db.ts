@@ -1,0 +1,219 @@
+/** Converts the sessions, subscriptions, queues and retained messages of `mosquitto.db` into backup records. */
+import { closeSync, fstatSync, openSync, readSync, statSync } from 'node:fs'
+import { lastTimestamp } from '../../base/hlc.ts'
+import type { TenantId } from '../../base/ids.ts'
+import { describeFileError } from '../../base/io/text-file.ts'
+import { type Message, NO_EXPIRY, type QoS } from '../../base/message.ts'
+import { topicMatches } from '../../base/topic.ts'
+import type { BackupRecord, QueuedRecord, SessionRecord } from '../backup/format/index.ts'
+import { problemOf, SESSION_PACKET_IDS } from '../backup/format/validation.ts'
+import { type ByteSource, type DbClient, type DbEntry, MosquittoDb, unreadable } from './mosquitto-db-file.ts'
+
+export interface MosquittoDbOptions {
+  /** The tenant that gets all the data. */
+  tenant: TenantId
+  nowMs: number
+  /** Called at the end, once for each kind of item that was left out or changed. */
+  warn(text: string): void
+}
+
+const NEVER = 0xffff_ffff
+/** Leaves space for the rest of the record in a block of the backup. */
+const MESSAGE_BYTES_MAX = 16 * 1024 * 1024
+const READ_AHEAD_BYTES = 16 * 1024
+/** Maximum number of unfinished QoS 2 publishes that are routed, because each is matched against every subscription. */
+const UNROUTED_MAX = 1_000
+
+/** Yields the backup records of a `mosquitto.db`. If the file is not valid, throws INVALID_ARGUMENT before the first. */
+export async function* mosquittoDbRecords(path: string, options: MosquittoDbOptions): AsyncGenerator<BackupRecord> {
+  const file = openFile(path)
+  try {
+    yield* convertMosquittoDb(new MosquittoDb(fileSource(file, path), path), options)
+  } finally {
+    closeSync(file)
+  }
+}
+
+export function convertMosquittoDb(db: MosquittoDb, options: MosquittoDbOptions): Iterable<BackupRecord> {
+  return new Converter(db, options).records()
+}
+
+/** A QoS 2 publish that awaits PUBREL. mosquitto routes a message only then, and FlockMQ before it sends PUBREC. */
+interface Unrouted {
+  id: bigint
+  topic: string
+  publisher: string
+  retain: boolean
+}
+
+class Converter {
+  readonly #db: MosquittoDb
+  readonly #options: MosquittoDbOptions
+  readonly #warnings = new Map<string, number>()
+  readonly #unrouted: Unrouted[] = []
+  #timestamp: number
+
+  constructor(db: MosquittoDb, options: MosquittoDbOptions) {
+    this.#db = db
+    this.#options = options
+    this.#timestamp = lastTimestamp(options.nowMs - 1)
+  }
+
+  *records(): Generator<BackupRecord> {
+    const db = this.#db
+    for (const client of db.clients.values()) this.#collectUnrouted(client)
+    for (const client of db.clients.values()) yield* this.#session(client)
+    yield* this.#retained()
+    if (db.ignoredChunks > 0) this.#warnings.set('Records of an unknown type or client were skipped', db.ignoredChunks)
+    for (const [text, count] of this.#warnings) this.#options.warn(`${text}: ${count}`)
+  }
+
+  #collectUnrouted({ entries }: DbClient): void {
+    for (const { stage, messageId: id } of entries) {
+      const message = stage === 'received' ? this.#db.message(id) : null
+      if (message === null) continue
+      const { topic, publisher, retain } = message
+      if (this.#unrouted.length < UNROUTED_MAX) this.#unrouted.push({ id, topic, publisher, retain })
+      else this.#warn(`QoS 2 publishes that awaited PUBREL were dropped after the first ${UNROUTED_MAX}`)
+    }
+  }
+
+  *#session(client: DbClient): Generator<BackupRecord> {
+    const session = this.#sessionRecord(client)
+    if (session === null || !this.#isValid(session)) return
+    yield session
+    const { tenant, clientId } = session
+    for (const subscription of client.subscriptions.values()) {
+      const record = { type: 'subscription', tenant, clientId, ...subscription } as const
+      if (this.#isValid(record)) yield record
+    }
+    let sequence = 0
+    for (const entry of [...client.entries, ...this.#routedTo(client)]) {
+      const record = this.#queuedRecord(entry, sequence)
+      if (record === null || !this.#isValid(record)) continue
+      sequence = record.sequence
+      yield record
+    }
+  }
+
+  /** Returns null if the session has expired. */
+  #sessionRecord({ clientId, user, expirySeconds, expiresAt, entries }: DbClient): SessionRecord | null {
+    const { tenant, nowMs } = this.#options
+    const isCountingDown = expirySeconds !== NEVER && expiresAt !== 0
+    if (expirySeconds === 0 || (isCountingDown && expiresAt * 1000 <= nowMs)) return null
+    const received = entries.filter(({ stage }) => stage === 'received').map(({ packetId }) => packetId)
+    return {
+      type: 'session',
+      tenant,
+      clientId,
+      user,
+      address: '',
+      // The file does not record the protocol. Only an MQTT 5 client can choose an expiry interval.
+      protocol: expirySeconds === NEVER ? 4 : 5,
+      expirySeconds,
+      disconnectedAtMs: isCountingDown ? Math.max(0, expiresAt - expirySeconds) * 1000 : nowMs,
+      limits: null,
+      receivedPacketIds: [...new Set(received)],
+    }
+  }
+
+  /** Returns the queue entries that the unfinished QoS 2 publishes add to a session. */
+  *#routedTo({ clientId, subscriptions }: DbClient): Generator<DbEntry> {
+    for (const { id, topic, publisher, retain } of this.#unrouted) {
+      const matches = [...subscriptions.values()].filter(
+        ({ filter, qos, noLocal }) => qos > 0 && !(noLocal && publisher === clientId) && topicMatches(filter, topic),
+      )
+      if (matches.length === 0) continue
+      const qos: QoS = matches.some((match) => match.qos === 2) ? 2 : 1
+      const subscriptionIds = matches.map((match) => match.subscriptionId).filter((each) => each !== 0)
+      const keepsRetain = retain && matches.some((match) => match.retainAsPublished)
+      yield { messageId: id, packetId: 0, qos, retain: keepsRetain, subscriptionIds, stage: 'queued' }
+    }
+  }
+
+  /**
+   * Converts the entry that follows the sequence number `previous`, or returns null if there is nothing to deliver. A
+   * session derives packet ids from sequence numbers, so a message in flight gets the next number that keeps its id.
+   */
+  #queuedRecord(entry: DbEntry, previous: number): QueuedRecord | null {
+    const { stage, qos, retain, subscriptionIds } = entry
+    if (stage === 'received' || stage === 'unacknowledged') return null
+    const isInFlight = stage !== 'queued' && qos > 0
+    const packetId = isInFlight && entry.packetId <= SESSION_PACKET_IDS ? entry.packetId : 0
+    if (isInFlight && packetId === 0 && qos === 2) {
+      this.#warn(`QoS 2 deliveries in flight lost their packet id above ${SESSION_PACKET_IDS} and may arrive twice`)
+    }
+    const message = stage === 'released' ? null : this.#message(entry.messageId, packetId !== 0)
+    if (message === null && (stage !== 'released' || packetId === 0)) return null
+    const next = previous + 1
+    const gap =
+      packetId === 0 ? 0 : (packetId - 1 - (next % SESSION_PACKET_IDS) + SESSION_PACKET_IDS) % SESSION_PACKET_IDS
+    const sequence = next + gap
+    return { type: 'queued', sequence, message, qos, retain, standing: false, subscriptionIds, packetId, member: '' }
+  }
+
+  *#retained(): Generator<BackupRecord> {
+    const newer = new Map(this.#unrouted.filter(({ retain }) => retain).map(({ topic, id }) => [topic, id]))
+    for (const id of new Set([...this.#db.retained, ...newer.values()])) {
+      const message = this.#message(id, false)
+      if (message === null || message.payload.length === 0 || (newer.get(message.topic) ?? id) !== id) continue
+      const record = { type: 'retained', tenant: this.#options.tenant, message: { ...message, retain: true } } as const
+      if (this.#isValid(record)) yield record
+    }
+  }
+
+  /** Returns null if the message is missing, or if it has expired and its delivery has not begun [MQTT-3.3.2-5]. */
+  #message(id: bigint, isInFlight: boolean): Message | null {
+    const stored = this.#db.message(id)
+    if (stored === null) {
+      this.#warn('References to messages that the file does not contain were skipped')
+      return null
+    }
+    if (stored.payload.length + stored.properties.length > MESSAGE_BYTES_MAX) {
+      this.#warn('Messages larger than 16 MiB were skipped')
+      return null
+    }
+    const { expiresAt, ...fields } = stored
+    const leftSeconds = Math.min(Math.max(0, Math.ceil(expiresAt - this.#options.nowMs / 1000)), NEVER - 1)
+    if (expiresAt !== 0 && leftSeconds === 0 && !isInFlight) return null
+    // The file does not record when a message was published, so the time of the import stands in for it.
+    return { ...fields, expirySeconds: expiresAt === 0 ? NO_EXPIRY : leftSeconds, timestamp: ++this.#timestamp }
+  }
+
+  #isValid(record: BackupRecord): boolean {
+    const problem = problemOf(record)
+    if (problem !== null) this.#warn(`Records of type "${record.type}" with ${problem} were skipped`)
+    return problem === null
+  }
+
+  #warn(text: string): void {
+    this.#warnings.set(text, (this.#warnings.get(text) ?? 0) + 1)
+  }
+}
+
+function openFile(path: string): number {
+  try {
+    if (statSync(path).isFile()) return openSync(path, 'r')
+  } catch (error) {
+    throw unreadable(path, describeFileError(error))
+  }
+  throw unreadable(path, 'it is not a regular file')
+}
+
+/** Reads ahead, so that consecutive small records share one system call. */
+function fileSource(file: number, path: string): ByteSource {
+  const { size } = fstatSync(file)
+  let start = 0
+  let window = Buffer.alloc(0)
+  const read = (offset: number, length: number): Buffer => {
+    if (offset < start || offset + length > start + window.length) {
+      start = offset
+      window = Buffer.allocUnsafe(Math.min(Math.max(length, READ_AHEAD_BYTES), size - offset))
+      if (readSync(file, window, 0, window.length, offset) < window.length) {
+        throw unreadable(path, 'it changed while it was read; stop mosquitto first')
+      }
+    }
+    return window.subarray(offset - start, offset - start + length)
+  }
+  return { size, read }
+}
