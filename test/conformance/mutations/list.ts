@@ -30,26 +30,26 @@ const CODEC: readonly Mutation[] = [
   },
   {
     file: 'mqtt/codec/publish.ts',
-    before: 'if (qos === 3) return REASON.MALFORMED_PACKET // [MQTT-3.3.1-4]',
-    after: 'if (qos > 3) return REASON.MALFORMED_PACKET // [MQTT-3.3.1-4]',
+    before: 'if (qos === 3) return REASON.MALFORMED_PACKET',
+    after: 'if (qos > 3) return REASON.MALFORMED_PACKET',
     caughtBy: 'QoS 3 ends the connection',
   },
   {
     file: 'mqtt/codec/publish.ts',
-    before: 'if (dup && qos === 0) return REASON.MALFORMED_PACKET // [MQTT-3.3.1-2]',
-    after: 'if (dup && qos > 2) return REASON.MALFORMED_PACKET // [MQTT-3.3.1-2]',
+    before: 'if (dup && qos === 0) return REASON.MALFORMED_PACKET',
+    after: 'if (dup && qos > 2) return REASON.MALFORMED_PACKET',
     caughtBy: 'DUP with QoS 0 ends the connection',
   },
   {
     file: 'mqtt/codec/publish.ts',
-    before: 'if (packetId === 0) return REASON.PROTOCOL_ERROR // [MQTT-2.2.1-3]',
-    after: 'if (packetId < 0) return REASON.PROTOCOL_ERROR // [MQTT-2.2.1-3]',
+    before: 'if (packetId === 0) return REASON.PROTOCOL_ERROR',
+    after: 'if (packetId < 0) return REASON.PROTOCOL_ERROR',
     caughtBy: 'packet identifier 0 ends the connection',
   },
   {
     file: 'mqtt/codec/publish.ts',
-    before: 'if (byte === HASH || byte === PLUS || byte === 0) return REASON.MALFORMED_PACKET // [MQTT-3.3.2-2]',
-    after: 'if (byte === HASH || byte === 0) return REASON.MALFORMED_PACKET // [MQTT-3.3.2-2]',
+    before: 'if (byte === HASH || byte === PLUS || byte === 0) return REASON.MALFORMED_PACKET',
+    after: 'if (byte === HASH || byte === 0) return REASON.MALFORMED_PACKET',
     caughtBy: 'a wildcard in a topic name is malformed',
   },
   {
@@ -109,14 +109,13 @@ const CODEC: readonly Mutation[] = [
 const SESSION: readonly Mutation[] = [
   {
     file: 'mqtt/session/session.ts',
-    before:
-      "if (this.state !== 'new') return this.#end(REASON.PROTOCOL_ERROR, 'CONNECT was sent twice') // [MQTT-3.1.0-2]",
+    before: "if (this.state !== 'new') return this.#end(REASON.PROTOCOL_ERROR, 'CONNECT was sent twice')",
     after: "if (this.state === 'open') return",
     caughtBy: 'a second CONNECT ends the connection',
   },
   {
     file: 'mqtt/session/session.ts',
-    before: 'this.#discardWill = packet.reasonCode === REASON.SUCCESS // [MQTT-3.14.4-3]',
+    before: 'this.#discardWill = packet.reasonCode === REASON.SUCCESS',
     after: 'this.#discardWill = true',
     caughtBy: 'DISCONNECT with 0x04 or an error keeps the will',
   },
@@ -128,7 +127,8 @@ const SESSION: readonly Mutation[] = [
   },
   {
     file: 'mqtt/session/subscriptions.ts',
-    before: 'return retainHandling === 0 || (retainHandling === 1 && fresh) // [MQTT-3.3.1-9], [-10], [-11]',
+    before:
+      'return retainHandling === 0 || (retainHandling === 1 && fresh) // Retain Handling [MQTT-3.3.1-9] to [MQTT-3.3.1-11]',
     after: 'return retainHandling < 2',
     caughtBy: 'retain handling 1 sends retained messages only to a new subscription',
   },
