@@ -8,7 +8,12 @@ import { createHash } from 'node:crypto'
 import { chmodSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join, relative } from 'node:path'
 
-const THREADS = ['kv/engine/rocksdb/worker', 'kv/engine/rocksdb/prefetch-worker', 'kv/engine/lmdb/worker']
+const THREADS = [
+  'kv/engine/rocksdb/worker',
+  'kv/engine/rocksdb/prefetch-worker',
+  'kv/engine/lmdb/worker',
+  'auth/hash-threads/worker',
+]
 const PROCESSES = { 'mqtt/listener/tls-offload/main': 'src/mqtt/listener/tls-offload/main.ts' }
 /** Not bundled, because these packages load native binaries from their own directories. */
 const WITH_BINARIES = [/^rocksdb\b/, 'lmdb']

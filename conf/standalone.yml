@@ -260,7 +260,8 @@ metrics:
 # Authentication, event sinks and plugin modules. A module is a package name, or a path (./my.js) relative to
 # the working directory.
 plugins:
-  # Authentication and authorization provider: 'none' (allows everything), 'file', 'jwt', 'http', or a module.
+  # Authentication and authorization provider: 'none' (allows everything), 'builtin' (users stored in the
+  # cluster), 'file', 'jwt', 'http', or a module.
   #auth: none
   # Options of `auth: 'none'`.
   authNone:

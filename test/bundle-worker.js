@@ -1,5 +1,5 @@
 /**
- * The entry point of a storage thread when tests run the TypeScript sources: see src/kv/engine/disk/start-worker.ts.
+ * The entry point of a worker thread when tests run the TypeScript sources: see src/kv/engine/disk/start-worker.ts.
  * It bundles the worker named by its argument, unless the bundle is current, and then runs the bundle.
  */
 import { execFileSync } from 'node:child_process'
@@ -9,8 +9,8 @@ import { join } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url))
-/** The folders that storage workers import from. */
-const SOURCES = ['src/base', 'src/kv/engine']
+/** The folders that workers import from. */
+const SOURCES = ['src/base', 'src/kv/engine', 'src/auth/hash-threads']
 
 const entry = fileURLToPath(process.argv[2]).replace(/\.js$/, '.ts')
 const hash = createHash('sha256').update(entry)

@@ -5,6 +5,7 @@ import type { HttpEnvironment } from '../base/io/http-environment.ts'
 import type { Logger } from '../base/logging.ts'
 import type { AuthPlugin } from '../plugin/contract.ts'
 import { DEADLINE_MS, type GuardOptions } from '../plugin/guard.ts'
+import { BuiltinAuth } from './builtin/auth.ts'
 import { FileAuth, type FileAuthOptions } from './file.ts'
 import { HttpAuth } from './http/auth.ts'
 import type { AuthHttpOptions } from './http/options.ts'
@@ -15,7 +16,7 @@ import { NoAuth } from './none.ts'
 
 /** Selects the auth plugin and carries its options. */
 export interface AuthChoice {
-  /** The auth plugin to use: `none`, `file`, `jwt`, `http`, or a module (see `plugin/loader.ts`). */
+  /** The auth plugin to use: `none`, `builtin`, `file`, `jwt`, `http`, or a module (see `plugin/loader.ts`). */
   auth: string
   /** The paths of the users and ACL files. Required with `auth: file`. */
   authFile?: { path: string | null; acl: string | null }
@@ -58,6 +59,8 @@ export async function chooseAuth(
   switch (auth) {
     case 'none':
       return { plugin: new NoAuth(certificates), trusted: true }
+    case 'builtin':
+      return { plugin: new BuiltinAuth({ clock, certificates, hashesMax }), trusted: true }
     case 'jwt':
       if (authJwt === undefined) throw missing(auth, 'no options are given in plugins.authJwt')
       return { plugin: new JwtAuth(authJwt, { clock, logger, folder, http: choice.http }), trusted: true }

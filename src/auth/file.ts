@@ -1,5 +1,4 @@
 import { readFile } from 'node:fs/promises'
-import type { Clock } from '../base/clock.ts'
 import { BrokerError, errorMessage } from '../base/errors.ts'
 import type { TenantId } from '../base/ids.ts'
 import { decodeText, describeFileError } from '../base/io/text-file.ts'
@@ -7,21 +6,20 @@ import type { Logger } from '../base/logging.ts'
 import type { Message } from '../base/message.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import type { AuthPlugin, AuthRequest, AuthResult, AwayClient } from '../plugin/contract.ts'
-import { CredentialCache } from './credential-cache.ts'
 import { warnAboutFileMounts } from './file-mount.ts'
 import { FilePermissions, type FileSubject } from './file-permissions.ts'
 import { FileRuleSet } from './file-rules.ts'
 import { FileWatch, fingerprint } from './file-watch.ts'
-import { HashPool } from './hash-pool.ts'
+import type { HashPool } from './hash-pool.ts'
 import { type CertificateMapping, NO_CERTIFICATE_MAPPING, readClaim, refused } from './identity.ts'
+import { PasswordChecker, type PasswordCheckerOptions } from './password-checker.ts'
 import { isLineFormat, parseAclFile, parseUsersFile, userKey } from './users-file.ts'
 
-export interface FileAuthOptions {
+export interface FileAuthOptions extends PasswordCheckerOptions {
   /** Path of the users file, which may also contain the ACL. */
   path: string
   /** Path of a separate ACL file; null if the ACL is in the users file or there is none. */
   aclPath: string | null
-  clock: Clock
   logger: Logger
   /** Returns how a listener maps client certificates to tenants and users. */
   certificates?: (listener: string) => CertificateMapping
@@ -30,29 +28,13 @@ export interface FileAuthOptions {
    * Default true.
    */
   certificateUsers?: boolean
-  /** Maximum number of concurrent password hashes. Each occupies one of libuv's 4 pool threads. */
-  hashesMax?: number
-  /** Maximum number of queued password hashes. Further logins are refused with 0x89. */
-  hashesWaitingMax?: number
   /** Interval in ms at which the users and ACL files are polled, for file systems that send no change notifications. */
   pollMs?: number
 }
 
-const HASHES_MAX = 2
-/**
- * The default length of the password hash queue: about ten seconds of hashing, which is as long as a client waits for
- * its CONNACK.
- */
-const HASHES_WAITING_MAX = 256
-/**
- * Maximum time that a password hash may be queued. It is shorter than the default timeout for plugin calls; see
- * `node/plugins.ts`.
- */
-const HASH_WAIT_MS_MAX = 4_000
 const POLL_MS = 5_000
 /** Time in ms that a users or ACL file must stay unchanged after an in-place write before it is read. */
 const QUIET_MS = 1_000
-const CACHE_OPTIONS = { entriesMax: 100_000, acceptedMs: 24 * 3600_000, refusedMs: 5_000 }
 
 const NO_ATTRIBUTES: Readonly<Record<string, string>> = Object.freeze({})
 const BAD_CREDENTIALS: AuthResult = refused(0x86, 'bad user name or password')
@@ -67,14 +49,12 @@ const BAD_CREDENTIALS: AuthResult = refused(0x86, 'bad user name or password')
 export class FileAuth implements AuthPlugin, MetricSource {
   readonly name = 'file'
   readonly pool: HashPool
-  readonly cache = new CredentialCache(CACHE_OPTIONS)
+  readonly #passwords: PasswordChecker
   #options: FileAuthOptions
   /**
    * Holds the current users and ACL, and is shared with every connection's permissions. Each reload replaces `rules`.
    */
   readonly #current: { rules: FileRuleSet } = { rules: FileRuleSet.empty() }
-  /** Password checks in flight, by credential, so that clients with the same user name and password share one hash. */
-  readonly #checks = new Map<string, Promise<boolean>>()
   #generation = 0
   #watch: FileWatch | null = null
   #reloading: Promise<void> | null = null
@@ -90,12 +70,8 @@ export class FileAuth implements AuthPlugin, MetricSource {
 
   constructor(options: FileAuthOptions) {
     this.#options = options
-    this.pool = new HashPool({
-      clock: options.clock,
-      runningMax: options.hashesMax ?? HASHES_MAX,
-      waitingMax: options.hashesWaitingMax ?? HASHES_WAITING_MAX,
-      waitMsMax: HASH_WAIT_MS_MAX,
-    })
+    this.#passwords = new PasswordChecker(options)
+    this.pool = this.#passwords.pool
   }
 
   get generation(): number {
@@ -170,15 +146,7 @@ export class FileAuth implements AuthPlugin, MetricSource {
   }
 
   collect(sink: MetricSink): void {
-    const { pool } = this
-    sink.gauge('flockmq_auth_hashes_running', 'Password hashes being computed.', pool.running)
-    sink.gauge('flockmq_auth_hashes_waiting', 'Password hashes queued.', pool.waiting)
-    sink.counter('flockmq_auth_hashes_total', 'Password hashes computed.', pool.doneTotal)
-    sink.counter(
-      'flockmq_auth_hashes_refused_total',
-      'Logins refused because the password hash queue was full.',
-      pool.refusedTotal,
-    )
+    this.#passwords.collect(sink)
     sink.gauge('flockmq_auth_users', 'Users in the users file.', this.#current.rules.users.size)
     sink.counter('flockmq_auth_reload_failures_total', 'Failed reloads of the users or ACL file.', this.#reloadFailures)
   }
@@ -202,31 +170,12 @@ export class FileAuth implements AuthPlugin, MetricSource {
     const { users, decoy } = rules
     const id = userKey(subject.tenant, subject.user)
     const stored = users.get(id)?.password ?? decoy
-    const key = this.cache.keyOf(id, stored.text, password)
-    const known = this.cache.recall(key, this.#options.clock.monotonic())
-    if (known === 'accepted') return this.#accept(subject)
-    if (known === 'refused') return BAD_CREDENTIALS
-    let check = this.#checks.get(key)
-    if (check === undefined) {
-      // Password hashes for all unknown user names share one queue, so that guessing names does not delay the logins of
-      // real tenants.
-      check = this.pool
-        .run(users.has(id) ? subject.tenant : '', () => rules.verify(stored, password))
-        .then((right) => {
-          this.cache.remember(key, right, this.#options.clock.monotonic())
-          // The users file may have been reloaded during the hash, so check that the stored password is still the same.
-          return right && this.#current.rules.users.get(id)?.password?.text === stored.text
-        })
-        .finally(() => this.#checks.delete(key))
-      this.#checks.set(key, check)
-    }
-    return check.then(
-      (accepted) => (accepted ? this.#accept(subject) : BAD_CREDENTIALS),
-      (error: unknown) => {
-        if (error instanceof BrokerError && error.code === 'OVERLOADED') return refused(0x89, error.message)
-        throw error
-      },
-    )
+    const tenant = users.has(id) ? subject.tenant : null
+    const verify = () => rules.verify(stored, password)
+    return this.#passwords.check({ userKey: id, tenant, storedHash: stored.text, password, verify }, (isRight) => {
+      const isCurrent = this.#current.rules.users.get(id)?.password?.text === stored.text
+      return isRight && isCurrent ? this.#accept(subject) : BAD_CREDENTIALS
+    })
   }
 
   /**

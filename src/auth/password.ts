@@ -1,20 +1,11 @@
 import { createHash, pbkdf2, randomBytes, scrypt, timingSafeEqual } from 'node:crypto'
 import { promisify } from 'node:util'
+import { DIGEST_BYTES, HASH_MEMORY_BYTES_MAX, type StoredPassword, unpaddedBase64 } from './password-formats.ts'
+
+export { parseStoredPassword, type StoredPassword } from './password-formats.ts'
 
 const scryptAsync = promisify<Uint8Array, Uint8Array, number, object, Buffer>(scrypt)
 const pbkdf2Async = promisify(pbkdf2)
-
-/**
- * A stored password. `text` is the form in the file:
- * - `$scrypt$ln=15,r=8,p=1$salt$hash`: PHC string format, base64 without padding; what FlockMQ writes.
- * - `$7$iterations$salt$hash`: PBKDF2-HMAC-SHA512 of mosquitto_passwd 2.
- * - `$6$salt$hash`: SHA-512 of password and salt, of mosquitto_passwd 1. One fast hash: weak, read only.
- */
-export type StoredPassword = { readonly text: string; readonly salt: Buffer; readonly hash: Buffer } & (
-  | { readonly kind: 'scrypt'; readonly log2Cost: number; readonly blockSize: number; readonly parallel: number }
-  | { readonly kind: 'pbkdf2'; readonly iterations: number }
-  | { readonly kind: 'sha512' }
-)
 
 /**
  * The scrypt parameters for new password hashes, which take 32 MiB and about 100 ms of one core. Source: RFC 7914 and
@@ -25,57 +16,15 @@ const SALT_BYTES = 16
 /** mosquitto 2.0 rejects a password file with any other salt length. */
 const MOSQUITTO_SALT_BYTES = 12
 const HASH_BYTES = 32
-/** Maximum memory for checking one password. A stored scrypt hash whose parameters need more is rejected. */
-const SCRYPT_BYTES_MAX = 256 * 1024 * 1024
 const PBKDF2_ITERATIONS = 210_000
-const PBKDF2_ITERATIONS_MAX = 10_000_000
-
-/** Parses a stored password hash. Returns null if its format is unknown or its cost is too high. */
-export function parseStoredPassword(text: string): StoredPassword | null {
-  const parts = text.split('$')
-  if (parts[0] !== '') return null
-  if (parts[1] === 'scrypt' && parts.length === 5) return parseScrypt(text, parts[2]!, parts[3]!, parts[4]!)
-  if (parts[1] === '7' && parts.length === 5) return parsePbkdf2(text, parts[2]!, parts[3]!, parts[4]!)
-  if (parts[1] !== '6' || parts.length !== 4) return null
-  const decoded = decode(parts[2]!, parts[3]!)
-  return decoded?.hash.length === 64 ? { text, kind: 'sha512', ...decoded } : null
-}
-
-function parseScrypt(text: string, parameters: string, salt: string, hash: string): StoredPassword | null {
-  const match = /^ln=(\d{1,2}),r=(\d{1,2}),p=(\d{1,2})$/.exec(parameters)
-  const decoded = decode(salt, hash)
-  if (match === null || decoded === null) return null
-  const [log2Cost, blockSize, parallel] = [Number(match[1]), Number(match[2]), Number(match[3])]
-  if (log2Cost < 1 || blockSize < 1 || parallel < 1 || parallel > 16) return null
-  if (scryptBytes(log2Cost, blockSize) > SCRYPT_BYTES_MAX) return null
-  return { text, kind: 'scrypt', log2Cost, blockSize, parallel, ...decoded }
-}
-
-function parsePbkdf2(text: string, count: string, salt: string, hash: string): StoredPassword | null {
-  const iterations = /^\d{1,8}$/.test(count) ? Number(count) : 0
-  const decoded = decode(salt, hash)
-  if (decoded === null || iterations < 1 || iterations > PBKDF2_ITERATIONS_MAX) return null
-  return { text, kind: 'pbkdf2', iterations, ...decoded }
-}
-
-function decode(salt: string, hash: string): { salt: Buffer; hash: Buffer } | null {
-  const base64 = /^[A-Za-z0-9+/]+={0,2}$/
-  if (!base64.test(salt) || !base64.test(hash)) return null
-  const decoded = { salt: Buffer.from(salt, 'base64'), hash: Buffer.from(hash, 'base64') }
-  // Reject a stored hash of less than 16 bytes, because it could match a wrong password by chance.
-  return decoded.hash.length >= 16 && decoded.hash.length <= 128 ? decoded : null
-}
-
-/** Returns the memory that scrypt needs: 128 x r x N (RFC 7914, section 2). */
-function scryptBytes(log2Cost: number, blockSize: number): number {
-  return 128 * blockSize * 2 ** log2Cost
-}
 
 export async function verifyPassword(stored: StoredPassword, password: Uint8Array): Promise<boolean> {
+  // The library for bcrypt and Argon2id cannot hash an empty password.
+  if (password.length === 0 && (stored.kind === 'bcrypt' || stored.kind === 'argon2id')) return false
   return timingSafeEqual(await derive(stored, password), stored.hash)
 }
 
-async function derive(stored: StoredPassword, password: Uint8Array): Promise<Buffer> {
+async function derive(stored: StoredPassword, password: Uint8Array): Promise<Uint8Array> {
   const { salt, hash } = stored
   switch (stored.kind) {
     case 'scrypt':
@@ -83,16 +32,27 @@ async function derive(stored: StoredPassword, password: Uint8Array): Promise<Buf
         N: 2 ** stored.log2Cost,
         r: stored.blockSize,
         p: stored.parallel,
-        maxmem: 2 * SCRYPT_BYTES_MAX,
+        maxmem: 2 * HASH_MEMORY_BYTES_MAX,
       })
     case 'pbkdf2':
-      return pbkdf2Async(password, salt, stored.iterations, hash.length, 'sha512')
-    case 'sha512':
-      return createHash('sha512').update(password).update(salt).digest()
+      return pbkdf2Async(password, salt, stored.iterations, hash.length, stored.digest)
+    case 'bcrypt':
+    case 'argon2id': {
+      const { hashOnThread } = await import('./hash-threads/threads.ts')
+      const { text: _text, hash: _hash, ...parameters } = stored
+      // Copy the buffers, because sending a view to a thread would copy all the memory behind it.
+      const bytes = { password: new Uint8Array(password), salt: new Uint8Array(salt) }
+      return hashOnThread({ ...parameters, ...bytes, hashBytes: hash.length })
+    }
+    case 'sha256':
+    case 'sha512': {
+      const parts = stored.saltPosition === 'prefix' ? [salt, password] : [password, salt]
+      return createHash(stored.kind).update(Buffer.concat(parts)).digest()
+    }
   }
 }
 
-/** Hashes a password with a random salt, in the PHC format that {@link parseStoredPassword} reads. */
+/** Hashes a password with a random salt, in the PHC format that `parseStoredPassword` reads. */
 export async function hashPassword(password: string | Uint8Array, cost = SCRYPT): Promise<string> {
   const salt = randomBytes(SALT_BYTES)
   const { log2Cost, blockSize, parallel } = cost
@@ -100,9 +60,9 @@ export async function hashPassword(password: string | Uint8Array, cost = SCRYPT)
     N: 2 ** log2Cost,
     r: blockSize,
     p: parallel,
-    maxmem: 2 * SCRYPT_BYTES_MAX,
+    maxmem: 2 * HASH_MEMORY_BYTES_MAX,
   })
-  return `$scrypt$ln=${log2Cost},r=${blockSize},p=${parallel}$${unpadded(salt)}$${unpadded(hash)}`
+  return `$scrypt$ln=${log2Cost},r=${blockSize},p=${parallel}$${unpaddedBase64(salt)}$${unpaddedBase64(hash)}`
 }
 
 /** Hashes a password in a format that mosquitto can also read. */
@@ -133,19 +93,20 @@ export function decoyPassword(all: Iterable<StoredPassword>): StoredPassword {
 
 /**
  * Estimates the cost of a check, to compare algorithms: 0.4 us per unit of N x r x p for scrypt, 0.5 us per PBKDF2
- * round.
+ * round, 80 us per bcrypt round, and 2 us per KiB and pass of Argon2id.
  */
 export function costMicroseconds(stored: StoredPassword): number {
   switch (stored.kind) {
     case 'scrypt':
       return 0.4 * 2 ** stored.log2Cost * stored.blockSize * stored.parallel
     case 'pbkdf2':
-      return 0.5 * stored.iterations
+      return 0.5 * stored.iterations * Math.ceil(stored.hash.length / DIGEST_BYTES[stored.digest])
+    case 'bcrypt':
+      return 80 * 2 ** stored.log2Cost
+    case 'argon2id':
+      return 2 * stored.memoryKiB * stored.passes
+    case 'sha256':
     case 'sha512':
       return 1
   }
-}
-
-function unpadded(bytes: Buffer): string {
-  return bytes.toString('base64').replace(/=+$/, '')
 }

@@ -11,9 +11,9 @@ export const PLUGIN_OPTIONS = {
     type: 'string',
     path: true,
     default: 'none',
-    keywords: ['none', 'file', 'jwt', 'http'],
+    keywords: ['none', 'builtin', 'file', 'jwt', 'http'],
     sentence:
-      "Authentication and authorization provider: 'none' (allows everything), 'file', 'jwt', 'http', or a module.",
+      "Authentication and authorization provider: 'none' (allows everything), 'builtin' (users stored in the cluster), 'file', 'jwt', 'http', or a module.",
   },
   authNone: {
     type: 'group',

@@ -164,6 +164,8 @@ async function checkAuth(plugins: Config['plugins']): Promise<string[]> {
     await plugin.stop?.()
   }
   switch (auth) {
+    case 'builtin':
+      return []
     case 'file':
       return await checkUsersAndAcl(authFile, () => load(true))
     case 'jwt': {
@@ -175,7 +177,7 @@ async function checkAuth(plugins: Config['plugins']): Promise<string[]> {
     case 'http':
       return isUrl(authHttp.url) ? await attempt('plugins.authHttp', () => load(false)) : []
     default: {
-      const hint = /^\w+$/.test(auth) ? '; the built-in values are none, file, jwt and http' : ''
+      const hint = /^\w+$/.test(auth) ? '; the built-in values are none, builtin, file, jwt and http' : ''
       return (await attempt('plugins.auth', () => load(false))).map((problem) => problem + hint)
     }
   }

@@ -106,7 +106,7 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   stops.push(async () => stopRecording())
 
   const ranges = openRanges(config, context, cluster, served, clock)
-  followRecords(ranges.meta, plugins.settings, log)
+  connectPlugins(plugins, ranges, log)
   const core = { config, context, plugins, cluster, ranges, clock }
   const clientsLog = rateLimitedLogger(cluster.withNodeNames(log), clock)
   const services = startNodeServices(core, clientsLog)
@@ -190,6 +190,12 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   const messagePath = { ...services.parts, settings: plugins.settings, clock }
   const admitted = () => waitForAdmission(cluster.underlay, ranges, clock)
   return { listeners, health, metrics, messagePath, admitted, left, reload: () => reloader.reload(), stop }
+}
+
+/** Gives the plugins the tenant settings, users and roles that are stored in the cluster. */
+function connectPlugins(plugins: Assembly['plugins'], ranges: RangeNode, log: Logger): void {
+  followRecords(ranges.meta, plugins.settings, log)
+  plugins.attachRecords(ranges.records)
 }
 
 /** Opens this node's store of range replicas and connects it to the cluster. */

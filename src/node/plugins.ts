@@ -1,4 +1,5 @@
 import { resolve } from 'node:path'
+import { BuiltinAuth } from '../auth/builtin/auth.ts'
 import { type AuthChoice, chooseAuth } from '../auth/factory.ts'
 import { FileAuth } from '../auth/file.ts'
 import { GuardedAuth } from '../auth/guard.ts'
@@ -12,6 +13,7 @@ import { ReservedTopics } from '../events/reserved-topics.ts'
 import { makeSinks } from '../events/sinks/index.ts'
 import type { SinkOptions } from '../events/sinks/options.ts'
 import { TopicSink } from '../events/sinks/topic.ts'
+import type { RecordReader } from '../kv/records/index.ts'
 import type {
   AuthPlugin,
   BalancerPlugin,
@@ -73,6 +75,8 @@ export interface Plugins extends MetricSource {
    * running.
    */
   serve(broker: BrokerAccess): void
+  /** Gives `auth: builtin` the users and roles of the cluster. */
+  attachRecords(records: RecordReader): void
   /** Changes the minimum level of the events that are logged. */
   logEvents(level: EventLevel): void
   /** Switches `auth: file` to these files, and loads them if they have changed. Resolves with true if it loaded them. */
@@ -186,6 +190,9 @@ async function assemblePlugins(options: PluginHostOptions, load: Load): Promise<
     serve(broker) {
       for (const gate of subBrokers.values()) gate.serve(broker)
       for (const sink of sinks) if (sink instanceof TopicSink) sink.serve(broker)
+    },
+    attachRecords(records) {
+      if (authPlugin instanceof BuiltinAuth) authPlugin.attach(records)
     },
     logEvents(level) {
       endLog()

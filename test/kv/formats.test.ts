@@ -27,6 +27,7 @@ import type { RangeDescriptor, ServiceName } from '../../src/kv/range/coprocesso
 import { decodeEntry, type Entry, encodeEntry } from '../../src/kv/range/entry.ts'
 import { decodeMergeState, encodeMergeState } from '../../src/kv/range/merge.ts'
 import * as rangeSchema from '../../src/kv/range/schema.ts'
+import { countKey, numberValue, recordKey, recordValue, revisionKey } from '../../src/kv/records/schema.ts'
 import {
   decodeBatch,
   decodeRequest,
@@ -407,6 +408,21 @@ const commands: EachType<MetaCommand> = {
   fence: [{ type: 'fence', host: 'h1' as NodeId, incarnation: 300 }, '010105026831ac02'],
   leave: [{ type: 'leave', host: 'h1' as NodeId, leaving: true }, '01010602683101'],
   gone: [gone, '010107026831'],
+  'write-records': [
+    {
+      type: 'write-records',
+      skipConflicts: true,
+      writes: [
+        { table: 'users', tenant: 't', name: 'u', value: bytes('v'), expected: 7 },
+        { table: 'markers', tenant: '', name: 'm', value: null },
+      ],
+    },
+    '010108 01 02 | 00 0174 0175 01 0176 08 | 05 00 016d 00 00',
+  ],
+  'append-records': [
+    { type: 'append-records', keep: 300, entries: [{ table: 'audit', tenant: 't', value: bytes('v') }] },
+    '010109 ac02 01 | 04 0174 0176',
+  ],
 }
 frozen<MetaCommand>(
   'a meta command',
@@ -488,6 +504,7 @@ const responses: EachType<MetaResponse> = {
 }
 frozen('the response to a meta command', STRUCTURED, responses)
 const queries: EachType<MetaQuery> = {
+  'records-revision': [{ type: 'records-revision' }, '01010901047479706506107265636f7264732d7265766973696f6e'],
   snapshot: [
     { type: 'snapshot', from: bytes('k'), bytesMax: 4_000, unless: 300 },
     '0101090404747970650608736e617073686f740466726f6d07016b0862797465734d617804a01f06756e6c65737304ac02',
@@ -499,6 +516,10 @@ const queries: EachType<MetaQuery> = {
 }
 frozen('a meta query', STRUCTURED, queries)
 const answers: EachType<MetaQueryResult> = {
+  'records-revision': [
+    { type: 'records-revision', revision: 300 },
+    '01010902047479706506107265636f7264732d7265766973696f6e087265766973696f6e04ac02',
+  ],
   same: [{ type: 'same', revision: 300 }, '010109020474797065060473616d65087265766973696f6e04ac02'],
   page: [
     { type: 'page', revision: 300, changes: [{ type: 'gate', gate: 'f1' }], next: bytes('k') },
@@ -510,6 +531,19 @@ const answers: EachType<MetaQueryResult> = {
   ],
 }
 frozen('the response to a meta query', STRUCTURED, answers)
+frozen<Uint8Array[]>(
+  'the record store',
+  { encode: (parts) => Buffer.concat(parts), decode: null },
+  {
+    revision: [[revisionKey, numberValue(300)], '10 | 01ac02'],
+    'table count': [[countKey('roles'), numberValue(2)], '1101 | 0102'],
+    'tenant count': [[countKey('tokens', 't'), numberValue(2)], '1102 7400 | 0102'],
+    record: [
+      [recordKey({ table: 'bans', tenant: 't', name: 'n' }), recordValue(300, bytes('v'))],
+      '1203 7400 6e | 01ac02 0176',
+    ],
+  },
+)
 
 // The engine's own records.
 

@@ -26,16 +26,15 @@ export class AclRevocation {
   }
 
   /**
-   * Called periodically. If the users or ACL rules have changed, starts checking all connections against them from the
-   * beginning.
+   * Called periodically. If the users or ACL rules have changed, checks all connections against them. A scan in progress
+   * is finished first: if it started again, frequent changes could keep it from ever reaching the last connections.
    */
   check(): void {
     const { generation } = this.#services.auth
-    if (generation === this.#generation) return
+    if (generation === this.#generation || this.#rest !== null) return
     this.#generation = generation
-    const isScanning = this.#rest !== null
     this.#rest = this.#connections[Symbol.iterator]()
-    if (!isScanning) this.#step()
+    this.#step()
   }
 
   #step(): void {
@@ -43,7 +42,7 @@ export class AclRevocation {
       const next = this.#rest!.next()
       if (next.done) {
         this.#rest = null
-        return
+        return this.check()
       }
       next.value.enforceAcl()
     }

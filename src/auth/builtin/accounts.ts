@@ -1,0 +1,152 @@
+import type { RecordKey, RecordReader } from '../../kv/records/index.ts'
+import type { ClientAcl } from '../acl.ts'
+import type { FileRules, FileSubject } from '../file-permissions.ts'
+import { userKey } from '../users-file.ts'
+import { type Policy, TenantPolicies } from './policy.ts'
+import { decodeUser, type User } from './records.ts'
+
+/** What a user may do at one moment. A change of the user or its roles creates a new object. */
+export class UserRules implements FileRules {
+  readonly #user: Pick<User, 'disabled' | 'clientId'> | null
+  readonly #policy: Policy
+  /** The compiled ACL, if it is the same for all clients of the user. */
+  #shared: ClientAcl | null = null
+
+  /** @param user null if the user does not exist */
+  constructor(user: User | null, policy: Policy) {
+    this.#user = user && { disabled: user.disabled, clientId: user.clientId }
+    this.#policy = policy
+  }
+
+  admits({ clientId }: FileSubject): boolean {
+    const user = this.#user
+    return user !== null && !user.disabled && (user.clientId === null || user.clientId === clientId)
+  }
+
+  permitsAll(): boolean {
+    return this.#policy === null
+  }
+
+  compile(subject: FileSubject): ClientAcl {
+    if (this.#shared !== null) return this.#shared
+    const { acl, shared } = this.#policy!.compile(subject)
+    if (shared) this.#shared = acl
+    return acl
+  }
+}
+
+const DELETED = new UserRules(null, null)
+
+/** The current rules of one user, shared by all its connections on this node. */
+export class Account {
+  readonly #accounts: Accounts
+  readonly #tenant: string
+  readonly #name: string
+  #rules = DELETED
+  /** The policies that the rules were made from, or null once the user has been deleted. */
+  #policies: TenantPolicies | null = null
+
+  constructor(accounts: Accounts, tenant: string, name: string) {
+    this.#accounts = accounts
+    this.#tenant = tenant
+    this.#name = name
+    this.reload()
+  }
+
+  /**
+   * Hot path: this is read for every permission check. While the records are not loaded, the last rules stay in effect,
+   * so that installing a snapshot disconnects no client.
+   */
+  get rules(): UserRules {
+    if (this.#policies?.stale && this.#accounts.records.loaded) this.reload()
+    return this.#rules
+  }
+
+  /** A deletion is final for the account's connections, even if a user of the same name is created immediately. */
+  get deleted(): boolean {
+    return this.#policies === null
+  }
+
+  reload(): void {
+    const user = this.#accounts.find(this.#tenant, this.#name)
+    this.#policies = user && this.#accounts.policiesOf(this.#tenant)
+    this.#rules = user === null ? DELETED : new UserRules(user, this.#policies!.of(user.roles))
+  }
+}
+
+/**
+ * Keeps the accounts of connected users in step with the records. Only those users are held in memory, and a change of
+ * any other user costs one lookup.
+ */
+export class Accounts {
+  readonly records: RecordReader
+  /** Increases whenever the rules of a connected user may have changed. */
+  generation = 0
+  /** Weak references, because an auth plugin is not told when a connection ends. */
+  readonly #accounts = new Map<string, WeakRef<Account>>()
+  readonly #collected = new FinalizationRegistry<string>((key) => {
+    if (this.#accounts.get(key)?.deref() === undefined) this.#accounts.delete(key)
+  })
+  readonly #policies = new Map<string, TenantPolicies>()
+  readonly #unwatch: () => void
+
+  constructor(records: RecordReader) {
+    this.records = records
+    this.#unwatch = records.watch((changed) => this.#changed(changed))
+  }
+
+  /** Reads a user from the local replica. */
+  find(tenant: string, name: string): User | null {
+    const record = this.records.get({ table: 'users', tenant, name })
+    return record && decodeUser(record)
+  }
+
+  /** Returns the account of a user. It follows changes for as long as the caller keeps it. */
+  open(tenant: string, name: string): Account {
+    const key = userKey(tenant, name)
+    const known = this.#accounts.get(key)?.deref()
+    if (known !== undefined && known.rules !== DELETED) return known
+    const account = new Account(this, tenant, name)
+    this.#accounts.set(key, new WeakRef(account))
+    this.#collected.register(account, key)
+    return account
+  }
+
+  policiesOf(tenant: string): TenantPolicies {
+    let policies = this.#policies.get(tenant)
+    if (policies === undefined) {
+      policies = new TenantPolicies(this.records, tenant)
+      this.#policies.set(tenant, policies)
+    }
+    return policies
+  }
+
+  close(): void {
+    this.#unwatch()
+  }
+
+  #changed(changed: readonly RecordKey[] | null): void {
+    if (changed === null) {
+      for (const tenant of [...this.#policies.keys()]) this.#expire(tenant)
+      this.generation++
+      return
+    }
+    for (const { table, tenant, name } of changed) {
+      if (table === 'roles') this.#expire(tenant)
+      if (table !== 'users') continue
+      const account = this.#accounts.get(userKey(tenant, name))?.deref()
+      if (account === undefined || account.deleted) continue
+      account.reload()
+      this.generation++
+    }
+  }
+
+  /** Makes every account of a tenant read its user and roles again when it is next used. */
+  #expire(tenant: string): void {
+    const policies = this.#policies.get(tenant)
+    if (policies === undefined) return
+    policies.stale = true
+    this.#policies.delete(tenant)
+    this.generation++
+  }
+}

@@ -1,0 +1,125 @@
+import type { TenantId } from '../../base/ids.ts'
+import type { Message } from '../../base/message.ts'
+import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import type { RecordReader } from '../../kv/records/index.ts'
+import type { AuthPlugin, AuthRequest, AuthResult, AwayClient } from '../../plugin/contract.ts'
+import { FilePermissions, type FileSubject } from '../file-permissions.ts'
+import { type CertificateMapping, NO_CERTIFICATE_MAPPING, readClaim, refused } from '../identity.ts'
+import { costMicroseconds, decoyPassword, parseStoredPassword, verifyPassword } from '../password.ts'
+import { PasswordChecker, type PasswordCheckerOptions } from '../password-checker.ts'
+import { userKey } from '../users-file.ts'
+import { Accounts } from './accounts.ts'
+import type { User } from './records.ts'
+
+export interface BuiltinAuthOptions extends PasswordCheckerOptions {
+  /** Returns how a listener maps client certificates to tenants and users. */
+  certificates?: ((listener: string) => CertificateMapping) | undefined
+}
+
+const NO_ATTRIBUTES: Readonly<Record<string, string>> = Object.freeze({})
+const BAD_CREDENTIALS = refused(0x86, 'bad user name or password')
+const NOT_LOADED = refused(0x88, 'this node has not received the users of the cluster yet')
+
+/**
+ * Implements `auth: builtin`: users and roles that are stored in the cluster. A login reads only this node's replica,
+ * so it needs no quorum.
+ */
+export class BuiltinAuth implements AuthPlugin, MetricSource {
+  readonly name = 'builtin'
+  readonly #options: BuiltinAuthOptions
+  readonly #passwords: PasswordChecker
+  /** Checked for unknown users, so that a refusal takes as long as that of a user with a default hash. */
+  readonly #decoy = decoyPassword([])
+  #accounts: Accounts | null = null
+
+  constructor(options: BuiltinAuthOptions) {
+    this.#options = options
+    this.#passwords = new PasswordChecker(options)
+  }
+
+  get generation(): number {
+    return this.#accounts?.generation ?? 0
+  }
+
+  /** Connects the plugin to the records, which are opened after the plugins. Until then, logins get 0x88. */
+  attach(records: RecordReader): void {
+    this.#accounts = new Accounts(records)
+  }
+
+  async stop(): Promise<void> {
+    this.#accounts?.close()
+  }
+
+  authenticate(request: AuthRequest): AuthResult | Promise<AuthResult> {
+    const claim = readClaim(request, this.#options.certificates?.(request.listener) ?? NO_CERTIFICATE_MAPPING)
+    if (!claim.ok) return refused(0x86, claim.reason)
+    if (claim.user === null)
+      return request.password === null ? refused(0x87, 'a user name is required') : BAD_CREDENTIALS
+    const accounts = this.#accounts
+    if (!accounts?.records.loaded) return NOT_LOADED
+    const subject = { tenant: claim.tenant, user: claim.user, clientId: request.clientId }
+    if (claim.proven) {
+      const user = accounts.find(claim.tenant, claim.user)
+      if (user === null) return refused(0x87, 'the user that the certificate names does not exist')
+      return admit(accounts, user, { by: 'certificate', ...subject })
+    }
+    if (request.password === null) return BAD_CREDENTIALS
+    return this.#checkPassword(accounts, { by: 'password', ...subject }, request.password)
+  }
+
+  /** Authorizes the will of an offline client. It is allowed while the records are not loaded, so that it is not lost. */
+  mayPublishWill({ tenant, user, clientId }: AwayClient, { topic }: Pick<Message, 'topic'>): boolean {
+    if (!this.#accounts?.records.loaded) return true
+    const account = this.#accounts.open(tenant, user)
+    return new FilePermissions(account, { tenant, user, clientId, by: 'password' }).publish(topic)
+  }
+
+  collect(sink: MetricSink): void {
+    this.#passwords.collect(sink)
+    const records = this.#accounts?.records
+    if (records?.loaded) sink.gauge('flockmq_auth_users', 'Users in the cluster.', records.count('users'))
+  }
+
+  #checkPassword(accounts: Accounts, subject: FileSubject, password: Uint8Array): AuthResult | Promise<AuthResult> {
+    const { tenant, user: name } = subject
+    const storedHash = accounts.find(tenant, name)?.passwordHash ?? ''
+    const verify = () => this.#verify(storedHash, password)
+    const check = {
+      userKey: userKey(tenant, name),
+      tenant: storedHash === '' ? null : tenant,
+      storedHash,
+      password,
+      verify,
+    }
+    return this.#passwords.check(check, (isRight) => {
+      if (!isRight) return BAD_CREDENTIALS
+      if (!accounts.records.loaded) return NOT_LOADED
+      const user = accounts.find(tenant, name)
+      return user?.passwordHash === storedHash ? admit(accounts, user, subject) : BAD_CREDENTIALS
+    })
+  }
+
+  /**
+   * Verifies a password. A refusal takes at least as long as the decoy, so that it does not reveal a user with a cheap
+   * hash. A right password is not delayed, so that a large imported fleet can connect quickly.
+   */
+  async #verify(storedHash: string, password: Uint8Array): Promise<boolean> {
+    const stored = parseStoredPassword(storedHash)
+    if (stored !== null && (await verifyPassword(stored, password))) return true
+    if (stored === null || costMicroseconds(stored) < costMicroseconds(this.#decoy)) {
+      await verifyPassword(this.#decoy, password)
+    }
+    return false
+  }
+}
+
+/** Accepts a client that has proven its identity, unless its user may not connect. */
+function admit(accounts: Accounts, user: User, subject: FileSubject): AuthResult {
+  if (user.disabled) return refused(0x87, 'the user is disabled')
+  if (user.clientId !== null && user.clientId !== subject.clientId) {
+    return refused(0x87, 'the user may not connect with this client id')
+  }
+  const permissions = new FilePermissions(accounts.open(user.tenant, user.name), subject)
+  const identity = { tenant: user.tenant as TenantId, user: user.name, attributes: NO_ATTRIBUTES, permissions }
+  return { result: 'accepted', identity }
+}

@@ -1,0 +1,61 @@
+import type { RecordReader } from '../../kv/records/index.ts'
+import { AclIndex, type AclRule } from '../acl.ts'
+import { TopicTemplate } from '../acl-template.ts'
+import { DEFAULT_ROLE, decodeRole, type RoleRule } from './records.ts'
+
+/** Maximum cached combinations of roles per tenant. */
+const POLICIES_MAX = 1_000
+
+/** The ACL that results from a list of roles, or null for full access within the tenant. */
+export type Policy = AclIndex | null
+
+/** Compiles and caches the policies of one tenant. It is replaced when one of the tenant's roles changes. */
+export class TenantPolicies {
+  /** True once a role has changed, so that the policies of this object are outdated. */
+  stale = false
+  readonly #records: RecordReader
+  readonly #tenant: string
+  readonly #policies = new Map<string, Policy>()
+
+  constructor(records: RecordReader, tenant: string) {
+    this.#records = records
+    this.#tenant = tenant
+  }
+
+  /** Returns the policy of a user with these roles. Throws UNAVAILABLE if it must read roles that are not loaded. */
+  of(roles: readonly string[]): Policy {
+    const key = roles.join('\0')
+    let policy = this.#policies.get(key)
+    if (policy === undefined) {
+      policy = this.#compile(roles.length === 0 ? [DEFAULT_ROLE] : roles)
+      if (this.#policies.size >= POLICIES_MAX) this.#policies.clear()
+      this.#policies.set(key, policy)
+    }
+    return policy
+  }
+
+  #compile(roles: readonly string[]): Policy {
+    const rules: AclRule[] = []
+    for (const name of roles) {
+      const record = this.#records.get({ table: 'roles', tenant: this.#tenant, name })
+      if (record !== null) rules.push(...decodeRole(record).rules.map(toAclRule))
+      // The initial default role allows everything that the roles before it have not denied.
+      else if (name === DEFAULT_ROLE) return rules.length === 0 ? null : indexOf(rules, 'allow')
+    }
+    return indexOf(rules, 'deny')
+  }
+}
+
+function indexOf(rules: readonly AclRule[], byDefault: 'allow' | 'deny'): AclIndex {
+  return new AclIndex({ byDefault, rules })
+}
+
+function toAclRule({ effect, action, topics }: RoleRule): AclRule {
+  const templates = topics.map((text) => {
+    const template = TopicTemplate.parse(text)
+    // Patterns are validated before they are stored. If one is invalid anyway, fail closed.
+    if (typeof template !== 'string') return template
+    return effect === 'deny' ? (TopicTemplate.parse('#') as TopicTemplate) : []
+  })
+  return { effect, action, users: null, tenants: null, clients: null, topics: templates.flat() }
+}

@@ -1,0 +1,38 @@
+import { once } from 'node:events'
+import type { Worker } from 'node:worker_threads'
+import { startWorker } from '../../kv/engine/disk/start-worker.ts'
+import type { HashJob } from './contract.ts'
+
+/** A thread ends after this long without work, which frees its memory. */
+const IDLE_MS = 10_000
+
+/** The threads without work, each with the timer that ends it. */
+const idle = new Map<Worker, NodeJS.Timeout>()
+
+/**
+ * Computes a hash on a worker thread, because WebAssembly would block the event loop. Each concurrent call gets its own
+ * thread, so the caller must limit them (see `HashPool`).
+ */
+export async function hashOnThread(job: HashJob): Promise<Uint8Array> {
+  const worker = takeIdle() ?? startWorker(new URL('./worker.js', import.meta.url), 'password-hash', {})
+  worker.ref()
+  worker.postMessage(job)
+  // `once` rejects if the thread fails. That thread has then ended, and is not reused.
+  const [hash] = await once(worker, 'message')
+  worker.unref()
+  const end = (): void => {
+    idle.delete(worker)
+    void worker.terminate()
+  }
+  idle.set(worker, setTimeout(end, IDLE_MS).unref())
+  return hash
+}
+
+/** Takes the thread that was used last, so that the others can end. */
+function takeIdle(): Worker | undefined {
+  const worker = [...idle.keys()].at(-1)
+  if (worker === undefined) return undefined
+  clearTimeout(idle.get(worker))
+  idle.delete(worker)
+  return worker
+}
