@@ -36,6 +36,7 @@ anonymous: deny
 # them. A client whose id or user name contains + # or / is granted nothing by a rule with %c or %u.
 acl:
   default: deny
+  partialSubscriptions: refuse # filter: grant a partly allowed subscription, and deliver only its allowed topics
   rules:
     - { deny: both, user: "*", topics: ["secret/#"] }
     - { allow: both, tenant: acme, user: backend, topics: ["devices/#", "jobs/#"] }
