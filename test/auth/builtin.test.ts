@@ -109,7 +109,7 @@ test('roles apply in order, with placeholders, and changes reach connected clien
     [false, false],
     [false, true],
   ])
-  expect([one.subscribe('data/alice/x', 0), one.receive('data/alice/x'), one.receive('data/bob/x')]).toEqual([
+  expect([one.subscribe('data/#', 0), one.receive('data/alice/x'), one.receive('data/bob/x')]).toEqual([
     true,
     true,
     false,

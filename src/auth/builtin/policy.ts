@@ -47,7 +47,7 @@ export class TenantPolicies {
 }
 
 function indexOf(rules: readonly AclRule[], byDefault: 'allow' | 'deny'): AclIndex {
-  return new AclIndex({ byDefault, rules })
+  return new AclIndex({ byDefault, rules, partialSubscriptions: 'filter' })
 }
 
 function toAclRule({ effect, action, topics }: RoleRule): AclRule {
