@@ -37,6 +37,7 @@ export const PURE: readonly string[] = [
   'src/kv/meta/',
   'src/kv/raft/',
   'src/kv/range/',
+  'src/kv/records/',
   'src/kv/snapshot/',
   'src/tenant/quota/',
   'src/mqtt/codec/',

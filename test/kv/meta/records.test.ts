@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import { systemClock } from '../../../src/base/clock.ts'
-import { type MetaCommand, MetaRecordStore, metaCoprocessor, verifyMeta } from '../../../src/kv/meta/index.ts'
+import { MetaRecordStore } from '../../../src/kv/controller/record-store.ts'
+import { type MetaCommand, metaCoprocessor, verifyMeta } from '../../../src/kv/meta/index.ts'
 import { cutFor } from '../../../src/kv/range/boundary.ts'
 import {
   RECORD_LIMITS,

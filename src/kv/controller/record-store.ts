@@ -1,6 +1,6 @@
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { RangeClient } from '../client/client.ts'
+import type { MetaObserver } from '../meta/index.ts'
 import {
   type RecordAppend,
   type RecordCommand,
@@ -17,10 +17,7 @@ import {
   USERS_GATE,
 } from '../records/index.ts'
 import { checkRecordCommand } from '../records/limits.ts'
-import type { MetaCommand, MetaQuery, MetaQueryResult, MetaResponse } from './contract.ts'
-import type { MetaObserver } from './observer.ts'
-
-type MetaClient = Pick<RangeClient<MetaCommand, MetaResponse, MetaQuery, MetaQueryResult>, 'mutate' | 'query'>
+import type { MetaRanges } from './bootstrap.ts'
 
 /** The meta range is never split, so any key routes to it. */
 const ANY_KEY = new Uint8Array(1)
@@ -28,7 +25,7 @@ const ANY_KEY = new Uint8Array(1)
 const CATCH_UP_MS_MAX = 5_000
 
 export interface MetaRecordStoreOptions {
-  meta: MetaClient
+  meta: Pick<MetaRanges, 'mutate' | 'query'>
   local: MetaObserver
   /** Whether this node's replica has applied the node's own registration. */
   isRegistered(): boolean
