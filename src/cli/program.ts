@@ -22,6 +22,7 @@ import { collect, examples, integerFrom, WATCH, withConfig, withNode } from './c
 import { completionScript, SHELLS } from './completion.ts'
 import { startDaemon } from './daemon.ts'
 import { normalizeFlagValues } from './flag-values.ts'
+import { addImport } from './import/command.ts'
 import { type ConfigFlags, loadFlags } from './load-config.ts'
 import { addLocalCluster } from './local-cluster/command.ts'
 import type { ShowFlags } from './output.ts'
@@ -44,7 +45,7 @@ const COMMAND_GROUPS = {
   'Cluster:': ['cluster', 'members', 'services', 'ranges', 'stores', 'balancers', 'rebalance', 'decommission', 'gates'],
   'Backup:': ['backup'],
   'Offline repair:': ['check', 'recover'],
-  'Configuration and help:': ['config', 'completion', 'help'],
+  'Configuration and help:': ['config', 'import', 'completion', 'help'],
 }
 
 /** Defines the command line. `finish` receives the exit code of the command that ran. */
@@ -74,6 +75,7 @@ export function createProgram(finish: (exitCode: number) => void): Command {
   addCheck(program, finish)
   addPasswd(program, finish)
   addConfig(program, finish)
+  addImport(program, finish)
   addCompletion(program)
   normalizeFlagValues(program)
   groupCommands(program)

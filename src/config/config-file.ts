@@ -16,7 +16,8 @@ export interface ConfigFile {
 
 const FILE_BYTES_MAX = 64 * 1024 * 1024
 const MOSQUITTO_LINE =
-  /^(listener|port|bind_address|allow_anonymous|password_file|acl_file|persistence\w*|log_dest|pid_file|include_dir|per_listener_settings|connection|cafile|certfile|keyfile)[ \t]+[^\s:=]/m
+  /^(listener|port|bind_address|allow_anonymous|password_file|acl_file|persistence\w*|log_dest|pid_file|include_dir|per_listener_settings|connection|cafile|certfile|keyfile|plugin|log_type|max_\w+)[ \t]+[^\s:=]/m
+const BIFROMQ_KEY = /^((cluster|mqttServer|mqttService|apiServer|rpc|stateStore)Config|authProviderFQN)[ \t]*:/m
 /** Unicode noncharacters that temporarily replace the braces of `${NAME}` references while the YAML is parsed. */
 const OPEN = '\uFDD0'
 const CLOSE = '\uFDD1'
@@ -34,11 +35,10 @@ export function readConfigFile(file: string): ConfigFile | string[] {
   } catch (error) {
     return [`Cannot read the configuration file "${file}": ${describeFileError(error)}`]
   }
-  if (MOSQUITTO_LINE.test(text)) {
-    return [
-      `${file}: this looks like a mosquitto configuration, and FlockMQ reads YAML; ` +
-        'docs/configuration.md lists the matching keys, and `flockmq config example` prints a template',
-    ]
+  const other = MOSQUITTO_LINE.test(text) ? 'mosquitto' : BIFROMQ_KEY.test(text) ? 'BifroMQ' : null
+  if (other !== null) {
+    const command = `flockmq import ${other.toLowerCase()} ${file} --out DIR`
+    return [`${file}: this looks like a ${other} configuration; convert it with \`${command}\``]
   }
   return parseConfigText(text, file)
 }

@@ -1,5 +1,6 @@
 /** Computes the names, ports, data directories and command lines of the nodes of a local cluster. */
 import { join } from 'node:path'
+import { shellQuote } from '../shell-quote.ts'
 
 export interface ClusterOptions {
   nodes: number
@@ -62,13 +63,8 @@ export function howToConnect(nodes: readonly NodePlan[], command: string): strin
       return `${name}: MQTT 127.0.0.1:${mqtt}, WebSocket ws://127.0.0.1:${ws}/mqtt, HTTP http://127.0.0.1:${api}`
     }),
     'Try it:',
-    `  ${command} sub --data ${quoted(last.data)} -t 'hello/#' &`,
-    `  ${command} pub --data ${quoted(first.data)} -t hello/world -m 'good morning'`,
-    `  ${command} members --data ${quoted(first.data)}`,
+    `  ${command} sub --data ${shellQuote(last.data)} -t 'hello/#' &`,
+    `  ${command} pub --data ${shellQuote(first.data)} -t hello/world -m 'good morning'`,
+    `  ${command} members --data ${shellQuote(first.data)}`,
   ]
-}
-
-/** Quotes a path for a POSIX shell, if it needs quotes. */
-function quoted(path: string): string {
-  return /^[\w@%+=:,./-]+$/.test(path) ? path : `'${path.replaceAll("'", "'\\''")}'`
 }

@@ -1,0 +1,122 @@
+import { resolve } from 'node:path'
+import type { Role, User } from '../../auth/builtin/records.ts'
+import { BrokerError } from '../../base/errors.ts'
+import { describeFileError } from '../../base/io/text-file.ts'
+
+/** Read access to the other broker's files. `read` and `list` throw what `describeFileError` can describe. */
+export interface SourceFiles {
+  /** Returns the absolute path on this machine for a path that is written in the other broker's configuration. */
+  locate(written: string): string
+  read(path: string): string
+  /** Returns the names in a directory. */
+  list(directory: string): string[]
+  /** False only if the path is known not to exist. */
+  exists(path: string): boolean
+}
+
+/**
+ * How the result differs from the original:
+ * - `permissive`: FlockMQ allows something that the other broker refused.
+ * - `unconverted`: a setting or an entry is left out, which allows nothing more.
+ * - `changed`: it is converted, but behaves differently.
+ * - `unneeded`: it concerns only the other broker's process.
+ */
+export type NoteKind = 'permissive' | 'unconverted' | 'changed' | 'unneeded'
+
+/** What a note or an error refers to. It never includes a value, which could be a secret. */
+export interface Subject {
+  /** The file, with the line if it is known. */
+  where: string
+  /** The directive, key, user or role. */
+  name: string
+}
+
+export interface Note extends Subject {
+  kind: NoteKind
+  text: string
+}
+
+export type ConfigValue = string | number | boolean | ConfigValue[] | ConfigTree
+export interface ConfigTree {
+  [key: string]: ConfigValue | undefined
+}
+
+const NAME_LENGTH_MAX = 100
+
+/** The result of an import, which the converters fill in. Nothing is written to disk until it is complete. */
+export class Conversion {
+  /** The content of `flockmq.yml`. */
+  readonly config: ConfigTree = Object.create(null)
+  /** The other text files of the output directory, by name. */
+  readonly files = new Map<string, string>()
+  readonly users: User[] = []
+  readonly roles: Role[] = []
+  readonly notes: Note[] = []
+  /** The path of the `mosquitto.db` to convert, if there is one. */
+  database: string | null = null
+  readonly source: SourceFiles
+  readonly #directory: string
+
+  constructor(source: SourceFiles, directory: string) {
+    this.source = source
+    this.#directory = directory
+    this.set('node.data', resolve(directory, 'data'))
+  }
+
+  /** Sets a configuration key, given with dots. */
+  set(key: string, value: ConfigValue): void {
+    const path = key.split('.')
+    const last = path.pop()!
+    let tree = this.config
+    for (const name of path) tree = (tree[name] ??= Object.create(null)) as ConfigTree
+    tree[last] = value
+  }
+
+  /** Adds a file to the output directory, and returns its absolute path. */
+  addFile(name: string, content: string): string {
+    this.files.set(name, content)
+    return resolve(this.#directory, name)
+  }
+
+  note(kind: NoteKind, { where, name }: Subject, text: string): void {
+    this.notes.push({ kind, where, name: name.slice(0, NAME_LENGTH_MAX), text })
+  }
+
+  /** Fits a limit into the range that FlockMQ supports, with a note if that changes it. */
+  clamp(subject: Subject, value: number, [min, max]: readonly [number, number]): number {
+    if (value < min) this.note('permissive', subject, `raised to ${min}, the lowest value that FlockMQ supports`)
+    if (value > max) this.note('changed', subject, `lowered to ${max}, the highest value that FlockMQ supports`)
+    return Math.min(max, Math.max(min, value))
+  }
+
+  read(subject: Subject, path: string): string {
+    return this.#access(subject, path, () => this.source.read(path))
+  }
+
+  list(subject: Subject, directory: string): string[] {
+    return this.#access(subject, directory, () => this.source.list(directory))
+  }
+
+  #access<Result>(subject: Subject, path: string, access: () => Result): Result {
+    try {
+      return access()
+    } catch (error) {
+      const advice = this.source.exists(path) ? '' : '; use --root if the files are from a container or another machine'
+      throw invalidSource(subject, `cannot read "${path}": ${describeFileError(error)}${advice}`)
+    }
+  }
+}
+
+export function invalidSource({ where, name }: Subject, problem: string): BrokerError {
+  return new BrokerError('CONFIG_INVALID', `${where}: ${name.slice(0, NAME_LENGTH_MAX)}: ${problem}`)
+}
+
+/** Returns `wanted`, with a number appended if it is taken, and marks the result as taken. */
+export function uniqueName(wanted: string, taken: Set<string>): string {
+  let name = wanted
+  for (let number = 2; taken.has(name); number++) name = `${wanted}-${number}`
+  taken.add(name)
+  return name
+}
+
+export const PACKET_BYTES = [1024, 16 * 1024 * 1024] as const

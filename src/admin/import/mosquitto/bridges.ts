@@ -1,0 +1,150 @@
+import { filterCovers, filtersOverlap } from '../../../auth/filter-subset.ts'
+import { hasWildcard, isShared, isValidTopicFilter } from '../../../base/topic.ts'
+import { RULES_MAX } from '../../../connectors/options.ts'
+import { type ConfigTree, type Conversion, invalidSource } from '../conversion.ts'
+import { caFileOf, choiceOf, type Directive, integerOf, pathOf, type Section, wordsOf } from './directives.ts'
+
+export interface Bridge {
+  /** The `connection` directive. */
+  start: Directive
+  section: Section
+}
+
+type Rule = { filter: string; qos: number; localPrefix?: string; remotePrefix?: string; retain?: boolean }
+
+/** Converts a bridge to the connector `name`. mosquitto derives the default client id from `hostName`. */
+export function convertBridge(bridge: Bridge, name: string, hostName: string, conversion: Conversion): void {
+  const { start, section } = bridge
+  const address = section.take('address')
+  if (address === undefined) throw invalidSource(start, 'the bridge has no address')
+  const rules = convertTopics(section, conversion)
+  const tls = convertTls(section, name, conversion)
+  const version = section.take('bridge_protocol_version')
+  const protocol = version ? choiceOf(version, ['mqttv31', 'mqttv311', 'mqttv50']) : 'mqttv311'
+  if (protocol === 'mqttv31') conversion.note('changed', version!, 'the bridge uses MQTT 3.1.1')
+  const clientId = section.take('remote_clientid')?.value ?? `${hostName}.${start.value}`
+  const password = section.take('remote_password')
+  const config: ConfigTree = {
+    type: 'mqtt',
+    url: urlsOf(address, tls === undefined ? 'mqtt' : 'mqtts'),
+    protocol: protocol === 'mqttv50' ? 5 : '3.1.1',
+    clientId,
+    username: section.take('remote_username')?.value,
+    stateTopic: stateTopicOf(section, clientId, conversion),
+    ...convertTiming(section, protocol === 'mqttv50', conversion),
+    tls,
+    ...rules,
+  }
+  const psk = section.take('bridge_psk') ?? section.take('bridge_identity')
+  if (psk) return conversion.note('unconverted', psk, `the bridge ${name} is left out: FlockMQ has no TLS-PSK`)
+  if (rules.in.length + rules.out.length === 0) {
+    return conversion.note('unconverted', start, `the bridge ${name} is left out: it has no usable topic`)
+  }
+  if (password) config.passwordFile = conversion.addFile(`bridge-${name}.password`, `${password.value}\n`)
+  conversion.set(`connectors.${name}`, config)
+}
+
+function urlsOf(address: Directive, scheme: string): string[] {
+  const words = wordsOf(address)
+  const comment = words.findIndex((word) => word.startsWith('#'))
+  return words.slice(0, comment < 0 ? undefined : comment).map((word) => {
+    // As in mosquitto, the last colon always starts the port, which is 1883 by default even with TLS.
+    const colon = word.lastIndexOf(':')
+    const host = (colon < 0 ? word : word.slice(0, colon)).replace(/^\[(.*)\]$/, '$1')
+    if (!/^[\w.:-]+$/.test(host)) throw invalidSource(address, 'expected HOST or HOST:PORT')
+    const port = colon < 0 ? 1883 : integerOf(address, [1, 65_535], word.slice(colon + 1))
+    return `${scheme}://${host.includes(':') ? `[${host}]` : host}:${port}`
+  })
+}
+
+/** Converts the lines `topic PATTERN [DIRECTION [QOS [LOCAL-PREFIX REMOTE-PREFIX]]]`. */
+function convertTopics(section: Section, conversion: Conversion): { out: Rule[]; in: Rule[] } {
+  const rules: { out: Rule[]; in: Rule[] } = { out: [], in: [] }
+  const clearsRetain = section.flag('bridge_outgoing_retain') === false
+  for (const directive of section.all('topic')) {
+    const [pattern, ...rest] = wordsOf(directive)
+    const comment = rest.findIndex((word) => word.startsWith('#'))
+    const [direction = 'out', level = '0', ...prefixes] = rest.slice(0, comment < 0 ? undefined : comment)
+    const way = choiceOf({ ...directive, value: direction.toLowerCase() }, ['out', 'in', 'both'])
+    const qos = integerOf(directive, [0, 2], level)
+    const [localPrefix, remotePrefix] = prefixes.map((prefix) => (prefix === '""' ? undefined : prefix))
+    const skip = (reason: string) => conversion.note('unconverted', directive, reason)
+    if (pattern === '""') {
+      skip('a connector changes the prefix of a topic, but cannot rename a whole topic')
+      continue
+    }
+    for (const prefix of [localPrefix ?? '', remotePrefix ?? '']) {
+      if (!hasWildcard(prefix) && isValidTopicFilter(prefix + pattern)) continue
+      throw invalidSource(directive, 'the prefix and the pattern do not form a valid topic filter')
+    }
+    if (qos === 2)
+      conversion.note('changed', directive, 'messages cross the bridge at QoS 1, so they can be duplicated')
+    const rule: Rule = { filter: pattern!, qos: Math.min(qos, 1), ...(localPrefix && { localPrefix }) }
+    if (remotePrefix) rule.remotePrefix = remotePrefix
+    for (const side of way === 'both' ? (['out', 'in'] as const) : [way]) {
+      const problem = findProblem(rule, side, rules[side])
+      if (problem !== null) skip(`direction ${side}: ${problem}`)
+      else rules[side].push(side === 'out' && clearsRetain ? { ...rule, retain: false } : { ...rule })
+    }
+  }
+  return rules
+}
+
+function findProblem(rule: Rule, side: 'out' | 'in', earlier: readonly Rule[]): string | null {
+  const source = (each: Rule) => ((side === 'in' ? each.remotePrefix : each.localPrefix) ?? '') + each.filter
+  if (earlier.length === RULES_MAX) return `a connector has at most ${RULES_MAX} rules`
+  if (isShared(source(rule))) return 'a connector cannot use a shared subscription'
+  if (side === 'out' || !earlier.some((other) => filtersOverlap(source(other), source(rule)))) return null
+  const isCovered = earlier.some((other) => filterCovers(source(other), source(rule)))
+  return isCovered ? 'an earlier topic already receives these messages' : 'it overlaps an earlier topic; merge the two'
+}
+
+function convertTls(section: Section, name: string, conversion: Conversion): ConfigTree | undefined {
+  const cas = { file: section.take('bridge_cafile'), directory: section.take('bridge_capath') }
+  const usesSystemCas = section.flag('bridge_tls_use_os_certs') === true
+  if (!cas.file && !cas.directory && !usesSystemCas) return undefined
+  const insecure = section.takeIf('bridge_insecure', true)
+  if (insecure)
+    conversion.note('unconverted', insecure, `the host name is checked; set connectors.${name}.tls.serverName`)
+  const [cert, key] = ['bridge_certfile', 'bridge_keyfile'].map((each) => section.take(each))
+  return {
+    ca: caFileOf(cas, `bridge-${name}-ca.pem`, conversion),
+    cert: cert && pathOf(cert, conversion),
+    key: key && pathOf(key, conversion),
+    alpn: section.take('bridge_alpn')?.value,
+  }
+}
+
+function stateTopicOf(section: Section, clientId: string, conversion: Conversion): string | undefined {
+  const topic = section.take('notification_topic')?.value ?? `$SYS/broker/connection/${clientId}/state`
+  const localOnly = section.takeIf('notifications_local_only', true)
+  if (section.flag('notifications') === false) return undefined
+  if (localOnly === undefined) return topic
+  conversion.note('unconverted', localOnly, 'no state is published, because stateTopic is always set on both brokers')
+  return undefined
+}
+
+function convertTiming(section: Section, isMqtt5: boolean, conversion: Conversion): ConfigTree {
+  const integer = (name: string, range: [number, number]) => {
+    const directive = section.take(name)
+    return directive && integerOf(directive, range)
+  }
+  const config: ConfigTree = {
+    keepAliveSeconds: Math.max(5, integer('keepalive_interval', [0, 65_535]) ?? 60),
+    packetBytesMax: integer('bridge_max_packet_size', [0, 268_435_455]) || undefined,
+    sessionExpirySeconds: integer('bridge_session_expiry_interval', [0, 0xffffffff]),
+  }
+  const clean = section.takeIf('cleansession', true)
+  if (clean && isMqtt5) config.sessionExpirySeconds = 0
+  if (clean) conversion.note('changed', clean, 'the bridge queues QoS 1 messages while it is disconnected')
+  const startType = section.take('start_type')
+  if (startType && wordsOf(startType)[0] !== 'automatic')
+    conversion.note('changed', startType, 'it is always connected')
+  const restart = section.take('restart_timeout')
+  if (restart) {
+    const [base, cap] = wordsOf(restart).filter((word, index) => index === 0 || /^\d+$/.test(word))
+    const ms = (word: string) => 1000 * Math.max(1, integerOf(restart, undefined, word))
+    config.retry = { delayMsMin: Math.min(ms(base!), 600_000), delayMsMax: Math.min(ms(cap ?? base!), 3_600_000) }
+  }
+  return config
+}

@@ -1,0 +1,76 @@
+import type { RoleRule } from '../../../auth/builtin/records.ts'
+
+/** One ACL of a dynamic-security role, with its topic as a FlockMQ topic pattern. */
+export interface Grant {
+  allow: boolean
+  pattern: string
+}
+
+/** Three ordered lists of ACLs. In each, the first match decides. */
+export interface Grants {
+  send: Grant[]
+  subscribe: Grant[]
+  receive: Grant[]
+}
+
+/** Whether each kind of access is allowed when no ACL matches. */
+export type DefaultAccess = Record<keyof Grants, boolean>
+
+/**
+ * Converts the ACLs of a client's roles, in the order in which mosquitto checks them, to the rules of one role.
+ *
+ * mosquitto delivers a message only if the client may subscribe to it and may also receive it. FlockMQ has one
+ * permission for both, so each allowed subscription is intersected with the list of receive ACLs.
+ */
+export function toRules({ send, subscribe, receive }: Grants, defaults: DefaultAccess): RoleRule[] {
+  const everything = (patterns: string[]) => patterns.map((pattern) => ({ allow: true, pattern }))
+  const readable = [...subscribe, ...everything(defaults.subscribe ? ['#', '$SYS/#'] : [])].flatMap((grant) => {
+    if (!grant.allow) return [grant]
+    const parts: Grant[] = []
+    for (const { allow, pattern } of receive) {
+      const common = intersect(grant.pattern, pattern, allow)
+      if (common === grant.pattern) return [...parts, { allow, pattern: common }]
+      if (common !== null) parts.push({ allow, pattern: common })
+    }
+    return defaults.receive ? [...parts, grant] : parts
+  })
+  return [...merge('publish', [...send, ...everything(defaults.send ? ['#'] : [])]), ...merge('subscribe', readable)]
+}
+
+/** Joins consecutive grants with the same effect into one rule, and drops patterns that an earlier grant decides. */
+function merge(action: RoleRule['action'], grants: readonly Grant[]): RoleRule[] {
+  const rules: RoleRule[] = []
+  const seen = new Set<string>()
+  for (const { allow, pattern } of grants) {
+    if (seen.has(pattern)) continue
+    seen.add(pattern)
+    const effect = allow ? 'allow' : 'deny'
+    if (rules.at(-1)?.effect === effect) rules.at(-1)!.topics.push(pattern)
+    else rules.push({ effect, action, topics: [pattern] })
+  }
+  return rules
+}
+
+/**
+ * Returns the pattern of the topics that match both `a` and `b`, or null if there are none. Whether a placeholder equals
+ * another level depends on the client, so the result errs towards denying: it is empty if `b` allows, and has `b`'s
+ * level if `b` denies.
+ */
+function intersect(a: string, b: string, allows: boolean): string | null {
+  if ((a[0] === '$' && /^[+#]/.test(b)) || (b[0] === '$' && /^[+#]/.test(a))) return null
+  const [left, right] = [a.split('/'), b.split('/')]
+  const common: string[] = []
+  for (let at = 0; ; at++) {
+    const [x, y] = [left[at], right[at]]
+    if (x === '#') return [...common, ...right.slice(at)].join('/') || null
+    if (y === '#') return [...common, ...left.slice(at)].join('/') || null
+    if (x === undefined || y === undefined) return x === y ? common.join('/') : null
+    if (x === y || y === '+') common.push(x)
+    else if (x === '+' || (!allows && [x, y].some(isPlaceholder))) common.push(y)
+    else return null
+  }
+}
+
+export function isPlaceholder(level: string): boolean {
+  return level === '%u' || level === '%c'
+}

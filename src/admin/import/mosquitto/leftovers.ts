@@ -1,0 +1,50 @@
+import type { Conversion, NoteKind } from '../conversion.ts'
+import { type Directive, flagOf } from './directives.ts'
+
+/** A note for directives that have no equivalent. With `when`, only that value of the flag differs from FlockMQ. */
+type Leftover = readonly [names: RegExp, kind: NoteKind, text: string, when?: boolean]
+
+const LEFTOVERS: readonly Leftover[] = [
+  [/^allow_zero_length_clientid$/, 'permissive', 'a client without an id is given one', false],
+  [/^clientid_prefixes$/, 'permissive', 'any client id is accepted'],
+  [/^accept_protocol_versions$/, 'permissive', 'all versions are accepted; see the tenant setting mqtt31Enabled'],
+  [/^(bridge_)?ciphers/, 'permissive', "Node.js's default cipher suites are used"],
+  [/^bridge_tls_version$/, 'permissive', 'the bridge accepts TLS 1.2 and 1.3'],
+  [/^bridge_require_ocsp$/, 'permissive', 'the bridge does not check OCSP', true],
+  [/^(memory_limit|max_inflight_bytes|global_max_clients)$/, 'permissive', "FlockMQ's own mqtt.limits apply instead"],
+  [/^upgrade_outgoing_qos$/, 'unconverted', 'a message is never delivered above its own QoS', true],
+  [/^round_robin$/, 'unconverted', 'each connection attempt starts with the first address', true],
+  [
+    /^try_private$/,
+    'unconverted',
+    'the bridge identifies itself as one, and reconnects without that if refused',
+    false,
+  ],
+  [/^disable_client_cert_date_checks$/, 'unconverted', 'expired certificates are refused', true],
+  [/^allow_duplicate_messages$/, 'unconverted', 'delivery to overlapping subscriptions is not configurable'],
+  [/^(listener_)?auto_id_prefix$/, 'unconverted', 'assigned client ids have a fixed form'],
+  [/^psk_file$/, 'unconverted', 'FlockMQ has no TLS-PSK'],
+  [/^http_dir$/, 'unconverted', 'listeners serve no files'],
+  [/^(plugin_(opt_|load)|auth_opt_|auth_plugin_deny)/, 'unconverted', 'FlockMQ cannot load mosquitto plugins'],
+  [/^(idle_timeout|threshold|local_cleansession|bridge_\w+)$/, 'unconverted', 'it has no effect on the connector'],
+  [/^local_(clientid|username|password)$/, 'unneeded', 'a connector needs no local login'],
+  [/^(log_\w+|connection_messages|websockets_log_level)$/, 'unneeded', 'logging is configured under "log"'],
+  [/^(pid_file|user)$/, 'unneeded', 'the service manager decides it'],
+  [/^autosave_/, 'unneeded', 'FlockMQ stores each change before it acknowledges it'],
+  [/^check_retain_source$/, 'unneeded', 'there is no ACL'],
+  [
+    /^(set_tcp_nodelay|dhparamfile|websockets_headers_size|packet_buffer_size|retry_interval)$/,
+    'unneeded',
+    'not tunable',
+  ],
+]
+
+/** Reports every directive that no converter has handled. */
+export function reportLeftovers(directives: readonly Directive[], conversion: Conversion): void {
+  for (const directive of directives) {
+    if (directive.handled) continue
+    const [, kind = 'unconverted', text = 'unknown here, or without effect in this place', when] =
+      LEFTOVERS.find(([names]) => names.test(directive.name)) ?? []
+    if (when === undefined || flagOf(directive) === when) conversion.note(kind, directive, text)
+  }
+}

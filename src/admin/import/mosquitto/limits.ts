@@ -1,0 +1,69 @@
+import { type Conversion, invalidSource, PACKET_BYTES } from '../conversion.ts'
+import { type Directive, integerOf, type Section, wordsOf } from './directives.ts'
+
+const TENANT = 'tenants.default'
+const NEVER_EXPIRES = 0xffffffff
+const UNIT_SECONDS: Readonly<Record<string, number>> = { h: 3600, d: 86_400, w: 604_800, m: 2_592_000, y: 31_536_000 }
+
+/** Limits for which 0 means "no limit" in mosquitto, with the key and the range of each in FlockMQ. */
+const LIMITS: readonly (readonly [directive: string, key: string, range: readonly [number, number]])[] = [
+  ['max_inflight_messages', `${TENANT}.sendMaximum`, [1, 65_535]],
+  ['max_inflight_messages', `${TENANT}.receiveMaximum`, [1, 65_535]],
+  ['max_queued_messages', `${TENANT}.queueMessagesMax`, [1, 10_000_000]],
+  ['max_queued_bytes', `${TENANT}.queueBytesMax`, [64 * 1024, 64 * 1024 ** 3]],
+  ['global_max_connections', 'mqtt.limits.connectionsMax', [1, 10_000_000]],
+]
+
+/** Converts the limits. Where FlockMQ's default would refuse or drop more than mosquitto's, mosquitto's is set. */
+export function convertLimits(global: Section, conversion: Conversion): void {
+  for (const [name, key, range] of LIMITS) {
+    const directive = global.take(name)
+    if (directive === undefined) continue
+    const value = integerOf(directive)
+    conversion.set(key, value > 0 ? conversion.clamp(directive, value, range) : range[1])
+  }
+  conversion.set(`${TENANT}.queueDropPolicy`, 'newest')
+  convertPacketSize(global, conversion)
+  const expiry = global.take('persistent_client_expiration')
+  conversion.set(`${TENANT}.sessionExpirySecondsMax`, expiry ? secondsOf(expiry) : NEVER_EXPIRES)
+  if (global.flag('queue_qos0_messages')) conversion.set(`${TENANT}.queueQos0`, true)
+  if (global.flag('retain_available') === false) conversion.set(`${TENANT}.retainEnabled`, false)
+  convertLowest(global.all('max_qos'), 'maximumQos', 2, conversion)
+  convertLowest(global.all('max_topic_alias'), 'topicAliasMax', 65_535, conversion)
+  const keepAlive = global.take('max_keepalive')
+  if (keepAlive && integerOf(keepAlive, [0, 65_535]) > 0) {
+    conversion.set(`${TENANT}.keepAliveSecondsMax`, integerOf(keepAlive))
+    conversion.note('permissive', keepAlive, 'MQTT 3.x clients with a longer keep-alive are accepted')
+  }
+  const sys = global.take('sys_interval')
+  if (sys === undefined || integerOf(sys) > 0) conversion.set('mqtt.sys.enabled', true)
+  if (sys && integerOf(sys) > 0)
+    conversion.set('mqtt.sys.periodSeconds', conversion.clamp(sys, integerOf(sys), [1, 3600]))
+}
+
+function convertPacketSize(global: Section, conversion: Conversion): void {
+  const limits = ['max_packet_size', 'message_size_limit'].flatMap((name) => {
+    const directive = global.take(name)
+    if (directive === undefined || integerOf(directive) <= 0) return []
+    if (name === 'message_size_limit')
+      conversion.note('changed', directive, 'it now counts the topic and properties too')
+    return [conversion.clamp(directive, integerOf(directive), PACKET_BYTES)]
+  })
+  const bytes = Math.min(PACKET_BYTES[1], ...limits)
+  conversion.set('mqtt.limits.packetBytesMax', bytes)
+  conversion.set(`${TENANT}.packetBytesMax`, bytes)
+}
+
+/** Converts a limit that mosquitto sets per listener to the tenant setting `key`. */
+function convertLowest(directives: Directive[], key: string, max: number, conversion: Conversion): void {
+  if (directives.length === 0) return
+  const lowest = directives.reduce((low, directive) => Math.min(low, integerOf(directive, [0, max])), max)
+  conversion.set(`${TENANT}.${key}`, lowest)
+  if (lowest < max) conversion.note('changed', directives[0]!, `the lowest value, ${lowest}, applies to all listeners`)
+}
+
+function secondsOf(directive: Directive): number {
+  const [, count, unit] = /^(\d{1,9})([hdwmy])$/.exec(wordsOf(directive)[0]!) ?? []
+  if (!(Number(count) > 0)) throw invalidSource(directive, 'expected a positive number followed by h, d, w, m or y')
+  return Math.min(NEVER_EXPIRES, Number(count) * UNIT_SECONDS[unit!]!)
+}

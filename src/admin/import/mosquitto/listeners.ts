@@ -1,0 +1,116 @@
+import { type ConfigTree, type Conversion, invalidSource, type Subject } from '../conversion.ts'
+import { caFileOf, choiceOf, integerOf, pathOf, type Section, wordsOf } from './directives.ts'
+
+export interface Listener {
+  subject: Subject
+  section: Section
+  /** The name and the options under `mqtt.listeners`. */
+  name: string
+  config: ConfigTree
+  /** Whether the client certificate is the login, so that no password is checked. */
+  certificateLogin: boolean
+}
+
+/** Directives that restrict a listener's clients in a way that FlockMQ cannot. Such a listener is disabled. */
+const BLOCKERS: Readonly<Record<string, string>> = {
+  mount_point: 'FlockMQ has no mount points; put these clients in a tenant of their own',
+  psk_hint: 'FlockMQ has no TLS-PSK; use certificates or passwords',
+  bind_interface: "set the listener's host to the address of that interface",
+  tls_engine: 'FlockMQ reads private keys only from PEM files',
+}
+const BLOCKING_FLAGS: Readonly<Record<string, string>> = {
+  use_subject_as_username:
+    'FlockMQ takes the user from one field of the subject; set tls.userFromCert and adapt the ACL',
+  use_username_as_clientid: 'clients could choose any client id, and gain the access that %c grants to it',
+  proxy_protocol_v2_require_tls: 'FlockMQ does not check that the proxy used TLS',
+}
+
+export function disableListener(listener: Listener, subject: Subject, reason: string, conversion: Conversion): void {
+  listener.config.enabled = false
+  conversion.note('unconverted', subject, `the listener ${listener.name} is disabled: ${reason}`)
+}
+
+/** Converts a listener. A `host` of undefined means all addresses, and port 0 a unix socket at the path `host`. */
+export function convertListener(
+  { subject, section, port, host }: { subject: Subject; section: Section; port: number; host: string | undefined },
+  nameOf: (type: string) => string,
+  conversion: Conversion,
+): Listener {
+  if (port === 0 && host === undefined) throw invalidSource(subject, 'port 0 needs the path of a unix socket')
+  const protocolLine = section.take('protocol')
+  const protocol = protocolLine ? choiceOf(protocolLine, ['mqtt', 'websockets', 'http_api']) : 'mqtt'
+  const secure = section.take('certfile') !== undefined || section.take('keyfile') !== undefined
+  const isWebSocket = protocol === 'websockets'
+  const type = port === 0 ? 'unix' : isWebSocket ? (secure ? 'wss' : 'ws') : secure ? 'tls' : 'tcp'
+  const config: ConfigTree = { type }
+  const listener = { subject, section, name: nameOf(type), config, certificateLogin: false }
+  if (port === 0) config.path = host
+  else Object.assign(config, { host: hostOf(listener, host, conversion), port })
+  if (secure) config.tls = convertTls(listener, conversion)
+  else {
+    const required = section.takeIf('require_certificate', true)
+    if (required) disableListener(listener, required, 'it has no certfile and keyfile', conversion)
+  }
+  if (protocol === 'http_api') disableListener(listener, protocolLine!, "use FlockMQ's own HTTP API", conversion)
+  if (isWebSocket) {
+    conversion.note(
+      'changed',
+      protocolLine!,
+      `clients must use the path /mqtt; set mqtt.listeners.${listener.name}.path`,
+    )
+    const origins = section.all('websockets_origin').map(({ value }) => value)
+    if (origins.length > 0) config.origins = origins
+  }
+  const limit = section.take('max_connections')
+  if (limit && integerOf(limit) > 0) config.connectionsMax = conversion.clamp(limit, integerOf(limit), [1, 10_000_000])
+  if (section.take('enable_proxy_protocol')) config.proxyProtocol = 'required'
+  for (const [name, reason] of Object.entries(BLOCKERS)) {
+    const directive = section.take(name)
+    if (directive) disableListener(listener, directive, reason, conversion)
+  }
+  for (const [name, reason] of Object.entries(BLOCKING_FLAGS)) {
+    const directive = section.takeIf(name, true)
+    if (directive) disableListener(listener, directive, reason, conversion)
+  }
+  return listener
+}
+
+function hostOf({ section, subject }: Listener, host: string | undefined, conversion: Conversion): string {
+  const line = section.take('socket_domain')
+  const domain = line && choiceOf(line, ['ipv4', 'ipv6'])
+  if (host === '::' || (host === undefined && domain === 'ipv6')) {
+    conversion.note('permissive', subject, 'the host "::" also accepts IPv4 clients')
+    return '::'
+  }
+  if (host === undefined && domain === undefined) {
+    conversion.note('changed', subject, 'listens on IPv4 only; set its host to "::" to add IPv6')
+  }
+  return host ?? '0.0.0.0'
+}
+
+function convertTls(listener: Listener, conversion: Conversion): ConfigTree {
+  const { section, name } = listener
+  const path = (directive: string) => {
+    const found = section.take(directive)
+    return found && pathOf(found, conversion)
+  }
+  const tls: ConfigTree = { cert: path('certfile'), key: path('keyfile') }
+  const version = section.take('tls_version')
+  if (version && wordsOf(version)[0] === 'tlsv1.3') conversion.note('permissive', version, 'TLS 1.2 is accepted too')
+  else if (version && wordsOf(version)[0] !== 'tlsv1.2') conversion.note('changed', version, 'the minimum is TLS 1.2')
+  if (!section.flag('require_certificate')) {
+    // mosquitto asks for no client certificate here, so the CAs and the CRL have no effect.
+    for (const unused of ['cafile', 'capath', 'crlfile'].flatMap((each) => section.all(each))) {
+      conversion.note('unneeded', unused, 'the listener does not ask for client certificates')
+    }
+    const identity = section.takeIf('use_identity_as_username', true)
+    if (identity) disableListener(listener, identity, 'it needs require_certificate true', conversion)
+    return tls
+  }
+  tls.ca = caFileOf({ file: section.take('cafile'), directory: section.take('capath') }, `${name}-ca.pem`, conversion)
+  tls.crl = path('crlfile')
+  tls.requireClientCert = true
+  listener.certificateLogin = section.flag('use_identity_as_username') === true
+  if (listener.certificateLogin) tls.userFromCert = 'cn'
+  return tls
+}

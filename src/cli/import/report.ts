@@ -1,0 +1,53 @@
+import type { RecordCounts } from '../../admin/backup/format/index.ts'
+import type { Note, NoteKind } from '../../admin/import/conversion.ts'
+import { escapeText } from '../../base/escape.ts'
+
+/** What `flockmq import` prints. */
+export interface ImportReport {
+  files: string[]
+  /** The content of `data.backup`, or null if there is no data to restore. */
+  backup:
+    | (Pick<RecordCounts, 'session' | 'subscription' | 'queued' | 'retained'> & { user: number; role: number })
+    | null
+  notes: Note[]
+  /** The errors of `flockmq config check`, which must be fixed before the node starts. */
+  problems: string[]
+  /** The commands that finish the move. */
+  next: string[]
+}
+
+const HEADINGS: Record<NoteKind, string> = {
+  permissive: 'MORE PERMISSIVE than before',
+  unconverted: 'Not converted',
+  changed: 'Converted, with a difference',
+  unneeded: 'Not needed',
+}
+
+/** Returns the notes as lines of text, under a heading for each kind. */
+export function formatNotes(notes: readonly Note[]): string[] {
+  return Object.entries(HEADINGS).flatMap(([kind, heading]) => {
+    const own = notes.filter((note) => note.kind === kind)
+    return section(
+      heading,
+      own.map(({ where, name, text }) => `${where}: ${name}: ${text}`),
+    )
+  })
+}
+
+export function formatReport({ files, backup, notes, problems, next }: ImportReport): string {
+  const counts = backup && [
+    `users: ${backup.user}, roles: ${backup.role}, sessions: ${backup.session}, subscriptions: ${backup.subscription}`,
+    `queued messages: ${backup.queued}, retained messages: ${backup.retained}`,
+  ]
+  return [
+    ...section('Written', files),
+    ...section('In data.backup', counts ?? []),
+    ...formatNotes(notes),
+    ...section('Fix these in flockmq.yml before you start', problems),
+    ...section('Next, with the old broker stopped', next),
+  ].join('\n')
+}
+
+function section(heading: string, lines: readonly string[]): string[] {
+  return lines.length === 0 ? [] : [`${heading}:`, ...lines.map((line) => `  ${escapeText(line)}`), '']
+}

@@ -1,0 +1,162 @@
+import { randomUUID } from 'node:crypto'
+import { existsSync, mkdirSync, realpathSync, rmSync, writeFileSync } from 'node:fs'
+import { hostname } from 'node:os'
+import { dirname, join, resolve } from 'node:path'
+import { Document, visit } from 'yaml'
+import { type BackupRecord, noRecords, writeBackup, writeBackupFile } from '../../admin/backup/format/index.ts'
+import { convertBifromq } from '../../admin/import/bifromq.ts'
+import { Conversion, type SourceFiles } from '../../admin/import/conversion.ts'
+import { convertMosquitto } from '../../admin/import/mosquitto/index.ts'
+import { mosquittoDbRecords } from '../../admin/import/mosquitto-db.ts'
+import { encodeRole, encodeUser } from '../../auth/builtin/records.ts'
+import { BrokerError } from '../../base/errors.ts'
+import { DEFAULT_TENANT } from '../../base/ids.ts'
+import { describeFileError } from '../../base/io/text-file.ts'
+import { checkFiles } from '../../node/check-files.ts'
+import { version } from '../../node/version.ts'
+import { CommandError, EXIT } from '../exit.ts'
+import { inspectFlags } from '../load-config.ts'
+import { show } from '../output.ts'
+import { shellQuote } from '../shell-quote.ts'
+import { formatNotes, formatReport, type ImportReport } from './report.ts'
+import { sourceFiles } from './source-files.ts'
+
+export type Origin = 'mosquitto' | 'bifromq'
+
+export interface ImportFlags {
+  out: string
+  root?: string
+  force?: boolean
+  json?: boolean
+}
+
+const CONFIG_FILE = 'flockmq.yml'
+const BACKUP_FILE = 'data.backup'
+const NOTES_FILE = 'import-notes.txt'
+
+/** Converts the files of another broker. Exits with 1 if the configuration that results needs a fix. */
+export async function runImport(origin: Origin, file: string, flags: ImportFlags): Promise<number> {
+  const { out } = flags
+  if (out === '') throw new CommandError(EXIT.usage, '--out needs the path of a directory')
+  // mosquitto resolves relative paths against its working directory, and BifroMQ against that of its configuration.
+  const disk = sourceFiles(flags.root, origin === 'mosquitto' ? ['.', dirname(file)] : [dirname(file)])
+  const inputs = new Set<string>()
+  const source: SourceFiles = {
+    ...disk,
+    read(path) {
+      const text = disk.read(path)
+      inputs.add(realPathOf(path))
+      return text
+    },
+  }
+  const conversion = convert(origin, file, new Conversion(source, out))
+  const files = new Map([[CONFIG_FILE, formatConfig(origin, conversion)], ...conversion.files])
+  for (const name of [...files.keys(), BACKUP_FILE, NOTES_FILE]) assertReplaceable(join(out, name), inputs, flags)
+  const backup = await writeOutput(conversion, files, out)
+  const config = join(out, CONFIG_FILE)
+  const inspected = inspectFlags({ config })
+  const problems = [...inspected.problems, ...(await checkFiles(inspected.config))]
+  const next = [`flockmq start --daemon -c ${shellQuote(config)}`]
+  if (backup) next.push(`flockmq restore ${shellQuote(join(out, BACKUP_FILE))} -c ${shellQuote(config)}`)
+  const written = [...files.keys(), ...(backup ? [BACKUP_FILE] : [])].map((name) => join(out, name))
+  show(flags, { files: written, backup, notes: conversion.notes, problems, next }, formatReport)
+  return problems.length === 0 ? EXIT.ok : EXIT.failed
+}
+
+function convert(origin: Origin, file: string, conversion: Conversion): Conversion {
+  let text: string
+  try {
+    text = conversion.source.read(file)
+  } catch (error) {
+    throw new CommandError(EXIT.usage, `Cannot read "${file}": ${describeFileError(error)}`)
+  }
+  try {
+    if (origin === 'mosquitto') convertMosquitto(file, text, hostname(), conversion)
+    else convertBifromq(file, text, conversion)
+    return conversion
+  } catch (error) {
+    if (!(error instanceof BrokerError)) throw error
+    throw new CommandError(EXIT.usage, error.message, { cause: error })
+  }
+}
+
+function assertReplaceable(path: string, inputs: ReadonlySet<string>, { force }: ImportFlags): void {
+  if (!existsSync(path)) return
+  if (inputs.has(realPathOf(path))) {
+    throw new CommandError(EXIT.usage, `"${path}" is one of the files to convert; choose another directory for --out`)
+  }
+  if (!force) throw new CommandError(EXIT.usage, `"${path}" already exists; use --force to overwrite it`)
+}
+
+/** A pipe, such as `/dev/stdin`, has no real path. */
+function realPathOf(path: string): string {
+  try {
+    return realpathSync(path)
+  } catch {
+    return resolve(path)
+  }
+}
+
+/** Returns the text of `flockmq.yml`. */
+export function formatConfig(origin: Origin, { config }: Conversion): string {
+  const document = new Document(config, { aliasDuplicateObjects: false })
+  visit(document, {
+    Scalar(_key, node) {
+      // The other broker's values are plain text, so `${NAME}` must not become a reference to a variable or a file.
+      if (typeof node.value === 'string') node.value = node.value.replaceAll('${', () => '$${')
+    },
+  })
+  document.commentBefore = ` Written by \`flockmq import ${origin}\`. ${NOTES_FILE} lists the differences from the original.`
+  return document.toString({ lineWidth: 0 })
+}
+
+/** Writes the backup first, so that a damaged database leaves the files of an earlier import as they are. */
+async function writeOutput(
+  conversion: Conversion,
+  files: Map<string, string>,
+  out: string,
+): Promise<ImportReport['backup']> {
+  try {
+    mkdirSync(out, { recursive: true, mode: 0o700 })
+    const backup = await writeData(conversion, join(out, BACKUP_FILE))
+    files.set(NOTES_FILE, formatNotes(conversion.notes).join('\n'))
+    for (const [name, content] of files) {
+      // Remove the old file first, because the mode applies only to a new one.
+      rmSync(join(out, name), { force: true })
+      writeFileSync(join(out, name), content, { mode: 0o600, flag: 'wx' })
+    }
+    return backup
+  } catch (error) {
+    const { syscall, path = out } = error as NodeJS.ErrnoException
+    if (syscall === undefined) throw error
+    const verb = path === conversion.database ? 'read' : 'write'
+    throw new CommandError(EXIT.failed, `Cannot ${verb} "${path}": ${describeFileError(error)}`, { cause: error })
+  }
+}
+
+async function writeData(conversion: Conversion, path: string): Promise<ImportReport['backup']> {
+  const { users, roles, database } = conversion
+  if (database === null && roles.length === 0) {
+    rmSync(path, { force: true })
+    return null
+  }
+  const nowMs = Date.now()
+  const counts = noRecords()
+  async function* records(): AsyncIterable<BackupRecord> {
+    for (const role of roles) yield { type: 'row', ...encodeRole(role) }
+    for (const user of users) yield { type: 'row', ...encodeUser(user) }
+    if (database === null) return
+    const warn = (text: string) => conversion.note('unconverted', { where: database, name: 'data' }, text)
+    for await (const record of mosquittoDbRecords(database, { tenant: DEFAULT_TENANT, nowMs, warn })) {
+      counts[record.type]++
+      yield record
+    }
+  }
+  const source = `flockmq ${version()} import mosquitto`
+  await writeBackupFile(
+    path,
+    writeBackup({ id: randomUUID(), createdAtMs: nowMs, source, tenant: DEFAULT_TENANT }, records()),
+  )
+  const { session, subscription, queued, retained } = counts
+  return { user: users.length, role: roles.length, session, subscription, queued, retained }
+}

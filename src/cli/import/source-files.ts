@@ -1,0 +1,39 @@
+import { readdirSync, statSync } from 'node:fs'
+import { isAbsolute, join, resolve } from 'node:path'
+import type { SourceFiles } from '../../admin/import/conversion.ts'
+import { readTextFileSync } from '../../base/io/text-file.ts'
+
+/** Maximum size of all text files of one import together. */
+const TEXT_BYTES_MAX = 64 * 1024 * 1024
+
+/**
+ * Reads the other broker's files from this machine.
+ * @param root the directory that stands for `/` in absolute paths
+ * @param bases the directories in which a relative path is looked for, in order
+ */
+export function sourceFiles(root: string | undefined, bases: readonly string[]): SourceFiles {
+  let bytes = 0
+  return {
+    exists,
+    locate(written) {
+      if (isAbsolute(written)) return root === undefined ? written : join(resolve(root), written)
+      const candidates = bases.map((base) => resolve(base, written))
+      return candidates.find(exists) ?? candidates.at(-1)!
+    },
+    list: (directory) => readdirSync(directory),
+    read(path) {
+      const text = readTextFileSync(path, TEXT_BYTES_MAX)
+      if ((bytes += text.length) <= TEXT_BYTES_MAX) return text
+      throw new Error(`the files of this import are together larger than ${TEXT_BYTES_MAX} bytes`)
+    },
+  }
+}
+
+function exists(path: string): boolean {
+  try {
+    return statSync(path, { throwIfNoEntry: false }) !== undefined
+  } catch {
+    // The file may be in a directory that this user cannot search. Reading it then reports the cause.
+    return true
+  }
+}

@@ -1,0 +1,10 @@
+import { decodeText } from '../../../src/base/io/text-file.ts'
+import { formatConfig } from '../../../src/cli/import/run.ts'
+import { fixture, fromBifromq } from '../../admin/import/convert.ts'
+import type { FuzzTarget } from '../fuzz.ts'
+
+/** `flockmq import bifromq`. */
+export const target: FuzzTarget = {
+  samples: () => [Buffer.from(fixture('standalone.yml'))],
+  run: (input) => formatConfig('bifromq', fromBifromq(decodeText(input))),
+}
