@@ -1,0 +1,47 @@
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { BrokerError } from '../../src/base/errors.ts'
+import { openTestApi } from './helpers.ts'
+
+async function serve(body: () => AsyncIterable<Uint8Array>): Promise<string> {
+  const route = { method: 'GET', path: '/file', role: 'read', tag: 'things', summary: 'Downloads.' } as const
+  const api = await openTestApi({ routes: [{ ...route, download: () => ({ body: body(), filename: 'a"b.bin' }) }] })
+  onTestFinished(() => api.stop())
+  return `${api.address}/api/v1/file`
+}
+
+test('an error is a problem response before the first chunk, and breaks the connection after it', async () => {
+  let chunks = 0
+  let fail = () => {}
+  const url = await serve(async function* () {
+    if (chunks > 0) {
+      yield Buffer.from('part')
+      await new Promise<void>((resolve) => (fail = resolve))
+    }
+    throw new BrokerError('NO_QUORUM', 'No quorum')
+  })
+  expect(await (await fetch(url)).json()).toMatchObject({ status: 503, code: 'NO_QUORUM' })
+  chunks = 1
+  const response = await fetch(url)
+  expect(response.headers.get('content-disposition')).toBe('attachment; filename="a_b.bin"')
+  fail()
+  await expect(response.arrayBuffer()).rejects.toThrow('terminated')
+})
+
+test('concurrent downloads are limited, and a client that leaves ends its download', async () => {
+  let running = 0
+  const url = await serve(async function* () {
+    running++
+    try {
+      for (;;) yield Buffer.alloc(65_536)
+    } finally {
+      running--
+    }
+  })
+  const responses = await Promise.all(Array.from({ length: 9 }, () => fetch(url)))
+  expect(responses.map(({ status }) => status).sort()).toEqual([...Array(8).fill(200), 503])
+  for (const { body } of responses) await body!.cancel()
+  await vi.waitFor(() => expect(running).toBe(0), { timeout: 10_000 })
+  const again = await fetch(url)
+  expect(again.status).toBe(200)
+  await again.body!.cancel()
+})
