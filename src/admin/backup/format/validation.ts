@@ -1,8 +1,11 @@
 /** The rules that the records of a backup must follow, each by itself and as a sequence. */
-import { isTenantName } from '../../../auth/index.ts'
+import { isTenantName } from '../../../auth/identity.ts'
 import type { Message } from '../../../base/message.ts'
 import { isShared, isValidTopicFilter, isValidTopicName } from '../../../base/topic.ts'
-import { decodeForwarded } from '../../../mqtt/codec/message-properties.ts'
+import { asBuffer } from '../../../base/binary.ts'
+import { ByteReader } from '../../../mqtt/codec/byte-reader.ts'
+import { PACKET } from '../../../mqtt/codec/packet-type.ts'
+import { readPropertyList } from '../../../mqtt/codec/properties.ts'
 import { damaged } from './errors.ts'
 import {
   type BackupHeader,
@@ -15,6 +18,8 @@ import {
   type SessionRecord,
 } from './records.ts'
 
+/** The MQTT properties that a stored message may have. They are sent to subscribers without another check. */
+const FORWARDED_PROPERTIES = ['payloadFormatIndicator', 'contentType', 'responseTopic', 'correlationData', 'userProperties']
 const STRING_BYTES_MAX = 65_535
 const PACKET_ID_MAX = 65_535
 const SUBSCRIPTION_ID_MAX = 268_435_455
@@ -90,12 +95,13 @@ function messageProblem({ topic, qos, timestamp, publisher, properties }: Messag
   if (qos > 2) return 'an invalid QoS'
   if (!isWhole(timestamp)) return 'an invalid timestamp'
   if (!isShort(publisher)) return 'a publisher that is too long'
-  try {
-    if (properties.length > 0) decodeForwarded(properties)
-    return null
-  } catch {
-    return 'invalid MQTT properties'
-  }
+  return properties.length === 0 || areForwardable(properties) ? null : 'invalid MQTT properties'
+}
+
+function areForwardable(properties: Uint8Array): boolean {
+  const reader = new ByteReader(asBuffer(properties), 0, properties.length)
+  const names = Object.keys(readPropertyList(reader, PACKET.PUBLISH))
+  return reader.failure === 0 && names.every((name) => FORWARDED_PROPERTIES.includes(name))
 }
 
 function isName(name: string): boolean {
