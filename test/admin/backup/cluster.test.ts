@@ -30,7 +30,11 @@ let everything: BackupRecord[]
 
 function send(path: string, { method = 'GET', body = undefined as object | undefined, token = ADMIN } = {}) {
   const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json' }
-  return fetch(`${nodes[0]!.addresses.api}/api/v1${path}`, { method, headers, body: body ? JSON.stringify(body) : null })
+  return fetch(`${nodes[0]!.addresses.api}/api/v1${path}`, {
+    method,
+    headers,
+    body: body ? JSON.stringify(body) : null,
+  })
 }
 
 async function change(method: string, path: string, body: object): Promise<void> {
@@ -67,7 +71,12 @@ beforeAll(async () => {
   }, WAIT)
   await change('PUT', '/tenants/acme/settings', { settings: { connectionsMax: 5 } })
   await change('PUT', '/settings', { settings: { connectionsMax: 500 } })
-  const definition = { type: 'http', url: `${first.addresses.api}/none`, headers: [`x-key: ${SECRET}`], out: [{ filter: 'alarm' }] }
+  const definition = {
+    type: 'http',
+    url: `${first.addresses.api}/none`,
+    headers: [`x-key: ${SECRET}`],
+    out: [{ filter: 'alarm' }],
+  }
   await change('POST', '/tenants/acme/connectors', { name: 'hook', definition })
   await change('POST', '/tenants/acme/connectors/hook/pause', {})
   await first.publish('alarm', 'open', { qos: 1, tenant: 'acme' })
@@ -106,7 +115,13 @@ test('a download contains every kind of stored data', () => {
 
 test("a tenant's admin gets only that tenant, without connector secrets", async () => {
   const own = await download('/tenants/acme/backup', ACME)
-  expect(own.map(nameOf)).toEqual(['setting acme', 'connector hook', 'connectorQueue hook', 'queued alarm', 'retained acme $state'])
+  expect(own.map(nameOf)).toEqual([
+    'setting acme',
+    'connector hook',
+    'connectorQueue hook',
+    'queued alarm',
+    'retained acme $state',
+  ])
   expect(own[1]).toMatchObject({ redacted: true, definition: expect.not.stringContaining(SECRET) })
   for (const path of ['/backup', '/backup/pages', '/tenants/default/backup']) {
     expect((await send(path, { token: ACME })).status).toBe(403)

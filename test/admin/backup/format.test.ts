@@ -65,7 +65,9 @@ test('any valid records are read back unchanged, however the input is chunked', 
   const backups = fc.array(fc.oneof(session, retained)).map((lists) => lists.flat())
   const property = fc.asyncProperty(backups, fc.integer({ min: 1, max: 500 }), async (records, size) => {
     const bytes = await bytesOf(records)
-    const chunks = Array.from({ length: bytes.length / size + 1 }, (_, at) => bytes.subarray(at * size, (at + 1) * size))
+    const chunks = Array.from({ length: bytes.length / size + 1 }, (_, at) =>
+      bytes.subarray(at * size, (at + 1) * size),
+    )
     expect(await recordsOf(chunks)).toEqual(records)
   })
   await fc.assert(property, { seed: 1, numRuns: 40 })

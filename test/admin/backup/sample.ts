@@ -14,7 +14,12 @@ import { type Message, NO_BYTES, NO_EXPIRY } from '../../../src/base/message.ts'
 /** A backup of format version 1 with {@link HEADER} and {@link RECORDS}. Every release must read it, so never change it. */
 export const FIXTURE = join(import.meta.dirname, 'fixtures/v1.backup')
 
-export const HEADER: BackupHeader = { id: 'fixture', createdAtMs: 1_700_000_000_000, source: 'flockmq 0.2.0', tenant: null }
+export const HEADER: BackupHeader = {
+  id: 'fixture',
+  createdAtMs: 1_700_000_000_000,
+  source: 'flockmq 0.2.0',
+  tenant: null,
+}
 
 const tenant = 'acme' as TenantId
 const limits = { messagesMax: 1_000, bytesMax: 2 ** 32, dropNewest: true, queueQos0: true, filtersMax: 100 }

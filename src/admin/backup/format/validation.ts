@@ -1,8 +1,8 @@
 /** The rules that the records of a backup must follow, each by itself and as a sequence. */
 import { isTenantName } from '../../../auth/identity.ts'
+import { asBuffer } from '../../../base/binary.ts'
 import type { Message } from '../../../base/message.ts'
 import { isShared, isValidTopicFilter, isValidTopicName } from '../../../base/topic.ts'
-import { asBuffer } from '../../../base/binary.ts'
 import { ByteReader } from '../../../mqtt/codec/byte-reader.ts'
 import { PACKET } from '../../../mqtt/codec/packet-type.ts'
 import { readPropertyList } from '../../../mqtt/codec/properties.ts'
@@ -19,7 +19,13 @@ import {
 } from './records.ts'
 
 /** The MQTT properties that a stored message may have. They are sent to subscribers without another check. */
-const FORWARDED_PROPERTIES = ['payloadFormatIndicator', 'contentType', 'responseTopic', 'correlationData', 'userProperties']
+const FORWARDED_PROPERTIES = [
+  'payloadFormatIndicator',
+  'contentType',
+  'responseTopic',
+  'correlationData',
+  'userProperties',
+]
 const STRING_BYTES_MAX = 65_535
 const PACKET_ID_MAX = 65_535
 const SUBSCRIPTION_ID_MAX = 268_435_455

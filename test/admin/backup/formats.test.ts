@@ -1,0 +1,46 @@
+import { type BackupCursor, decodeCursor, encodeCursor } from '../../../src/admin/backup/cursor.ts'
+import { encodeBlock, encodePreamble } from '../../../src/admin/backup/format/blocks.ts'
+import { type BackupPage, decodePage, encodePage } from '../../../src/admin/backup/pages.ts'
+import { frozen } from '../../formats.ts'
+
+frozen(
+  'backup preamble',
+  { encode: encodePreamble, decode: null },
+  { 'version 1': [1, '464c4f434b4d5142 00000001 33ba1657'] },
+)
+
+frozen(
+  'backup block',
+  { encode: (body: Buffer) => encodeBlock(2, body), decode: null },
+  {
+    records: [Buffer.from('abc'), '02 00000003 352441c2 ebe67d8f 616263'],
+  },
+)
+
+frozen<BackupPage>(
+  'backup page',
+  { encode: encodePage, decode: (bytes) => decodePage(Buffer.from(bytes)) },
+  {
+    'with a next page': [{ next: 'AQ', block: Buffer.of(9) }, '00000002 4151 09'],
+    last: [{ next: null, block: Buffer.of(9) }, '00000000 09'],
+  },
+)
+
+const from = Buffer.from('a\0b\0')
+const inside = { incarnation: 2, tail: 9, sentUpTo: 4, sequence: 3, filter: 'f' }
+
+frozen<BackupCursor>(
+  'backup cursor',
+  {
+    encode: (cursor) => Buffer.from(encodeCursor(cursor), 'base64url'),
+    decode: (bytes) => decodeCursor(Buffer.from(bytes).toString('base64url')),
+  },
+  {
+    'start of a stage': [{ cluster: 'c', stage: 'retained', position: null }, '01 0163 08'],
+    'between inboxes': [{ cluster: 'c', stage: 'shared', position: { from, inside: null } }, '01 0163 07 0461006200'],
+    'inside an inbox': [
+      { cluster: 'c', stage: 'sessions', position: { from, inside } },
+      '01 0163 06 0461006200 02090403 0166',
+    ],
+  },
+)
