@@ -3,7 +3,7 @@ import type { TenantId } from '../base/ids.ts'
 import { compareBytes } from '../kv/engine/bytes.ts'
 import type { FeedEntry, InboxKey } from './contract.ts'
 import type { InboxRanges } from './feed/types.ts'
-import type { ExportKind, ExportPosition, ExportResult, InboxPart } from './store/export.ts'
+import type { ExportKind, ExportPosition, ExportResult, InboxPart } from './store/export-types.ts'
 import { decodeEntry } from './store/queue-entry-codec.ts'
 import { GROUP_MARK, pageBounds, parseStart } from './store/schema.ts'
 

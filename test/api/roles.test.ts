@@ -37,6 +37,7 @@ const CONNECTORS = [
   `delete ${CONNECTOR}`,
   `post ${CONNECTOR}/test`,
 ]
+const BACKUPS = ['', '/tenants/{tenant}'].flatMap((scope) => [`get ${scope}/backup`, `get ${scope}/backup/pages`])
 const PAUSES = [`post ${CONNECTOR}/pause`, `post ${CONNECTOR}/resume`]
 
 test('changing the cluster, connectors or tenant settings requires the role admin', async () => {
@@ -45,7 +46,7 @@ test('changing the cluster, connectors or tenant settings requires the role admi
     ...['post /decommission/{node}', 'delete /decommission/{node}'],
     ...['put /traffic/{prefix}', 'delete /traffic/{prefix}', 'put /gates/hold', 'delete /gates/hold'],
   ]
-  expect(await operationsWith('x-role', 'admin')).toEqual([...cluster, ...SETTINGS, ...CONNECTORS].sort())
+  expect(await operationsWith('x-role', 'admin')).toEqual([...cluster, ...SETTINGS, ...CONNECTORS, ...BACKUPS].sort())
   const statusOf = async (token: string) => {
     const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json' }
     const body = '{"settings":{"connectionsMax":5}}'

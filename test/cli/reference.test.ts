@@ -85,6 +85,7 @@ test('--help lists every command under a heading', () => {
     'Clients:',
     'Tenants and users:',
     'Cluster:',
+    'Backup:',
     'Offline repair:',
     'Configuration and help:',
     'Exit codes:',

@@ -16,7 +16,7 @@ import type {
   Will,
   WillOwner,
 } from '../contract.ts'
-import type { ExportQuery, ExportResult } from './export.ts'
+import type { ExportQuery, ExportResult } from './export-types.ts'
 import type { TimerKind } from './schema.ts'
 
 /**

@@ -5,7 +5,7 @@
 import { compareBytes, earlierEnd, equalKeys, laterStart } from '../../kv/engine/bytes.ts'
 import type { Cursor, Scan } from '../../kv/engine/engine.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
-import type { InboxSubscription } from '../contract.ts'
+import type { ExportPosition, ExportQuery, ExportResult, InboxPart, InboxPosition } from './export-types.ts'
 import { assignedPrefix } from './group-entries.ts'
 import { decodeGroup } from './group-record.ts'
 import { isReleased, packetIdOf, qosOf } from './queue-entry-codec.ts'
@@ -14,7 +14,6 @@ import {
   decodeQueueState,
   decodeSession,
   decodeSubscription,
-  type QueueLimits,
   type QueueState,
   type Session,
   sessionEndMs,
@@ -41,52 +40,6 @@ import {
   withKind,
 } from './schema.ts'
 import { createRecordReader } from './wire.ts'
-
-/** `shared` selects the queues of shared groups and connectors. */
-export type ExportKind = 'sessions' | 'shared'
-
-export interface ExportPosition {
-  /** The key at which the page starts. */
-  from: Uint8Array
-  /** Set if the previous page ended inside the inbox whose key prefix is `from`. */
-  inside: InboxPosition | null
-}
-
-/**
- * A position within one inbox. `tail` and `sentUpTo` are fixed when the inbox is first read. The export of a growing
- * queue therefore ends, and the entries that it reports as sent are at the front.
- */
-export interface InboxPosition {
-  incarnation: number
-  tail: number
-  sentUpTo: number
-  /** The next subscription's filter, or null once all subscriptions have been read. */
-  filter: string | null
-  /** The next entry's sequence number. */
-  sequence: number
-}
-
-export interface ExportQuery extends ExportPosition {
-  type: 'export'
-  kind: ExportKind
-  /** The key at which the export ends. */
-  to: Uint8Array
-}
-
-export interface ExportResult {
-  type: 'export'
-  parts: InboxPart[]
-  next: ExportPosition | null
-}
-
-/** What one page contains of an inbox. */
-export interface InboxPart {
-  key: Uint8Array
-  /** Null if an earlier page contained the beginning of the inbox. */
-  start: { session: Session | null; limits: QueueLimits; receivedPacketIds: number[] } | null
-  subscriptions: InboxSubscription[]
-  entries: [sequence: number, packetId: number, member: string, value: Uint8Array][]
-}
 
 /** Maximum size of a page. A single larger entry gets a page of its own. */
 const PAGE_BYTES_MAX = 2 ** 20

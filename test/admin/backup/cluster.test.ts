@@ -17,6 +17,12 @@ const ACME = 'acme-9b1deb4d3b7d4b'
 const SECRET = 'connector-secret'
 const WAIT = { timeout: 30_000, interval: 50 }
 
+interface RequestOptions {
+  method?: string
+  body?: object | undefined
+  token?: string
+}
+
 interface Range {
   id: string
   service: string
@@ -28,7 +34,7 @@ const nodes: Broker[] = []
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-backup-'))
 let everything: BackupRecord[]
 
-function send(path: string, { method = 'GET', body = undefined as object | undefined, token = ADMIN } = {}) {
+function send(path: string, { method = 'GET', body, token = ADMIN }: RequestOptions = {}) {
   const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json' }
   return fetch(`${nodes[0]!.addresses.api}/api/v1${path}`, {
     method,
@@ -37,7 +43,7 @@ function send(path: string, { method = 'GET', body = undefined as object | undef
   })
 }
 
-async function change(method: string, path: string, body: object): Promise<void> {
+async function change(method: string, path: string, body?: object): Promise<void> {
   const response = await send(path, { method, body })
   expect(response.status, await response.text()).toBe(200)
 }
@@ -78,7 +84,7 @@ beforeAll(async () => {
     out: [{ filter: 'alarm' }],
   }
   await change('POST', '/tenants/acme/connectors', { name: 'hook', definition })
-  await change('POST', '/tenants/acme/connectors/hook/pause', {})
+  await change('POST', '/tenants/acme/connectors/hook/pause')
   await first.publish('alarm', 'open', { qos: 1, tenant: 'acme' })
   await first.publish('$state', 'on', { qos: 1, tenant: 'acme', retain: true, contentType: 'text/plain' })
   for (const clientId of ['a', 'b', 'c']) {
