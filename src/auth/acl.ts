@@ -43,6 +43,8 @@ export interface AclMode {
   subscriptions: 'full' | 'partial' | 'any'
   /** Whether a deny rule that starts with a wildcard also matches topics that start with `$`. */
   denyMatchesDollar: boolean
+  /** Whether a client whose will is denied connects without it, instead of being refused. */
+  dropsDeniedWill: boolean
 }
 
 export interface AclEntry {
@@ -64,6 +66,7 @@ export class AclIndex {
       allowByDefault: acl.byDefault === 'allow',
       subscriptions: acl.partialSubscriptions === 'filter' ? 'partial' : 'full',
       denyMatchesDollar: true,
+      dropsDeniedWill: false,
     }
     this.#rules = acl.rules
     for (const [order, rule] of acl.rules.entries()) {
@@ -110,6 +113,7 @@ export class AclIndex {
 
 /** The ACL rules that apply to one client, with the placeholders in their topic patterns filled in. */
 export class ClientAcl {
+  readonly dropsDeniedWill: boolean
   readonly #publish: Decisions
   readonly #subscribe: Decisions
   readonly #grants: AclMode['subscriptions']
@@ -118,6 +122,7 @@ export class ClientAcl {
     this.#publish = new Decisions(publish, mode)
     this.#subscribe = new Decisions(subscribe, mode)
     this.#grants = mode.subscriptions
+    this.dropsDeniedWill = mode.dropsDeniedWill
   }
 
   /** True if a granted subscription may match topics that {@link receive} denies. */

@@ -51,6 +51,11 @@ export class FilePermissions implements Permissions {
     return this.#acl?.filtersDeliveries === true
   }
 
+  get dropsDeniedWill(): boolean {
+    if (this.#rules !== this.#current.rules) this.#refresh()
+    return this.#acl?.dropsDeniedWill === true
+  }
+
   publish(topic: string): boolean {
     if (this.#rules !== this.#current.rules) this.#refresh()
     else if (topic === this.#lastTopic) return this.#lastDecision

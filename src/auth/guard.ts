@@ -126,6 +126,15 @@ class GuardedPermissions implements Permissions {
     return this.#guard.callSync('atHand', this.#caller, () => this.#permissions.atHand === true, false)
   }
 
+  get dropsDeniedWill(): boolean {
+    return this.#guard.callSync(
+      'dropsDeniedWill',
+      this.#caller,
+      () => this.#permissions.dropsDeniedWill === true,
+      false,
+    )
+  }
+
   /** True if the plugin throws, so that a plugin failure does not turn the filtering off. */
   get filtersDeliveries(): boolean {
     const invoke = () => this.#permissions.filtersDeliveries === true

@@ -11,7 +11,7 @@ interface Rule {
   topic: string
 }
 
-const MODE: AclMode = { allowByDefault: false, subscriptions: 'any', denyMatchesDollar: false }
+const MODE: AclMode = { allowByDefault: false, subscriptions: 'any', denyMatchesDollar: false, dropsDeniedWill: true }
 
 /** True if the first line that is not a comment starts with a keyword of mosquitto's `acl_file`. */
 export function isMosquittoAcl(text: string): boolean {

@@ -113,6 +113,8 @@ export interface Permissions {
    * topics that {@link receive} allows. It may cache those decisions until {@link AuthPlugin.generation} changes.
    */
   readonly filtersDeliveries?: boolean
+  /** If true, a client whose will is denied connects without it, as in mosquitto. By default it is refused with 0x87. */
+  readonly dropsDeniedWill?: boolean
   publish(topic: string, qos: QoS, retain: boolean): PublishDecision | Promise<PublishDecision>
   /**
    * Authorizes a subscription. False denies it with 0x87, and a number (0x80 or higher) with that MQTT 5 reason code.

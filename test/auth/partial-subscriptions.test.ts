@@ -137,6 +137,16 @@ test('retained messages and wills are filtered', async () => {
   await alice.receive({ topic: 'will/visible' })
 })
 
+test('a client whose will is denied connects without it', async () => {
+  const witness = await connect('root', 'no-will-witness')
+  await witness.subscribe('denied-will/#')
+  const first = await connect('alice', 'no-will', { ...KEPT, will: { topic: 'denied-will/alice' } })
+  const second = await connect('root', 'no-will', { will: { topic: 'denied-will/root' } })
+  await first.expectError(0x8e)
+  second.drop()
+  await witness.receive({ topic: 'denied-will/root' })
+})
+
 test('$SYS topics are filtered', async () => {
   const alice = await connect('alice', 'monitor')
   await alice.subscribe('$SYS/#')

@@ -69,6 +69,11 @@ const HEAD_MS = 1_500
  */
 const WILL_MS = 5_000
 
+const WILL_DENIED: Refusal = {
+  reasonCode: REASON.NOT_AUTHORIZED,
+  reason: 'Not authorized to publish to the will topic',
+}
+
 /**
  * The refusal for a client that disconnected while its session was being opened. It is never sent, and the stored
  * session is left for a later connection.
@@ -109,11 +114,17 @@ export async function attach(
   client: AttachingClient,
   reads: ReadControl,
   agreement: Agreement,
-  connect: Connect,
+  packet: Connect,
 ): Promise<AttachOutcome | Refusal> {
   try {
-    const denial = await checkRedirectAndWill(services, client, agreement, connect)
-    if (denial !== null) return denial
+    const denial = await checkRedirectAndWill(services, client, agreement, packet)
+    const dropsWill = denial === WILL_DENIED && client.session.identity!.permissions.dropsDeniedWill === true
+    if (denial !== null && !dropsWill) return denial
+    if (dropsWill) {
+      const { topic, qos } = packet.will!
+      services.events.report('publish.denied', client.tenant, agreement.clientId, REASON.NOT_AUTHORIZED, { topic, qos })
+    }
+    const connect = dropsWill ? { ...packet, will: null } : packet
     const key = { tenant: client.tenant, inbox: agreement.clientId as InboxId }
     // First wait until the range that stores the session is available. A node that is cut off from the cluster then
     // refuses the client after this one timeout, instead of one timeout per later step.
@@ -194,7 +205,7 @@ async function checkRedirectAndWill(
     (permissions.all || (await permissions.publish(will.topic, will.qos, will.retain)))
   if (allowed === null)
     return { reasonCode: REASON.SERVER_UNAVAILABLE, reason: 'Authorization is temporarily unavailable' }
-  return allowed ? null : { reasonCode: REASON.NOT_AUTHORIZED, reason: 'Not authorized to publish to the will topic' }
+  return allowed ? null : WILL_DENIED
 }
 
 /**

@@ -70,7 +70,8 @@ export class SubscriptionHandler {
     this.#reads = reads
     this.#sender = sender
     this.#services = services
-    if (resumed.length > 0) sender.filtersDeliveries = client.session.identity!.permissions.filtersDeliveries === true
+    // A stored queue may hold denied messages even if the session has no subscription left.
+    if (client.persistent) sender.filtersDeliveries = client.session.identity!.permissions.filtersDeliveries === true
     this.subscriptions = client.persistent
       ? new PersistentSubscriptions(client, sender, services, resumed)
       : new TransientSubscriptions(client, reads, sender, services)
