@@ -144,6 +144,18 @@ export class BinaryWriter {
     this.#length = writeMessage(this.#buffer(length), this.#length, value)
   }
 
+  /** Writes the number of values as a varint, then each value as a varint. */
+  varints(values: readonly number[]): void {
+    this.varint(values.length)
+    for (const value of values) this.varint(value)
+  }
+
+  /** Writes the number of strings as a varint, then each string as {@link text} does. */
+  texts(values: readonly string[]): void {
+    this.varint(values.length)
+    for (const value of values) this.text(value)
+  }
+
   /** Overwrites the `width`-byte length prefix at `offset` with the number of bytes that were written after that prefix. */
   patchLength(offset: number, width: 2 | 4): void {
     asBuffer(this.#bytes).writeUIntBE(this.#length - offset - width, offset, width)
@@ -383,6 +395,18 @@ export class BinaryReader<Bytes extends Uint8Array = Uint8Array> {
     const length = this.varint()
     this.#skip(length)
     return readMessage(asBuffer(this.#bytes), this.#at - length, this.#at)
+  }
+
+  /** Reads a varint count, then that many items with `read`. The count may be corrupt, so nothing is preallocated. */
+  list<Item>(read: (reader: this) => Item): Item[] {
+    const items: Item[] = []
+    for (let left = this.varint(); left > 0 && !this.bad; left--) items.push(read(this))
+    return items
+  }
+
+  /** Reads a varint count, then that many varints. */
+  varints(): number[] {
+    return this.list((reader) => reader.varint())
   }
 
   /** Rejects the input if unread bytes remain. */

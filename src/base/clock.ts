@@ -50,6 +50,18 @@ export function randomName(random: Random, length: number): string {
   return name
 }
 
+/** Returns up to `count` items of `from`, chosen at random. Reorders `from` in place (a partial Fisher-Yates shuffle). */
+export function choose<T>(from: T[], count: number, random: Random): T[] {
+  const chosen = Math.min(count, from.length)
+  for (let i = 0; i < chosen; i++) {
+    const j = i + random.below(from.length - i)
+    const swapped = from[i]!
+    from[i] = from[j]!
+    from[j] = swapped
+  }
+  return from.slice(0, chosen)
+}
+
 /**
  * If the offset between the wall clock and the monotonic clock changes by less than this, the change is treated as
  * rounding noise.

@@ -1,21 +1,20 @@
 import type { ApiToken } from '../base/api-access.ts'
-import type { Clock, Random } from '../base/clock.ts'
-import type { ClusterClock } from '../base/cluster-clock.ts'
 import type { NodeId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { Peers } from './contract.ts'
 import { openAuthenticator, secretAuthenticator } from './grpc/authenticator.ts'
 import type { TlsOptions } from './grpc/credentials.ts'
 import { LINK_OPTIONS } from './link/core/index.ts'
+import type { PeersOptions } from './peers/context.ts'
 import { LinkedPeers } from './peers/peers.ts'
 import type { Handler, Method } from './services/method.ts'
 import type { ServiceTransport } from './services/transport.ts'
 
-export interface RpcOptions {
-  cluster: string
-  node: NodeId
-  /** This node's incarnation, which is higher after each restart. */
-  incarnation: number
+export interface RpcOptions
+  extends Pick<
+    PeersOptions,
+    'cluster' | 'node' | 'incarnation' | 'clock' | 'clusterClock' | 'random' | 'log' | 'hasStopped'
+  > {
   host: string
   /** The RPC port to listen on. 0 picks a free port. */
   port: number
@@ -25,13 +24,6 @@ export interface RpcOptions {
    */
   secrets: readonly string[]
   tls: TlsOptions | null
-  clock: Clock
-  /** The cluster-wide clock, which this node synchronizes with its peers. */
-  clusterClock?: ClusterClock
-  random: Random
-  log: Logger
-  /** True if a peer has announced a clean stop or has left, in which case its broken links cause no warning. */
-  hasStopped?: ((node: NodeId) => boolean) | undefined
   /** A rate-limited logger for failed TLS handshakes. Default: they are not logged. */
   handshakeLog?: Logger
   /** The API tokens that may call the typed services. Default: none. */

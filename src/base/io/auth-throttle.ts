@@ -1,4 +1,5 @@
 import { isIPv6 } from 'node:net'
+import { setBounded } from '../bounded-map.ts'
 import type { Clock } from '../clock.ts'
 import { TokenBucket } from '../token-bucket.ts'
 
@@ -33,9 +34,7 @@ export class AuthThrottle {
     const bucket = this.#buckets.get(key) ?? new TokenBucket(ATTEMPTS_PER_SECOND, nowMs, BURST)
     bucket.refill(nowMs)
     bucket.spend(1)
-    this.#buckets.delete(key)
-    this.#buckets.set(key, bucket)
-    if (this.#buckets.size > ADDRESSES_MAX) this.#buckets.delete(this.#buckets.keys().next().value!)
+    setBounded(this.#buckets, key, bucket, ADDRESSES_MAX)
     return this.tooMany(address)
   }
 }

@@ -5,6 +5,7 @@
 
 import type { NodeId } from '../../base/ids.ts'
 import type { Metadata } from '../underlay/index.ts'
+import type { KeyView } from './core/overlay.ts'
 
 /** A node that has joined an agent (a named group for service discovery). */
 export interface AgentMember {
@@ -41,11 +42,7 @@ export interface Agent {
   watch(watcher: (event: AgentEvent) => void): () => void
 }
 
-export interface KeyEntry {
-  readonly host: NodeId
-  readonly key: string
-  readonly value: Uint8Array
-}
+export type KeyEntry = KeyView
 
 export type KeyEvent =
   | ({ type: 'set' } & KeyEntry)

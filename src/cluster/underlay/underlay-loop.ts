@@ -152,13 +152,6 @@ export class UnderlayLoop implements UnderlayPort {
     return this.#running?.core.cluster ?? null
   }
 
-  /**
-   * This node's Lifeguard local health score, from 0 (healthy) to 7. A higher score lengthens its SWIM probe timeouts.
-   */
-  get healthScore(): number {
-    return this.#running?.core.healthScore ?? 0
-  }
-
   members(): UnderlayMember[] {
     return this.#running?.core.members() ?? []
   }

@@ -66,3 +66,8 @@ export function isRefusal(metadata: Metadata): boolean {
 export function detailsOf(message: string): string {
   return Buffer.from(message.slice(0, DETAILS_CHARS_MAX)).toString()
 }
+
+/** Ends a streaming gRPC call with an error status. */
+export function failStream(call: NodeJS.EventEmitter, code: status, details: string): void {
+  call.emit('error', { code, details })
+}

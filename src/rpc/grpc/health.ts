@@ -7,6 +7,7 @@ import {
   type UntypedServiceImplementation,
 } from '@grpc/grpc-js'
 import { schemaOf } from '../services/schema.ts'
+import { failStream } from './call-status.ts'
 import { bytesMethod } from './connect.ts'
 
 type Status = 'SERVING' | 'NOT_SERVING' | 'SERVICE_UNKNOWN'
@@ -43,11 +44,11 @@ export class HealthService {
     },
     Watch: (call: Watch) => {
       if (this.#watches.size >= this.#watchesMax) {
-        call.emit('error', {
-          code: status.RESOURCE_EXHAUSTED,
-          details: 'Too many concurrent gRPC health Watch calls: close one, or retry later',
-        })
-        return
+        return failStream(
+          call,
+          status.RESOURCE_EXHAUSTED,
+          'Too many concurrent gRPC health Watch calls: close one, or retry later',
+        )
       }
       const found = this.#statusOf(call.request)
       if (found === null) return void call.emit('error', MALFORMED)

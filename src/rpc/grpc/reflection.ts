@@ -5,6 +5,7 @@ import {
   type UntypedServiceImplementation,
 } from '@grpc/grpc-js'
 import { schemaOf } from '../services/schema.ts'
+import { failStream } from './call-status.ts'
 import { bytesMethod } from './connect.ts'
 import type { ProtoFile } from './descriptors.ts'
 
@@ -39,22 +40,18 @@ export function reflectionMethods(served: () => ServedServices, callsMax = 64): 
   let calls = 0
   return {
     ServerReflectionInfo: (call: ServerDuplexStream<Buffer, Buffer>) => {
-      if (calls >= callsMax) {
-        call.emit('error', {
-          code: status.RESOURCE_EXHAUSTED,
-          details: 'Too many concurrent gRPC reflection calls: retry later',
-        })
-        return
-      }
+      if (calls >= callsMax)
+        return failStream(call, status.RESOURCE_EXHAUSTED, 'Too many concurrent gRPC reflection calls: retry later')
       calls++
       call.on('close', () => calls--)
       import('./descriptors.ts')
         .then(({ describeFiles }) => serveReflection(call, [...served().keys()], describeFiles(served().values())))
         .catch(() =>
-          call.emit('error', {
-            code: status.UNAVAILABLE,
-            details: 'Cannot serve gRPC reflection: the .proto files in proto/ are unreadable',
-          }),
+          failStream(
+            call,
+            status.UNAVAILABLE,
+            'Cannot serve gRPC reflection: the .proto files in proto/ are unreadable',
+          ),
         )
     },
   }
@@ -69,17 +66,15 @@ function serveReflection(
     if (call.writableEnded) return
     const originalRequest = decodeRequest(request)
     if (originalRequest === null) {
-      call.emit('error', {
-        code: status.INVALID_ARGUMENT,
-        details: 'The request is not a valid ServerReflectionRequest',
-      })
+      failStream(call, status.INVALID_ARGUMENT, 'The request is not a valid ServerReflectionRequest')
     } else if (call.writableLength < UNREAD_RESPONSES_MAX)
       call.write(encodeResponse({ originalRequest, ...reflect(originalRequest, services, files) }))
     else
-      call.emit('error', {
-        code: status.RESOURCE_EXHAUSTED,
-        details: 'Too many unread gRPC reflection responses: read them before sending more requests',
-      })
+      failStream(
+        call,
+        status.RESOURCE_EXHAUSTED,
+        'Too many unread gRPC reflection responses: read them before sending more requests',
+      )
   })
   call.on('end', () => call.end())
 }

@@ -8,16 +8,19 @@ import protobuf from 'protobufjs'
 import type { ClockSample } from '../../base/cluster-clock.ts'
 import type { LinkKind } from '../contract.ts'
 import { protoDirectory } from '../proto-directory.ts'
-import { frameOf, NONCE_BYTES, type Packet, type PacketCodec, readFrame } from './core/packet.ts'
+import {
+  frameOf,
+  type HelloPacket,
+  NONCE_BYTES,
+  type Packet,
+  type PacketCodec,
+  readFrame,
+  type SealedTerms,
+} from './core/packet.ts'
 
 interface ClusterTimeFields {
   clusterTimeMs: number
   clusterTimeRank: number
-}
-
-interface SealedMessage {
-  terms: Buffer
-  proof: Buffer
 }
 
 /** The messages of link.proto, as protobufjs decodes them. */
@@ -29,18 +32,10 @@ interface Messages {
     flags: number
     body: Buffer
     wallMs: number
-    hello: {
-      version: number
-      cluster: string
-      node: string
-      incarnation: number
-      target: string
-      kind: number
-      nonce: Buffer
-    } | null
+    hello: (Omit<HelloPacket, 'type' | 'kind'> & { kind: number }) | null
     challenge: ({ node: string; incarnation: number; nonce: Buffer; wallMs: number } & ClusterTimeFields) | null
-    proof: SealedMessage | null
-    welcome: SealedMessage | null
+    proof: Omit<SealedTerms, 'type'> | null
+    welcome: Omit<SealedTerms, 'type'> | null
     refusal: { reason: string } | null
   }
   Terms: { session: number; seen: number; credit: number; established: boolean; wallMs: number } & ClusterTimeFields

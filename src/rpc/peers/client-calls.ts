@@ -1,6 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Codec, PendingCall, ResponseCallback, StreamCall, StreamOptions, StreamReceiver } from '../contract.ts'
-import type { Deadlines, Timed } from './deadlines.ts'
+import { type Deadlines, Timed } from './deadlines.ts'
 import { errorCodec } from './error-codec.ts'
 import type { FrameSender } from './frame-sender.ts'
 import { type BodyReader, TYPE } from './message.ts'
@@ -41,21 +41,14 @@ export class ClientCalls {
   }
 
   request<Request, Response>(
-    channel: { number: number; name: string; request: Codec<Request>; answer: Codec<Response> },
+    channel: { readonly number: number; readonly name: string; request: Codec<Request>; answer: Codec<Response> },
     request: Request,
     deadlineMs: number,
     callback: ResponseCallback<Response>,
   ): PendingCall {
-    const { deadlines, nowMs } = this.#context
     const call = new WaitingCall(this, this.#nextId(), channel, callback as ResponseCallback<unknown>)
     const refusal = this.#write(TYPE.request, channel, call.id, Math.max(1, Math.ceil(deadlineMs)), request)
-    if (refusal !== null) {
-      call.settled = true
-      this.#context.defer(() => callback(refusal, null))
-      return call
-    }
-    this.#waiting.set(call.id, call)
-    deadlines.add(call, nowMs() + deadlineMs)
+    this.#start(call, refusal, deadlineMs)
     return call
   }
 
@@ -65,16 +58,9 @@ export class ClientCalls {
     options: StreamOptions,
     receiver: StreamReceiver<Chunk>,
   ): StreamCall {
-    const { deadlines, nowMs } = this.#context
     const stream = new WaitingStream(this, this.#nextId(), channel, options, receiver as StreamReceiver<unknown>)
     const refusal = this.#write(TYPE.open, channel, stream.id, Math.max(1, options.creditBytes), request)
-    if (refusal !== null) {
-      stream.settled = true
-      this.#context.defer(() => receiver.ended(refusal))
-      return stream
-    }
-    this.#waiting.set(stream.id, stream)
-    deadlines.add(stream, nowMs() + options.idleMs)
+    this.#start(stream, refusal, options.idleMs)
     return stream
   }
 
@@ -147,6 +133,18 @@ export class ClientCalls {
     deadlines.add(stream, nowMs() + stream.options.idleMs)
   }
 
+  /** Waits up to `timeoutMs` for the response to a call. If the call could not be sent, fails it asynchronously. */
+  #start(waiting: Waiting, refusal: BrokerError | null, timeoutMs: number): void {
+    const { deadlines, nowMs, defer } = this.#context
+    if (refusal === null) {
+      this.#waiting.set(waiting.id, waiting)
+      deadlines.add(waiting, nowMs() + timeoutMs)
+    } else {
+      waiting.settled = true
+      defer(() => waiting.failed(refusal))
+    }
+  }
+
   #onResponse(call: WaitingCall, payload: Buffer): void {
     let answer: unknown
     try {
@@ -211,12 +209,8 @@ export class ClientCalls {
   }
 }
 
-class WaitingCall implements PendingCall, Timed {
+class WaitingCall extends Timed implements PendingCall {
   settled = false
-  deadlineMs = 0
-  slot = -1
-  earlier: Timed | null = null
-  later: Timed | null = null
   readonly id: number
   readonly channel: { name: string; answer: Codec<unknown> }
   readonly callback: ResponseCallback<unknown>
@@ -228,6 +222,7 @@ class WaitingCall implements PendingCall, Timed {
     channel: { name: string; answer: Codec<unknown> },
     callback: ResponseCallback<unknown>,
   ) {
+    super()
     this.#caller = caller
     this.id = id
     this.channel = channel
@@ -247,12 +242,8 @@ class WaitingCall implements PendingCall, Timed {
   }
 }
 
-class WaitingStream implements StreamCall, Timed {
+class WaitingStream extends Timed implements StreamCall {
   settled = false
-  deadlineMs = 0
-  slot = -1
-  earlier: Timed | null = null
-  later: Timed | null = null
   creditBytes: number
   readonly id: number
   readonly channel: { name: string; chunk: Codec<unknown> }
@@ -267,6 +258,7 @@ class WaitingStream implements StreamCall, Timed {
     options: StreamOptions,
     receiver: StreamReceiver<unknown>,
   ) {
+    super()
     this.#caller = caller
     this.id = id
     this.channel = channel

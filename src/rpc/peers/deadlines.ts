@@ -1,13 +1,13 @@
 /** An item that expires at its deadline unless it is removed first. It can be in one {@link Deadlines} at a time. */
-export interface Timed {
+export abstract class Timed {
   /** The monotonic time in ms at which the item expires. Set by {@link Deadlines.add}. */
-  deadlineMs: number
+  deadlineMs = 0
   /** The item's slot in the timing wheel. This field and the linked-list pointers below are private to the wheel. */
-  slot: number
-  earlier: Timed | null
-  later: Timed | null
+  slot = -1
+  earlier: Timed | null = null
+  later: Timed | null = null
   /** Called at the deadline, after the item has been removed from the wheel. */
-  expired(nowMs: number): void
+  abstract expired(nowMs: number): void
 }
 
 const SLOT_MS = 16

@@ -2,14 +2,12 @@ import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type {
   DiscardObserver,
-  IncomingCall,
   MessageChannel,
   MessageHandler,
   RequestChannel,
   RequestHandler,
   StreamChannel,
   StreamHandler,
-  StreamSink,
 } from '../contract.ts'
 
 type AnyChannel = MessageChannel<unknown> | RequestChannel<unknown, unknown> | StreamChannel<unknown, unknown>
@@ -71,28 +69,15 @@ export class Handlers {
  * Runs a request handler. A BrokerError that it throws fails the call. Any other exception is a bug and ends the
  * process.
  */
-export function runRequest(
-  handler: RequestHandler<unknown, unknown>,
+export function runHandler<Call extends { fail(error: BrokerError): void }>(
+  handler: (request: unknown, call: Call) => void,
   request: unknown,
-  call: IncomingCall<unknown>,
+  call: Call,
 ): void {
   try {
     handler(request, call)
   } catch (error) {
     if (!(error instanceof BrokerError)) throw error
     call.fail(error)
-  }
-}
-
-/**
- * Runs the handler of a streaming RPC. A BrokerError that it throws fails the stream, and any other exception is
- * rethrown as a bug.
- */
-export function runStream(handler: StreamHandler<unknown, unknown>, request: unknown, sink: StreamSink<unknown>): void {
-  try {
-    handler(request, sink)
-  } catch (error) {
-    if (!(error instanceof BrokerError)) throw error
-    sink.fail(error)
   }
 }

@@ -12,8 +12,8 @@ import type {
   StreamReceiver,
   StreamSink,
 } from '../contract.ts'
-import type { Deadlines, Timed } from './deadlines.ts'
-import { type Handlers, runRequest, runStream } from './handlers.ts'
+import { type Deadlines, Timed } from './deadlines.ts'
+import { type Handlers, runHandler } from './handlers.ts'
 
 export interface InProcessContext {
   node: NodeId
@@ -57,7 +57,7 @@ export class InProcessCalls {
       call.fail(new BrokerError('NOT_FOUND', `RPC channel "${channel.name}" is not served by this node`))
       return call
     }
-    runRequest(handler, request, call)
+    runHandler(handler, request, call)
     if (!call.settled) deadlines.add(call, endMs)
     return call
   }
@@ -76,7 +76,7 @@ export class InProcessCalls {
       stream.fail(new BrokerError('NOT_FOUND', `RPC channel "${channel.name}" is not served by this node`))
     } else {
       this.#context.defer(() => {
-        if (!stream.cancelled) runStream(handler, request, stream)
+        if (!stream.cancelled) runHandler(handler, request, stream)
       })
     }
     return stream
@@ -121,14 +121,10 @@ function cancelledBy(name: string): BrokerError {
 }
 
 /** An RPC call from this node to itself. One object serves as both the caller's and the handler's side. */
-class LocalCall implements PendingCall, IncomingCall<unknown>, Timed {
+class LocalCall extends Timed implements PendingCall, IncomingCall<unknown> {
   settled = false
   cancelled = false
   onCancel: (() => void) | null = null
-  deadlineMs: number
-  slot = -1
-  earlier: Timed | null = null
-  later: Timed | null = null
   readonly from: NodeId
   readonly callback: ResponseCallback<unknown>
   readonly #local: InProcessCalls
@@ -141,6 +137,7 @@ class LocalCall implements PendingCall, IncomingCall<unknown>, Timed {
     name: string,
     callback: ResponseCallback<unknown>,
   ) {
+    super()
     this.#local = local
     this.from = from
     this.deadlineMs = deadlineMs
@@ -182,14 +179,10 @@ class LocalCall implements PendingCall, IncomingCall<unknown>, Timed {
  * An RPC stream from this node to itself, serving as both the receiver's and the handler's side. Chunks are delivered
  * at the end of the event loop turn, with the same flow control as between nodes.
  */
-class LocalStream implements StreamCall, StreamSink<unknown>, Timed {
+class LocalStream extends Timed implements StreamCall, StreamSink<unknown> {
   cancelled = false
   onCancel: (() => void) | null = null
   onReady: (() => void) | null = null
-  deadlineMs = 0
-  slot = -1
-  earlier: Timed | null = null
-  later: Timed | null = null
   readonly from: NodeId
   readonly #local: InProcessCalls
   readonly #channel: { name: string; chunk: Codec<unknown> }
@@ -207,6 +200,7 @@ class LocalStream implements StreamCall, StreamSink<unknown>, Timed {
     options: StreamOptions,
     receiver: StreamReceiver<unknown>,
   ) {
+    super()
     this.#local = local
     this.from = from
     this.#channel = channel

@@ -9,7 +9,6 @@ import { Assembler, BodyReader, TYPE } from './message.ts'
 import { ServerCalls } from './server-calls.ts'
 
 interface Served {
-  session: AcceptedSession
   sender: FrameSender
   serverCalls: ServerCalls
   assembler: Assembler
@@ -97,7 +96,7 @@ export class IncomingLinks {
     }
     for (const { session, body, late } of ready.bodies) {
       const served = this.#servedOf(session)
-      this.#read(served, body, late)
+      this.#read(served, session, body, late)
       if (served.serverCalls.streams > 0) this.#streaming.add(served.serverCalls)
       this.#step({ type: 'consumed', session, bytes: body.length })
     }
@@ -145,10 +144,10 @@ export class IncomingLinks {
       unanswered,
       streamsMax,
     })
-    return { session, sender, serverCalls, assembler: new Assembler(options.messageBytesMax) }
+    return { sender, serverCalls, assembler: new Assembler(options.messageBytesMax) }
   }
 
-  #read(served: Served, body: Buffer, late: boolean): void {
+  #read(served: Served, { kind }: AcceptedSession, body: Buffer, late: boolean): void {
     const { unreadable, meters } = this.#context
     const reader = this.#reader
     reader.start(body)
@@ -157,19 +156,10 @@ export class IncomingLinks {
         unreadable()
         return
       }
-      meters[served.session.kind].messagesReceived++
-      if (reader.type !== TYPE.part) served.serverCalls.received(reader, late)
-      else this.#part(served, reader, late)
+      meters[kind].messagesReceived++
+      const message = reader.type === TYPE.part ? served.assembler.addPart(reader) : reader
+      if (message === 'violation') unreadable()
+      else if (message !== null) served.serverCalls.received(message, late)
     }
-  }
-
-  #part(served: Served, reader: BodyReader, late: boolean): void {
-    const whole = served.assembler.add(reader.extra, reader.payload)
-    if (whole === null) return
-    const inner = new BodyReader()
-    if (whole !== 'violation') inner.start(whole)
-    if (whole !== 'violation' && inner.next() === true && inner.type !== TYPE.part)
-      served.serverCalls.received(inner, late)
-    else this.#context.unreadable()
   }
 }

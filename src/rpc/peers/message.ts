@@ -140,6 +140,15 @@ export class Assembler {
     return whole
   }
 
+  /** Adds the part that `reader` is positioned on. Returns a reader on the whole message once it is complete. */
+  addPart(reader: BodyReader): BodyReader | null | 'violation' {
+    const whole = this.add(reader.extra, reader.payload)
+    if (whole === null || whole === 'violation') return whole
+    const inner = new BodyReader()
+    inner.start(whole)
+    return inner.next() === true && inner.type !== TYPE.part ? inner : 'violation'
+  }
+
   clear(): void {
     this.#whole = null
     this.#filled = 0

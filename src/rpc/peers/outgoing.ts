@@ -167,13 +167,8 @@ export class OutgoingLink {
   /** Dispatches one message or fragment. Returns false if it is invalid. */
   #message(reader: BodyReader): boolean {
     this.#context.meters[this.kind].messagesReceived++
-    if (reader.type !== TYPE.part) return this.caller.received(reader)
-    const whole = this.#assembler.add(reader.extra, reader.payload)
-    if (whole === 'violation') return false
-    if (whole === null) return true
-    const inner = new BodyReader()
-    inner.start(whole)
-    return inner.next() === true && inner.type !== TYPE.part && this.caller.received(inner)
+    const message = reader.type === TYPE.part ? this.#assembler.addPart(reader) : reader
+    return message === null || (message !== 'violation' && this.caller.received(message))
   }
 
   #lost(reason: DiscardReason, frames: readonly OutFrame[]): void {
@@ -201,13 +196,8 @@ export class OutgoingLink {
       counts.bytesDiscarded += frame.packet.length - FRAME_HEADER_BYTES
       reader.start(frame.packet.subarray(FRAME_HEADER_BYTES))
       while (reader.next() === true) {
-        const whole = reader.type === TYPE.part ? assembler.add(reader.extra, reader.payload) : null
-        const inner = whole instanceof Buffer ? new BodyReader() : reader
-        if (whole instanceof Buffer) {
-          inner.start(whole)
-          inner.next()
-        }
-        if (inner.type !== TYPE.send) continue
+        const inner = reader.type === TYPE.part ? assembler.addPart(reader) : reader
+        if (inner === null || inner === 'violation' || inner.type !== TYPE.send) continue
         messages++
         const entry = handlers.get(inner.channel)
         if (entry?.discards && entry.channel.type === 'message') {

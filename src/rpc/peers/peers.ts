@@ -78,7 +78,9 @@ export class LinkedPeers implements Peers {
       handlers,
       deadlines,
       schedule: (sender) => this.#schedule(sender),
-      stateChanged: (peer, kind, state) => this.#stateChanged(peer, kind, state),
+      stateChanged: (peer, kind, state) => {
+        for (const watcher of this.#watchers) watcher(peer, kind, state)
+      },
       clockCompared: (peer, verdict) => this.clocks.compared(peer, verdict),
       unreadable: () => counts.unreadable++,
       unknown: () => counts.unknown++,
@@ -328,9 +330,5 @@ export class LinkedPeers implements Peers {
       if (deadlines.size > 0) this.#tick()
       else this.#ticking = false
     })
-  }
-
-  #stateChanged(peer: NodeId, kind: LinkKind, state: LinkState): void {
-    for (const watcher of this.#watchers) watcher(peer, kind, state)
   }
 }

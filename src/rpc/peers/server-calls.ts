@@ -4,7 +4,7 @@ import type { NodeId } from '../../base/ids.ts'
 import type { Codec, IncomingCall, StreamSink } from '../contract.ts'
 import { errorCodec } from './error-codec.ts'
 import type { FrameSender } from './frame-sender.ts'
-import { type Handlers, runRequest, runStream } from './handlers.ts'
+import { type Handlers, runHandler } from './handlers.ts'
 import { type BodyReader, TYPE } from './message.ts'
 
 export interface ServerCallsContext {
@@ -152,7 +152,7 @@ export class ServerCalls {
     if (value === UNREADABLE) return
     const call = new Call(this, message.id, from, nowMs() + message.extra, channel.answer)
     this.#calls.set(call.id, call)
-    runRequest(entry.request, value, call)
+    runHandler(entry.request, value, call)
   }
 
   #open(message: BodyReader): void {
@@ -173,7 +173,7 @@ export class ServerCalls {
       if (value === UNREADABLE) return
       const sink = new Sink(this, message.id, from, message.extra, channel.chunk)
       this.#sinks.set(sink.id, sink)
-      runStream(entry.stream, value, sink)
+      runHandler(entry.stream, value, sink)
     }
   }
 
@@ -224,19 +224,32 @@ function closing(name: string): BrokerError {
   return new BrokerError('CLOSED', `Cannot accept "${name}": the node is stopping; try another node`)
 }
 
-class Call implements IncomingCall<unknown> {
+/** A request or stream that this node is serving for a peer, which may cancel it. */
+class ServedCall {
   cancelled = false
   onCancel: (() => void) | null = null
   readonly id: number
   readonly from: NodeId
+
+  constructor(id: number, from: NodeId) {
+    this.id = id
+    this.from = from
+  }
+
+  cancelledByPeer(): void {
+    this.cancelled = true
+    this.onCancel?.()
+  }
+}
+
+class Call extends ServedCall implements IncomingCall<unknown> {
   readonly deadlineMs: number
   readonly #serverCalls: ServerCalls
   readonly #codec: Codec<unknown>
 
   constructor(serverCalls: ServerCalls, id: number, from: NodeId, deadlineMs: number, codec: Codec<unknown>) {
+    super(id, from)
     this.#serverCalls = serverCalls
-    this.id = id
-    this.from = from
     this.deadlineMs = deadlineMs
     this.#codec = codec
   }
@@ -248,19 +261,10 @@ class Call implements IncomingCall<unknown> {
   fail(error: BrokerError): void {
     this.#serverCalls.settle(this, TYPE.fail, errorCodec, error)
   }
-
-  cancelledByPeer(): void {
-    this.cancelled = true
-    this.onCancel?.()
-  }
 }
 
-class Sink implements StreamSink<unknown> {
-  cancelled = false
-  onCancel: (() => void) | null = null
+class Sink extends ServedCall implements StreamSink<unknown> {
   onReady: (() => void) | null = null
-  readonly id: number
-  readonly from: NodeId
   readonly #serverCalls: ServerCalls
   readonly #codec: Codec<unknown>
   #credit: number
@@ -269,9 +273,8 @@ class Sink implements StreamSink<unknown> {
   #waiting = false
 
   constructor(serverCalls: ServerCalls, id: number, from: NodeId, credit: number, codec: Codec<unknown>) {
+    super(id, from)
     this.#serverCalls = serverCalls
-    this.id = id
-    this.from = from
     this.#credit = credit
     this.#codec = codec
   }
@@ -306,11 +309,6 @@ class Sink implements StreamSink<unknown> {
   notifyIfReady(): void {
     if (!this.#waiting || !this.ready) return
     this.onReady?.()
-  }
-
-  cancelledByPeer(): void {
-    this.cancelled = true
-    this.onCancel?.()
   }
 
   #end(error: BrokerError | null): void {

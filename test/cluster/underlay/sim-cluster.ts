@@ -289,7 +289,7 @@ export class SimHost {
   }
 
   sees(other: SimHost): string {
-    return this.underlay.stateOf(other.id) ?? 'unknown'
+    return this.underlay.member(other.id)?.state ?? 'unknown'
   }
 
   /**

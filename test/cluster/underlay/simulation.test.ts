@@ -138,7 +138,7 @@ describe('ids and addresses', () => {
     host.wipe()
     host.start()
     expect(cluster.until(() => cluster.whole, 30_000)).not.toBeNull()
-    expect(cluster.hosts[0]!.underlay.stateOf(id)).toBe('dead')
+    expect(cluster.hosts[0]!.underlay.member(id)?.state).toBe('dead')
   })
 
   test('the cluster follows a node that restarts on another address', () => {

@@ -1,3 +1,5 @@
+import { asBuffer } from '../../../base/binary.ts'
+
 /**
  * Returns a 64-bit hash of a string as two 32-bit words. It is not collision-resistant, which is acceptable because
  * cluster members are trusted.
@@ -11,22 +13,12 @@ export function hashText(text: string): readonly [number, number] {
     a = Math.imul(a ^ code, 2_654_435_761)
     b = Math.imul(b ^ code, 1_597_334_677)
   }
-  return finish(a, b)
+  const x = Math.imul(a ^ (a >>> 16), 2_246_822_507) ^ Math.imul(b ^ (b >>> 13), 3_266_489_909)
+  const y = Math.imul(b ^ (b >>> 16), 2_246_822_507) ^ Math.imul(x ^ (x >>> 13), 3_266_489_909)
+  return [x >>> 0, y >>> 0]
 }
 
 /** Returns a 64-bit, non-cryptographic hash of a byte array. */
 export function hashBytes(bytes: Uint8Array): readonly [number, number] {
-  let a = 0xdeadbeef
-  let b = 0x41c6ce57
-  for (const byte of bytes) {
-    a = Math.imul(a ^ byte, 2_654_435_761)
-    b = Math.imul(b ^ byte, 1_597_334_677)
-  }
-  return finish(a, b)
-}
-
-function finish(a: number, b: number): readonly [number, number] {
-  const x = Math.imul(a ^ (a >>> 16), 2_246_822_507) ^ Math.imul(b ^ (b >>> 13), 3_266_489_909)
-  const y = Math.imul(b ^ (b >>> 16), 2_246_822_507) ^ Math.imul(x ^ (x >>> 13), 3_266_489_909)
-  return [x >>> 0, y >>> 0]
+  return hashText(asBuffer(bytes).toString('latin1'))
 }

@@ -3,23 +3,16 @@ import { Fifo } from '../../../base/fifo.ts'
 import type { NodeId } from '../../../base/ids.ts'
 import type { Position } from './message.ts'
 import { NODE_BYTES_MAX, NODE_ENTRIES_MAX, TOMBSTONES_MAX, VERSION_LEAP_MAX, VERSION_MAX } from './options.ts'
-import { type Source, sourceIdOf } from './peer-state.ts'
-import { type Entry, entryBytes, VersionedMap } from './versioned-map.ts'
+import { Source } from './peer-state.ts'
+import { type Entry, entryBytes } from './versioned-map.ts'
 
 /** The key-value entries that this node publishes to the others by gossip. Only this node assigns versions to them. */
-export class LocalState implements Source {
-  readonly host: NodeId
-  readonly generation: number
-  readonly sourceId: number
-  readonly entries = new VersionedMap()
-  rounds = 0
+export class LocalState extends Source {
   readonly #keepMs: number
   readonly #deletions = new Fifo<{ version: number; atMs: number }>()
 
   constructor(host: NodeId, generation: number, keepMs: number) {
-    this.host = host
-    this.generation = generation
-    this.sourceId = sourceIdOf(host, generation)
+    super(host, generation)
     this.#keepMs = keepMs
   }
 

@@ -1,5 +1,5 @@
 import { assert } from '../../../base/assert.ts'
-import type { Random } from '../../../base/clock.ts'
+import { choose, type Random } from '../../../base/clock.ts'
 import type { NodeId } from '../../../base/ids.ts'
 import { AntiEntropy } from './anti-entropy.ts'
 import { type Context, Outbox, Reply } from './context.ts'
@@ -251,7 +251,7 @@ export class OverlayCore {
   }
 
   #sync(nowMs: number): void {
-    const [to] = this.#pick(1)
+    const [to] = choose([...this.#entries.hosts], 1, this.#context.random)
     if (to === undefined) return
     const positions = this.#entries.positions(nowMs)
     this.#context.outbox.send(to, [{ type: 'digest', wantsReply: true, positions, hints: this.#hints.map.sum }])
@@ -269,20 +269,8 @@ export class OverlayCore {
     if (hints !== null) messages.push(hints)
     if (messages.length === 0) return
     const bytes = encodePayload(messages)
-    for (const to of this.#pick(options.gossipNodes)) outbox.sendEncoded(to, bytes, messages)
-  }
-
-  /** Picks up to `count` distinct random nodes. */
-  #pick(count: number): NodeId[] {
-    const hosts = [...this.#entries.hosts]
-    const { random } = this.#context
-    for (let at = 0; at < count && at < hosts.length; at++) {
-      const other = at + random.below(hosts.length - at)
-      const host = hosts[at]!
-      hosts[at] = hosts[other]!
-      hosts[other] = host
-    }
-    return hosts.slice(0, count)
+    const targets = choose([...this.#entries.hosts], options.gossipNodes, this.#context.random)
+    for (const to of targets) outbox.sendEncoded(to, bytes, messages)
   }
 }
 

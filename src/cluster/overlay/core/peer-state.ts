@@ -17,7 +17,7 @@ export function sourceIdOf(host: NodeId, generation: number): number {
  * The key-value entries that one node process publishes, and the state of their gossip. Implemented by both the local
  * node's entries and the copies of other nodes' entries.
  */
-export interface Source {
+export abstract class Source {
   readonly host: NodeId
   readonly generation: number
   readonly sourceId: number
@@ -25,13 +25,19 @@ export interface Source {
    * The key-value entries that the node publishes through gossip. They include every write up to the current version
    * number, without gaps.
    */
-  readonly entries: VersionedMap
-  readonly position: Position
+  entries = new VersionedMap()
+  abstract readonly position: Position
   /**
    * The number of remaining gossip rounds in which the latest version of this node's key-value entries will be
    * announced.
    */
-  rounds: number
+  rounds = 0
+
+  constructor(host: NodeId, generation: number) {
+    this.host = host
+    this.generation = generation
+    this.sourceId = sourceIdOf(host, generation)
+  }
 }
 
 /** The entry of a key before and after a change. Undefined means that the key was absent. */
@@ -51,12 +57,7 @@ export type Rejection = 'stale' | 'gap' | 'refused'
  * The copy can miss a deletion, if the tombstone is purged before it arrives here. All entries are then fetched again
  * into a second map. The old map is still read and forwarded until the new one is complete.
  */
-export class PeerState implements Source {
-  readonly host: NodeId
-  readonly generation: number
-  readonly sourceId: number
-  entries = new VersionedMap()
-  rounds = 0
+export class PeerState extends Source {
   /**
    * The highest version of the other node's gossip entries that this node has requested. It does not repeat the request
    * to another peer before `requestedUntilMs`. The version starts at 1, so that the entries of a newly seen node are
@@ -65,12 +66,6 @@ export class PeerState implements Source {
   requestedVersion = 1
   requestedUntilMs = 0
   #resync: { entries: VersionedMap; target: number } | null = null
-
-  constructor(host: NodeId, generation: number) {
-    this.host = host
-    this.generation = generation
-    this.sourceId = sourceIdOf(host, generation)
-  }
 
   get position(): Position {
     const { sourceId } = this

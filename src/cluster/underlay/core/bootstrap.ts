@@ -1,4 +1,5 @@
 import { assert, unreachable } from '../../../base/assert.ts'
+import { setBounded } from '../../../base/bounded-map.ts'
 import { FNV_OFFSET, fnvStep, hashText } from '../../../base/hash.ts'
 import type { NodeId } from '../../../base/ids.ts'
 import type { BootstrapEvent } from './effects.ts'
@@ -340,7 +341,7 @@ export class ClusterBootstrap {
     if (hello.fresh && (!this.#fresh() || !older)) return
     const reportedMs = this.#refusedMs.get(other.id)
     if (reportedMs !== undefined && now - reportedMs < REFUSED_EVENT_MS) return
-    remember(this.#refusedMs, other.id, now)
+    setBounded(this.#refusedMs, other.id, now, REPLY_HISTORY_MAX)
     this.events.push({ type: 'refused-cluster', clusterId: other.id, address: hello.address })
   }
 
@@ -359,7 +360,7 @@ export class ClusterBootstrap {
   #sendHello(to: Address, wantsReply: boolean, now: number): void {
     if (this.#dissolving !== null || now - (this.#repliedAtMs.get(to) ?? Number.NEGATIVE_INFINITY) < REPLY_INTERVAL_MS)
       return
-    remember(this.#repliedAtMs, to, now)
+    setBounded(this.#repliedAtMs, to, now, REPLY_HISTORY_MAX)
     this.hellos.push({ to, hello: this.#hello(to, wantsReply) })
   }
 
@@ -423,10 +424,4 @@ export function digestOf(ids: readonly NodeId[]): number {
   let hash = FNV_OFFSET
   for (const id of [...ids].sort()) hash = fnvStep(hashText(id, hash), 0)
   return hash >>> 0
-}
-
-function remember<K>(map: Map<K, number>, key: K, value: number): void {
-  map.delete(key)
-  map.set(key, value)
-  if (map.size > REPLY_HISTORY_MAX) map.delete(map.keys().next().value!)
 }

@@ -14,15 +14,3 @@ export interface Context {
   readonly health: LocalHealth
   readonly counters: UnderlayCounters
 }
-
-/** Returns up to `count` distinct random elements, by a partial Fisher-Yates shuffle. Reorders `from` in place. */
-export function choose<T>(from: T[], count: number, random: Random): T[] {
-  const chosen = Math.min(count, from.length)
-  for (let i = 0; i < chosen; i++) {
-    const j = i + random.below(from.length - i)
-    const swapped = from[i]!
-    from[i] = from[j]!
-    from[j] = swapped
-  }
-  return from.slice(0, chosen)
-}

@@ -8,7 +8,6 @@ export class UnderlayCounters {
   datagramBytesReceived = 0
   exchangesOpened = 0
   exchangesFailed = 0
-  exchangesAnswered = 0
   exchangeBytesSent = 0
   exchangeBytesReceived = 0
 
@@ -35,7 +34,6 @@ export class UnderlayCounters {
   indirectProbes = 0
   /** Probes that were answered only over TCP, which suggests that UDP is blocked. */
   probesByTcp = 0
-  nacksMissed = 0
   /** Round-trip time of direct probes, in seconds. */
   readonly probeSeconds = new Histogram([0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1])
 

@@ -8,7 +8,6 @@ import { type Address, INCARNATION_MAX, type MemberRecord, type Metadata } from 
  */
 interface Challenge {
   seq: number
-  address: Address
   atMs: number
 }
 
@@ -62,7 +61,7 @@ export class LocalMember {
     if (address === this.record.address || now - this.#challengedAtMs < 1_000) return
     this.#challengedAtMs = now
     const seq = 1 + this.#context.random.below(2 ** 32 - 1)
-    this.#challenge = { seq, address, atMs: now }
+    this.#challenge = { seq, atMs: now }
     this.#context.outbox.send(address, { type: 'ping', seq, target: this.record.id })
   }
 

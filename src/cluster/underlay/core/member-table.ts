@@ -1,5 +1,6 @@
+import { choose } from '../../../base/clock.ts'
 import type { NodeId } from '../../../base/ids.ts'
-import { type Context, choose } from './context.ts'
+import type { Context } from './context.ts'
 import {
   type Address,
   type MemberRecord,

@@ -46,7 +46,7 @@ export class Outbox {
     }
     for (const memberUpdate of this.#gossip.take(freeBytes, this.retransmits)) {
       // Do not piggyback a gossip update that is identical to a message already in this datagram.
-      if (!packed.some((message) => equalBytes(message, memberUpdate))) packed.push(memberUpdate)
+      if (!packed.some((message) => Buffer.compare(message, memberUpdate) === 0)) packed.push(memberUpdate)
     }
     if (packed.length > 0) this.#push(to, packed)
   }
@@ -89,8 +89,4 @@ export class Outbox {
     this.#counters.datagramsSent++
     this.#counters.datagramBytesSent += bytes.length
   }
-}
-
-function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
-  return a.length === b.length && Buffer.compare(a, b) === 0
 }

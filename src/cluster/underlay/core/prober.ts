@@ -1,5 +1,6 @@
+import { choose } from '../../../base/clock.ts'
 import type { NodeId } from '../../../base/ids.ts'
-import { type Context, choose } from './context.ts'
+import type { Context } from './context.ts'
 import type { LocalMember } from './local-member.ts'
 import type { Address } from './member.ts'
 import { isAliveOrSuspect, type Member, type MemberTable } from './member-table.ts'
@@ -216,7 +217,6 @@ export class Prober {
     // If the intermediaries of an indirect probe sent no nacks, or there were none to ask, the problem is probably at
     // this node. Lifeguard, IV-A.
     const missed = probe.nacksExpected - Math.min(probe.nacks, probe.nacksExpected)
-    counters.nacksMissed += missed
     health.add(probe.nacksExpected === 0 ? 1 : missed)
     this.#table.suspect(probe.target.id, probe.incarnation, this.#own.id, now)
   }

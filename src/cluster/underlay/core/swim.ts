@@ -1,7 +1,8 @@
-import type { Random } from '../../../base/clock.ts'
+import { setBounded } from '../../../base/bounded-map.ts'
+import { choose, type Random } from '../../../base/clock.ts'
 import type { NodeId } from '../../../base/ids.ts'
 import { BroadcastQueue } from './broadcast-queue.ts'
-import { type Context, choose } from './context.ts'
+import type { Context } from './context.ts'
 import type { UnderlayCounters } from './counters.ts'
 import { LocalHealth } from './local-health.ts'
 import { LocalMember } from './local-member.ts'
@@ -275,10 +276,7 @@ export class Swim {
 
   #pushPullThrottled(address: Address, now: number): void {
     if (now - (this.#pushPulledAtMs.get(address) ?? Number.NEGATIVE_INFINITY) < NOTIFY_INTERVAL_MS) return
-    this.#pushPulledAtMs.delete(address)
-    this.#pushPulledAtMs.set(address, now)
-    if (this.#pushPulledAtMs.size > PUSH_PULL_HISTORY_MAX)
-      this.#pushPulledAtMs.delete(this.#pushPulledAtMs.keys().next().value!)
+    setBounded(this.#pushPulledAtMs, address, now, PUSH_PULL_HISTORY_MAX)
     this.#startPushPull(address, now)
   }
 
@@ -328,7 +326,6 @@ export class Swim {
     // not echoed back.
     if (packet.messages.some((message) => message.type === 'push-pull')) replies.push(...this.#view(now))
     replies.push(...this.#apply(packet, null, now))
-    if (replies.length > 0) this.#context.counters.exchangesAnswered++
     this.outbox.answer(request, replies)
   }
 

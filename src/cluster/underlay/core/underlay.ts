@@ -1,12 +1,11 @@
 import { assert } from '../../../base/assert.ts'
 import type { Random } from '../../../base/clock.ts'
 import type { NodeId } from '../../../base/ids.ts'
-import { type BootstrapInput, ClusterBootstrap, type ClusterIdentity } from './bootstrap.ts'
+import { type BootstrapInput, type BootstrapOptions, ClusterBootstrap, type ClusterIdentity } from './bootstrap.ts'
 import { UnderlayCounters } from './counters.ts'
 import type { Command, Datagram, Exchange, ExchangeResponse, UnderlayEvent } from './effects.ts'
 import {
   type Address,
-  type ClusterId,
   generationOf,
   type MemberRecord,
   type MemberState,
@@ -20,7 +19,7 @@ import { Swim } from './swim.ts'
 import type { SwimInput } from './swim-input.ts'
 import { decodePacket, encodeHeader, encodeMessage, FRAME_BYTES_MAX, joinPacket } from './wire.ts'
 
-export interface UnderlayOptions {
+export interface UnderlayOptions extends Omit<BootstrapOptions, 'self' | 'generation'> {
   swim: SwimOptions
   random: Random
   clusterName: string
@@ -31,25 +30,9 @@ export interface UnderlayOptions {
    * be persisted before the start. The node raises it if peers know a higher one.
    */
   incarnation: number
-  /** The wall clock at start, in ms since 1970. */
-  startedMs: number
-  address: Address
   metadata: Metadata
-  /**
-   * True if at least one seed node is configured. The driver resolves the seeds and passes their addresses in a `seeds`
-   * input.
-   */
-  seeded: boolean
-  /** The number of nodes that bootstrap a new cluster together (`cluster.expect`), or 0 if that option is unset. */
-  expect: number
-  /** The persisted cluster identity. Null if the node has never been in a cluster. */
-  cluster: ClusterIdentity | null
   /** The persisted addresses of other members. */
   peers: readonly Address[]
-  /** Generates a random id for a cluster that this node founds. */
-  freshClusterId: () => ClusterId
-  /** True if the node holds user data, in which case it never abandons its cluster to join another. */
-  userData: boolean
 }
 
 export type Input =
@@ -139,22 +122,8 @@ export class Underlay {
     this.#record = { id: hostId, incarnation, generation: this.#generation, address, metadata }
     this.#peers = options.peers.slice(0, PEERS_MAX)
     this.#persisted = { incarnation, cluster, peers: this.#peers }
-    const { seeded, expect, freshClusterId, userData } = options
-    this.#forming = new ClusterBootstrap(
-      {
-        self: hostId,
-        generation: this.#generation,
-        startedMs,
-        address,
-        seeded,
-        expect,
-        cluster,
-        freshClusterId,
-        userData,
-      },
-      now,
-    )
-    this.#lookupAtMs = seeded ? now : Number.POSITIVE_INFINITY
+    this.#forming = new ClusterBootstrap({ ...options, self: hostId, generation: this.#generation }, now)
+    this.#lookupAtMs = options.seeded ? now : Number.POSITIVE_INFINITY
     if (cluster !== null) this.#startSwim(null, now)
     this.#afterStep(now)
   }
@@ -197,11 +166,6 @@ export class Underlay {
   member(id: NodeId): UnderlayMember | null {
     const member = this.#swim?.find(id)
     return member === undefined ? null : viewOf(member)
-  }
-
-  /** Returns a member's state, or null if it is unknown. */
-  stateOf(id: NodeId): MemberState | null {
-    return this.#swim?.find(id)?.state ?? null
   }
 
   /** Returns how long a member has been in its state, or null if it is unknown. */

@@ -72,16 +72,7 @@ export function encodeMessage(message: Message): Uint8Array {
 
 /** Concatenates a header and messages into a new buffer, which the caller owns. */
 export function joinPacket(header: Uint8Array, messages: readonly Uint8Array[]): Uint8Array {
-  let length = header.length
-  for (const message of messages) length += message.length
-  const bytes = new Uint8Array(length)
-  bytes.set(header)
-  let at = header.length
-  for (const message of messages) {
-    bytes.set(message, at)
-    at += message.length
-  }
-  return bytes
+  return new Uint8Array(Buffer.concat([header, ...messages]))
 }
 
 export function decodePacket(bytes: Uint8Array, bytesMax: number): Packet | WireFault {

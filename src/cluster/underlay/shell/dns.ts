@@ -5,7 +5,7 @@ import { networkInterfaces } from 'node:os'
 import { BrokerError } from '../../../base/errors.ts'
 import type { UnderlayDriverOptions } from '../contract.ts'
 import type { Address } from '../core/index.ts'
-import { addressOf, type Endpoint, isLoopback, isWildcard, normalIp } from './addresses.ts'
+import { addressOf, type Endpoint, endpointOf, isLoopback, isWildcard, normalIp } from './addresses.ts'
 
 export type Resolve = NonNullable<UnderlayDriverOptions['resolve']>
 
@@ -91,8 +91,7 @@ export async function advertisedAddress(options: AdvertiseOptions, resolve: Reso
  * Returns the source address that the kernel would use to reach `seed`, or null if there is no route. Sends nothing.
  */
 function outgoingIp(seed: Address): Promise<string | null> {
-  const colon = seed.lastIndexOf(':')
-  const host = seed.slice(0, colon).replace(/^\[|\]$/g, '')
+  const { host, port } = endpointOf(seed)
   return new Promise((resolve) => {
     const socket = createSocket(isIP(host) === 6 ? 'udp6' : 'udp4')
     const end = (ip: string | null) => {
@@ -100,7 +99,7 @@ function outgoingIp(seed: Address): Promise<string | null> {
       resolve(ip)
     }
     socket.once('error', () => end(null))
-    socket.connect(Number(seed.slice(colon + 1)), host, () => end(socket.address().address))
+    socket.connect(port, host, () => end(socket.address().address))
   })
 }
 

@@ -96,29 +96,19 @@ function collectTraffic(core: Underlay, sink: MetricSink): void {
     const help = 'Bytes of gossip traffic, including probes and gossiped state, before encryption.'
     sink.counter('flockmq_cluster_gossip_bytes_total', help, value, { transport, direction })
   }
-  sink.counter('flockmq_cluster_datagrams_total', 'Gossip datagrams, by direction.', counters.datagramsSent, {
-    direction: 'sent',
-  })
-  sink.counter('flockmq_cluster_datagrams_total', 'Gossip datagrams, by direction.', counters.datagramsReceived, {
-    direction: 'received',
-  })
+  for (const [direction, datagrams, payloads] of [
+    ['sent', counters.datagramsSent, counters.payloadsSent],
+    ['received', counters.datagramsReceived, counters.payloadsReceived],
+  ] as const) {
+    sink.counter('flockmq_cluster_datagrams_total', 'Gossip datagrams, by direction.', datagrams, { direction })
+    const help = 'Messages with gossiped state (service registrations and keys), by direction.'
+    sink.counter('flockmq_cluster_payloads_total', help, payloads, { direction })
+  }
   sink.counter('flockmq_cluster_exchanges_total', 'Gossip exchanges started over TCP.', counters.exchangesOpened)
   sink.counter(
     'flockmq_cluster_exchanges_failed_total',
     'Gossip exchanges over TCP that got no response.',
     counters.exchangesFailed,
-  )
-  sink.counter(
-    'flockmq_cluster_payloads_total',
-    'Messages with gossiped state (service registrations and keys), by direction.',
-    counters.payloadsSent,
-    { direction: 'sent' },
-  )
-  sink.counter(
-    'flockmq_cluster_payloads_total',
-    'Messages with gossiped state (service registrations and keys), by direction.',
-    counters.payloadsReceived,
-    { direction: 'received' },
   )
 }
 

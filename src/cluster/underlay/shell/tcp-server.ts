@@ -24,7 +24,6 @@ interface Connection {
   address: string
   /** Bytes buffered for this connection's partly received request frame. */
   heldBytes: number
-  cancel: () => void
 }
 
 /**
@@ -73,7 +72,7 @@ export class ExchangeServer {
       counters.connectionsOverdue++
       socket.destroy()
     })
-    const connection = { address, heldBytes: 0, cancel }
+    const connection = { address, heldBytes: 0 }
     this.#sockets.set(socket, connection)
     this.#read(socket, connection)
     socket.on('close', () => {

@@ -68,19 +68,19 @@ export type AcceptorInput =
  * of these fields.
  */
 export interface AcceptorReady {
-  writes: readonly { connection: number; bytes: Buffer }[]
+  writes: { connection: number; bytes: Buffer }[]
   /** The incoming RPC connections that have just authenticated. */
-  proven: readonly number[]
+  proven: number[]
   /** The connections to close once their pending packets have been written. */
-  hangUps: readonly number[]
-  lost: readonly { session: AcceptedSession; reason: DiscardReason; frames: readonly OutFrame[] }[]
+  hangUps: number[]
+  lost: { session: AcceptedSession; reason: DiscardReason; frames: readonly OutFrame[] }[]
   /** The results of comparing this node's wall clock with those of authenticated peers. */
-  clocks: readonly { peer: NodeId; verdict: ClockVerdict }[]
+  clocks: { peer: NodeId; verdict: ClockVerdict }[]
   /**
    * The bodies of received frames, in order. `late` marks a frame that was pending when a connection broke. After
    * processing a body, the driver reports it as `consumed`, which returns flow control credit.
    */
-  bodies: readonly { session: AcceptedSession; body: Buffer; late: boolean }[]
+  bodies: { session: AcceptedSession; body: Buffer; late: boolean }[]
 }
 
 class Session implements AcceptedSession {
@@ -123,7 +123,7 @@ export class Acceptor {
   readonly #connections = new Map<number, Session>()
   /** The link sessions that other nodes have opened, by node id and then by link kind. */
   readonly #sessions = new Map<NodeId, Map<LinkKind, Session>>()
-  #ready: MutableReady = emptyReady()
+  #ready: AcceptorReady = emptyReady()
   #wakeAtMs = Number.POSITIVE_INFINITY
   #wallMs = 0
   #time: ClockSample | undefined
@@ -409,15 +409,6 @@ export class Acceptor {
 
 const NOTHING = Buffer.alloc(0)
 
-interface MutableReady extends AcceptorReady {
-  writes: { connection: number; bytes: Buffer }[]
-  proven: number[]
-  hangUps: number[]
-  lost: { session: AcceptedSession; reason: DiscardReason; frames: readonly OutFrame[] }[]
-  clocks: { peer: NodeId; verdict: ClockVerdict }[]
-  bodies: { session: AcceptedSession; body: Buffer; late: boolean }[]
-}
-
-function emptyReady(): MutableReady {
+function emptyReady(): AcceptorReady {
   return { writes: [], proven: [], hangUps: [], lost: [], clocks: [], bodies: [] }
 }

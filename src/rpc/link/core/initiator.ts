@@ -70,12 +70,12 @@ export interface InitiatorReady {
    */
   dial: number | null
   /** Packets to write to the current connection. */
-  writes: readonly Buffer[]
+  writes: Buffer[]
   /**
    * The bodies of received frames, in order. After processing a body, the driver reports it as `consumed`, which
    * returns flow control credit.
    */
-  bodies: readonly Buffer[]
+  bodies: Buffer[]
   /**
    * Set if the RPC link's session, which tracks frames across reconnects, was lost. Holds the unacknowledged frames,
    * which may or may not have reached the peer. Later frames use a new session.
@@ -128,7 +128,7 @@ export class Initiator {
   #time: ClockSample | undefined
   #clock: ClockVerdict = { agree: true, aheadMs: 0, peer: { wallMs: 0 } }
   #closed = false
-  #ready: MutableReady = emptyReady()
+  #ready: InitiatorReady = emptyReady()
 
   constructor(options: InitiatorOptions) {
     assert(options.silenceMsMax >= 2 * options.keepaliveMs, 'silenceMsMax must be at least twice keepaliveMs')
@@ -418,11 +418,6 @@ export class Initiator {
 
 const NOTHING = Buffer.alloc(0)
 
-interface MutableReady extends InitiatorReady {
-  writes: Buffer[]
-  bodies: Buffer[]
-}
-
-function emptyReady(): MutableReady {
+function emptyReady(): InitiatorReady {
   return { hangUp: null, dial: null, writes: [], bodies: [], lost: null, clock: null, state: null }
 }
