@@ -135,7 +135,7 @@ test('a full disk takes a node out of the balancer only while another node can w
   for (const machine of it.machines) {
     const disk = machine.process.disk(machine.disk)
     const stats = disk.stats.bind(disk)
-    const pressure = { oldestWriteMs: 0, stalled: false, level0Files: 0, level0Bytes: 0 }
+    const pressure = { oldestWriteMs: 0, stalled: false, level0Files: 0 }
     disk.stats = () => ({ ...stats(), pressure, freeBytes: full.has(machine) ? 2 ** 20 : 2 ** 40 })
   }
   await settle(it)

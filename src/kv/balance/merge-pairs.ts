@@ -1,4 +1,4 @@
-import { compareBytes } from '../engine/bytes.ts'
+import { compareBytes, compareStarts } from '../engine/bytes.ts'
 import type { RangeView } from './contract.ts'
 import { rightNeighbours } from './neighbours.ts'
 import { crowding, least, type PlacementView } from './placement.ts'
@@ -15,8 +15,6 @@ export interface MergeView extends PlacementView {
   splitsByNodes(range: RangeView): boolean
   isSettled(range: RangeView): boolean
 }
-
-const FIRST_KEY = new Uint8Array(0)
 
 /** True if two adjacent ranges have been small and cold for long enough to merge, wherever their replicas are. */
 export function isMergeable(view: MergeView, left: RangeView, right: RangeView): boolean {
@@ -48,9 +46,7 @@ export function mergePairs(view: MergeView): Map<string, RangeView> {
   const { rules, ranges } = view
   if (!rules.loadAware || !isEnabled(rules, 'merge') || !isEnabled(rules, 'range-spread')) return pairs
   const rights = rightNeighbours(ranges)
-  const inKeyOrder = [...ranges].sort((a, b) =>
-    compareBytes(a.descriptor.start ?? FIRST_KEY, b.descriptor.start ?? FIRST_KEY),
-  )
+  const inKeyOrder = [...ranges].sort((a, b) => compareStarts(a.descriptor, b.descriptor))
   for (const left of inKeyOrder) {
     const right = rights.get(left.descriptor.id)
     if (right === undefined || pairs.has(left.descriptor.id) || pairs.has(right.descriptor.id)) continue

@@ -39,10 +39,14 @@ export interface OutgoingBatch<Command> {
 }
 
 export interface ProposalStreamLimits {
-  /** Maximum unacknowledged bytes before sending pauses. A single batch is sent whatever its size. */
-  windowBytesMax: number
+  /** Maximum number of commands, and of bytes, in one batch sent to a range. Default 4,096 and 1 MiB. */
   batchCommandsMax: number
   batchBytesMax: number
+  /**
+   * Maximum bytes of commands that are sent to one range and not yet acknowledged. A single batch may exceed it.
+   * Default 2 MiB.
+   */
+  windowBytesMax: number
 }
 
 /**

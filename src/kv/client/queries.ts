@@ -146,9 +146,8 @@ export class Queries<Query, QueryResult> {
       this.#send(pending)
       return
     }
-    const full = Math.min(this.#limits.backoffMsMax, this.#limits.backoffMsMin * 2 ** Math.min(pending.attempt, 20))
     const attempt = pending.attempt
-    this.#clock.after(full * (0.5 + this.#random.float() / 2), () => {
+    this.#clock.after(backoffMs(attempt, this.#limits, this.#random), () => {
       if (this.#pending.has(pending) && attempt === pending.attempt) this.#send(pending)
     })
   }
@@ -157,4 +156,13 @@ export class Queries<Query, QueryResult> {
     this.#pending.delete(pending)
     pending.reject(error)
   }
+}
+
+/** Returns the delay before a retry: exponential in the number of failures, with jitter of up to half. */
+export function backoffMs(
+  failures: number,
+  limits: { backoffMsMin: number; backoffMsMax: number },
+  random: Random,
+): number {
+  return Math.min(limits.backoffMsMax, limits.backoffMsMin * 2 ** Math.min(failures, 20)) * (0.5 + random.float() / 2)
 }

@@ -1,4 +1,5 @@
-import { compareBytes, overlaps, subtract, within } from '../engine/bytes.ts'
+import { compareStarts, overlaps, spanAt, subtract } from '../engine/bytes.ts'
+import { compareEpochs } from '../range/boundary.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 
 /**
@@ -21,17 +22,7 @@ export class RangeCache {
 
   /** Returns the range that contains `key`, or undefined if none is cached. */
   locate(key: Uint8Array): RangeDescriptor | undefined {
-    const ranges = this.#ranges
-    let low = 0
-    let high = ranges.length
-    while (low < high) {
-      const middle = (low + high) >>> 1
-      const { start } = ranges[middle]!
-      if (start === undefined || compareBytes(start, key) <= 0) low = middle + 1
-      else high = middle
-    }
-    const found = ranges[low - 1]
-    return found !== undefined && within(key, found) ? found : undefined
+    return spanAt(this.#ranges, key)
   }
 
   list(): readonly RangeDescriptor[] {
@@ -41,18 +32,13 @@ export class RangeCache {
   #learn(next: RangeDescriptor): boolean {
     const overlapping = this.#ranges.filter((each) => overlaps(each, next))
     for (const each of overlapping) {
-      const newer = next.epoch.version - each.epoch.version || next.epoch.confVersion - each.epoch.confVersion
+      const newer = compareEpochs(next, each)
       // Ignore a descriptor that is older than one it overlaps, or that is already cached.
       if (newer < 0 || (newer === 0 && overlapping.length === 1)) return false
     }
     const rest = overlapping.flatMap((each) => subtract(each, [next]).map((bounds) => ({ ...each, ...bounds })))
     const kept = this.#ranges.filter((each) => !overlapping.includes(each))
-    this.#ranges = [...kept, next, ...rest].sort(byStart)
+    this.#ranges = [...kept, next, ...rest].sort(compareStarts)
     return true
   }
-}
-
-function byStart(a: RangeDescriptor, b: RangeDescriptor): number {
-  if (a.start === undefined || b.start === undefined) return a.start === b.start ? 0 : a.start === undefined ? -1 : 1
-  return compareBytes(a.start, b.start)
 }

@@ -1,4 +1,5 @@
 import type { Clock, Random } from '../../base/clock.ts'
+import { coalesce } from '../../base/coalesce.ts'
 import { BrokerError, ERRORS, type ErrorCode } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import { LOST } from '../range/client-sessions.ts'
@@ -6,9 +7,9 @@ import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
 import type { Run } from '../range/entry.ts'
 import type { Done, MutateOptions, QueryOptions, RangeClient } from './client.ts'
 import { LeaderCache, suggestsWrongLeader, timeoutCode } from './leader-cache.ts'
-import { type Call, ProposalStream } from './proposal-stream.ts'
+import { type Call, ProposalStream, type ProposalStreamLimits } from './proposal-stream.ts'
 import { ProposalStreams } from './proposal-streams.ts'
-import { Queries } from './queries.ts'
+import { backoffMs, Queries } from './queries.ts'
 import { RangeCache } from './range-cache.ts'
 import { type RangeTransport, refusesGrowth } from './transport.ts'
 
@@ -35,7 +36,7 @@ export interface RoutedClientOptions<Command, Response, Query, QueryResult> {
   refuses?: (command: Command) => BrokerError | null
 }
 
-export interface ClientLimits {
+export interface ClientLimits extends ProposalStreamLimits {
   /** Default deadline of a call, in milliseconds. Default 10,000. */
   deadlineMs: number
   /**
@@ -49,14 +50,6 @@ export interface ClientLimits {
   /** Maximum pending commands and bytes per range. Further calls fail with OVERLOADED. Default 65,536 and 64 MiB. */
   commandsMax: number
   bytesMax: number
-  /** Maximum number of commands, and of bytes, in one batch sent to a range. Default 4,096 and 1 MiB. */
-  batchCommandsMax: number
-  batchBytesMax: number
-  /**
-   * Maximum bytes of commands that are sent to one range and not yet acknowledged. A single batch may exceed it.
-   * Default 2 MiB.
-   */
-  windowBytesMax: number
 }
 
 const MIB = 1024 * 1024
@@ -96,7 +89,10 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   #dirty: ProposalStream<Command, Response>[] = []
   #unrouted: Call<Command, Response>[] = []
   #streams = 0
-  #scheduled = false
+  readonly #schedule = coalesce(
+    (flush) => this.#options.transport.schedule(flush),
+    () => this.#flush(),
+  )
   #closed = false
   #stopTick: (() => void) | null = null
   /** Monotonic time, cached for the current loop iteration; 0 if not read yet. */
@@ -281,14 +277,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     this.#schedule()
   }
 
-  #schedule(): void {
-    if (this.#scheduled) return
-    this.#scheduled = true
-    this.#options.transport.schedule(this.#flush)
-  }
-
-  readonly #flush = (): void => {
-    this.#scheduled = false
+  #flush(): void {
     this.#nowMs = 0
     if (this.#dirty.length === 0) return
     const streams = this.#dirty
@@ -399,18 +388,12 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     }
     if (stream.waiting) return
     stream.waiting = true
-    this.#options.clock.after(this.#backoffMs(stream.failures), () => {
+    this.#options.clock.after(backoffMs(stream.failures, this.#limits, this.#options.random), () => {
       stream.waiting = false
       stream.waited = true
       stream.progressMs = this.#now()
       this.#markDirty(stream)
     })
-  }
-
-  #backoffMs(failures: number): number {
-    const { backoffMsMin, backoffMsMax } = this.#limits
-    const full = Math.min(backoffMsMax, backoffMsMin * 2 ** Math.min(failures, 20))
-    return full * (0.5 + this.#options.random.float() / 2)
   }
 
   /**

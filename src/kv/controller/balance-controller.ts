@@ -15,6 +15,7 @@ import {
   type StoreView,
 } from '../balance/index.ts'
 import type { MetaState } from '../meta/index.ts'
+import { compareEpochs } from '../range/boundary.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 import type { RangeStats } from '../store/health/metrics.ts'
 import type { Store } from '../store/store.ts'
@@ -285,7 +286,7 @@ export class BalanceController {
     const { store, log, clock } = this.#options
     const { range, balancer, reason, action } = proposal
     const current = store.ranges().find(({ descriptor }) => descriptor.id === range)
-    if (current === undefined || !current.leads || !isEpoch(current, proposal)) return
+    if (current === undefined || !current.leads || compareEpochs(current.descriptor, proposal) !== 0) return
     const sinceMs = clock.monotonic()
     this.#acting.set(range, sinceMs)
     log.info(
@@ -333,10 +334,6 @@ function transferTargetOf({ descriptor, lag, leads }: RangeStats): string | null
     if (target === null || entries < lag[target]!) target = store
   }
   return target
-}
-
-function isEpoch({ descriptor }: RangeStats, { epoch }: Proposal): boolean {
-  return descriptor.epoch.version === epoch.version && descriptor.epoch.confVersion === epoch.confVersion
 }
 
 /**

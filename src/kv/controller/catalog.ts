@@ -1,7 +1,8 @@
 import type { Clock } from '../../base/clock.ts'
 import type { Keys } from '../../cluster/overlay/index.ts'
-import { compareBytes } from '../engine/bytes.ts'
+import { compareStarts, overlaps, subtract } from '../engine/bytes.ts'
 import type { Bounds } from '../engine/engine.ts'
+import { compareEpochs } from '../range/boundary.ts'
 import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
 import { decodeDescriptor, encodeDescriptor } from '../range/schema.ts'
 
@@ -66,10 +67,10 @@ export class RangeCatalog {
       replicas ??= [...this.#options.local(), ...this.#reported()]
       const taken = new Set(coverage.advertised.map(({ id }) => id))
       const candidates = [...coverage.lastSeen.values(), ...replicas.filter((range) => range.service === service)]
-      for (const range of candidates.sort(newestFirst)) {
+      for (const range of candidates.sort((a, b) => compareEpochs(b, a))) {
         if (taken.has(range.id) || !holes.some((hole) => overlaps(hole, range))) continue
         taken.add(range.id)
-        holes = subtract(holes, range)
+        holes = holes.flatMap((hole) => subtract(hole, [range]))
         result.ranges.push(range)
       }
       if (holes.length > 0) result.gaps.push(service)
@@ -91,7 +92,7 @@ export class RangeCatalog {
     const { holes, splitOff } = this.#coverage(service)
     const nowMs = this.#options.clock.monotonic()
     const recent = splitOff.filter(({ sinceMs }) => nowMs - sinceMs < ELECTION_MS)
-    return holes.length > 0 && recent.reduce(subtract, holes).length === 0
+    return holes.length > 0 && holes.every((hole) => subtract(hole, recent).length === 0)
   }
 
   /**
@@ -124,14 +125,14 @@ export class RangeCatalog {
     const advertised = this.#options.advertised(service)
     const before = this.#services.get(service)
     if (before?.advertised === advertised) return before
-    const holes = advertised.toSorted(byStart).reduce(subtract, [{ start: undefined, end: undefined }])
+    const holes = subtract({}, advertised.toSorted(compareStarts))
     const lastSeen = new Map(holes.length === 0 ? [] : before?.lastSeen)
     const sinceMs = this.#options.clock.monotonic()
     const splitOff = (before?.splitOff ?? []).filter((part) => sinceMs - part.sinceMs < ELECTION_MS)
     for (const range of advertised) {
       const former = lastSeen.get(range.id)
       if (former !== undefined && former.epoch.version < range.epoch.version) {
-        for (const part of subtract([former], range)) splitOff.push({ ...part, sinceMs })
+        for (const part of subtract(former, [range])) splitOff.push({ ...part, sinceMs })
       }
       lastSeen.set(range.id, range)
     }
@@ -167,32 +168,4 @@ interface Coverage {
    * at which this node saw the split.
    */
   splitOff: (Bounds & { sinceMs: number })[]
-}
-
-function newestFirst({ epoch: a }: RangeDescriptor, { epoch: b }: RangeDescriptor): number {
-  return b.version - a.version || b.confVersion - a.confVersion
-}
-
-const FIRST_KEY = new Uint8Array(0)
-
-function byStart(a: Bounds, b: Bounds): number {
-  return compareBytes(a.start ?? FIRST_KEY, b.start ?? FIRST_KEY)
-}
-
-function isNonEmpty({ start, end }: Bounds): boolean {
-  return end === undefined || compareBytes(start ?? FIRST_KEY, end) < 0
-}
-
-function overlaps(a: Bounds, b: Bounds): boolean {
-  return isNonEmpty({ start: a.start, end: b.end }) && isNonEmpty({ start: b.start, end: a.end })
-}
-
-function subtract(holes: Bounds[], range: Bounds): Bounds[] {
-  return holes.flatMap((hole) => {
-    if (!overlaps(hole, range)) return [hole]
-    const rest: Bounds[] = []
-    if (range.start !== undefined) rest.push({ start: hole.start, end: range.start })
-    if (range.end !== undefined) rest.push({ start: range.end, end: hole.end })
-    return rest.filter(isNonEmpty)
-  })
 }

@@ -1,6 +1,7 @@
 import type { Clock } from '../../base/clock.ts'
 import { compareBytes } from '../engine/bytes.ts'
 import type { Engine } from '../engine/engine.ts'
+import { rowsOf } from '../engine/scan.ts'
 import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
 
 export interface RangeSize {
@@ -146,19 +147,16 @@ export class SizeEstimator {
   #step(scan: Scan): boolean {
     const { service, end } = scan.descriptor
     const untilMs = this.#clock.monotonic() + SLICE_MS
-    const cursor = this.#engine.cursor(service, { start: scan.from, end })
-    try {
-      for (let records = 0; cursor.next(); records++) {
-        if (records >= SLICE_RECORDS || (records % 32 === 31 && this.#clock.monotonic() >= untilMs)) {
-          scan.from = new Uint8Array(cursor.key)
-          return false
-        }
-        this.#count(scan, cursor.key, cursor.value.length)
+    let records = 0
+    for (const row of rowsOf(this.#engine.cursor(service, { start: scan.from, end }))) {
+      if (records >= SLICE_RECORDS || (records % 32 === 31 && this.#clock.monotonic() >= untilMs)) {
+        scan.from = new Uint8Array(row.key)
+        return false
       }
-      return true
-    } finally {
-      cursor.close()
+      this.#count(scan, row.key, row.value.length)
+      records++
     }
+    return true
   }
 
   #count(scan: Scan, key: Uint8Array, valueBytes: number): void {

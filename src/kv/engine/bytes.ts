@@ -89,3 +89,30 @@ export function equalKeys(a: Uint8Array, b: Uint8Array): boolean {
   for (let i = a.length - 1; i >= 0; i--) if (a[i] !== b[i]) return false
   return true
 }
+
+/** The empty key, which sorts before all others. */
+export const FIRST_KEY = new Uint8Array(0)
+
+/** Orders key spans by their first key. */
+export function compareStarts(a: Bounds, b: Bounds): number {
+  return compareBytes(a.start ?? FIRST_KEY, b.start ?? FIRST_KEY)
+}
+
+/** Returns the span that contains `key`. The spans must be disjoint and sorted by their first key. */
+export function spanAt<Span extends Bounds>(spans: readonly Span[], key: Uint8Array): Span | undefined {
+  let low = 0
+  let high = spans.length
+  while (low < high) {
+    const middle = (low + high) >>> 1
+    const { start } = spans[middle]!
+    if (start === undefined || compareBytes(start, key) <= 0) low = middle + 1
+    else high = middle
+  }
+  const found = spans[low - 1]
+  return found !== undefined && within(key, found) ? found : undefined
+}
+
+/** Returns the smallest key that sorts after `key`. */
+export function keyAfter(key: Uint8Array): Buffer {
+  return Buffer.concat([key, Buffer.of(0)])
+}

@@ -102,8 +102,6 @@ export interface EngineStats {
 export interface EnginePressure {
   /** The highest number of level 0 files in any column family. RocksDB slows writes at 20 and stops them at 36. */
   level0Files: number
-  /** The total size in bytes of RocksDB's level 0 files in all column families. */
-  level0Bytes: number
   /** True if the engine is delaying writes or has stopped them. */
   stalled: boolean
   /** How long the oldest write has been in flight, in ms. */

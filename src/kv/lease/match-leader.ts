@@ -9,8 +9,7 @@ import { type LeaseOptions, MATCH_LEASE } from './options.ts'
  * A change is acknowledged only when every lease holder has applied it, or has no unexpired lease from before the
  * change. So once a SUBACK is sent, no node matches against a table that lacks the route.
  */
-export class MatchLeader {
-  readonly #grants: LeaseGrants
+export class MatchLeader extends LeaseGrants {
   /**
    * The highest applied log index that each lease holder has reported. It does not decrease when the holder restarts.
    */
@@ -21,28 +20,7 @@ export class MatchLeader {
    * @param electedMs when this replica became leader, or -Infinity if no earlier lease can exist
    */
   constructor(electedMs: number, options: LeaseOptions = MATCH_LEASE) {
-    this.#grants = new LeaseGrants(electedMs, options)
-  }
-
-  confirmed(sentMs: number): void {
-    this.#grants.confirmed(sentMs)
-  }
-
-  ready(): void {
-    this.#grants.ready()
-  }
-
-  /** Notifies the leader's lease tracking that the monotonic clock may have stalled, as after a machine suspend. */
-  clockStalled(nowMs: number): void {
-    this.#grants.clockStalled(nowMs)
-  }
-
-  /**
-   * Call this after a range merge, so that the leader acknowledges no subscription change until the leases granted by
-   * the absorbed range have expired.
-   */
-  adopt(nowMs: number): void {
-    this.#grants.adopt(nowMs)
+    super(electedMs, options)
   }
 
   /**
@@ -51,7 +29,7 @@ export class MatchLeader {
    */
   handleRequest(request: LeaseRequest, commit: number, nowMs: number): LeaseResponse {
     const { holder, incarnation } = request
-    const forMs = this.#grants.grant(holder, commit, nowMs)
+    const forMs = this.grant(holder, commit, nowMs)
     if (forMs === null) return { type: 'refused', holder, incarnation, sequence: request.sequence, reason: 'not-ready' }
     this.applied({ holder, incarnation, applied: request.applied })
     return { type: 'granted', holder, incarnation, sequence: request.sequence, index: commit, forMs }
@@ -63,7 +41,7 @@ export class MatchLeader {
    * only once it has applied all entries committed before the grant.
    */
   applied({ holder, applied }: AppliedReport): void {
-    if (this.#grants.countsFrom(holder, Number.NEGATIVE_INFINITY) === Number.POSITIVE_INFINITY) return
+    if (this.countsFrom(holder, Number.NEGATIVE_INFINITY) === Number.POSITIVE_INFINITY) return
     this.#applied.set(holder, Math.max(applied, this.#applied.get(holder) ?? 0))
   }
 
@@ -72,10 +50,10 @@ export class MatchLeader {
    * must first be applied by every replica that holds a lease to route publishes.
    */
   releasable(nowMs: number): number {
-    if (this.#grants.mayHaveEarlierLeases(nowMs)) return -1
+    if (this.mayHaveEarlierLeases(nowMs)) return -1
     let least = Number.POSITIVE_INFINITY
     for (const holder of [...this.#applied.keys()]) {
-      const from = this.#grants.countsFrom(holder, nowMs)
+      const from = this.countsFrom(holder, nowMs)
       // A lease becomes valid only after its holder has applied the commit index at the time of the grant.
       least = Math.min(least, Math.max(from, this.#applied.get(holder)!))
       if (from === Number.POSITIVE_INFINITY) this.#applied.delete(holder)
@@ -84,18 +62,10 @@ export class MatchLeader {
   }
 
   /**
-   * Returns the next time at which a replica's lease to route publishes expires, or null if there is none. Subscription
-   * changes that wait for that replica can then be acknowledged.
-   */
-  nextMs(nowMs: number): number | null {
-    return this.#grants.nextMs(nowMs)
-  }
-
-  /**
    * True while any replica holds an unexpired lease from this leader. The Raft group must not quiesce (stop its
    * heartbeats) meanwhile.
    */
   held(nowMs: number): boolean {
-    return this.#grants.nextMs(nowMs) !== null
+    return this.nextMs(nowMs) !== null
   }
 }

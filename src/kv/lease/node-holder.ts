@@ -123,10 +123,9 @@ export class NodeHolder {
 
   /** Returns when {@link tick} must next be called, or null if nothing is scheduled. */
   nextMs(): number | null {
-    let next = Number.POSITIVE_INFINITY
+    let next = this.endsMs()
     for (const held of this.#ranges.values()) {
       if (this.#state !== 'fenced') next = Math.min(next, held.requests.nextMs())
-      if (held.open) next = Math.min(next, held.untilMs - this.#options.closeMs)
     }
     return next === Number.POSITIVE_INFINITY ? null : next
   }
@@ -165,12 +164,7 @@ export class NodeHolder {
   fence(incarnation: number): string[] {
     if (incarnation !== this.#incarnation || this.#state === 'fenced') return []
     this.#state = 'fenced'
-    const open = [...this.#ranges].filter(([, held]) => held.open).map(([range]) => range)
-    for (const held of this.#ranges.values()) {
-      held.open = false
-      held.untilMs = Number.NEGATIVE_INFINITY
-    }
-    return open
+    return this.#closeAll()
   }
 
   /**
@@ -217,11 +211,16 @@ export class NodeHolder {
    * Returns the ids of the ranges whose sessions must be disconnected.
    */
   clockStalled(): string[] {
+    for (const held of this.#ranges.values()) held.requests.forget()
+    return this.#closeAll()
+  }
+
+  /** Ends all leases. Returns the ranges whose sessions were being served. */
+  #closeAll(): string[] {
     const open = [...this.#ranges].filter(([, held]) => held.open).map(([range]) => range)
     for (const held of this.#ranges.values()) {
       held.open = false
       held.untilMs = Number.NEGATIVE_INFINITY
-      held.requests.forget()
     }
     return open
   }

@@ -40,7 +40,7 @@ function writeCommand(writer: BinaryWriter, command: MetaCommand): void {
       writer.text(command.id)
       writer.text(command.name)
       writer.text(command.founder)
-      return writeTexts(writer, command.services)
+      return writer.texts(command.services)
     case 'assign':
       writer.text(command.service)
       writer.text(command.store)
@@ -55,7 +55,7 @@ function writeCommand(writer: BinaryWriter, command: MetaCommand): void {
     case 'register':
       writer.text(command.host)
       writer.varint(command.incarnation)
-      return writeTexts(writer, command.features)
+      return writer.texts(command.features)
     case 'fence':
       writer.text(command.host)
       return writer.varint(command.incarnation)
@@ -84,18 +84,12 @@ function writeChange(writer: BinaryWriter, { section, name, value, expected }: S
   writer.varint(expected === null ? 0 : expected + 1)
 }
 
-function writeTexts(writer: BinaryWriter, texts: readonly string[]): void {
-  writer.varint(texts.length)
-  for (const text of texts) writer.text(text)
-}
-
 /** Decodes a Raft log entry into commands for the cluster metadata. Throws STORAGE_FAILED if the bytes are corrupt. */
 export function decodeCommands(entry: Uint8Array): MetaCommand[] {
   const reader = createEntryReader(entry)
   const version = reader.u8()
   if (version !== BATCH_VERSION) throw damaged(`a command batch has the unsupported format version ${version}`)
-  const commands: MetaCommand[] = []
-  for (let left = reader.varint(); left > 0; left--) commands.push(readCommand(reader))
+  const commands = reader.list(readCommand)
   reader.end()
   return commands
 }
@@ -114,7 +108,7 @@ function readCommand(reader: BinaryReader): MetaCommand {
     case 'created':
       return { type, service: reader.strictText(), store: host() }
     case 'set':
-      return { type, changes: readList(reader, readChange) }
+      return { type, changes: reader.list(readChange) }
     case 'register':
       return { type, host: host(), incarnation: reader.varint(), features: readTexts(reader) }
     case 'fence':
@@ -141,17 +135,7 @@ function readChange(reader: BinaryReader): SettingChange {
 }
 
 function readTexts(reader: BinaryReader): string[] {
-  return readList(reader, (each) => each.strictText())
-}
-
-/**
- * Decodes a list without preallocating it, so that a corrupt count fails when the bytes run out instead of exhausting
- * memory.
- */
-function readList<T>(reader: BinaryReader, item: (reader: BinaryReader) => T): T[] {
-  const items: T[] = []
-  for (let left = reader.varint(); left > 0; left--) items.push(item(reader))
-  return items
+  return reader.list((each) => each.strictText())
 }
 
 function damaged(why: string): BrokerError {

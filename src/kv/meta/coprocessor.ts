@@ -1,6 +1,7 @@
 import { unreachable } from '../../base/assert.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Bounds, Write } from '../engine/engine.ts'
+import { rowsOf } from '../engine/scan.ts'
 import type { Coprocessor, MutateContext, Mutation, Reader } from '../range/coprocessor.ts'
 import { PendingWritesReader } from '../range/pending-writes-reader.ts'
 import { applyRecordCommand } from '../records/apply.ts'
@@ -358,11 +359,7 @@ class Entry {
   }
 
   #records(bounds: Bounds): MetaChange[] {
-    const cursor = this.#view().cursor(bounds)
-    const records: MetaChange[] = []
-    while (cursor.next()) records.push(readRecord(cursor.key, cursor.value))
-    cursor.close()
-    return records
+    return Array.from(rowsOf(this.#view().cursor(bounds)), ({ key, value }) => readRecord(key, value))
   }
 
   #view(): Reader {
@@ -394,16 +391,10 @@ function query(query: MetaQuery, reader: Reader): MetaQueryResult {
   const changes: MetaChange[] = []
   const bytesMax = Math.min(query.bytesMax, PAGE_BYTES_MAX)
   let bytes = 0
-  let next: Uint8Array | null = null
-  const cursor = reader.cursor({ start: query.from ?? recordsStart, end: recordsEnd })
-  while (cursor.next()) {
-    bytes += cursor.key.length + cursor.value.length
-    if (changes.length > 0 && bytes > bytesMax) {
-      next = cursor.key.slice()
-      break
-    }
-    changes.push(readRecord(cursor.key, cursor.value))
+  for (const { key, value } of rowsOf(reader.cursor({ start: query.from ?? recordsStart, end: recordsEnd }))) {
+    bytes += key.length + value.length
+    if (changes.length > 0 && bytes > bytesMax) return { type: 'page', revision, changes, next: key.slice() }
+    changes.push(readRecord(key, value))
   }
-  cursor.close()
-  return { type: 'page', revision, changes, next }
+  return { type: 'page', revision, changes, next: null }
 }

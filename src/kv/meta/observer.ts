@@ -1,3 +1,4 @@
+import { rowsOf } from '../engine/scan.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../range/coprocessor.ts'
 import { LocalRecords } from '../records/local-records.ts'
 import type { MetaChange } from './contract.ts'
@@ -65,8 +66,7 @@ export class MetaObserver implements RangeObserver<MetaChange> {
 function readState(reader: Reader): MetaState {
   const state = new MetaState()
   state.revision = readTotals(reader.get(totalsKey)).revision
-  const cursor = reader.cursor({ start: recordsStart, end: recordsEnd })
-  while (cursor.next()) state.apply(readRecord(cursor.key, cursor.value))
-  cursor.close()
+  for (const { key, value } of rowsOf(reader.cursor({ start: recordsStart, end: recordsEnd })))
+    state.apply(readRecord(key, value))
   return state
 }

@@ -96,8 +96,7 @@ export function memberValue({ incarnation, fenced, leaving, features }: MetaMemb
   const writer = begin()
   writer.varint(incarnation)
   writer.u8((fenced ? FENCED : 0) | (leaving ? LEAVING : 0))
-  writer.varint(features.length)
-  for (const feature of features) writer.text(feature)
+  writer.texts(features)
   return writer.view()
 }
 

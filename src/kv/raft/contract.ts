@@ -371,7 +371,6 @@ export interface PeerStatus {
 }
 
 export interface Status extends Leadership {
-  id: ReplicaId
   commit: number
   /** The index of the last committed entry that Raft has handed to the driver to apply, in {@link Ready.committed}. */
   applied: number
@@ -380,5 +379,4 @@ export interface Status extends Leadership {
   persisted: number
   config: ConfState
   quiescent: boolean
-  transferTo: ReplicaId | null
 }

@@ -17,7 +17,7 @@ export function handleAppend(replica: RaftState, message: AppendMessage): void {
   if (message.answer === 'none') return
   const { id: from, term, out } = replica
   if (message.answer === 'received') out.send({ type: 'received', from, to: message.from, term, index: last })
-  accept(replica, message.from, last)
+  respond(replica, message.from, true, last)
 }
 
 /**
@@ -47,28 +47,24 @@ export function handleSnapshot(replica: RaftState, message: SnapshotMessage): vo
       replica.membership = new Membership(snapshot.config)
     }
   }
-  accept(replica, message.from, log.commit)
+  respond(replica, message.from, true, log.commit)
 }
 
 /** Rejects a message from an earlier term, so that the sender learns the current term. */
 export function rejectStaleTerm(replica: RaftState, to: number): void {
-  const { id, term } = replica
-  const nothing = { accepted: false, index: 0, hintIndex: 0, hintTerm: 0 }
-  replica.out.sendAfterPersist({ type: 'append-answer', from: id, to, term, ...nothing })
+  respond(replica, to, false, 0)
 }
 
-function accept(replica: RaftState, to: number, index: number): void {
-  const { id, term } = replica
-  replica.out.sendAfterPersist({
-    type: 'append-answer',
-    from: id,
-    to,
-    term,
-    accepted: true,
-    index,
-    hintIndex: 0,
-    hintTerm: 0,
-  })
+/** Sends an append response, once the writes that are in flight are on disk. */
+function respond(
+  { id: from, term, out }: RaftState,
+  to: number,
+  accepted: boolean,
+  index: number,
+  hintIndex = 0,
+  hintTerm = 0,
+): void {
+  out.sendAfterPersist({ type: 'append-answer', from, to, term, accepted, index, hintIndex, hintTerm })
 }
 
 /**
@@ -76,10 +72,7 @@ function accept(replica: RaftState, to: number, index: number): void {
  * follower no longer has the entries that it once acknowledged.
  */
 function answerEmpty(replica: RaftState, { from: to, commit: index }: HeartbeatMessage): void {
-  const { id: from, term, log } = replica
-  if (log.lastIndex > 0) return
-  const hint = { hintIndex: 0, hintTerm: 0 }
-  replica.out.sendAfterPersist({ type: 'append-answer', from, to, term, accepted: false, index, ...hint })
+  if (replica.log.lastIndex === 0) respond(replica, to, false, index)
 }
 
 /**
@@ -87,19 +80,10 @@ function answerEmpty(replica: RaftState, { from: to, commit: index }: HeartbeatM
  * of 5.3.
  */
 function refuse(replica: RaftState, message: AppendMessage): void {
-  const { id, term, log, floor } = replica
+  const { log, floor } = replica
   if (floor.index > Math.max(message.commit, log.commit)) reportFloor(replica, message.from)
   const hint = log.lastNotAbove(message.previousIndex, message.previousTerm)
-  replica.out.sendAfterPersist({
-    type: 'append-answer',
-    from: id,
-    to: message.from,
-    term,
-    accepted: false,
-    index: message.previousIndex,
-    hintIndex: hint.index,
-    hintTerm: hint.term,
-  })
+  respond(replica, message.from, false, message.previousIndex, hint.index, hint.term)
 }
 
 /**

@@ -52,10 +52,6 @@ export class Leader {
     this.#configIndex = this.#push('empty', NO_BYTES, null)
   }
 
-  get transferTo(): ReplicaId | null {
-    return this.#transfer.to
-  }
-
   /** Advances time by one tick. Returns false if the leader must step down. */
   tick(): boolean {
     const { limits } = this.#replica

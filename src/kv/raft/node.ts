@@ -151,9 +151,8 @@ export class RaftNode {
   }
 
   status(): Status {
-    const { id, role, term, leader, log, membership, quiescent } = this.#replica
+    const { role, term, leader, log, membership, quiescent } = this.#replica
     return {
-      id,
       role,
       term,
       leader,
@@ -163,7 +162,6 @@ export class RaftNode {
       persisted: log.persisted,
       config: membership.state,
       quiescent,
-      transferTo: this.#leader?.transferTo ?? null,
     }
   }
 

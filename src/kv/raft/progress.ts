@@ -14,14 +14,6 @@ export class Inflights {
     this.#bytesMax = bytesMax
   }
 
-  get count(): number {
-    return this.#sent.length
-  }
-
-  get bytes(): number {
-    return this.#bytes
-  }
-
   isFull(): boolean {
     return this.#sent.length >= this.#countMax || this.#bytes >= this.#bytesMax
   }

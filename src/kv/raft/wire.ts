@@ -45,7 +45,7 @@ const KINDS = {
 
 const TYPES = ['command', 'config', 'empty'] as const
 const ANSWERS = ['stored', 'none', 'received'] as const
-const MEMBERS = ['add-voter', 'add-learner', 'remove'] as const
+export const MEMBERS = ['add-voter', 'add-learner', 'remove'] as const
 const NO_BYTES = new Uint8Array(0)
 
 /** A Raft message with the name of its group, which the state machine itself does not know. */
@@ -166,7 +166,8 @@ function writeAppend(bytes: BinaryWriter, message: Extract<Message, { type: 'app
   }
 }
 
-function writeChange(bytes: BinaryWriter, { members, leave }: ConfigChange): void {
+/** Writes a membership change, in the form that both messages and stored log entries use. */
+export function writeChange(bytes: BinaryWriter, { members, leave }: ConfigChange): void {
   bytes.u8(leave === 'auto' ? 0 : 1)
   bytes.varint(members.length)
   for (const { type, id } of members) {
@@ -178,10 +179,12 @@ function writeChange(bytes: BinaryWriter, { members, leave }: ConfigChange): voi
 export function writeSnapshot(bytes: BinaryWriter, { index, term, config }: SnapshotMeta): void {
   bytes.varint(index)
   bytes.varint(term)
-  for (const ids of [config.voters, config.outgoing, config.learners, config.learnersNext]) {
-    bytes.varint(ids.length)
-    for (const id of ids) bytes.varint(id)
-  }
+  writeConfig(bytes, config)
+}
+
+/** Writes a group's membership, in the form that both messages and stored records use. */
+export function writeConfig(bytes: BinaryWriter, config: ConfState): void {
+  for (const ids of [config.voters, config.outgoing, config.learners, config.learnersNext]) bytes.varints(ids)
   bytes.u8(config.autoLeave ? 1 : 0)
 }
 

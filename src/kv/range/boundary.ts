@@ -1,6 +1,6 @@
 import { compareBytes, earlierEnd, laterStart, within } from '../engine/bytes.ts'
 import type { Bounds, Cursor, Engine, Family, Write } from '../engine/engine.ts'
-import type { Coprocessor, Reader } from './coprocessor.ts'
+import type { Coprocessor, Epoch, Reader } from './coprocessor.ts'
 
 /**
  * Maximum length in bytes of a key at which a range is split. Range boundaries and suggested split keys are gossiped to
@@ -57,4 +57,9 @@ export function writeWithin(write: Write, bounds: Bounds): boolean {
   if (write.type !== 'deleteRange') return within(write.key, bounds)
   if (bounds.start !== undefined && compareBytes(write.start, bounds.start) < 0) return false
   return bounds.end === undefined || compareBytes(write.end, bounds.end) <= 0
+}
+
+/** Orders range descriptors from the oldest epoch to the newest. */
+export function compareEpochs({ epoch: a }: { epoch: Epoch }, { epoch: b }: { epoch: Epoch }): number {
+  return a.version - b.version || a.confVersion - b.confVersion
 }

@@ -213,9 +213,7 @@ function encodeAdminEntry(writer: BinaryWriter, entry: SplitEntry | MergeEntry):
       writer.text(entry.right)
       writer.varint(entry.version)
       writer.varint(entry.confVersion)
-      writer.varint(entry.stores.length)
-      for (const store of entry.stores) writer.text(store)
-      return
+      return writer.texts(entry.stores)
     case 'merge-commit':
       writer.bytes(encodeDescriptor(entry.right))
       writer.varint(entry.index)

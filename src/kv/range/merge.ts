@@ -59,8 +59,7 @@ export function encodeMergeState({ taking, frozen }: MergeState): Uint8Array {
   if (taking !== null) {
     writer.text(taking.right)
     writer.varint(taking.version)
-    writer.varint(taking.stores.length)
-    for (const store of taking.stores) writer.text(store)
+    writer.texts(taking.stores)
   }
   if (frozen !== null) {
     writer.text(frozen.left)

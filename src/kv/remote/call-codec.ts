@@ -116,8 +116,7 @@ export function encodeResponses(responses: readonly unknown[], values: ResponseC
   const lost: number[] = []
   for (let at = 0; at < responses.length; at++) if (responses[at] === LOST) lost.push(at)
   const bytes = createFrameWriter()
-  bytes.varint(lost.length)
-  for (const at of lost) bytes.varint(at)
+  bytes.varints(lost)
   bytes.bytes(values.encode(lost.length === 0 ? responses : responses.map((each) => (each === LOST ? null : each))))
   return bytes.view()
 }

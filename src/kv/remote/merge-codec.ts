@@ -16,8 +16,7 @@ export function encodeMergeRequest(bytes: BinaryWriter, { left, version, stores,
   bytes.text(left)
   bytes.varint(version)
   bytes.u8(thaw ? 1 : 0)
-  bytes.varint(stores.length)
-  for (const store of stores) bytes.text(store)
+  bytes.texts(stores)
 }
 
 export function decodeMergeRequest(cursor: BinaryReader, range: string): MergeRequest {

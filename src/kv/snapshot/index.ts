@@ -1,6 +1,6 @@
 export type * from './contract.ts'
 export { SNAPSHOT_LIMITS } from './contract.ts'
 export { type ReceiverOptions, SnapshotReceiver } from './receiver.ts'
-export { emptyRange, FIRST_KEY, findMarker, LATE_KEY, type Marker, recordsPrefix } from './schema.ts'
+export { emptyRange, findMarker, LATE_KEY, type Marker, recordsPrefix } from './schema.ts'
 export { type SenderOptions, SnapshotSender, type SnapshotSource } from './sender.ts'
 export { decodeSnapshotMessage, encodeSnapshotMessage } from './wire.ts'

@@ -1,3 +1,4 @@
+import { FIRST_KEY } from '../engine/bytes.ts'
 import type { Bounds, Engine } from '../engine/engine.ts'
 import { createFrameReader, createFrameWriter } from '../raft/frame-bytes.ts'
 import type { ReplicaId } from '../raft/index.ts'
@@ -21,7 +22,6 @@ const MARKER_KIND = 'i'
  */
 const LAST_KINDS = 'dac'
 const BOUNDARIES_MAX = 4
-export const FIRST_KEY = new Uint8Array(0)
 /** An upper bound for all keys: no key starts with this many 0xff bytes. */
 export const LATE_KEY = new Uint8Array(1024).fill(0xff)
 const encoder = new TextEncoder()

@@ -1,6 +1,6 @@
 import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { overlaps, subtract } from '../engine/bytes.ts'
+import { FIRST_KEY, overlaps, subtract } from '../engine/bytes.ts'
 import type { Bounds, Write } from '../engine/engine.ts'
 import { NO_CONFIG, type ReplicaId } from '../raft/index.ts'
 import type { RangeChild } from '../range/apply-result.ts'
@@ -8,7 +8,7 @@ import { engineReader } from '../range/boundary.ts'
 import type { RangeDescriptor, RangeObserver } from '../range/coprocessor.ts'
 import type { MergeCommitEntry } from '../range/entry.ts'
 import { type FrozenRange, Range } from '../range/range.ts'
-import { emptyRange, type FamilyWrite, FIRST_KEY, findMarker, LATE_KEY, type SnapshotOffer } from '../snapshot/index.ts'
+import { emptyRange, type FamilyWrite, findMarker, LATE_KEY, type SnapshotOffer } from '../snapshot/index.ts'
 import type { ErasedCoprocessor } from './erased-types.ts'
 import {
   beginRanges,
@@ -253,9 +253,9 @@ export class ReplicaSet implements ReplicaOwner {
     const isFrozen = localReplica.range.merge.frozen?.index === index
     if (isFrozen && localReplica.applier.settled && localReplica.range.settled) return localReplica.range
     // A merge waits for the absorbed range to apply its freeze entry. That entry is already on disk, so tell the
-    // range's replica that it is committed.
+    // range's replica that it is committed. This is safe, because a merge commits only after every replica has it.
+    localReplica.group.step({ type: 'committed', index, term })
     // Wake that replica only once. It wakes the absorbing replica in turn, so repeated wake-ups would never end.
-    localReplica.group.learnCommitted(index, term)
     if (localReplica.awaitedBy !== by) this.#context.runQueue.wake(localReplica)
     localReplica.awaitedBy = by
     return 'waits'

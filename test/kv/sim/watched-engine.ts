@@ -10,7 +10,7 @@ export interface EngineWatcher {
 }
 
 /** The statistics of a disk without a backlog. A store monitors free space only if the engine reports these. */
-const NO_PRESSURE = { level0Files: 0, level0Bytes: 0, stalled: false, oldestWriteMs: 0 }
+const NO_PRESSURE = { level0Files: 0, stalled: false, oldestWriteMs: 0 }
 
 /** An engine wrapper that reports each write to the checkers before the store sees its completion. */
 export class WatchedEngine implements Engine {

@@ -8,7 +8,7 @@ import type { StoreOptions } from '../../../src/kv/store/options.ts'
 import { World } from '../../sim/world.ts'
 
 const GIB = 1024 ** 3
-const quiet: EnginePressure = { level0Files: 0, level0Bytes: 0, stalled: false, oldestWriteMs: 0 }
+const quiet: EnginePressure = { level0Files: 0, stalled: false, oldestWriteMs: 0 }
 const before = new BrokerError('OVERLOADED', 'x')
 
 function stats(freeBytes: number, diskBytes: number, pressure: Partial<EnginePressure> = {}): EngineStats {

@@ -23,3 +23,12 @@ export function readFailed(cause: unknown): BrokerError {
 export function isReadFailure(error: unknown): error is BrokerError {
   return error instanceof BrokerError && readFailures.has(error)
 }
+
+/** Runs a read of the database, and converts anything that it throws with {@link readFailed}. */
+export function guardRead<Result>(read: () => Result): Result {
+  try {
+    return read()
+  } catch (cause) {
+    throw readFailed(cause)
+  }
+}

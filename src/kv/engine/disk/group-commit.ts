@@ -5,10 +5,10 @@ import type { Batch } from '../engine.ts'
 import type { GroupWriteResult } from './storage-worker.ts'
 import type { Share } from './value-dedup.ts'
 import { type WriteGroup, WriteGroupPool } from './write-group.ts'
-import type { Writer } from './writer.ts'
+import type { WorkerWriter } from './writer.ts'
 
 export interface GroupCommitOptions {
-  writer: Writer
+  writer: Pick<WorkerWriter, 'writeGroup'>
   clock: Clock
   /** The sequence number of the last write batch that the database already contains at startup. */
   number: number
@@ -22,6 +22,18 @@ export interface GroupCommitOptions {
   onWritten?: (group: WriteGroup) => void
   /** Called once if the disk fails. Its content is then unknown, so the process must exit. */
   fatal?: ((error: Error) => void) | undefined
+}
+
+/** The options that the RocksDB and LMDB engines share. */
+export interface DiskEngineOptions extends Pick<GroupCommitOptions, 'hangMs' | 'fatal'> {
+  /** The database directory, which is created if missing. RocksDB locks it; with LMDB the caller must do so. */
+  path: string
+  /**
+   * If true, the database opens even if writes that were already synced to disk are missing from it. The engine's `lost`
+   * field then counts the missing batches. Default false.
+   */
+  acceptLoss?: boolean
+  clock?: Clock
 }
 
 /** The size in bytes at which a group commit is full. Further write batches go into the next group commit. */

@@ -93,9 +93,5 @@ export function findShared(writes: readonly { write: Write }[]): Set<Uint8Array>
   return found
 }
 
-/** Returns the exclusive upper bound of the database keys under which deduplicated values are stored. */
-export function prefixEnd(): Uint8Array {
-  const end = Buffer.from(SHARED_PREFIX)
-  end[end.length - 1]!++
-  return end
-}
+/** The exclusive upper bound of the database keys under which deduplicated values are stored. */
+export const SHARED_END = Uint8Array.of(...SHARED_PREFIX.subarray(0, -1), SHARED_PREFIX.at(-1)! + 1)

@@ -5,10 +5,9 @@ import { findShared, referenceTo, type Share, sharedKeyOf } from './value-dedup.
 
 // Hot path: every stored byte is copied here once, at about 0.2 us per write (bench/micro/rocksdb.ts).
 
-const FAMILY_INDEXES = Object.fromEntries(FAMILIES.map((family, familyIndex) => [family, familyIndex])) as Record<
-  Family,
-  number
->
+export const FAMILY_INDEXES = Object.fromEntries(
+  FAMILIES.map((family, familyIndex) => [family, familyIndex]),
+) as Record<Family, number>
 const TYPES: Record<Write['type'], number> = { put: PUT, delete: DELETE, deleteRange: DELETE_RANGE }
 const START_BYTES = 64 * 1024
 /**

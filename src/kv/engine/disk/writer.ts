@@ -5,16 +5,6 @@ import { startWorker } from './start-worker.ts'
 import type { GroupWriteResult, Opened, Reply } from './storage-worker.ts'
 import type { WriteGroup } from './write-group.ts'
 
-/** The storage engine's interface to its writer thread. Only one group of write batches may be in flight at a time. */
-export interface Writer {
-  /**
-   * Copies a group of batches and writes it to the database. Resolves once the batches are readable and, if one
-   * requests a sync, durable. Rejects if the disk fails.
-   */
-  writeGroup(group: WriteGroup, first: number): Promise<GroupWriteResult>
-  close(): Promise<void>
-}
-
 export interface WriterSetup {
   /** The URL of the built script that the storage thread runs. */
   worker: URL
@@ -39,7 +29,7 @@ const SHARED_BUFFER_BYTES = 4 * 1024 * 1024
  * The groups are passed through shared memory. Buffers are never transferred, because once a thread has detached any
  * buffer, V8 checks for that on every typed array access, which slows byte loops by up to 50 %.
  */
-export class WorkerWriter implements Writer {
+export class WorkerWriter {
   readonly #worker: Worker
   readonly #sharedBuffer = new Uint8Array(new SharedArrayBuffer(SHARED_BUFFER_BYTES))
   #waiting: { resolve: (reply: Reply) => void; reject: (error: Error) => void } | null = null
@@ -69,6 +59,10 @@ export class WorkerWriter implements Writer {
     return { writer, opened }
   }
 
+  /**
+   * Copies a group of batches and writes it to the database. Resolves once the batches are readable and, if one
+   * requests a sync, durable. Rejects if the disk fails. Only one group may be in flight at a time.
+   */
   writeGroup(group: WriteGroup, first: number): Promise<GroupWriteResult> {
     const { bytes, used, batches, sync } = group
     const written = this.#reply('written')

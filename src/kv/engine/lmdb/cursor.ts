@@ -1,7 +1,7 @@
 import type { Transaction } from 'lmdb'
 import { assert } from '../../../base/assert.ts'
 import { compareBytes, earlierEnd, laterStart } from '../bytes.ts'
-import { readFailed } from '../disk/errors.ts'
+import { guardRead } from '../disk/errors.ts'
 import type { Bounds, Cursor } from '../engine.ts'
 import type { Tree, Walk } from './tree.ts'
 
@@ -51,7 +51,7 @@ export class LmdbCursor implements Cursor {
     assert(!this.#closed, 'A cursor was used after it was closed')
     this.#isFresh = false
     const { start, end } = this.#bounds
-    const last = this.#read(() => this.#tree.lastBefore(earlierEnd(end, key), this.#transaction))
+    const last = guardRead(() => this.#tree.lastBefore(earlierEnd(end, key), this.#transaction))
     if (last === null || (start !== undefined && compareBytes(last, start) < 0)) return this.#invalidate()
     return this.#seek(last)
   }
@@ -72,14 +72,14 @@ export class LmdbCursor implements Cursor {
 
   #seek(start: Uint8Array): boolean {
     this.#walk?.close()
-    this.#walk = this.#read(() => this.#tree.walk({ start, end: this.#bounds.end }, { transaction: this.#transaction }))
+    this.#walk = guardRead(() => this.#tree.walk({ start, end: this.#bounds.end }, { transaction: this.#transaction }))
     return this.#step()
   }
 
   #step(): boolean {
     const walk = this.#walk
     if (walk === null) return false
-    this.#row = this.#read(() => walk.next())
+    this.#row = guardRead(() => walk.next())
     return this.#row === null ? this.#invalidate() : true
   }
 
@@ -88,13 +88,5 @@ export class LmdbCursor implements Cursor {
     this.#walk = null
     this.#row = null
     return false
-  }
-
-  #read<Result>(read: () => Result): Result {
-    try {
-      return read()
-    } catch (cause) {
-      throw readFailed(cause)
-    }
   }
 }

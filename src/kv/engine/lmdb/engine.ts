@@ -1,16 +1,17 @@
 import { mkdir, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { RootDatabase, Transaction } from 'lmdb'
-import { type Clock, systemClock } from '../../../base/clock.ts'
+import type { RootDatabase } from 'lmdb'
+import { systemClock } from '../../../base/clock.ts'
 import { BrokerError } from '../../../base/errors.ts'
-import type { HealthReason } from '../../../base/health.ts'
 import { countFirst } from '../disk/count.ts'
+import { DiskEngine } from '../disk/disk-engine.ts'
 import { DiskMonitor } from '../disk/disk-monitor.ts'
 import { diskSpace } from '../disk/disk-space.ts'
-import { openFailed, readFailed } from '../disk/errors.ts'
-import { GroupCommit } from '../disk/group-commit.ts'
+import { guardRead, openFailed, readFailed } from '../disk/errors.ts'
+import { type DiskEngineOptions, GroupCommit } from '../disk/group-commit.ts'
 import type { Opened } from '../disk/storage-worker.ts'
-import { WorkerWriter, type Writer } from '../disk/writer.ts'
+import { FAMILY_INDEXES } from '../disk/write-group.ts'
+import { WorkerWriter } from '../disk/writer.ts'
 import {
   type Batch,
   type Bounds,
@@ -26,29 +27,13 @@ import { loadEnvironment } from './platform.ts'
 import { checkNotTruncated } from './size-marker.ts'
 import type { Tree } from './tree.ts'
 
-export interface LmdbOptions {
-  /** The database directory, which is created if missing. The caller must lock out other processes. */
-  path: string
-  /**
-   * If true, the database opens even if writes that were already synced to disk are missing from it. {@link
-   * LmdbEngine.lost} then counts the missing batches. Default false.
-   */
-  acceptLoss?: boolean
-  /** Called once if the disk fails. Its content is then unknown, so the process must exit. */
-  fatal?: (error: Error) => void
-  /** A disk write that takes longer than this is reported as hung by {@link LmdbEngine.health}. Default 10,000 ms. */
-  hangMs?: number
+export interface LmdbOptions extends DiskEngineOptions {
   /**
    * The initial size of the memory map, which grows as needed. Default: the size of the disk, limited to 1 to 16 GiB.
    */
   mapBytes?: number
-  clock?: Clock
 }
 
-const FAMILY_INDEXES = Object.fromEntries(FAMILIES.map((family, familyIndex) => [family, familyIndex])) as Record<
-  Family,
-  number
->
 /** Bounds on the initial memory map. Emulators and some small machines have little address space. */
 const MAP_BYTES_MIN = 1024 ** 3
 const MAP_BYTES_MAX = 16 * 1024 ** 3
@@ -60,8 +45,7 @@ const MAP_BYTES_MAX = 16 * 1024 ** 3
  * Every batch is synced before it becomes readable, even with `sync: false`, because an unsynced LMDB could lose all
  * its data in a crash.
  */
-export class LmdbEngine implements Engine {
-  readonly persistent = true
+export class LmdbEngine extends DiskEngine implements Engine {
   /**
    * The number of write batches that had been synced to disk but were missing at startup. It is 0 unless `acceptLoss`
    * is set.
@@ -69,20 +53,20 @@ export class LmdbEngine implements Engine {
   readonly lost: number
   readonly #environment: RootDatabase
   readonly #trees: readonly Tree[]
-  readonly #writer: Writer
+  readonly #writer: WorkerWriter
   readonly #monitor: DiskMonitor<Pages>
-  readonly #commit: GroupCommit
+  protected readonly commit: GroupCommit
   readonly #cursors = new Set<LmdbCursor>()
-  #closing: Promise<void> | null = null
   #released = false
 
   private constructor({ options, environment, trees, writer, monitor, opened }: Parts) {
+    super()
     this.#environment = environment
     this.#trees = trees
     this.#writer = writer
     this.#monitor = monitor
     const { hangMs, fatal, clock = systemClock } = options
-    this.#commit = new GroupCommit({
+    this.commit = new GroupCommit({
       writer,
       clock,
       number: opened.number,
@@ -112,7 +96,7 @@ export class LmdbEngine implements Engine {
           data: { path, mapBytes },
         }
         const { writer, opened } = await WorkerWriter.open(setup, (error) => {
-          if (engine !== null) engine.#commit.fail(error)
+          if (engine !== null) engine.commit.fail(error)
         })
         const readUsage = () => readPages(environment, databases)
         const monitor = new DiskMonitor(options.path, clock, readUsage, readUsage())
@@ -139,43 +123,21 @@ export class LmdbEngine implements Engine {
 
   cursor(family: Family, bounds: Bounds): Cursor {
     if (this.#released) throw new BrokerError('CLOSED', 'Cannot read: the engine is closed')
-    let state: Transaction
-    try {
-      state = this.#environment.useReadTransaction()
-    } catch (cause) {
-      throw readFailed(cause)
-    }
+    const state = guardRead(() => this.#environment.useReadTransaction())
     const cursor = new LmdbCursor(this.#treeOf(family), state, bounds, (closed) => void this.#cursors.delete(closed))
     this.#cursors.add(cursor)
     return cursor
   }
 
   write(batch: Batch): Promise<void> {
-    return this.#commit.write(batch.sync ? batch : { writes: batch.writes, sync: true })
-  }
-
-  /**
-   * Runs `work` while no write is in flight, so that all its reads and cursors see the database as of the last written
-   * batch. `work` must be synchronous.
-   */
-  between<Result>(work: () => Result): Promise<Result> {
-    return this.#commit.between(work)
-  }
-
-  durable(): number {
-    return this.#commit.durable
-  }
-
-  /** The sequence number of the last write batch that readers can see. */
-  lastWritten(): number {
-    return this.#commit.lastWritten
+    return this.commit.write(batch.sync ? batch : { writes: batch.writes, sync: true })
   }
 
   stats(): EngineStats {
     const { freeBytes, diskBytes, engineStats } = this.#monitor
-    const pressure = { level0Files: 0, level0Bytes: 0, stalled: false, oldestWriteMs: this.#commit.oldestWriteMs }
+    const pressure = { level0Files: 0, stalled: false, oldestWriteMs: this.commit.oldestWriteMs }
     // The LMDB file never shrinks, but its free pages are reused before it grows, so they count as free space.
-    return { freeBytes: freeBytes + engineStats.freeBytes, diskBytes, ...this.#commit.counts, pressure }
+    return { freeBytes: freeBytes + engineStats.freeBytes, diskBytes, ...this.commit.counts, pressure }
   }
 
   bytes(family: Family): number {
@@ -185,24 +147,14 @@ export class LmdbEngine implements Engine {
       : Math.max(counted.bytes, this.#monitor.engineStats.familyBytes[FAMILY_INDEXES[family]]!)
   }
 
-  /** Returns the problems that currently block writes. */
-  health(): HealthReason[] {
-    return this.#commit.health()
-  }
-
-  close(): Promise<void> {
-    this.#closing ??= this.#close()
-    return this.#closing
-  }
-
-  async #close(): Promise<void> {
-    await this.#commit.close()
+  protected async closeOnce(): Promise<void> {
+    await this.commit.close()
     this.#monitor.stop()
     await this.#writer.close()
     this.#released = true
     for (const cursor of this.#cursors) cursor.close()
     // After a failed write, LMDB's state is unknown and closing it is unsafe: see `batch-writer.ts`.
-    if (!this.#commit.failed) await this.#environment.close()
+    if (!this.commit.failed) await this.#environment.close()
   }
 
   #treeOf(family: Family): Tree {
@@ -219,7 +171,7 @@ interface Parts {
   options: LmdbOptions
   environment: RootDatabase
   trees: readonly Tree[]
-  writer: Writer
+  writer: WorkerWriter
   monitor: DiskMonitor<Pages>
   opened: Opened
 }

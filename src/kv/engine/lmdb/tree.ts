@@ -1,4 +1,5 @@
 import type { Database as LmdbDatabase, RangeOptions, Transaction } from 'lmdb'
+import type { Bounds } from '../engine.ts'
 import {
   addChecksum,
   CHUNK_BYTES,
@@ -17,11 +18,6 @@ type Database = LmdbDatabase<Buffer, Buffer>
  * latest committed state otherwise.
  */
 type ReadTransaction = Transaction | undefined
-
-interface Bounds {
-  start?: Uint8Array | undefined
-  end?: Uint8Array | undefined
-}
 
 /** The chunk of a long key that leads from a tree node to its child node. */
 interface Link {

@@ -14,6 +14,7 @@ import {
   writesOf,
 } from '../disk/layout.ts'
 import type { BatchWriter } from '../disk/storage-worker.ts'
+import { withIterator } from './database.ts'
 import { PENDING_KEY, STATE_VERSION } from './layout.ts'
 
 /**
@@ -116,19 +117,10 @@ export class RocksBatchWriter implements BatchWriter {
   /** Returns the stored keys that a deleteRange covers, but at most one more than {@link POINT_DELETES_MAX}. */
   #keysIn({ family, key, value }: Write): Uint8Array[] {
     if (Buffer.compare(key, value) >= 0) return []
-    const iterator = binding.iterator_init(this.#database, {
-      column: this.#columnOf(family).column,
-      keyEncoding: 'buffer',
-      valueEncoding: 'buffer',
-      values: false,
-      gte: key,
-      lt: value,
-    })
-    try {
+    const options = { column: this.#columnOf(family).column, values: false, gte: key, lt: value }
+    return withIterator({ binding, database: this.#database }, options, (iterator) => {
       return binding.iterator_nextv_sync(iterator, POINT_DELETES_MAX + 1).rows.filter((_, i) => i % 2 === 0)
-    } finally {
-      binding.iterator_close(iterator)
-    }
+    })
   }
 
   /**

@@ -1,5 +1,5 @@
 import type Binding from 'rocksdb/binding.js'
-import type { Columns, Database, OpenOptions } from 'rocksdb/binding.js'
+import type { Columns, Database, IteratorOptions, NativeIterator, OpenOptions } from 'rocksdb/binding.js'
 
 /**
  * Opens or creates the database at `path`. RocksDB replays the write-ahead log and silently truncates it at any
@@ -21,4 +21,18 @@ export function closeDatabase(binding: typeof Binding, database: Database): Prom
   return new Promise((resolve, reject) => {
     binding.db_close(database, (error) => (error ? reject(error) : resolve()))
   })
+}
+
+/** Calls `read` with a new iterator that returns keys and values as bytes, and closes the iterator afterwards. */
+export function withIterator<Result>(
+  { binding, database }: { binding: typeof Binding; database: Database },
+  options: Omit<IteratorOptions, 'keyEncoding' | 'valueEncoding'>,
+  read: (iterator: NativeIterator) => Result,
+): Result {
+  const iterator = binding.iterator_init(database, { keyEncoding: 'buffer', valueEncoding: 'buffer', ...options })
+  try {
+    return read(iterator)
+  } finally {
+    binding.iterator_close(iterator)
+  }
 }

@@ -4,13 +4,13 @@ import type Binding from 'rocksdb/binding.js'
 import type { Column, Columns, Database } from 'rocksdb/binding.js'
 import { type Clock, systemClock } from '../../../base/clock.ts'
 import { BrokerError } from '../../../base/errors.ts'
-import type { HealthReason } from '../../../base/health.ts'
+import { DiskEngine } from '../disk/disk-engine.ts'
 import { DiskMonitor } from '../disk/disk-monitor.ts'
 import { openFailed, readFailed } from '../disk/errors.ts'
-import { GroupCommit } from '../disk/group-commit.ts'
+import { type DiskEngineOptions, GroupCommit } from '../disk/group-commit.ts'
 import type { Opened } from '../disk/storage-worker.ts'
 import { isReference, sharedKeyOf } from '../disk/value-dedup.ts'
-import { WorkerWriter, type Writer } from '../disk/writer.ts'
+import { WorkerWriter } from '../disk/writer.ts'
 import {
   type Batch,
   type Bounds,
@@ -33,20 +33,8 @@ import { Usage } from './usage.ts'
 import { ValueGc } from './value-gc.ts'
 import { Writeback } from './writeback.ts'
 
-export interface RocksOptions {
-  /** The database directory, which is created if missing. Only one process can open it. */
-  path: string
+export interface RocksOptions extends DiskEngineOptions {
   tuning?: TuningOptions
-  /**
-   * If true, the database opens even if writes that were already synced to disk are missing from it. {@link
-   * RocksEngine.lost} then counts the missing batches. Default false.
-   */
-  acceptLoss?: boolean
-  /** Called once if the disk fails. Its content is then unknown, so the process must exit. */
-  fatal?: (error: Error) => void
-  /** A disk write that takes longer than this is reported as hung by {@link RocksEngine.health}. Default 10,000 ms. */
-  hangMs?: number
-  clock?: Clock
   /**
    * A value that many keys share is stored only once. Garbage collection of shared values starts when up to this many
    * bytes are no longer referenced. Default 64 MiB.
@@ -71,8 +59,7 @@ const SHARED_CACHE_BYTES = 4 * 1024 * 1024
 const STEP_WAIT_MS = 1_000
 
 /** The RocksDB engine: one database and a writer thread. Reads run on the caller's thread. */
-export class RocksEngine implements Engine {
-  readonly persistent = true
+export class RocksEngine extends DiskEngine implements Engine {
   /**
    * The number of write batches that had been synced to disk but were missing at startup. It is 0 unless `acceptLoss`
    * is set.
@@ -81,12 +68,12 @@ export class RocksEngine implements Engine {
   readonly #binding: typeof Binding
   readonly #database: Database
   readonly #columns: Columns
-  readonly #writer: Writer
+  readonly #writer: WorkerWriter
   readonly #shared: Int32Array
   readonly #monitor: DiskMonitor<Record<string, FamilyFiles>>
   readonly #usage: Usage
   readonly #cache: ReadCache
-  readonly #commit: GroupCommit
+  protected readonly commit: GroupCommit
   /**
    * A cache of recently read deduplicated values, which are stored once and referenced by many keys. They are
    * immutable, so it needs no invalidation.
@@ -97,11 +84,11 @@ export class RocksEngine implements Engine {
   readonly #prefetcher: Prefetcher
   readonly #prefetchFromBytes: number
   readonly #cursors = new Set<RocksCursor>()
-  #closing: Promise<void> | null = null
   /** True once the database is closing or closed. A native read would then crash the process. */
   #released = false
 
   private constructor(parts: Parts) {
+    super()
     this.#binding = parts.binding
     this.#database = parts.database
     this.#columns = parts.columns
@@ -116,7 +103,7 @@ export class RocksEngine implements Engine {
     this.#writeback = new Writeback({ folder: join(path, 'rocksdb'), clock })
     this.#prefetcher = new Prefetcher(binding.db_get_handle(database))
     this.#prefetchFromBytes = parts.options.prefetchFromBytes ?? PREFETCH_FROM_BYTES
-    this.#commit = new GroupCommit({
+    this.commit = new GroupCommit({
       writer: parts.writer,
       clock: parts.options.clock ?? systemClock,
       number: parts.opened.number,
@@ -138,7 +125,7 @@ export class RocksEngine implements Engine {
         internal: this.#columns[INTERNAL_FAMILY]!,
         clock: parts.options.clock ?? systemClock,
         column: (familyIndex) => this.#column(FAMILIES[familyIndex]!),
-        remove: (keys) => this.#commit.removeInternal(keys),
+        remove: (keys) => this.commit.removeInternal(keys),
         openCursors: () => this.#openCursors(),
       },
       parts.options.sharedSlackBytes,
@@ -163,7 +150,7 @@ export class RocksEngine implements Engine {
       try {
         let engine: RocksEngine | null = null
         const { writer, opened } = await WorkerWriter.open(setup, (error) => {
-          if (engine !== null) engine.#commit.fail(error)
+          if (engine !== null) engine.commit.fail(error)
         })
         const monitor = watchFiles(path, options.clock ?? systemClock)
         await monitor.start()
@@ -207,19 +194,7 @@ export class RocksEngine implements Engine {
   }
 
   write(batch: Batch): Promise<void> {
-    return this.#commit.write(batch)
-  }
-
-  /**
-   * Runs `work` while no write is in flight, so that all its reads and cursors see the database as of the last written
-   * batch. `work` must be synchronous.
-   */
-  between<Result>(work: () => Result): Promise<Result> {
-    return this.#commit.between(work)
-  }
-
-  durable(): number {
-    return this.#commit.durable
+    return this.commit.write(batch)
   }
 
   /**
@@ -232,32 +207,22 @@ export class RocksEngine implements Engine {
 
   /** The sequence number of the last write batch that is visible to reads. */
   lastWritten(): number {
-    return this.#commit.lastWritten
+    return this.commit.lastWritten
   }
 
   stats(): EngineStats {
     const { freeBytes, diskBytes } = this.#monitor
-    const pressure = this.#usage.pressure(this.#commit.oldestWriteMs)
-    return { freeBytes, diskBytes, ...this.#commit.counts, pressure }
+    const pressure = this.#usage.pressure(this.commit.oldestWriteMs)
+    return { freeBytes, diskBytes, ...this.commit.counts, pressure }
   }
 
   bytes(family: Family): number {
     return this.#usage.bytes(family)
   }
 
-  /** Returns the problems that currently block writes. */
-  health(): HealthReason[] {
-    return this.#commit.health()
-  }
-
-  close(): Promise<void> {
-    this.#closing ??= this.#close()
-    return this.#closing
-  }
-
-  async #close(): Promise<void> {
+  protected async closeOnce(): Promise<void> {
     this.#valueGc.stop()
-    await this.#commit.close()
+    await this.commit.close()
     this.#monitor.stop()
     await this.#writeback.stop()
     await this.#prefetcher.close()
@@ -327,7 +292,7 @@ interface Parts {
   binding: typeof Binding
   database: Database
   columns: Columns
-  writer: Writer
+  writer: WorkerWriter
   shared: Int32Array
   monitor: DiskMonitor<Record<string, FamilyFiles>>
   opened: Opened

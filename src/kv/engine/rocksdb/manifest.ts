@@ -7,7 +7,6 @@ export interface FamilyFiles {
   bytes: number
   /** Level 0 files await compaction. RocksDB slows writes at 20 files and stops them at 36. */
   level0Files: number
-  level0Bytes: number
 }
 
 const BLOCK_BYTES = 32 * 1024
@@ -85,12 +84,10 @@ export class Manifest {
     if (this.#broken) return null
     const families: Record<string, FamilyFiles> = {}
     for (const [id, files] of this.#files) {
-      const sum: FamilyFiles = { bytes: 0, level0Files: 0, level0Bytes: 0 }
+      const sum: FamilyFiles = { bytes: 0, level0Files: 0 }
       for (const { level, bytes } of files.values()) {
         sum.bytes += bytes
-        if (level > 0) continue
-        sum.level0Files++
-        sum.level0Bytes += bytes
+        if (level === 0) sum.level0Files++
       }
       families[this.#names.get(id) ?? 'default'] = sum
     }

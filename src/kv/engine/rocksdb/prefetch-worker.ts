@@ -1,6 +1,7 @@
 import { parentPort, workerData } from 'node:worker_threads'
 import binding, { type Columns } from 'rocksdb/binding.js'
 import type { Scan } from '../engine.ts'
+import { withIterator } from './database.ts'
 
 type Request = Scan & { family: string }
 
@@ -16,25 +17,15 @@ const columns = binding.db_open(database, {}, () => {}) as Columns
 
 /** Iterates over a key range, which loads its blocks into RocksDB's block cache. */
 function walk({ family, start, end, keysMax, bytesMax }: Request): void {
-  const iterator = binding.iterator_init(database, {
-    column: columns[family]!,
-    keyEncoding: 'buffer',
-    valueEncoding: 'buffer',
-    fillCache: true,
-    highWaterMarkBytes: STEP_BYTES,
-    gte: start,
-    lt: end,
-  })
-  try {
+  const options = { column: columns[family]!, fillCache: true, highWaterMarkBytes: STEP_BYTES, gte: start, lt: end }
+  withIterator({ binding, database }, options, (iterator) => {
     for (let keys = 0, bytes = 0; ; ) {
       const { rows, finished } = binding.iterator_nextv_sync(iterator, STEP_ROWS)
       if (finished || keys >= keysMax || bytes >= bytesMax) return
       keys += rows.length / 2
       for (let at = 1; at < rows.length; at += 2) bytes += rows[at]!.length
     }
-  } finally {
-    binding.iterator_close(iterator)
-  }
+  })
 }
 
 // The prefetch thread replies once to each request, in order. A null request ends the thread.

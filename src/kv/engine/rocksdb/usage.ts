@@ -44,10 +44,9 @@ export class Usage {
   }
 
   pressure(oldestWriteMs: number): EnginePressure {
-    const pressure = { level0Files: 0, level0Bytes: 0, stalled: this.#isStalled(), oldestWriteMs }
-    for (const { level0Files, level0Bytes } of Object.values(this.#source.monitor.engineStats)) {
+    const pressure = { level0Files: 0, stalled: this.#isStalled(), oldestWriteMs }
+    for (const { level0Files } of Object.values(this.#source.monitor.engineStats)) {
       pressure.level0Files = Math.max(pressure.level0Files, level0Files)
-      pressure.level0Bytes += level0Bytes
     }
     return pressure
   }

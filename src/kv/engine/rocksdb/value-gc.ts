@@ -1,15 +1,17 @@
 import type Binding from 'rocksdb/binding.js'
 import type { Column, Database } from 'rocksdb/binding.js'
 import type { Clock } from '../../../base/clock.ts'
+import { keyAfter } from '../bytes.ts'
 import {
   idOfReference,
   isReference,
-  prefixEnd,
+  SHARED_END,
   SHARED_PREFIX,
   sharedBytesOf,
   sharedFamilyIndexOf,
   sharedIdOf,
 } from '../disk/value-dedup.ts'
+import { withIterator } from './database.ts'
 
 export interface ValueGcSource {
   binding: typeof Binding
@@ -138,7 +140,7 @@ export class ValueGc {
   }
 
   #count(): void {
-    const done = this.#walk(this.#source.internal, { end: prefixEnd(), values: false }, (key) => {
+    const done = this.#walk(this.#source.internal, { end: SHARED_END, values: false }, (key) => {
       if (sharedIdOf(key) > this.#countTo) return false
       this.#bytes += sharedBytesOf(key)
       this.#familyIndexes.add(sharedFamilyIndexOf(key))
@@ -170,7 +172,7 @@ export class ValueGc {
   #remove(): void {
     const keys: Uint8Array[] = []
     let bytes = 0
-    const done = this.#walk(this.#source.internal, { end: prefixEnd(), values: false }, (key) => {
+    const done = this.#walk(this.#source.internal, { end: SHARED_END, values: false }, (key) => {
       const id = sharedIdOf(key)
       if (id > this.#candidateIdMax) return false
       if (this.#isMarked(id)) this.#usedBytes += sharedBytesOf(key)
@@ -198,30 +200,20 @@ export class ValueGc {
     { end, values }: { end?: Uint8Array; values: boolean },
     visit: (key: Uint8Array, value: Uint8Array) => boolean,
   ): boolean {
-    const { binding, database, clock } = this.#source
+    const { binding, clock } = this.#source
     const until = clock.monotonic() + SLICE_MS
-    const iterator = binding.iterator_init(database, {
-      column,
-      keyEncoding: 'buffer',
-      valueEncoding: 'buffer',
-      values,
-      fillCache: false,
-      gte: this.#from,
-      ...(end === undefined ? {} : { lt: end }),
-      highWaterMarkBytes: READ_BYTES_MAX,
-    })
-    try {
+    const bounds = { gte: this.#from, ...(end === undefined ? {} : { lt: end }) }
+    const options = { column, values, fillCache: false, highWaterMarkBytes: READ_BYTES_MAX, ...bounds }
+    return withIterator(this.#source, options, (iterator) => {
       for (;;) {
         const { rows, finished } = binding.iterator_nextv_sync(iterator, ROWS)
         for (let at = 0; at < rows.length; at += 2) if (!visit(rows[at]!, rows[at + 1]!)) return true
         const last = rows.at(-2)
         if (finished || last === undefined) return true
-        this.#from = Buffer.concat([last, ZERO])
+        this.#from = keyAfter(last)
         if (clock.monotonic() >= until) return false
       }
-    } finally {
-      binding.iterator_close(iterator)
-    }
+    })
   }
 
   #markId(id: number): void {
@@ -238,24 +230,13 @@ export class ValueGc {
   }
 
   #findLastId(): number {
-    const { binding, database, internal } = this.#source
-    const iterator = binding.iterator_init(database, {
-      column: internal,
-      keyEncoding: 'buffer',
-      valueEncoding: 'buffer',
-      values: false,
-      reverse: true,
-      gte: SHARED_PREFIX,
-      lt: prefixEnd(),
-    })
-    try {
+    const { binding, internal } = this.#source
+    const options = { column: internal, values: false, reverse: true, gte: SHARED_PREFIX, lt: SHARED_END }
+    return withIterator(this.#source, options, (iterator) => {
       const [key] = binding.iterator_nextv_sync(iterator, 1).rows
       return key === undefined ? 0 : sharedIdOf(key)
-    } finally {
-      binding.iterator_close(iterator)
-    }
+    })
   }
 }
 
 const NOTHING = new Uint8Array(0)
-const ZERO = new Uint8Array(1)

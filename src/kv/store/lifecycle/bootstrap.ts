@@ -1,6 +1,7 @@
 import { assert } from '../../../base/assert.ts'
 import { compareBytes } from '../../engine/bytes.ts'
 import type { Engine, Write } from '../../engine/engine.ts'
+import { rowsOf } from '../../engine/scan.ts'
 import type { ConfState } from '../../raft/index.ts'
 import type { RangeChild } from '../../range/apply-result.ts'
 import type { ClientSessions } from '../../range/client-sessions.ts'
@@ -24,6 +25,7 @@ import {
   streamOf,
 } from '../../range/schema.ts'
 import { findMarker } from '../../snapshot/index.ts'
+import { recordsPrefix } from '../../snapshot/schema.ts'
 import {
   decodeConfig,
   decodeTombstone,
@@ -73,18 +75,16 @@ export function loadRanges(
   meta: Write[],
   raft: Write[],
 ): { ranges: StoredRange[]; uninitialized: UninitializedRecord[]; damaged: Damaged[] } {
-  const prefix = servicePrefix(service)
-  const cursor = engine.cursor('meta', { start: prefix, end: afterPrefix(prefix) })
   const ranges: StoredRange[] = []
   const uninitialized: UninitializedRecord[] = []
   const damaged: Damaged[] = []
-  while (cursor.next()) {
-    const { kind, range: id } = recordOf(cursor.key, service)
-    if (kind === 'n') uninitialized.push(decodeUninitialized(new Uint8Array(cursor.value)))
+  for (const row of recordsUnder(engine, servicePrefix(service))) {
+    const { kind, range: id } = recordOf(row.key, service)
+    if (kind === 'n') uninitialized.push(decodeUninitialized(new Uint8Array(row.value)))
     // Load a range from its descriptor record. Skip it if a snapshot install was interrupted, because it then holds
     // only part of the snapshot.
     if (kind !== 'd' || findMarker(engine, service, id) !== null) continue
-    const descriptor = decodeDescriptor(new Uint8Array(cursor.value))
+    const descriptor = decodeDescriptor(new Uint8Array(row.value))
     try {
       ranges.push(withLog(engine, descriptor, storedApplied(engine, descriptor), meta, raft))
     } catch (error) {
@@ -92,7 +92,6 @@ export function loadRanges(
       damaged.push({ descriptor, reason: (error as Error).message })
     }
   }
-  cursor.close()
   return { ranges, uninitialized, damaged }
 }
 
@@ -100,13 +99,10 @@ export function loadRanges(
 export function unreplicatedRanges(engine: Engine, storeId: string): string[] {
   const alone: string[] = []
   for (const service of SERVICE_NAMES) {
-    const prefix = servicePrefix(service)
-    const cursor = engine.cursor('meta', { start: prefix, end: afterPrefix(prefix) })
-    while (cursor.next()) {
-      const { kind, range } = recordOf(cursor.key, service)
-      if (kind === 'd' && !hasOtherVoters(decodeDescriptor(new Uint8Array(cursor.value)), storeId)) alone.push(range)
+    for (const row of recordsUnder(engine, servicePrefix(service))) {
+      const { kind, range } = recordOf(row.key, service)
+      if (kind === 'd' && !hasOtherVoters(decodeDescriptor(new Uint8Array(row.value)), storeId)) alone.push(range)
     }
-    cursor.close()
   }
   return alone
 }
@@ -163,16 +159,17 @@ export function storedConfig(engine: Engine, descriptor: RangeDescriptor): { con
 
 export function loadStreams(engine: Engine, range: { descriptor: RangeDescriptor; streams: ClientSessions }): void {
   const { id, service } = range.descriptor
-  const end = appliedKey(service, id).slice(0, -1)
-  const cursor = engine.cursor('meta', { start: end, end: afterPrefix(end) })
-  while (cursor.next()) {
-    const { kind, rest } = recordOf(cursor.key, service)
-    if (kind === 's') range.streams.load(streamOf(rest), decodeMark(cursor.value))
+  for (const row of recordsUnder(engine, recordsPrefix(service, id))) {
+    const { kind, rest } = recordOf(row.key, service)
+    if (kind === 's') range.streams.load(streamOf(rest), decodeMark(row.value))
     if (kind !== 'w') continue
     const { stream, first } = answersOf(rest)
-    range.streams.loadAnswers(stream, first, cursor.value)
+    range.streams.loadAnswers(stream, first, row.value)
   }
-  cursor.close()
+}
+
+function recordsUnder(engine: Engine, prefix: Uint8Array): ReturnType<typeof rowsOf> {
+  return rowsOf(engine.cursor('meta', { start: prefix, end: afterPrefix(prefix) }))
 }
 
 /**

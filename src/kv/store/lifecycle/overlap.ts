@@ -1,7 +1,6 @@
-import { compareBytes, overlaps, within } from '../../engine/bytes.ts'
+import { compareBytes, FIRST_KEY, overlaps, within } from '../../engine/bytes.ts'
 import type { Bounds } from '../../engine/engine.ts'
 import type { RangeDescriptor } from '../../range/coprocessor.ts'
-import { FIRST_KEY } from '../../snapshot/index.ts'
 import type { Absorption } from '../replica/raft-schema.ts'
 
 /**
@@ -9,7 +8,6 @@ import type { Absorption } from '../replica/raft-schema.ts'
  * applied log entry.
  */
 interface InitializedReplica {
-  readonly descriptor: RangeDescriptor
   readonly range: { readonly latest: RangeDescriptor }
 }
 

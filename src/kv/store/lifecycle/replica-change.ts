@@ -1,5 +1,6 @@
 import { assert } from '../../../base/assert.ts'
 import { BrokerError } from '../../../base/errors.ts'
+import { Membership } from '../../raft/conf-change.ts'
 import type { ConfState, MemberChange } from '../../raft/index.ts'
 import type { RangeDescriptor, ReplicaDescriptor } from '../../range/coprocessor.ts'
 import { lagOf } from '../health/metrics.ts'
@@ -74,15 +75,12 @@ function whyLate(entries: number | null): string | null {
 
 /** Converts a Raft configuration into a list of replicas with their stores and roles. */
 export function replicasOf(config: ConfState, group: RaftGroup, range: string): ReplicaDescriptor[] {
-  const voters = new Set([...config.voters, ...config.outgoing])
-  const ids = new Set([...voters, ...config.learners, ...config.learnersNext])
-  return [...ids]
-    .sort((a, b) => a - b)
-    .map((replica) => {
-      const store = group.storeOf(replica)
-      assert(store !== undefined, `The store of replica ${replica} of range "${range}" is unknown`)
-      return { store, replica, role: voters.has(replica) ? 'voter' : 'learner' }
-    })
+  const membership = new Membership(config)
+  return membership.members.map((replica) => {
+    const store = group.storeOf(replica)
+    assert(store !== undefined, `The store of replica ${replica} of range "${range}" is unknown`)
+    return { store, replica, role: membership.isVoter(replica) ? 'voter' : 'learner' }
+  })
 }
 
 /** Configuration changes that are in the log but not known to be committed. */

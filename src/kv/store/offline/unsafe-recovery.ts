@@ -1,4 +1,5 @@
 import type { Batch, Engine } from '../../engine/engine.ts'
+import { rowsOf } from '../../engine/scan.ts'
 import type { ReplicaDescriptor, ServiceName } from '../../range/coprocessor.ts'
 import {
   appliedKey,
@@ -47,15 +48,10 @@ export interface Recovery {
 /** Returns a recovery plan for every range on this store. The caller must have exclusive use of the storage engine. */
 export function planRecovery(engine: Engine, store: string): Recovery[] {
   const found: Recovery[] = []
-  const cursor = engine.cursor('meta', {})
-  try {
-    while (cursor.next()) {
-      const service = Buffer.from(cursor.key.subarray(0, Math.max(0, cursor.key.indexOf(0)))).toString() as ServiceName
-      const { kind, range } = recordOf(cursor.key, service)
-      if (kind === 'd' || kind === 'n') found.push(planOf(engine, store, service, range))
-    }
-  } finally {
-    cursor.close()
+  for (const { key } of rowsOf(engine.cursor('meta', {}))) {
+    const service = Buffer.from(key.subarray(0, Math.max(0, key.indexOf(0)))).toString() as ServiceName
+    const { kind, range } = recordOf(key, service)
+    if (kind === 'd' || kind === 'n') found.push(planOf(engine, store, service, range))
   }
   // List each range only once: a replica that was cleared to receive a snapshot can be on disk as both initialized and
   // uninitialized.

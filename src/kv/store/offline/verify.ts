@@ -1,5 +1,6 @@
-import { compareBytes } from '../../engine/bytes.ts'
+import { compareBytes, compareStarts } from '../../engine/bytes.ts'
 import type { Bounds, Engine } from '../../engine/engine.ts'
+import { readFirst } from '../../engine/scan.ts'
 import { BoundedReader, engineReader } from '../../range/boundary.ts'
 import type { RangeDescriptor, Reader, ServiceName } from '../../range/coprocessor.ts'
 import { decodeMergeState } from '../../range/merge.ts'
@@ -195,9 +196,7 @@ function checkCoverage(ranges: readonly VerifiedRange[], reader: Reader, all: bo
     if (!all) return
     // A store without ranges must have no data either. Such an empty store is valid for a node that has never served
     // requests.
-    const cursor = reader.cursor()
-    if (cursor.next()) report.damage(cursor.key.slice(), 'Found records, but no range')
-    cursor.close()
+    readFirst(reader.cursor(), ({ key }) => report.damage(key.slice(), 'Found records, but no range'))
     return
   }
   if (all && first.descriptor.start !== undefined)
@@ -216,8 +215,4 @@ function checkCoverage(ranges: readonly VerifiedRange[], reader: Reader, all: bo
 
 function isWhole(record: RangeRecords): record is RangeRecords & VerifiedRange {
   return record.descriptor !== null && record.applied !== null
-}
-
-function compareStarts(a: RangeDescriptor, b: RangeDescriptor): number {
-  return compareBytes(a.start ?? new Uint8Array(0), b.start ?? new Uint8Array(0))
 }

@@ -6,7 +6,6 @@ import {
   type Entry,
   type Input,
   type PeerStatus,
-  type Persisted,
   type RaftLimits,
   RaftNode,
   type Ready,
@@ -267,7 +266,6 @@ export class RaftGroup {
       this.#established = true
       this.watcher?.leaderChanged()
     }
-    this.watcher?.committed?.(entry)
   }
 
   configured(config: ConfState): void {
@@ -333,10 +331,6 @@ export class RaftGroup {
     return this.#raft.peers().some(({ state, catchingUp, active }) => state === 'snapshot' || (catchingUp && active))
   }
 
-  persisted(report: Persisted): void {
-    this.#raft.step(report)
-  }
-
   /** Whether this replica needs the snapshot offered by the leader of `term`. */
   wants(snapshot: SnapshotMeta, term: number): boolean {
     return this.#raft.wants(snapshot, term)
@@ -347,15 +341,6 @@ export class RaftGroup {
     const { voters, outgoing, learners, learnersNext } = this.#config
     if (id >= this.nextReplica || voters.length === 0) return false
     return ![voters, outgoing, learners, learnersNext].some((ids) => ids.includes(id))
-  }
-
-  /**
-   * Marks the Raft log as committed up to `index` without waiting for the leader. Used when this range is merged into
-   * its left neighbour. This is safe, because the merge commits only after every replica of this range has the log up
-   * to `index`.
-   */
-  learnCommitted(index: number, term: number): void {
-    this.#raft.step({ type: 'committed', index, term })
   }
 
   /**

@@ -1,6 +1,7 @@
-import type { BinaryReader, BinaryWriter } from '../../../base/binary.ts'
+import type { BinaryReader } from '../../../base/binary.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import type { ConfigChange, ConfState, Entry, HardState, MemberChange } from '../../raft/index.ts'
+import { MEMBERS, writeChange, writeConfig } from '../../raft/wire.ts'
 import type { RangeDescriptor } from '../../range/coprocessor.ts'
 import { decodeDescriptor, encodeDescriptor } from '../../range/schema.ts'
 import { createEntryReader, createEntryWriter, numberedKey } from '../../range/wire.ts'
@@ -15,7 +16,6 @@ import { createEntryReader, createEntryWriter, numberedKey } from '../../range/w
  */
 const encoder = new TextEncoder()
 const TYPES = ['command', 'config', 'empty'] as const
-const MEMBERS = ['add-voter', 'add-learner', 'remove'] as const
 const LEAVES = ['auto', 'explicit'] as const
 const FORMAT = 1
 const ENTRY_MARK = 0x65
@@ -75,7 +75,7 @@ export function encodeLogEntry({ term, type, data, change }: Entry): Uint8Array 
   writer.u8(FORMAT)
   writer.varint(term)
   writer.u8(TYPES.indexOf(type))
-  if (change !== null) encodeChange(writer, change)
+  if (change !== null) writeChange(writer, change)
   writer.bytes(data)
   return writer.view()
 }
@@ -90,15 +90,6 @@ export function decodeLogEntry(index: number, bytes: Uint8Array): Entry {
   const data = reader.bytes()
   reader.end()
   return { index, term, type, data, change }
-}
-
-function encodeChange(writer: BinaryWriter, { members, leave }: ConfigChange): void {
-  writer.u8(LEAVES.indexOf(leave))
-  writer.varint(members.length)
-  for (const { type, id } of members) {
-    writer.u8(MEMBERS.indexOf(type))
-    writer.varint(id)
-  }
 }
 
 function decodeChange(reader: BinaryReader): ConfigChange {
@@ -131,14 +122,9 @@ export interface Place {
  * replica id.
  */
 export function encodeConfig(config: ConfState, next: number): Uint8Array {
-  const { voters, outgoing, learners, learnersNext, autoLeave } = config
   const writer = createEntryWriter(64)
   writer.u8(FORMAT)
-  for (const ids of [voters, outgoing, learners, learnersNext]) {
-    writer.varint(ids.length)
-    for (const id of ids) writer.varint(id)
-  }
-  writer.u8(autoLeave ? 1 : 0)
+  writeConfig(writer, config)
   writer.varint(next)
   return writer.view()
 }
@@ -146,7 +132,7 @@ export function encodeConfig(config: ConfState, next: number): Uint8Array {
 export function decodeConfig(bytes: Uint8Array): { config: ConfState; next: number } {
   const reader = createEntryReader(bytes)
   expectFormat(reader.u8())
-  const ids = () => Array.from({ length: reader.varint() }, () => reader.varint())
+  const ids = () => reader.varints()
   const config = { voters: ids(), outgoing: ids(), learners: ids(), learnersNext: ids(), autoLeave: reader.u8() === 1 }
   const next = reader.varint()
   reader.end()
@@ -244,10 +230,7 @@ export function encodePlaces(places: readonly Place[]): Uint8Array {
 export function decodePlaces(bytes: Uint8Array): Place[] {
   if (bytes.length === 0) return []
   const reader = createEntryReader(bytes)
-  const places = Array.from({ length: reader.varint() }, () => ({
-    replica: reader.varint(),
-    store: reader.strictText(),
-  }))
+  const places = reader.list(() => ({ replica: reader.varint(), store: reader.strictText() }))
   reader.end()
   return places
 }

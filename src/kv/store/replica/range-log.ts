@@ -1,6 +1,7 @@
 import { assert } from '../../../base/assert.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import type { Engine, Write } from '../../engine/engine.ts'
+import { rowsOf } from '../../engine/scan.ts'
 import {
   type ConfState,
   type Entry,
@@ -230,19 +231,16 @@ export class RangeLog implements LogStorage {
   #load(): void {
     const prefix = logPrefix(this.#range)
     const start = entryKey(this.#range, this.firstIndex())
-    const cursor = this.#engine.cursor('raft', { start, end: afterPrefix(prefix) })
-    while (cursor.next()) {
-      const index = indexOf(cursor.key)
+    for (const { key, value } of rowsOf(this.#engine.cursor('raft', { start, end: afterPrefix(prefix) }))) {
+      const index = indexOf(key)
       if (index === null) break
       if (index !== this.#lastIndex + 1) {
-        cursor.close()
         const message = `The log of range "${this.#range}" has a gap: expected entry ${this.#lastIndex + 1}, found entry ${index}`
         throw new BrokerError('STORAGE_FAILED', message)
       }
-      const entry = decodeLogEntry(index, cursor.value)
+      const entry = decodeLogEntry(index, value)
       this.#push(index, entry.term, entryBytes(entry))
     }
-    cursor.close()
   }
 
   /**

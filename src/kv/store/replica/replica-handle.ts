@@ -21,8 +21,6 @@ export interface ReplicaHandle {
    * current disk write to finish.
    */
   readonly batchFull: boolean
-  /** When the range's next timer, such as a session expiry, is due, in ms since 1970; Infinity if none is known. */
-  readonly dueMs: number
   /** The timestamp of the last applied log entry; 0 if there is none. */
   readonly appliedMs: number
   /**

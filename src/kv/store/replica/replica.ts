@@ -209,7 +209,7 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   }
 
   onPersisted(persisted: Persisted | null, applied: number): void {
-    if (persisted !== null) this.group.persisted(persisted)
+    if (persisted !== null) this.group.step(persisted)
     this.applier.persisted(applied)
     this.#context.runQueue.wake(this)
   }

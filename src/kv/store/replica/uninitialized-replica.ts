@@ -34,7 +34,6 @@ export class UninitializedReplica implements ReplicaHandle {
   readonly halted = null
   readonly waits = false
   readonly batchFull = false
-  readonly dueMs = Number.POSITIVE_INFINITY
   readonly appliedMs = 0
   readonly #options: UninitializedReplicaOptions
   #pendingPersists = 0
@@ -88,7 +87,7 @@ export class UninitializedReplica implements ReplicaHandle {
   #onPersisted(persisted: Persisted | null, messages: readonly Message[]): void {
     this.#pendingPersists--
     if (this.#closed) return
-    if (persisted !== null) this.group.persisted(persisted)
+    if (persisted !== null) this.group.step(persisted)
     for (const message of messages) this.#send(message)
     this.#options.runQueue.wake(this)
   }

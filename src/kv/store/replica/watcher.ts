@@ -1,5 +1,4 @@
 import type { BrokerError } from '../../../base/errors.ts'
-import type { Entry } from '../../raft/index.ts'
 import type { RangeDescriptor } from '../../range/coprocessor.ts'
 
 /**
@@ -25,8 +24,6 @@ export interface ReplicaWatcher {
    * state from the Raft group.
    */
   leaderChanged(): void
-  /** Called when a log entry is committed, before any message with the new commit index is sent. */
-  committed?(entry: Entry): void
   /**
    * Called when the range `child` has been split off, before {@link applied}. The child's local replica already has its
    * own watcher.

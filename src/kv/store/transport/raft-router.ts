@@ -1,4 +1,5 @@
 import { unreachable } from '../../../base/assert.ts'
+import { setBounded } from '../../../base/bounded-map.ts'
 import type { Message, ReplicaId } from '../../raft/index.ts'
 import type { RangeDescriptor } from '../../range/coprocessor.ts'
 import type { ReplicaHandle } from '../replica/replica-handle.ts'
@@ -77,7 +78,8 @@ export class RaftRouter implements ReplicaOpenListener {
     if (snapshotTerm !== null) return this.#onMessageDuringInstall(from, range, message, snapshotTerm)
     const absorption = localReplica === undefined ? (this.#registry.tombstone(range)?.absorption ?? null) : null
     if (absorption !== null) return this.#outbox.send(from, { type: 'merged', range, ...absorption })
-    if (localReplica === undefined && message.type === 'vote-request') this.#bufferVote(from, range, message)
+    if (localReplica === undefined && message.type === 'vote-request')
+      setBounded(this.#bufferedVotes, range, { from, message }, BUFFERED_VOTES_MAX)
     if (localReplica === undefined || localReplica.group.replica < message.to) {
       const type = (this.#registry.tombstone(range)?.replica ?? 0) >= message.to ? 'damaged' : 'descriptor-request'
       return this.#outbox.send(from, { type, range, replica: message.to })
@@ -87,13 +89,6 @@ export class RaftRouter implements ReplicaOpenListener {
     localReplica.group.noteMessageFrom(message.from, from)
     localReplica.group.step({ type: 'message', message })
     this.#context.runQueue.wake(localReplica)
-  }
-
-  #bufferVote(from: string, range: string, message: Message): void {
-    this.#bufferedVotes.delete(range)
-    this.#bufferedVotes.set(range, { from, message })
-    if (this.#bufferedVotes.size <= BUFFERED_VOTES_MAX) return
-    for (const oldest of this.#bufferedVotes.keys()) return void this.#bufferedVotes.delete(oldest)
   }
 
   /**
@@ -117,7 +112,7 @@ export class RaftRouter implements ReplicaOpenListener {
     if (type === 'vote-request') {
       // This replica is receiving a snapshot, and a vote request suggests that the sending leader has died. Buffer the
       // request. If the sender has gone silent, abort the snapshot so that this replica can vote.
-      this.#bufferVote(store, range, message)
+      setBounded(this.#bufferedVotes, range, { from: store, message }, BUFFERED_VOTES_MAX)
       this.#context.snapshots.abortIfSenderSilent(range)
     }
     if (type !== 'heartbeat' || term < snapshotTerm) return

@@ -45,7 +45,7 @@ export const RESPONSE_CODEC: ResponseCodec = {
     if (bytes[0] !== FORMAT) return deserialize(bytes) as unknown[]
     const reader = createEntryReader(bytes)
     reader.u8()
-    const responses = readAll(reader)
+    const responses = reader.list(read)
     reader.end()
     return responses
   },
@@ -80,10 +80,9 @@ function writeNumber(writer: BinaryWriter, value: number): void {
     writer.varint(value)
     return
   }
-  const bytes = new Uint8Array(8)
-  new DataView(bytes.buffer).setFloat64(0, value)
   writer.u8(TAG.number)
-  writer.bytes(bytes)
+  writer.varint(8)
+  writer.f64(value)
 }
 
 function writeObject(writer: BinaryWriter, value: object | null): boolean {
@@ -118,12 +117,6 @@ function writeFields(writer: BinaryWriter, value: object): boolean {
   return true
 }
 
-function readAll(reader: BinaryReader): unknown[] {
-  const values: unknown[] = []
-  for (let left = reader.varint(); left > 0; left--) values.push(read(reader))
-  return values
-}
-
 function read(reader: BinaryReader): unknown {
   const tag = reader.u8()
   switch (tag) {
@@ -147,7 +140,7 @@ function read(reader: BinaryReader): unknown {
     case TAG.bytes:
       return new Uint8Array(reader.bytes())
     case TAG.array:
-      return readAll(reader)
+      return reader.list(read)
     case TAG.object:
       return readFields(reader)
   }
@@ -155,8 +148,6 @@ function read(reader: BinaryReader): unknown {
 }
 
 function readFields(reader: BinaryReader): Record<string, unknown> {
-  const fields: [string, unknown][] = []
-  for (let left = reader.varint(); left > 0; left--) fields.push([reader.strictText(), read(reader)])
-  // Build the object with `fromEntries`: unlike an assignment, it treats a `__proto__` key as an ordinary property.
-  return Object.fromEntries(fields)
+  // Unlike an assignment, `fromEntries` treats a `__proto__` key as an ordinary property.
+  return Object.fromEntries(reader.list(() => [reader.strictText(), read(reader)]))
 }

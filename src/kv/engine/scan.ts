@@ -1,0 +1,22 @@
+import type { Cursor } from './engine.ts'
+
+/**
+ * Iterates over the rows of a new cursor, and closes the cursor when the loop ends, breaks or throws. A row is valid only
+ * until the next one is read.
+ */
+export function* rowsOf(cursor: Cursor): Generator<Pick<Cursor, 'key' | 'value'>, void> {
+  try {
+    while (cursor.next()) yield cursor
+  } finally {
+    cursor.close()
+  }
+}
+
+/** Returns the result of `read` for the first row of a new cursor, or null if it has no rows. Closes the cursor. */
+export function readFirst<Result>(cursor: Cursor, read: (row: Pick<Cursor, 'key' | 'value'>) => Result): Result | null {
+  try {
+    return cursor.next() ? read(cursor) : null
+  } finally {
+    cursor.close()
+  }
+}
