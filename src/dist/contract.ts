@@ -1,5 +1,6 @@
 import type { InboxId, TenantId } from '../base/ids.ts'
 import type { QoS } from '../base/message.ts'
+import type { SharedFilter } from '../base/topic.ts'
 
 /**
  * The `dist` service stores subscription routes and matches topics against them.
@@ -70,12 +71,8 @@ export interface RouteWatch {
   close(): void
 }
 
-export interface SharedGroup {
+export interface SharedGroup extends SharedFilter {
   tenant: TenantId
-  group: string
-  /** The topic filter, without the `$share/group/` prefix. */
-  filter: string
-  ordered: boolean
 }
 
 /** Reports which shared subscription groups have a persistent queue, according to this node's route table. */
@@ -174,10 +171,7 @@ export interface MatchedInbox {
   subscriptionIds: readonly number[]
 }
 
-export interface MatchedGroup {
-  group: string
-  filter: string
-  ordered: boolean
+export interface MatchedGroup extends SharedFilter {
   members: readonly GroupMember[]
 }
 

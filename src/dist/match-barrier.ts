@@ -1,11 +1,11 @@
 import type { Clock } from '../base/clock.ts'
+import { coalesce } from '../base/coalesce.ts'
 import { BrokerError } from '../base/errors.ts'
 import { Fifo } from '../base/fifo.ts'
 import type { TenantId } from '../base/ids.ts'
-import { compareBytes } from '../kv/engine/bytes.ts'
-import { leasesCover } from '../kv/lease/index.ts'
+import { FIRST_KEY, overlaps, subtract } from '../kv/engine/bytes.ts'
 import type { LeasedSpan, MatchLeases } from '../kv/lease-driver/match-leases.ts'
-import { FIRST_KEY, LAST_KEY, tenantEnd, tenantStart } from './store/schema.ts'
+import { LAST_KEY, tenantEnd, tenantStart } from './store/schema.ts'
 
 /**
  * The leases held by this node's replicas of the subscription ranges (`dist`). A valid lease confirms that the replica
@@ -87,11 +87,12 @@ export class MatchBarrier {
    * date. It also ends when a publish times out waiting for that confirmation.
    */
   #starting = true
-  #scheduled = false
+  readonly #schedule: () => void
   #stopPoll: (() => void) | null = null
 
   constructor(options: MatchBarrierOptions) {
     this.#options = options
+    this.#schedule = coalesce(options.defer, () => this.#releaseWaiting())
     options.leases.onChange(() => {
       this.#starting &&= untilOf(this.#held(options.leases.now()), FIRST_KEY, LAST_KEY) === null
       this.#clearCachedExpiry()
@@ -176,15 +177,6 @@ export class MatchBarrier {
     this.#tenants.clear()
   }
 
-  #schedule(): void {
-    if (this.#scheduled) return
-    this.#scheduled = true
-    this.#options.defer(() => {
-      this.#scheduled = false
-      this.#releaseWaiting()
-    })
-  }
-
   /**
    * Releases, in order, the waiting publishes whose subscribers may now be looked up, and rejects those that have timed
    * out.
@@ -222,18 +214,8 @@ export class MatchBarrier {
  * if some of those keys have no lease.
  */
 function untilOf(held: readonly LeasedSpan[], start: Uint8Array, end: Uint8Array): number | null {
-  const spans = held.filter((span) => {
-    const isBefore = span.end !== undefined && compareBytes(span.end, start) <= 0
-    return !isBefore && (span.start === undefined || compareBytes(span.start, end) < 0)
-  })
-  if (
-    !leasesCover(
-      spans.map((span) => ({ start: span.start, end: span.end, held: true })),
-      start,
-      end,
-    )
-  )
-    return null
+  const spans = held.filter((span) => overlaps(span, { start, end }))
+  if (subtract({ start, end }, spans).length > 0) return null
   return Math.min(...spans.map(({ untilMs }) => untilMs))
 }
 

@@ -41,14 +41,9 @@ export class DistStoreClient implements Dist {
   }
 
   async change(change: RouteChange): Promise<void> {
-    const command = commandOf(change)
-    try {
-      await this.#ranges.mutate(command.key, command)
-    } catch (error) {
-      this.#changed(change, error as Error)
-      throw error
-    }
-    this.#changed(change, null)
+    await new Promise<void>((resolve, reject) =>
+      this.changeWith(change, (error) => (error === null ? resolve() : reject(error))),
+    )
   }
 
   changeWith(change: RouteChange, done: (error: Error | null) => void): void {

@@ -1,5 +1,6 @@
 import type { InboxId, TenantId } from '../base/ids.ts'
 import type { Message, QoS } from '../base/message.ts'
+import type { SharedFilter } from '../base/topic.ts'
 import type { SubscriptionOptions } from '../dist/index.ts'
 import type { LeaseWatch } from './leases/contract.ts'
 
@@ -525,12 +526,8 @@ export interface PublishNumber {
   floor: number
 }
 
-export interface GroupKey {
+export interface GroupKey extends SharedFilter {
   tenant: TenantId
-  group: string
-  /** The filter without the `$share/group/` prefix. */
-  filter: string
-  ordered: boolean
 }
 
 export interface GroupJoined {

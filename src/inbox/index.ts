@@ -1,5 +1,3 @@
-import type { Clock } from '../base/clock.ts'
-import type { Logger } from '../base/logging.ts'
 import type { RangeObserver } from '../kv/range/coprocessor.ts'
 import type { WatchReplicas } from '../kv/store/replica-observer.ts'
 import type { Inbox, InboxUsageByTenant } from './contract.ts'
@@ -11,7 +9,7 @@ import { InboxObserver } from './observer.ts'
 import type { Command, Effect } from './store/command.ts'
 import { commandBytesOf } from './store/command-size.ts'
 import { type InboxCoprocessor, inboxCoprocessor } from './store/coprocessor.ts'
-import { InboxStoreClient, type OtherInboxes } from './store-client.ts'
+import { InboxStoreClient, type InboxStoreClientOptions } from './store-client.ts'
 
 export { INBOX_SERVICE, InboxClient } from './client.ts'
 export type * from './contract.ts'
@@ -27,7 +25,7 @@ export { NO_CONNECTION } from './store/records.ts'
 export { groupInbox, inboxStart, ownerNameOf } from './store/schema.ts'
 export { type SubscriptionCheck, verifyInbox } from './store/verify.ts'
 
-export interface InboxOptions {
+export interface InboxOptions extends Omit<InboxStoreClientOptions, 'ranges' | 'observer' | 'leases'> {
   /**
    * Opens this node's replicas of the ranges that store persistent sessions. Before returning, it must pass each opened
    * range to `observer`.
@@ -37,25 +35,12 @@ export interface InboxOptions {
     observer: RangeObserver<Effect>,
     serving: { commandBytes: (command: Command) => number; watch: WatchReplicas },
   ) => InboxRanges
-  clock: Clock
-  /** Runs a callback in the next event loop turn. */
-  defer: (callback: () => void) => void
-  log: Logger
-  /** The id of this node. */
-  node: string
-  /** Access to the persistent session service (`inbox`) on the other nodes. Absent on a standalone node. */
-  others?: OtherInboxes | undefined
   incarnations: Incarnations
   /**
    * The cluster functions that this node needs to obtain node leases, its right to serve sessions. If absent, the node
    * is treated as the only one that its cluster has ever had.
    */
   leases?: LeasePorts | undefined
-  /**
-   * Returns whether a feature gate is open, which means that all nodes support the feature. By default every gate is
-   * closed.
-   */
-  isOpen?: ((gate: string) => boolean) | undefined
 }
 
 const STANDALONE: LeasePorts = {
@@ -74,7 +59,7 @@ const STANDALONE: LeasePorts = {
 export function createInbox(
   options: InboxOptions,
 ): Inbox & { readonly stored: InboxUsageByTenant; readonly exporter: InboxExporter } {
-  const { clock, defer, log, node, incarnations, others, isOpen, leases: ports = STANDALONE } = options
+  const { clock, defer, log, node, incarnations, leases: ports = STANDALONE } = options
   const observer = new InboxObserver(log, defer)
   const leases = new NodeLeases({
     node,
@@ -87,17 +72,7 @@ export function createInbox(
   })
   const { watch } = leases.leaders
   const ranges = options.serve(inboxCoprocessor, observer, { commandBytes: commandBytesOf(), watch })
-  const client: InboxStoreClient = new InboxStoreClient({
-    ranges,
-    observer,
-    clock,
-    defer,
-    log,
-    node,
-    others,
-    leases,
-    isOpen,
-  })
+  const client: InboxStoreClient = new InboxStoreClient({ ...options, ranges, observer, leases })
   leases.holder.renew = (incarnation) => client.renewed(incarnation)
   return Object.assign(client, { exporter: new InboxExporter(ranges) })
 }

@@ -314,7 +314,7 @@ export class Qos0Router implements InsertLog {
     const otherwise = location.queue ? 'store' : 'dropped'
     const receiver = this.#choose(name, message, location.receivers)
     const position = receiver && { inbox: receiver.inbox, after: receiver.after }
-    if (receiver === undefined || receiver.node === scheduler.node) {
+    if (receiver === undefined || receiver.node === scheduler.options.node) {
       return this.#deliverLocally(name, command, position) ? 'ok' : otherwise
     }
     if (forwarder === null || hops >= HOPS_MAX) return otherwise
@@ -345,11 +345,11 @@ export class Qos0Router implements InsertLog {
     // member is really reading the group's queue.
     const isHere = observer.groups.get(name)?.some(({ acceptsQos0 }) => acceptsQos0) ?? false
     const usable = receivers.filter(({ node }) =>
-      node === scheduler.node ? isHere : forwarder?.reaches(node as NodeId),
+      node === scheduler.options.node ? isHere : forwarder?.reaches(node as NodeId),
     )
     let candidates = usable.length > 0 ? usable : receivers
     if (isOrderedGroup(command.key)) return rendezvous(command.message.publisher, candidates)
-    const local = hops > 0 && isHere ? candidates.filter(({ node }) => node === scheduler.node) : []
+    const local = hops > 0 && isHere ? candidates.filter(({ node }) => node === scheduler.options.node) : []
     if (local.length > 0) candidates = local
     return candidates[this.#turn++ % candidates.length]
   }

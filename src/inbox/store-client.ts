@@ -76,6 +76,7 @@ export interface InboxStoreClientOptions {
   log: Logger
   /** The id of this node. */
   node: string
+  /** Access to the persistent session service (`inbox`) on the other nodes. Absent on a standalone node. */
   others?: OtherInboxes | undefined
   /**
    * This node's leases, which give it the right to serve sessions. Absent on a standalone node, whose sessions no other

@@ -1,3 +1,4 @@
+import { setBounded } from '../base/bounded-map.ts'
 import type { TenantId } from '../base/ids.ts'
 import { compareBytes } from '../kv/engine/bytes.ts'
 import type { RetainLimits } from './contract.ts'
@@ -111,9 +112,7 @@ export class RetainQuota {
     let known = this.#known.get(tenant)
     if (known === undefined) {
       known = { usages: new Map(), messages: 0, refreshing: null }
-      this.#known.set(tenant, known)
-      const oldest = this.#known.keys().next().value
-      if (this.#known.size > TENANTS_MAX && oldest !== undefined) this.#known.delete(oldest)
+      setBounded(this.#known, tenant, known, TENANTS_MAX)
     }
     return known
   }

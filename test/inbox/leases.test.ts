@@ -2,8 +2,9 @@ import { describe, expect, test } from 'vitest'
 import { silentLogger } from '../../src/base/logging.ts'
 import type { InboxRanges } from '../../src/inbox/feed/types.ts'
 import { InboxLeaseHolder } from '../../src/inbox/leases/lease-holder.ts'
-import { coveringRanges, rangeOf } from '../../src/inbox/leases/range-cover.ts'
+import { coveringRanges } from '../../src/inbox/leases/range-cover.ts'
 import type { Command, Response } from '../../src/inbox/store/command.ts'
+import { spanAt } from '../../src/kv/engine/bytes.ts'
 import type { LeaseRequest, LeaseResponse, MatchMessage } from '../../src/kv/lease/index.ts'
 import type { RangeDescriptor } from '../../src/kv/range/coprocessor.ts'
 import { TestClock } from './harness.ts'
@@ -291,9 +292,9 @@ describe('range descriptors of different ages', () => {
 
   test('a key is found in exactly one range', () => {
     const all = coveringRanges([range('a', 1, undefined, 'g'), range('b', 1, 'g', 'p'), range('c', 1, 'p')])!
-    const found = ['', 'fz', 'g', 'oz', 'p', 'z'].map((key) => rangeOf(all, Buffer.from(key))!.id)
+    const found = ['', 'fz', 'g', 'oz', 'p', 'z'].map((key) => spanAt(all, Buffer.from(key))!.id)
     expect(found).toEqual(['a', 'a', 'b', 'b', 'c', 'c'])
-    expect(rangeOf([], Buffer.from('x'))).toBe(null)
+    expect(spanAt([], Buffer.from('x'))).toBeUndefined()
   })
 })
 

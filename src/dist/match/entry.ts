@@ -194,8 +194,8 @@ class RouteMerger {
       known.members.push(this.#routes.member(id))
       return
     }
-    const group = { group: this.#routes.owner(id), filter, ordered: this.#routes.ordered(id) }
-    const added = { group: group.group, filter, ordered: group.ordered, members: [this.#routes.member(id)] }
+    const routes = this.#routes
+    const added = { group: routes.owner(id), filter, ordered: routes.ordered(id), members: [routes.member(id)] }
     byGroup.set(key, added)
     this.groups.push(added)
     this.bytes += GROUP_BYTES

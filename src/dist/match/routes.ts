@@ -1,7 +1,8 @@
 import { unreachable } from '../../base/assert.ts'
 import type { InboxId } from '../../base/ids.ts'
 import type { GroupMember, Receiver } from '../contract.ts'
-import { packOptions, unpackOptions } from '../subscription-options.ts'
+import { detailOf } from '../store/schema.ts'
+import { unpackOptions } from '../subscription-options.ts'
 import { HashIndex, mix, Records } from './arena.ts'
 import { Interner } from './interner.ts'
 
@@ -105,7 +106,7 @@ export class RouteLists {
    * it (`stamp`). Returns true if the change affects subscriber lookups.
    */
   update(id: number, receiver: Receiver, incarnation: number, stamp: number): boolean {
-    const detail = detailOf(receiver) | 0
+    const detail = (detailOf(receiver) ?? 0) | 0
     const high = Math.floor(incarnation / 0x1_0000_0000)
     const low = incarnation | 0
     const newer = this.#records.get(id, INCARNATION_HIGH) !== high || this.#records.get(id, INCARNATION_LOW) !== low
@@ -164,10 +165,6 @@ export class RouteLists {
   groupKey(id: number): number {
     const kind = this.#records.get(id, KIND)
     return ((kind >>> KIND_BITS) << 1) | ((kind & KIND_MASK) > KIND_GROUP_INBOX ? 1 : 0)
-  }
-
-  nameId(id: number): number {
-    return this.#records.get(id, NAME)
   }
 
   name(id: number): string {
@@ -258,9 +255,4 @@ function nameOf(receiver: Receiver): string {
 function ownerOf(receiver: Receiver): string {
   if (receiver.kind === 'group') return receiver.group
   return receiver.kind === 'plugin' ? receiver.broker : ''
-}
-
-function detailOf(receiver: Receiver): number {
-  if (receiver.kind === 'inbox') return packOptions(receiver.options)
-  return receiver.kind === 'group' && receiver.member.kind === 'node' ? receiver.member.count : 0
 }

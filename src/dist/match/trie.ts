@@ -72,7 +72,7 @@ export class RouteTrie {
   /** Adds or replaces a subscription route. Returns true if that changes the receivers of any topic. */
   add(tenant: TenantId, filter: string, receiver: Receiver, incarnation: number, stamp: number): boolean {
     const list = this.#listFor(tenant, filter)
-    const head = this.#head(list)
+    const head = this.head(list)
     const known = head === 0 ? 0 : this.routes.find(list, receiver)
     if (known !== 0) return this.routes.update(known, receiver, incarnation, stamp)
     if (head === 0) this.#filters++
@@ -93,7 +93,7 @@ export class RouteTrie {
 
   removeRoute(id: number): void {
     const list = this.routes.list(id)
-    const head = this.routes.remove(id, this.#head(list))
+    const head = this.routes.remove(id, this.head(list))
     this.#setHead(list, head)
     if (head !== 0) return
     this.#filters--
@@ -102,7 +102,7 @@ export class RouteTrie {
 
   /** Returns the id of the first route in a filter's route list, or 0 if the list is empty. */
   head(list: number): number {
-    return this.#head(list)
+    return this.#nodes.get(list >>> 1, (list & 1) === 1 ? HASH_ROUTES : ROUTES)
   }
 
   tenantOf(list: number): TenantId {
@@ -267,10 +267,6 @@ export class RouteTrie {
       nodes.free(node)
       node = parent
     }
-  }
-
-  #head(list: number): number {
-    return this.#nodes.get(list >>> 1, (list & 1) === 1 ? HASH_ROUTES : ROUTES)
   }
 
   #setHead(list: number, route: number): void {

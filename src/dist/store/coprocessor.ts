@@ -1,10 +1,11 @@
 import type { TenantId } from '../../base/ids.ts'
-import { compareBytes, earlierEnd, laterStart } from '../../kv/engine/bytes.ts'
+import { compareBytes, earlierEnd, keyAfter, laterStart } from '../../kv/engine/bytes.ts'
 import type { Write } from '../../kv/engine/engine.ts'
+import { rowsOf } from '../../kv/engine/scan.ts'
 import type { Coprocessor, Mutation, QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { Route, RouteChange } from '../contract.ts'
 import { decodeCommands, encodeCommands, type RouteCommand } from './codec.ts'
-import { incarnationOf, keyAfter, readRoute, tenantEnd, tenantStart } from './schema.ts'
+import { incarnationOf, readRoute, tenantEnd, tenantStart } from './schema.ts'
 
 /**
  * The result of adding or removing a subscription route. `stale` means that the stored route has a newer version
@@ -98,15 +99,10 @@ function query(request: RouteQuery, reader: Reader, context: QueryContext): Rout
   const routes: Route[] = []
   if (compareBytes(start!, end) >= 0) return { routes, next }
   let bytes = 0
-  const cursor = reader.cursor({ start, end })
-  try {
-    for (let found = cursor.seek(start!); found; found = cursor.next()) {
-      routes.push(readRoute(cursor.key, cursor.value))
-      bytes += cursor.key.length + cursor.value.length
-      if (routes.length >= request.limit || bytes >= ANSWER_BYTES_MAX) return { routes, next: keyAfter(cursor.key) }
-    }
-  } finally {
-    cursor.close()
+  for (const { key, value } of rowsOf(reader.cursor({ start, end }))) {
+    routes.push(readRoute(key, value))
+    bytes += key.length + value.length
+    if (routes.length >= request.limit || bytes >= ANSWER_BYTES_MAX) return { routes, next: keyAfter(key) }
   }
   return { routes, next }
 }

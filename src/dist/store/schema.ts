@@ -30,7 +30,6 @@ const KIND_ORDERED_GROUP = 5
 const MEMBER_NODE = 1
 const MEMBER_INBOX = 2
 
-export const FIRST_KEY = new Uint8Array(0)
 /** Sorts after every route key, because 0xff never occurs in UTF-8. */
 export const LAST_KEY = Uint8Array.of(0xff)
 
@@ -42,13 +41,6 @@ export function tenantStart(tenant: TenantId): Uint8Array {
 /** Exclusive upper bound of the tenant's route keys. */
 export function tenantEnd(tenant: TenantId): Uint8Array {
   return Buffer.from(`${tenant}\x01`)
-}
-
-/** Returns the smallest possible key that sorts after `key`, which is `key` plus a zero byte. */
-export function keyAfter(key: Uint8Array): Uint8Array {
-  const after = new Uint8Array(key.length + 1)
-  after.set(key)
-  return after
 }
 
 export function routeKey(route: Route): Uint8Array {
@@ -111,7 +103,7 @@ function memberKey(member: GroupMember): string {
  * Returns the 32-bit detail that is stored with a route (subscription options or member count), or null if this kind of
  * receiver has none.
  */
-function detailOf(receiver: Receiver): number | null {
+export function detailOf(receiver: Receiver): number | null {
   if (receiver.kind === 'inbox') return packOptions(receiver.options)
   return receiver.kind === 'group' && receiver.member.kind === 'node' ? receiver.member.count : null
 }

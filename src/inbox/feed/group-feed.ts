@@ -159,8 +159,8 @@ export class GroupFeed implements Feed, WatchingFeed {
       ...this.#names(),
       incarnation,
       attachment,
-      node: this.#scheduler.node,
-      nodeIncarnation: this.#scheduler.nodeIncarnation,
+      node: this.#scheduler.options.node,
+      nodeIncarnation: this.#scheduler.options.nodeIncarnation(),
       credit: this.#options.credit,
     }
     this.#scheduler.ranges.mutateWith(this.key, command, (error, response) => {
@@ -238,7 +238,7 @@ export class GroupFeed implements Feed, WatchingFeed {
     this.#end()
     this.#left = true
     if (this.#acknowledged.length > 0) this.#trim()
-    this.#scheduler.countClosing(1)
+    this.#scheduler.options.countClosing(1)
     this.#leave()
   }
 
@@ -262,8 +262,8 @@ export class GroupFeed implements Feed, WatchingFeed {
     this.#scheduler.ranges.mutateWith(this.key, { type: 'member-close', ...this.#names() }, (error, response) => {
       if (hasEnded(response)) this.#options.absent?.()
       if (error === null || (error instanceof BrokerError && error.code === 'CLOSED'))
-        return this.#scheduler.countClosing(-1)
-      const again = () => (this.#scheduler.isMember(this) ? this.#scheduler.countClosing(-1) : this.#leave())
+        return this.#scheduler.options.countClosing(-1)
+      const again = () => (this.#scheduler.isMember(this) ? this.#scheduler.options.countClosing(-1) : this.#leave())
       this.#scheduler.retry(this, again, error)
     })
   }
@@ -305,7 +305,7 @@ export class GroupFeed implements Feed, WatchingFeed {
     const { silenceMs = 0 } = this.#options
     if (silenceMs === 0 || this.#unwatch !== null) return
     this.#hasAcknowledged = false
-    this.#unwatch = this.#scheduler.after(silenceMs, () => {
+    this.#unwatch = this.#scheduler.options.clock.after(silenceMs, () => {
       this.#unwatch = null
       if (this.#state !== 'open' || this.#outstanding.size === 0) return
       // The client is unresponsive if it has acknowledged nothing since the timer started. But restart the timer if one
@@ -364,7 +364,7 @@ export class GroupFeed implements Feed, WatchingFeed {
       this.#cancelHold = null
     }
     if (this.#held.length === 0) return
-    this.#cancelHold ??= this.#scheduler.after(HOLD_MS_MAX, () => {
+    this.#cancelHold ??= this.#scheduler.options.clock.after(HOLD_MS_MAX, () => {
       this.#cancelHold = null
       this.#release(Number.POSITIVE_INFINITY)
     })
@@ -378,9 +378,9 @@ export class GroupFeed implements Feed, WatchingFeed {
     if (
       message !== null &&
       message.expirySeconds >= 0 &&
-      remainingExpirySeconds(message, this.#scheduler.nowMs()) === 0
+      remainingExpirySeconds(message, this.#scheduler.options.clock.now()) === 0
     ) {
-      this.#scheduler.expired(this.member, 1)
+      this.#scheduler.options.expired(this.member, 1)
       this.#queueForTrim(entry.sequence)
     } else if (entry.qos === 2 && this.#options.packetIds !== undefined) {
       const { packetIds } = this.#options
@@ -485,7 +485,7 @@ export class GroupFeed implements Feed, WatchingFeed {
     this.#state = 'closed'
     this.#batch = []
     this.#retrying = []
-    if (this.#held.length > 0) this.#scheduler.undelivered(parseStart(this.key), this.#held.length)
+    if (this.#held.length > 0) this.#scheduler.options.undelivered(parseStart(this.key), this.#held.length)
     this.#held.release(Number.POSITIVE_INFINITY, [])
     this.#cancelHold?.()
     this.#notifyOpen()

@@ -1,4 +1,5 @@
 import type { Clock } from '../../base/clock.ts'
+import { coalesce } from '../../base/coalesce.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { InboxKey } from '../contract.ts'
 import type { LeaseWatch } from '../leases/contract.ts'
@@ -56,34 +57,23 @@ const AHEAD_BYTES = 32 * 1024 * 1024
 export class FeedScheduler {
   readonly ranges: InboxRanges
   readonly pages: QueueReadScheduler
-  readonly #options: FeedSchedulerOptions
+  readonly options: FeedSchedulerOptions
   #woken = new Set<RunningFeed>()
   #ticking = new Set<DelayedWriter>()
-  #runScheduled = false
+  readonly #runSoon: () => void
   #stopTick: (() => void) | null = null
   #aheadBytes = 0
 
   constructor(options: FeedSchedulerOptions) {
-    this.#options = options
+    this.options = options
+    this.#runSoon = coalesce(options.defer, () => this.runWoken())
     this.ranges = options.ranges
     this.pages = new QueueReadScheduler(options.clock)
   }
 
-  get node(): string {
-    return this.#options.node
-  }
-
   /** Number of feeds (senders of queued messages to clients) that get their queue's updates from another node. */
   get watching(): number {
-    return this.#options.watches?.count ?? 0
-  }
-
-  get nodeIncarnation(): number {
-    return this.#options.nodeIncarnation()
-  }
-
-  nowMs(): number {
-    return this.#options.clock.now()
+    return this.options.watches?.count ?? 0
   }
 
   /**
@@ -91,7 +81,7 @@ export class FeedScheduler {
    * come from the local replica if there is one, and otherwise from the range leader.
    */
   listen(feed: WatchingFeed): void {
-    const { watches, covers } = this.#options
+    const { watches, covers } = this.options
     if (watches !== null && !covers(feed.key)) return watches.add(feed)
     watches?.remove(feed)
     feed.resync()
@@ -102,7 +92,7 @@ export class FeedScheduler {
    * sequence number `upTo`.
    */
   allow(feed: WatchingFeed, upTo: number): void {
-    this.#options.watches?.limit({ feed, upTo })
+    this.options.watches?.limit({ feed, upTo })
   }
 
   /**
@@ -111,12 +101,7 @@ export class FeedScheduler {
    */
   wake(feed: RunningFeed): void {
     this.#woken.add(feed)
-    if (this.#runScheduled) return
-    this.#runScheduled = true
-    this.#options.defer(() => {
-      this.#runScheduled = false
-      this.runWoken()
-    })
+    this.#runSoon()
   }
 
   /**
@@ -125,7 +110,7 @@ export class FeedScheduler {
    */
   runWoken(): void {
     if (this.#woken.size === 0) return
-    const { lease, clock } = this.#options
+    const { lease, clock } = this.options
     const nowMs = clock.monotonic()
     if (nowMs >= lease.untilMs) lease.check(nowMs)
     const woken = this.#woken
@@ -143,7 +128,7 @@ export class FeedScheduler {
 
   tickLater(lazy: DelayedWriter): void {
     this.#ticking.add(lazy)
-    this.#stopTick ??= this.#options.clock.after(TRIM_MS, () => {
+    this.#stopTick ??= this.options.clock.after(TRIM_MS, () => {
       this.#stopTick = null
       this.tickAll()
     })
@@ -156,22 +141,18 @@ export class FeedScheduler {
   }
 
   retry(feed: RunningFeed, again: () => void, error: unknown): void {
-    this.#options.log.warn({ err: error, inbox: feed.name }, 'Session queue is unavailable: retrying')
-    this.#options.clock.after(RETRY_MS, again)
-  }
-
-  after(ms: number, callback: () => void): () => void {
-    return this.#options.clock.after(ms, callback)
+    this.options.log.warn({ err: error, inbox: feed.name }, 'Session queue is unavailable: retrying')
+    this.options.clock.after(RETRY_MS, again)
   }
 
   silent({ member, name }: RunningFeed & { member: InboxKey }, messages: number): void {
     const text =
       'Member of an ordered shared subscription is not acknowledging: sending its messages to other members until it does'
-    this.#options.log.info({ tenant: member.tenant, inbox: member.inbox, group: name, messages }, text)
+    this.options.log.info({ tenant: member.tenant, inbox: member.inbox, group: name, messages }, text)
   }
 
   refused(feed: RunningFeed, reason: string): void {
-    this.#options.log.warn({ inbox: feed.name }, `Failed to open a session queue: ${reason}`)
+    this.options.log.warn({ inbox: feed.name }, `Failed to open a session queue: ${reason}`)
   }
 
   reserve(bytes: number): boolean {
@@ -184,33 +165,21 @@ export class FeedScheduler {
     this.#aheadBytes -= bytes
   }
 
-  expired(key: InboxKey, count: number): void {
-    this.#options.expired(key, count)
-  }
-
-  undelivered(key: InboxKey, count: number): void {
-    this.#options.undelivered(key, count)
-  }
-
-  countClosing(count: number): void {
-    this.#options.countClosing(count)
-  }
-
   isMember({ name, watchedAs }: WatchingFeed): boolean {
-    return this.#options.isMember(name, watchedAs)
+    return this.options.isMember(name, watchedAs)
   }
 
   closed(feed: WatchingFeed): void {
-    this.#options.watches?.remove(feed)
+    this.options.watches?.remove(feed)
     this.#ticking.delete(feed)
     this.#woken.delete(feed)
-    this.#options.closed(feed)
+    this.options.closed(feed)
   }
 
   stop(): void {
     this.tickAll()
     this.pages.stop()
-    this.#options.watches?.stop()
+    this.options.watches?.stop()
     this.#stopTick?.()
     this.#stopTick = null
   }

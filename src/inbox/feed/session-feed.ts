@@ -334,7 +334,7 @@ export class SessionFeed implements Feed, WatchingFeed {
     // the connection is waiting for it. The connection drops that message itself if it has expired.
     const skips = sequence > this.#sentUpTo && !entry.standing
     if (skips && message !== null && message.expirySeconds >= 0 && this.#isExpired(message)) {
-      this.#scheduler.expired(this.owner, 1)
+      this.#scheduler.options.expired(this.owner, 1)
       return this.#queueForTrim(sequence, bytes)
     }
     this.#batch.push(entry)
@@ -344,7 +344,7 @@ export class SessionFeed implements Feed, WatchingFeed {
   }
 
   #isExpired(message: Message): boolean {
-    return remainingExpirySeconds(message, this.#scheduler.nowMs()) === 0
+    return remainingExpirySeconds(message, this.#scheduler.options.clock.now()) === 0
   }
 
   #queueForTrim(sequence: number, bytes: number): void {
@@ -463,7 +463,7 @@ export class SessionFeed implements Feed, WatchingFeed {
   #end(): void {
     this.#state = 'closed'
     this.#batch = []
-    if (this.#held !== null) this.#scheduler.undelivered(this.owner, this.#held.length)
+    if (this.#held !== null) this.#scheduler.options.undelivered(this.owner, this.#held.length)
     this.#held = null
     this.#forget(Number.POSITIVE_INFINITY)
     this.#scheduler.closed(this)

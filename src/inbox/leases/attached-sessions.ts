@@ -57,10 +57,6 @@ export class AttachedSessions {
     return owner
   }
 
-  get owed(): number {
-    return this.#pendingDetaches.size
-  }
-
   /** True if this node certainly holds no persistent session: none is attached, and no attach or detach is pending. */
   get none(): boolean {
     return this.#here.size + this.#pendingDetaches.size + this.changing === 0

@@ -1,6 +1,8 @@
 import type { Clock } from '../../base/clock.ts'
+import { coalesce } from '../../base/coalesce.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
+import { FIRST_KEY } from '../../kv/engine/bytes.ts'
 import { type LeaseRequest, type LeaseResponse, NODE_LEASE, NodeLeader, Takeovers } from '../../kv/lease/index.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 import type { WatchedReplica, WatchReplicas } from '../../kv/store/replica-observer.ts'
@@ -51,7 +53,6 @@ interface Replica {
  */
 const STALL_MS = 2_000
 const RETRY_MS = 1_000
-const FIRST_KEY = new Uint8Array(0)
 
 /**
  * Grants leases to the nodes that serve persistent sessions, for the session ranges (`inbox`) that this node leads. A
@@ -65,10 +66,16 @@ export class InboxLeaseGrantor {
   readonly #replicas = new Map<string, Replica>()
   #ranges: InboxRanges | null = null
   #polledMs: number
-  #pollScheduled = false
+  /** Polls the replicas in the next event loop turn. */
+  readonly #pollSoon: () => void
 
   constructor(options: InboxLeaseGrantorOptions) {
     this.#options = options
+    this.#pollSoon = coalesce(options.defer, () => {
+      if (this.#ranges === null) return
+      this.poll()
+      this.onChange()
+    })
     this.#polledMs = options.clock.monotonic()
   }
 
@@ -184,17 +191,6 @@ export class InboxLeaseGrantor {
     const message = `Node fenced after a restart or an expired lease: marking the persistent sessions of ${node} as offline`
     this.#options.log.warn(fields, message)
     this.#pollSoon()
-  }
-
-  #pollSoon(): void {
-    if (this.#pollScheduled) return
-    this.#pollScheduled = true
-    this.#options.defer(() => {
-      this.#pollScheduled = false
-      if (this.#ranges === null) return
-      this.poll()
-      this.onChange()
-    })
   }
 
   /**

@@ -1,13 +1,13 @@
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
-import { within } from '../../kv/engine/bytes.ts'
+import { FIRST_KEY, spanAt, within } from '../../kv/engine/bytes.ts'
 import { type LeaseRequest, type LeaseResponse, NodeHolder } from '../../kv/lease/index.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 import type { InboxRanges } from '../feed/types.ts'
 import { type AttachedSession, AttachedSessions } from './attached-sessions.ts'
 import type { Incarnations, LeasePorts, LeaseWatch } from './contract.ts'
-import { coveringRanges, rangeOf } from './range-cover.ts'
+import { coveringRanges } from './range-cover.ts'
 
 export interface InboxLeaseHolderOptions {
   /** Host id of this node. */
@@ -40,7 +40,6 @@ const LAST_GRANT_MS = 750
  * safety margin reserved for closing connections.
  */
 const SLEPT_MS = 500
-const FIRST_KEY = new Uint8Array(0)
 
 /**
  * Holds this node's node leases: time-limited rights to serve the sessions that an `inbox` range stores. The node needs
@@ -123,8 +122,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   /** Whether this node holds a valid lease for the range that contains the session. */
   holds(key: Uint8Array): boolean {
     if (this.#options.ports.lonely()) return true
-    const range = rangeOf(this.#spans, key)
-    return range !== null && this.#machine.holds(range.id, this.#nowMs())
+    const range = spanAt(this.#spans, key)
+    return range !== undefined && this.#machine.holds(range.id, this.#nowMs())
   }
 
   /**
@@ -201,7 +200,7 @@ export class InboxLeaseHolder implements LeaseWatch {
     this.#updateSuspended()
     this.#learnRanges()
     if (this.#slept() && this.#machine.clockStalled().length > 0) this.#closeLost()
-    for (const { key } of this.#waiting) this.#machine.requestNow(rangeOf(this.#spans, key)?.id ?? '')
+    for (const { key } of this.#waiting) this.#machine.requestNow(spanAt(this.#spans, key)?.id ?? '')
     const { requests, close } = this.#machine.tick(nowMs)
     for (const { range, request } of requests) this.#request(range, request, nowMs)
     if (close.length > 0) this.#closeLost()
@@ -230,7 +229,7 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   #isReady(key: Uint8Array): boolean {
-    const range = rangeOf(this.#spans, key)?.id ?? ''
+    const range = spanAt(this.#spans, key)?.id ?? ''
     return this.#machine.mayAcknowledge && this.#isRangeActive(range, this.#nowMs())
   }
 

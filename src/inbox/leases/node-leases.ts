@@ -1,20 +1,10 @@
 import type { Clock } from '../../base/clock.ts'
-import type { Logger } from '../../base/logging.ts'
 import type { InboxRanges } from '../feed/types.ts'
-import type { Incarnations, LeasePorts } from './contract.ts'
-import { InboxLeaseGrantor } from './lease-grantor.ts'
-import { InboxLeaseHolder } from './lease-holder.ts'
+import { InboxLeaseGrantor, type InboxLeaseGrantorOptions } from './lease-grantor.ts'
+import { InboxLeaseHolder, type InboxLeaseHolderOptions } from './lease-holder.ts'
 
-export interface NodeLeasesOptions {
-  /** The id of this node. */
-  node: string
-  incarnations: Incarnations
-  clock: Clock
-  defer: (callback: () => void) => void
-  log: Logger
-  ports: LeasePorts
-  nodeGone: (node: string, incarnation: number) => Promise<void>
-}
+export type NodeLeasesOptions = Omit<InboxLeaseGrantorOptions, 'fastTakeover'> &
+  Pick<InboxLeaseHolderOptions, 'node' | 'incarnations' | 'ports'>
 
 const TICK_MS = 250
 

@@ -84,7 +84,8 @@ export function encodeCommands(commands: readonly Command[]): Uint8Array {
   return writer.finish()
 }
 
-function messageOf(command: Command): Message | null {
+/** Returns the MQTT message that a command carries, if any. */
+export function messageOf(command: Command): Message | null {
   if (command.type === 'insert') return command.message
   return command.type === 'attach' ? (command.will?.message ?? null) : null
 }
@@ -96,7 +97,7 @@ function writeCommand(writer: BinaryWriter, command: Command, messages: Map<Mess
     case 'trim':
       writeFence(writer, command)
       writer.varint(command.number)
-      writeNumbers(writer, command.ranges)
+      writer.varints(command.ranges)
       writer.varint(command.messages)
       writer.varint(command.bytes)
       writer.varint(command.floor)
@@ -130,9 +131,7 @@ function writeCommand(writer: BinaryWriter, command: Command, messages: Map<Mess
     case 'confirm':
     case 'unsubscribe':
       writeFence(writer, command)
-      writer.varint(command.filters.length)
-      for (const filter of command.filters) writer.text(filter)
-      return
+      return writer.texts(command.filters)
     case 'fired':
       return writer.varint(command.number)
     case 'expire':
@@ -185,7 +184,7 @@ function writeMemberCommand(writer: BinaryWriter, command: MemberCommand): void 
     case 'member-close':
       return
     case 'member-trim':
-      return writeNumbers(writer, command.sequences)
+      return writer.varints(command.sequences)
     case 'member-bind':
       writer.varint(command.sequence)
       writer.varint(command.packetId)
@@ -203,7 +202,7 @@ function writeInsert(writer: BinaryWriter, command: InsertCommand, messages: Map
   writer.u8(flags)
   writer.varint(command.incarnation)
   writer.varint(messages.get(command.message)!)
-  if (subscriptionIds.length > 0) writeNumbers(writer, subscriptionIds)
+  if (subscriptionIds.length > 0) writer.varints(subscriptionIds)
   if (dedup === null) return
   writer.text(dedup.publisher)
   writer.varint(dedup.number)
@@ -248,11 +247,6 @@ function writeSubscription(writer: BinaryWriter, { filter, options, pending }: I
   writer.bytes(encodeSubscription(options, pending))
 }
 
-function writeNumbers(writer: BinaryWriter, numbers: readonly number[]): void {
-  writer.varint(numbers.length)
-  for (const number of numbers) writer.varint(number)
-}
-
 /** Writes an optional number as a varint: 0 for null, otherwise `value + 1`. */
 function writeOptional(writer: BinaryWriter, value: number | null): void {
   writer.varint(value === null ? 0 : value + 1)
@@ -289,7 +283,7 @@ function readCommand(
         key,
         ...readFence(reader),
         number: reader.varint(),
-        ranges: readNumbers(reader),
+        ranges: reader.varints(),
         messages: reader.varint(),
         bytes: reader.varint(),
         floor: reader.varint(),
@@ -310,10 +304,10 @@ function readCommand(
     case 'remove':
       return { type, key, incarnation: readOptional(reader) }
     case 'subscribe':
-      return { type, key, ...readFence(reader), subscriptions: readList(reader, readSubscription) }
+      return { type, key, ...readFence(reader), subscriptions: reader.list(readSubscription) }
     case 'confirm':
     case 'unsubscribe':
-      return { type, key, ...readFence(reader), filters: readList(reader, (each) => each.text()) }
+      return { type, key, ...readFence(reader), filters: reader.list((each) => each.text()) }
     case 'fired':
       return { type, key, number: reader.varint() }
     case 'expire':
@@ -325,7 +319,7 @@ function readCommand(
     }
     case 'configure': {
       const step = { version: reader.varint(), routed: reader.u8() === 1 }
-      return { type, key, ...step, limits: readLimits(reader), subscriptions: readList(reader, readSubscription) }
+      return { type, key, ...step, limits: readLimits(reader), subscriptions: reader.list(readSubscription) }
     }
     case 'index':
     case 'sweep':
@@ -365,7 +359,7 @@ function readMemberCommand(reader: RecordReader, type: MemberCommand['type'], ke
     case 'member-close':
       return { type, key, member, connection }
     case 'member-trim':
-      return { type, key, member, connection, sequences: readNumbers(reader) }
+      return { type, key, member, connection, sequences: reader.varints() }
     case 'member-bind': {
       const sequence = reader.varint()
       return { type, key, member, connection, sequence, packetId: reader.varint(), released: reader.u8() === 1 }
@@ -381,7 +375,7 @@ function readInsert(reader: RecordReader, key: Uint8Array, messages: readonly Me
   const flags = reader.u8()
   const incarnation = reader.varint()
   const message = readMessageAt(reader, messages)
-  const subscriptionIds = (flags & IDENTIFIERS) !== 0 ? readNumbers(reader) : NO_IDS
+  const subscriptionIds = (flags & IDENTIFIERS) !== 0 ? reader.varints() : NO_IDS
   const dedup = (flags & DEDUP) !== 0 ? readDedup(reader, (flags & FLOOR) !== 0) : null
   const qos = (flags & 3) as QoS
   const retain = (flags & RETAIN) !== 0
@@ -429,16 +423,6 @@ function readOptions(reader: RecordReader): SubscriptionOptions {
 function readSubscription(reader: RecordReader): InboxSubscription {
   const filter = reader.text()
   return decodeSubscription(filter, reader.bytes())
-}
-
-function readNumbers(reader: RecordReader): number[] {
-  return readList(reader, (each) => each.varint())
-}
-
-function readList<Item>(reader: RecordReader, read: (reader: RecordReader) => Item): Item[] {
-  const items: Item[] = []
-  for (let left = reader.varint(); left > 0; left--) items.push(read(reader))
-  return items
 }
 
 function readOptional(reader: RecordReader): number | null {

@@ -1,4 +1,5 @@
 import type { Message } from '../../base/message.ts'
+import { messageOf } from './codec.ts'
 import type { Command } from './command.ts'
 
 /** Estimated size in bytes of a command in the Raft log, without its key and message. */
@@ -12,8 +13,7 @@ export function commandBytesOf(): (command: Command) => number {
   let last: Message | null = null
   return (command) => {
     const bytes = OVERHEAD_BYTES + command.key.length
-    const message =
-      command.type === 'insert' ? command.message : command.type === 'attach' ? (command.will?.message ?? null) : null
+    const message = messageOf(command)
     if (message === null || message === last) return bytes
     last = message
     return bytes + message.payload.length + message.properties.length + message.topic.length

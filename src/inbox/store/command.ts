@@ -10,6 +10,7 @@ import type {
   InboxHead,
   InboxLimits,
   InboxSubscription,
+  InboxUsage,
   InsertResult,
   PublishNumber,
   SubscribeOutcome,
@@ -432,17 +433,9 @@ export interface EndedEffect {
 }
 
 /** Changes to a tenant's usage in this range, with the numbers of queued messages, dropped messages and wills. */
-export interface CountEffect {
+export interface CountEffect extends InboxUsage {
   type: 'count'
   tenant: TenantId
-  sessions: number
-  attached: number
-  messages: number
-  bytes: number
-  /** Change in the total number of subscriptions of the tenant's sessions. */
-  subscriptions: number
-  /** Change in the number of shared subscription memberships. A session counts once for each group that it is in. */
-  members: number
   inserts: number
   drops: number
   wills: number

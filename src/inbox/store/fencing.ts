@@ -11,8 +11,10 @@
  * After a split, the new right range has no node records. It recreates them while it builds its timer index. A merge
  * lifts a fence that only the right range had, because the node may still hold sessions in the left range.
  */
+
 import { BinaryWriter } from '../../base/binary.ts'
 import type { Write } from '../../kv/engine/engine.ts'
+import { rowsOf } from '../../kv/engine/scan.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import type { NodeCommand, Response } from './command.ts'
 import { open as openRecord } from './records.ts'
@@ -159,13 +161,7 @@ function joined(left: NodeRecord, right: NodeRecord): NodeRecord {
 export function readNodes(reader: Reader, rangeStart: Uint8Array | undefined): { node: string; record: NodeRecord }[] {
   const prefix = nodesStart(rangeStart)
   const cursor = reader.cursor({ start: prefix, end: after(prefix) })
-  const nodes: { node: string; record: NodeRecord }[] = []
-  try {
-    while (cursor.next()) nodes.push({ node: textOf(cursor.key, prefix), record: decodeNode(cursor.value) })
-  } finally {
-    cursor.close()
-  }
-  return nodes
+  return Array.from(rowsOf(cursor), ({ key, value }) => ({ node: textOf(key, prefix), record: decodeNode(value) }))
 }
 
 function beginSweep(txn: InboxTxn, record: NodeRecord, incarnation: number): void {

@@ -27,7 +27,7 @@ export function assign(txn: InboxTxn, inbox: InboxState, queue: QueueState): voi
   if (group === null || online.length === 0) return
   const opened = { inbox, queue, group }
   inbox.group.set(group)
-  if (isOrdered(opened)) place(txn, opened, online)
+  if (isOrderedGroup(opened.inbox.key)) place(txn, opened, online)
   else assignAny(txn, opened, online)
 }
 
@@ -38,7 +38,7 @@ export function assign(txn: InboxTxn, inbox: InboxState, queue: QueueState): voi
 export function assignAll(txn: InboxTxn, opened: GroupContext): void {
   const online = onlineMembers(opened.group)
   if (online.length === 0) return
-  if (!isOrdered(opened)) return assignAny(txn, opened, online)
+  if (!isOrderedGroup(opened.inbox.key)) return assignAny(txn, opened, online)
   assignBacklogs(txn, opened, online)
   place(txn, opened, online)
 }
@@ -82,16 +82,12 @@ function choose(opened: GroupContext, online: readonly GroupMember[]): GroupMemb
   return null
 }
 
-function isOrdered({ inbox }: GroupContext): boolean {
-  return isOrderedGroup(inbox.key)
-}
-
 /**
  * Takes back the messages assigned to a member of a shared subscription, so that other members can get them. QoS 2
  * messages whose delivery has begun stay with the member.
  */
 export function returnEntries(txn: InboxTxn, opened: GroupContext, member: GroupMember): void {
-  const ordered = isOrdered(opened)
+  const ordered = isOrderedGroup(opened.inbox.key)
   for (const { key, sequence, packetId } of assignedTo(txn, opened, member)) {
     if (packetId > 0) continue
     txn.delete(key)

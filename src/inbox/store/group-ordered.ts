@@ -183,9 +183,7 @@ function returnFromBacklog(
   key: Uint8Array,
   publisher: string,
 ): void {
-  txn.delete(key)
-  opened.group.returned--
-  member.waiting--
+  removeFromBacklog(txn, opened, member, key)
   putReturned(txn, opened, sequenceOf(key), publisher)
 }
 

@@ -2,8 +2,10 @@
  * Queries of one range (shard) of the session store: session state, pages of queued messages, and listings. Each
  * response is limited in size and says where to continue.
  */
+
 import { compareBytes, earlierEnd, laterStart, within } from '../../kv/engine/bytes.ts'
 import type { Scan } from '../../kv/engine/engine.ts'
+import { readFirst, rowsOf } from '../../kv/engine/scan.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { InboxHead, InboxSubscription } from '../contract.ts'
 import type { InboxQueryResult, InboxRef, Location, Query } from './command.ts'
@@ -104,11 +106,7 @@ function readBacklog(key: Uint8Array, reader: Reader, nowMs: number): InboxQuery
 function readOldestTimestamp(key: Uint8Array, { incarnation, head }: QueueState, reader: Reader): number | null {
   const prefix = partStart(key, incarnation, PART_ENTRY)
   const cursor = reader.cursor({ start: sequenceKey(prefix, head), end: after(prefix) })
-  try {
-    return cursor.next() ? (decodeEntry(0, 0, false, cursor.value).message?.timestamp ?? null) : null
-  } finally {
-    cursor.close()
-  }
+  return readFirst(cursor, ({ value }) => decodeEntry(0, 0, false, value).message?.timestamp ?? null)
 }
 
 function locate({ key, incarnation }: InboxRef, reader: Reader): Location {
@@ -207,14 +205,8 @@ function readFilters(key: Uint8Array, reader: Reader): InboxSubscription[] {
   const session = readSession(reader, key)
   if (session === null || session.filters === 0) return []
   const prefix = partStart(key, session.incarnation, PART_FILTER)
-  const subscriptions: InboxSubscription[] = []
   const cursor = reader.cursor({ start: prefix, end: after(prefix) })
-  try {
-    while (cursor.next()) subscriptions.push(decodeSubscription(textOf(cursor.key, prefix), cursor.value))
-  } finally {
-    cursor.close()
-  }
-  return subscriptions
+  return Array.from(rowsOf(cursor), (row) => decodeSubscription(textOf(row.key, prefix), row.value))
 }
 
 export function readSession(reader: Reader, start: Uint8Array): Session | null {

@@ -51,8 +51,7 @@ export function encodeEntry(message: Message, delivery: Delivery): Buffer {
 function encodeWithIds(message: Message, flags: number, ids: readonly number[]): Buffer {
   const writer = new BinaryWriter(64)
   writer.u8(flags)
-  writer.varint(ids.length)
-  for (const id of ids) writer.varint(id)
+  writer.varints(ids)
   const head = writer.finish()
   const value = Buffer.allocUnsafe(head.length + messageBytes(message))
   value.set(head)

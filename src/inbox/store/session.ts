@@ -233,9 +233,7 @@ export function remove(txn: InboxTxn, command: Extract<Command, { type: 'remove'
   const session = inbox.session.get()
   if (session === null || inbox.isConnector) return 'none'
   if (command.incarnation !== null && command.incarnation !== session.incarnation) return 'none'
-  const { incarnation, expirySeconds } = session
-  settleWill(txn, inbox, incarnation, { moment: 'removed', expirySeconds, cleanStart: false })
-  endSession(txn, inbox, session, 'removed', subscriptionsOf(txn, inbox, session))
+  endWithWill(txn, inbox, session, 'removed')
   return 'done'
 }
 
@@ -245,9 +243,7 @@ export function expire(txn: InboxTxn, command: Extract<Command, { type: 'expire'
   const session = inbox.session.get()
   if (session === null || inbox.isConnector || session.incarnation !== command.incarnation) return 'none'
   if (session.attached || session.detachedAtMs > command.sinceMs) return 'none'
-  const { incarnation, expirySeconds } = session
-  settleWill(txn, inbox, incarnation, { moment: 'ended', expirySeconds, cleanStart: false })
-  endSession(txn, inbox, session, 'expired', subscriptionsOf(txn, inbox, session))
+  endWithWill(txn, inbox, session, 'expired')
   return 'done'
 }
 
@@ -267,11 +263,16 @@ export function due(txn: InboxTxn, command: DueCommand): Response {
     const { incarnation, expirySeconds } = session
     settleWill(txn, inbox, incarnation, { moment: 'delay-over', expirySeconds, cleanStart: false })
   } else if (session !== null && sessionEndMs(session) === command.dueMs) {
-    const { incarnation, expirySeconds } = session
-    settleWill(txn, inbox, incarnation, { moment: 'ended', expirySeconds, cleanStart: false })
-    endSession(txn, inbox, session, 'expired', subscriptionsOf(txn, inbox, session))
+    endWithWill(txn, inbox, session, 'expired')
   }
   return 'done'
+}
+
+/** Settles the will message of a session that has expired or is being removed, then ends the session. */
+function endWithWill(txn: InboxTxn, inbox: InboxState, session: Session, reason: 'expired' | 'removed'): void {
+  const moment = reason === 'expired' ? 'ended' : reason
+  settleWill(txn, inbox, session.incarnation, { moment, expirySeconds: session.expirySeconds, cleanStart: false })
+  endSession(txn, inbox, session, reason, subscriptionsOf(txn, inbox, session))
 }
 
 /** Deletes all of a session's data. The caller must already have dealt with the session's will message. */

@@ -9,9 +9,11 @@
  * Each due time is also stored in the record that it belongs to. A timer that does not match its record is stale and
  * has no effect.
  */
+
 import { asBuffer } from '../../base/binary.ts'
 import { compareBytes, laterStart, within } from '../../kv/engine/bytes.ts'
 import type { Bounds, Write } from '../../kv/engine/engine.ts'
+import { readFirst, rowsOf } from '../../kv/engine/scan.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import type { Command } from './command.ts'
 import { mergeNodes, recordHolder } from './fencing.ts'
@@ -141,15 +143,11 @@ export function dueCommands(reader: Reader, nowMs: number, limit: number, bounda
   if (index.head === null) return commands
   if (index.head.sweeping) commands.push({ type: 'sweep', key: index.rangeStart })
   const prefix = timersStart(index.rangeStart)
-  const cursor = reader.cursor(timerBounds(prefix))
-  try {
-    while (commands.length < limit && cursor.next()) {
-      const { dueMs, kind, number, start } = readTimer(Buffer.from(cursor.key), prefix)
-      if (dueMs > nowMs) break
-      commands.push({ type: 'due', key: start, kind, dueMs, number })
-    }
-  } finally {
-    cursor.close()
+  for (const { key } of rowsOf(reader.cursor(timerBounds(prefix)))) {
+    if (commands.length >= limit) break
+    const { dueMs, kind, number, start } = readTimer(Buffer.from(key), prefix)
+    if (dueMs > nowMs) break
+    commands.push({ type: 'due', key: start, kind, dueMs, number })
   }
   return commands
 }
@@ -159,12 +157,7 @@ export function nextDue(reader: Reader, boundary: Bounds): number | null {
   if (index === null) return null
   if (index.head === null || index.head.covered !== null || index.head.sweeping) return 0
   const prefix = timersStart(index.rangeStart)
-  const cursor = reader.cursor(timerBounds(prefix))
-  try {
-    return cursor.next() ? readTimer(cursor.key, prefix).dueMs : null
-  } finally {
-    cursor.close()
-  }
+  return readFirst(reader.cursor(timerBounds(prefix)), ({ key }) => readTimer(key, prefix).dueMs)
 }
 
 /**
@@ -176,12 +169,7 @@ function findIndex(reader: Reader, { start }: Bounds): { rangeStart: Uint8Array;
   // cursor costs 0.1 ms.
   const known = reader.get(timerHeadKey(start))
   if (known !== undefined) return { rangeStart: start ?? NO_KEY, head: decodeHead(known) }
-  const cursor = reader.cursor()
-  try {
-    return cursor.next() ? { rangeStart: start ?? NO_KEY, head: null } : null
-  } finally {
-    cursor.close()
-  }
+  return readFirst(reader.cursor(), () => ({ rangeStart: start ?? NO_KEY, head: null }))
 }
 
 function timerBounds(prefix: Uint8Array): Bounds {

@@ -73,7 +73,9 @@ function writeCommand(writer: BinaryWriter, command: RetainCommand): void {
       return writeLimit(writer, command.bytesMax)
     case 'clear':
       writer.bytes(command.key)
-      return writer.bytes(float(command.timestamp))
+      // The timestamp is a length-prefixed float64, which preserves any clock value exactly.
+      writer.varint(8)
+      return writer.f64(command.timestamp)
     case 'purge':
       writer.bytes(command.from)
       return writer.varint(command.olderThanSeconds)
@@ -85,16 +87,6 @@ function writeCommand(writer: BinaryWriter, command: RetainCommand): void {
     default:
       return unreachable(command)
   }
-}
-
-/**
- * Encodes a timestamp as a big-endian float64, the format of stored retained messages, so that any clock value is
- * preserved exactly.
- */
-function float(value: number): Uint8Array {
-  const bytes = Buffer.allocUnsafe(8)
-  bytes.writeDoubleBE(value)
-  return bytes
 }
 
 function readFloat(bytes: Uint8Array): number {
@@ -115,8 +107,7 @@ export function decodeCommands(entry: Uint8Array): RetainCommand[] {
   const reader = createEntryReader(entry)
   const version = reader.u8()
   if (version !== BATCH_VERSION) throw damaged(`a command batch has the unsupported format version ${version}`)
-  const commands: RetainCommand[] = []
-  for (let left = reader.varint(); left > 0; left--) commands.push(readCommand(reader))
+  const commands = reader.list(readCommand)
   reader.end()
   return commands
 }

@@ -3,8 +3,9 @@ import { asBuffer } from '../../base/binary.ts'
 import { lastTimestamp } from '../../base/hlc.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
-import { compareBytes, earlierEnd, laterStart } from '../../kv/engine/bytes.ts'
+import { compareBytes, earlierEnd, keyAfter, laterStart } from '../../kv/engine/bytes.ts'
 import type { Bounds, Write } from '../../kv/engine/engine.ts'
+import { readFirst } from '../../kv/engine/scan.ts'
 import type { Coprocessor, MutateContext, Mutation, QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import { PendingWritesReader } from '../../kv/range/pending-writes-reader.ts'
 import {
@@ -24,7 +25,6 @@ import {
   afterUsageIndex,
   cutNear,
   isLive,
-  keyAfter,
   readSlot,
   readSlotMessage,
   readTimeKey,
@@ -353,7 +353,5 @@ function nextDueMs(reader: Reader, boundary: Bounds): number | null {
   const indexStart = usageIndexStart(boundary)
   if (indexStart === null) return null
   const cursor = reader.cursor({ start: timeKey(indexStart, 0), end: timeKey(indexStart, Number.MAX_SAFE_INTEGER) })
-  const next = cursor.next() ? readTimeKey(indexStart, cursor.key).deadlineMs : null
-  cursor.close()
-  return next
+  return readFirst(cursor, ({ key }) => readTimeKey(indexStart, key).deadlineMs)
 }

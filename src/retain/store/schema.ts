@@ -97,11 +97,6 @@ export function afterSubtree(prefix: Uint8Array): Buffer {
   return next
 }
 
-/** The smallest key after `key`. */
-export function keyAfter(key: Uint8Array): Buffer {
-  return Buffer.concat([key, Buffer.of(0)])
-}
-
 // Encoding of the record stored for each topic (a slot), which holds a retained message or a tombstone.
 
 export interface Slot {

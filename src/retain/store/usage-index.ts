@@ -1,7 +1,9 @@
 import { compareBytes, earlierEnd } from '../../kv/engine/bytes.ts'
 import type { Bounds, Write } from '../../kv/engine/engine.ts'
+import { readFirst, rowsOf } from '../../kv/engine/scan.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import { createEntryReader, createEntryWriter } from '../../kv/range/wire.ts'
+import type { RetainStats } from '../contract.ts'
 import {
   afterUsageIndex,
   damaged,
@@ -15,10 +17,7 @@ import {
 } from './schema.ts'
 
 /** A count of retained messages and their total size. */
-export interface Usage {
-  topics: number
-  bytes: number
-}
+export type Usage = RetainStats
 
 /** A range's retained message counts and sizes after a log entry was applied, emitted for metrics. */
 export interface UsageUpdate {
@@ -294,22 +293,15 @@ export function readAllUsage(reader: Reader, boundary: Bounds): UsageUpdate | nu
   if (head === null) return null
   const prefix = usageKey(usageIndexStart(boundary)!, new Uint8Array(0))
   const tenants: UsageUpdate['tenants'][number][] = []
-  const cursor = reader.cursor({ start: prefix })
-  try {
-    for (let found = cursor.seek(prefix); found && startsWith(cursor.key, prefix); found = cursor.next()) {
-      tenants.push({ tenant: Uint8Array.from(cursor.key.subarray(prefix.length)), ...decodeUsage(cursor.value) })
-    }
-  } finally {
-    cursor.close()
+  for (const { key, value } of rowsOf(reader.cursor({ start: prefix }))) {
+    if (!startsWith(key, prefix)) break
+    tenants.push({ tenant: Uint8Array.from(key.subarray(prefix.length)), ...decodeUsage(value) })
   }
   return { total: head.total, tenants, wasReset: true }
 }
 
 function isEmpty(reader: Reader): boolean {
-  const cursor = reader.cursor()
-  const found = cursor.next()
-  cursor.close()
-  return !found
+  return readFirst(reader.cursor(), () => true) === null
 }
 
 function startsWith(key: Uint8Array, prefix: Uint8Array): boolean {

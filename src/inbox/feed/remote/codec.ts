@@ -120,8 +120,7 @@ function writePass(writer: BinaryWriter, request: ForwardedQos0): void {
   writer.varint(incarnation)
   writer.u8(hops)
   writer.u8(retain ? 1 : 0)
-  writer.varint(subscriptionIds.length)
-  for (const id of subscriptionIds) writer.varint(id)
+  writer.varints(subscriptionIds)
   writer.message(message)
   if (position === undefined) return
   writer.text(position.inbox)
@@ -145,17 +144,11 @@ function readRequest(reading: RecordReader): WatchRequest {
   const incarnation = reading.varint()
   const hops = reading.u8()
   const retain = reading.u8() === 1
-  const subscriptionIds = readIds(reading)
+  const subscriptionIds = reading.varints()
   const message = copyMessage(reading.message())
   const request: ForwardedQos0 = { type: 'pass', name, incarnation, hops, message, retain, subscriptionIds }
   if (type === 'pass-after') request.position = { inbox: reading.text(), after: reading.varint() }
   return request
-}
-
-function readIds(reading: RecordReader): number[] {
-  const ids: number[] = []
-  for (let left = reading.varint(); left > 0; left--) ids.push(reading.varint())
-  return ids
 }
 
 /** Encodes one chunk of the stream of session queue updates that a range leader sends to another node. */

@@ -1,4 +1,5 @@
 import type { Clock } from '../../../base/clock.ts'
+import { coalesce } from '../../../base/coalesce.ts'
 import type { NodeId } from '../../../base/ids.ts'
 import type { Peers, StreamCall } from '../../../rpc/index.ts'
 import type { InboxRanges, RunningFeed } from '../types.ts'
@@ -88,7 +89,12 @@ export class FeedWatchClient {
   readonly #named = new Map<string, Watch>()
   readonly #unwatch: () => void
   #number = 0
-  #planned = false
+  readonly #sendSoon = coalesce(
+    (callback) => this.#options.peers.beforeFrames(callback),
+    () => {
+      for (const each of this.#sources.values()) if (each.requests.length > 0) this.#send(each)
+    },
+  )
   #stopped = false
 
   constructor(options: FeedWatchClientOptions) {
@@ -233,12 +239,7 @@ export class FeedWatchClient {
   #write(source: Source, request: WatchRequest): void {
     source.requests.write(source.number, request)
     if (source.requests.length >= BATCH_BYTES) this.#send(source)
-    if (this.#planned) return
-    this.#planned = true
-    this.#options.peers.beforeFrames(() => {
-      this.#planned = false
-      for (const each of this.#sources.values()) if (each.requests.length > 0) this.#send(each)
-    })
+    this.#sendSoon()
   }
 
   #send(source: Source): void {

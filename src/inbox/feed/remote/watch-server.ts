@@ -1,4 +1,5 @@
 import type { Clock } from '../../../base/clock.ts'
+import { coalesce } from '../../../base/coalesce.ts'
 import type { NodeId } from '../../../base/ids.ts'
 import { within } from '../../../kv/engine/bytes.ts'
 import type { RangeDescriptor } from '../../../kv/range/coprocessor.ts'
@@ -242,13 +243,12 @@ class Stream {
   readonly number: number
   readonly sink: StreamSink<Uint8Array>
   readonly watches = new Set<Watch>()
-  readonly #peers: Peers
   readonly #writer: FeedUpdateWriter
   /** For each session queue, the newest entry that was withheld from the other node for lack of flow control credit. */
   readonly #tails = new Map<string, { sequence: number; incarnation: number }>()
   readonly #missed = new Set<Watch>()
   #stalled = false
-  #planned = false
+  readonly #flushSoon: () => void
   #ended = false
   #hasSent = false
 
@@ -256,7 +256,10 @@ class Stream {
     this.number = number
     this.sink = sink
     this.#writer = new FeedUpdateWriter(format)
-    this.#peers = peers
+    this.#flushSoon = coalesce(
+      (callback) => peers.beforeFrames(callback),
+      () => this.#flush(),
+    )
   }
 
   writeControl(type: 'watching' | 'lost', name: string, connection: string): void {
@@ -334,12 +337,7 @@ class Stream {
   #wrote(): void {
     if (this.#writer.length > HELD_BYTES_MAX) this.end()
     if (this.#writer.length >= CHUNK_BYTES) this.#flush()
-    if (this.#planned || this.#stalled) return
-    this.#planned = true
-    this.#peers.beforeFrames(() => {
-      this.#planned = false
-      this.#flush()
-    })
+    if (!this.#stalled) this.#flushSoon()
   }
 
   #flush(): void {
