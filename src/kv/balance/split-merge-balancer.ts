@@ -8,7 +8,7 @@ import { membershipStep, responsibleBalancer, type Step } from './replica-balanc
 export function preSplitStep(view: ClusterView, range: RangeView): Step | null {
   if (!view.ready(range) || !view.hasTargetReplicas(range)) return null
   const key = view.service(range).preSplit.find((candidate) => isInside(range, candidate))
-  if (key === undefined || !reserveRange(view, range)) return null
+  if (key === undefined || !view.takeRange(range.descriptor.service)) return null
   return { action: { type: 'split', key }, reason: `splitting at key ${formatKey(key)}, as the preSplit rule requires` }
 }
 
@@ -76,7 +76,8 @@ function canShare(view: ClusterView, { descriptor }: RangeView): boolean {
 }
 
 function maySplit(view: ClusterView, range: RangeView, key: Uint8Array | null, coolDownMs?: number): key is Uint8Array {
-  return key !== null && view.isStable(range, coolDownMs) && isInside(range, key) && reserveRange(view, range)
+  const { service } = range.descriptor
+  return key !== null && view.isStable(range, coolDownMs) && isInside(range, key) && view.takeRange(service)
 }
 
 /** True if the key is strictly inside the range, so that neither side of a split is empty. */
@@ -84,10 +85,6 @@ function isInside(range: RangeView, key: Uint8Array): boolean {
   const { start, end } = range.descriptor
   if (key.length === 0 || (start !== undefined && compareBytes(key, start) <= 0)) return false
   return end === undefined || compareBytes(key, end) < 0
-}
-
-function reserveRange(view: ClusterView, range: RangeView): boolean {
-  return view.takeRange(range.descriptor.service)
 }
 
 function membersOf(range: RangeView): string {
