@@ -21,8 +21,8 @@ export interface BackupExportParts {
   metaRanges: Pick<MetaRanges, 'query'>
   clock: Clock
   records: Pick<RecordStore, 'sync' | 'scan'>
-  inbox: InboxExporter
-  retain: RetainExporter
+  inbox: Pick<InboxExporter, 'page'>
+  retain: Pick<RetainExporter, 'page'>
 }
 
 export interface BackupScope {

@@ -44,6 +44,9 @@ const FILE_ERRORS: Readonly<Record<string, string>> = {
   EISDIR: 'it is a directory',
   ENOTDIR: 'a part of the path is not a directory',
   ELOOP: 'too many levels of symbolic links',
+  ENOSPC: 'the disk is full',
+  EROFS: 'the file system is read-only',
+  EPIPE: 'the reader has closed the pipe',
   ENAMETOOLONG: 'the name is too long',
 }
 

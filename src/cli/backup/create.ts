@@ -61,8 +61,10 @@ export async function createBackup(file: string, flags: BackupFlags): Promise<nu
     await (file === '-' ? writeToStdout(chunks) : writeBackupFile(file, chunks))
   } catch (error) {
     if (stopped.signal.aborted) throw new CommandError(EXIT.failed, 'Interrupted: no backup was written')
-    if ((error as NodeJS.ErrnoException).syscall === undefined) throw error
-    throw new CommandError(EXIT.failed, `Cannot write "${file}": ${describeFileError(error)}`)
+    const { syscall, code } = error as NodeJS.ErrnoException
+    if (syscall === undefined) throw error
+    const reason = code === 'ENOENT' ? 'its directory does not exist' : describeFileError(error)
+    throw new CommandError(EXIT.failed, `Cannot write "${file}": ${reason}`)
   } finally {
     for (const signal of STOP_SIGNALS) process.off(signal, stop)
     stop()

@@ -1,0 +1,87 @@
+/** Paging through settings and rows. The sessions and retained messages are covered by cluster.test.ts. */
+import { expect, test } from 'vitest'
+import { BackupExport } from '../../../src/admin/backup/export.ts'
+import { type BackupRecord, decodeRecords } from '../../../src/admin/backup/format/index.ts'
+import type { NodeId, TenantId } from '../../../src/base/ids.ts'
+import { BACKUP_GATE } from '../../../src/inbox/index.ts'
+import { MetaState } from '../../../src/kv/meta/state.ts'
+import { TestClock } from '../../inbox/harness.ts'
+import { MemoryRecords } from '../../support/memory-records.ts'
+
+function createCluster(id = 'one') {
+  const state = new MetaState()
+  state.cluster = { id, name: id, founder: 'n1' as NodeId, foundedMs: 0 }
+  state.gates.add(BACKUP_GATE)
+  const leader = { revision: 0 }
+  const clock = new TestClock()
+  const records = new MemoryRecords()
+  const pages = new BackupExport({
+    meta: { state },
+    metaRanges: { query: async () => ({ type: 'same', revision: leader.revision }) },
+    records,
+    clock,
+    inbox: { page: async () => ({ inboxes: [], next: null }) },
+    retain: { page: async () => ({ messages: [], next: null }) },
+  })
+  const set = (section: string, name: string) => {
+    state.apply({ type: 'setting', setting: { section, name, value: Buffer.alloc(60_000), version: 1 } })
+  }
+  return { state, leader, clock, records, pages, set }
+}
+
+const WHOLE = { tenant: null, withSecrets: true }
+const TENANTS = Array.from({ length: 40 }, (_, at) => `t${10 + at}`)
+
+async function readAll(pages: BackupExport, tenant: string | null): Promise<BackupRecord[]> {
+  const records: BackupRecord[] = []
+  let next: string | null = null
+  do {
+    const page = await pages.page({ ...WHOLE, tenant: tenant as TenantId | null }, next)
+    records.push(...decodeRecords(page.block))
+    next = page.next
+  } while (next !== null)
+  return records
+}
+
+const namesOf = (records: readonly BackupRecord[]) => records.map((record) => 'name' in record && record.name)
+
+test('settings and rows that span pages are exported once, without internal settings and the audit log', async () => {
+  const { pages, records, set } = createCluster()
+  for (const tenant of TENANTS.toReversed()) set('tenants', tenant)
+  set('connectors-deleted', 'tombstone')
+  const value = Buffer.from('{}')
+  const users = Array.from({ length: 2_100 }, (_, at) => `user-${1_000 + at}`)
+  for (let at = 0; at < users.length; at += 100) {
+    await records.write(users.slice(at, at + 100).map((name) => ({ table: 'users', tenant: 't10', name, value })))
+  }
+  await records.write([
+    { table: 'roles', tenant: 't11', name: 'role', value },
+    { table: 'tokens', tenant: '', name: 'token', value },
+    { table: 'bans', tenant: 't10', name: 'ban', value },
+    { table: 'audit', tenant: 't10', name: 'entry', value },
+  ])
+  expect(namesOf(await readAll(pages, null))).toEqual([...TENANTS, 'role', ...users, 'token', 'ban'])
+  expect(namesOf(await readAll(pages, 't10'))).toEqual(['t10', ...users, 'ban'])
+})
+
+test('a backup is refused while its gate is closed', async () => {
+  const { pages, state } = createCluster()
+  state.gates.clear()
+  await expect(pages.page(WHOLE, null)).rejects.toThrow('the feature gate "backup" is closed')
+})
+
+test('a backup cannot be continued in another cluster', async () => {
+  const { pages, set } = createCluster()
+  for (const tenant of TENANTS) set('tenants', tenant)
+  const { next } = await pages.page(WHOLE, null)
+  await expect(createCluster('two').pages.page(WHOLE, next)).rejects.toThrow('begun in another cluster')
+})
+
+test('a node with outdated metadata serves no page', async () => {
+  const { pages, leader, clock } = createCluster()
+  leader.revision = 1
+  const page = pages.page(WHOLE, null)
+  await new Promise(setImmediate)
+  clock.advance(2_000)
+  await expect(page).rejects.toMatchObject({ code: 'UNAVAILABLE' })
+})
