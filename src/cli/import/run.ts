@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto'
-import { existsSync, mkdirSync, realpathSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, realpathSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { hostname } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
 import { Document, visit } from 'yaml'
@@ -38,6 +38,8 @@ const NOTES_FILE = 'import-notes.txt'
 export async function runImport(origin: Origin, file: string, flags: ImportFlags): Promise<number> {
   const { out } = flags
   if (out === '') throw new CommandError(EXIT.usage, '--out needs the path of a directory')
+  if (existsSync(out) && !statSync(out).isDirectory())
+    throw new CommandError(EXIT.usage, `--out: "${out}" is not a directory`)
   // mosquitto resolves relative paths against its working directory, and BifroMQ against that of its configuration.
   const disk = sourceFiles(flags.root, origin === 'mosquitto' ? ['.', dirname(file)] : [dirname(file)])
   const inputs = new Set<string>()

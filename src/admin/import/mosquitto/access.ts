@@ -57,7 +57,7 @@ export function convertAccess(
       conversion.note('permissive', subject, 'a retained message is still delivered after its publisher loses access')
     }
   }
-  if (chosen.dynamicSecurity) useDynamicSecurity(chosen, listeners, conversion)
+  if (chosen.dynamicSecurity) useDynamicSecurity(chosen, conversion)
   else if (!isOpen(chosen) || chosen.plugin) useFiles(chosen, strictest, conversion)
   else {
     conversion.set('plugins.auth', 'none')
@@ -98,7 +98,7 @@ function compare(chosen: Policy, own: Policy, certificateLogin: boolean): 'same'
   return fewerLogins && fewerRights && sameUsers ? 'stricter' : 'other'
 }
 
-function useDynamicSecurity(policy: Policy, listeners: readonly Listener[], conversion: Conversion): void {
+function useDynamicSecurity(policy: Policy, conversion: Conversion): void {
   const directive = policy.dynamicSecurity!
   const file = pathOf(directive, conversion)
   conversion.set('plugins.auth', 'builtin')
@@ -110,9 +110,6 @@ function useDynamicSecurity(policy: Policy, listeners: readonly Listener[], conv
     conversion.note('unconverted', policy.passwords, 'dynamic security is used; add these with `flockmq users import`')
   }
   if (policy.acl) conversion.note('permissive', policy.acl, 'only the roles of dynamic security apply, not this file')
-  for (const { subject } of listeners.filter(({ certificateLogin }) => certificateLogin)) {
-    conversion.note('permissive', subject, 'clients with a certificate have full access until data.backup is restored')
-  }
 }
 
 function useFiles({ anonymous, passwords, acl, plugin }: Policy, listener: Listener, conversion: Conversion): void {

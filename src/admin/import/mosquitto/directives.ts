@@ -66,7 +66,10 @@ function* parseLines(file: string, text: string): Iterable<Directive> {
     const where = `${file}:${index + 1}`
     const name = line.split(/\s/, 1)[0]!
     if (!/^[a-z][\w.-]*$/.test(name)) {
-      throw invalidSource({ where, name: 'not a mosquitto directive' }, 'expected a name, a space and a value')
+      throw invalidSource(
+        { where, name: 'not a mosquitto directive' },
+        'expected a name, a space and a value, as in mosquitto.conf',
+      )
     }
     const directive = { where, name: ALIASES.get(name) ?? name, value: line.slice(name.length).trim(), handled: false }
     if (line.includes('\uFFFD')) throw invalidSource(directive, 'the text is not valid UTF-8; save the file as UTF-8')

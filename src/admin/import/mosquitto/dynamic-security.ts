@@ -178,7 +178,7 @@ class RoleConverter {
     }
     this.#defaults = defaults
     if (!allows('unsubscribe')) conversion.note('permissive', access, 'clients may always unsubscribe')
-    // Without this role, a certificate whose user is not in the file would have full access.
+    // Without this role, a user that is later added without roles would have full access.
     conversion.roles.push({ tenant: DEFAULT_TENANT, name: DEFAULT_ROLE, rules: [] })
     for (const [name, role] of root.index('roles', 'rolename')) {
       const grants = readGrants(role, { where: root.where, name: `role ${name}` }, conversion)

@@ -11,7 +11,6 @@ const LEFTOVERS: readonly Leftover[] = [
   [/^(bridge_)?ciphers/, 'permissive', "Node.js's default cipher suites are used"],
   [/^bridge_tls_version$/, 'permissive', 'the bridge accepts TLS 1.2 and 1.3'],
   [/^bridge_require_ocsp$/, 'permissive', 'the bridge does not check OCSP', true],
-  [/^(memory_limit|max_inflight_bytes|global_max_clients)$/, 'permissive', "FlockMQ's own mqtt.limits apply instead"],
   [/^upgrade_outgoing_qos$/, 'unconverted', 'a message is never delivered above its own QoS', true],
   [/^round_robin$/, 'unconverted', 'each connection attempt starts with the first address', true],
   [
@@ -23,6 +22,7 @@ const LEFTOVERS: readonly Leftover[] = [
   [/^disable_client_cert_date_checks$/, 'unconverted', 'expired certificates are refused', true],
   [/^allow_duplicate_messages$/, 'unconverted', 'delivery to overlapping subscriptions is not configurable'],
   [/^(listener_)?auto_id_prefix$/, 'unconverted', 'assigned client ids have a fixed form'],
+  [/^use_identity_as_username$/, 'unconverted', 'it has no effect without a TLS listener', true],
   [/^psk_file$/, 'unconverted', 'FlockMQ has no TLS-PSK'],
   [/^http_dir$/, 'unconverted', 'listeners serve no files'],
   [/^(plugin_(opt_|load)|auth_opt_|auth_plugin_deny)/, 'unconverted', 'FlockMQ cannot load mosquitto plugins'],

@@ -33,7 +33,12 @@ export function convertLimits(global: Section, conversion: Conversion): void {
   const keepAlive = global.take('max_keepalive')
   if (keepAlive && integerOf(keepAlive, [0, 65_535]) > 0) {
     conversion.set(`${TENANT}.keepAliveSecondsMax`, integerOf(keepAlive))
-    conversion.note('permissive', keepAlive, 'MQTT 3.x clients with a longer keep-alive are accepted')
+    const text = 'MQTT 3.x clients with a longer or disabled keep-alive are accepted'
+    conversion.note('permissive', keepAlive, text)
+  }
+  for (const name of ['memory_limit', 'max_inflight_bytes', 'global_max_clients']) {
+    const limit = global.take(name)
+    if (limit && integerOf(limit) > 0) conversion.note('permissive', limit, "FlockMQ's own mqtt.limits apply instead")
   }
   const sys = global.take('sys_interval')
   if (sys === undefined || integerOf(sys) > 0) conversion.set('mqtt.sys.enabled', true)
