@@ -199,7 +199,14 @@ function convertPlugins(settings: Settings, conversion: Conversion): void {
 
 function convertCluster(settings: Settings, conversion: Conversion): void {
   const name = settings.text('clusterConfig.env')
-  if (name !== undefined) conversion.set('cluster.name', name.replaceAll(/[^!-~]/g, '-').slice(0, 64))
+  if (name !== undefined && /^[!-~]{1,64}$/.test(name)) conversion.set('cluster.name', name)
+  else if (name !== undefined) {
+    conversion.note(
+      'unconverted',
+      settings.subject('clusterConfig.env'),
+      'cluster.name takes up to 64 ASCII characters without spaces',
+    )
+  }
   const host = settings.text('clusterConfig.host')
   const port = settings.integer('clusterConfig.port', 65_535) || undefined
   const seeds = (settings.text('clusterConfig.seedEndpoints') ?? '').split(/[\s,]+/).filter((seed) => seed !== '')

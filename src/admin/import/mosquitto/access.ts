@@ -158,5 +158,6 @@ function readPasswords(directive: Directive, conversion: Conversion): Map<string
     else if (parseStoredPassword(hash) === null) skip('the password is not a supported hash; run `mosquitto_passwd -U`')
     else users.set(name, hash)
   }
+  if (users.size === 0) conversion.note('changed', directive, 'the file has no usable user')
   return users
 }

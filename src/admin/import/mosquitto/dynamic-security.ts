@@ -113,10 +113,15 @@ function parseJson(file: string, text: string): unknown {
   try {
     return JSON.parse(text)
   } catch (error) {
-    // The parser's message may quote a password hash, so only its position is used.
-    const position = /at position (\d+)/.exec((error as Error).message)?.[1]
+    // The parser's message may quote a password hash, so only its position or the one unexpected character is used.
+    const { message } = error as Error
+    const position = /at position (\d+)/.exec(message)?.[1]
+    const cause = /^Unexpected (token '.'|end of JSON input)/.exec(message)?.[0]
     const line = position === undefined ? '' : `:${text.slice(0, Number(position)).split('\n').length}`
-    throw invalidSource({ where: file + line, name: 'dynamic security' }, 'the file is not valid JSON')
+    throw invalidSource(
+      { where: file + line, name: 'dynamic security' },
+      `the file is not valid JSON${cause ? `: ${cause}` : ''}`,
+    )
   }
 }
 
@@ -164,6 +169,7 @@ class RoleConverter {
   /** The roles of mosquitto that mean the same alone and next to others. */
   readonly #independent = new Set<string>()
   readonly #names = new Set([DEFAULT_ROLE])
+  readonly #missing = new Set<string>()
   #work = 0
 
   constructor(root: Entry, conversion: Conversion) {
@@ -192,7 +198,13 @@ class RoleConverter {
   /** Returns a user's roles, given its own roles in mosquitto and those of each of its groups. */
   assign(lists: readonly string[][]): string[] {
     this.#spend(lists.reduce((sum, list) => sum + list.length, 0))
-    const names = [...new Set(lists.flat())].filter((name) => this.#grants.has(name))
+    const named = [...new Set(lists.flat())]
+    for (const name of named.filter((each) => !this.#grants.has(each) && !this.#missing.has(each))) {
+      this.#missing.add(name)
+      const subject = { where: this.#file, name: `role ${name}` }
+      this.#conversion.note('unconverted', subject, 'it is assigned but not defined, so mosquitto ignores it too')
+    }
+    const names = named.filter((name) => this.#grants.has(name))
     const isSeparable = names.length <= USER_LIMITS.rolesMax && names.every((name) => this.#independent.has(name))
     const parts = isSeparable && names.length > 0 ? names.map((name) => [name]) : [names]
     return parts.map((part) => this.#created.get(JSON.stringify(part)) ?? this.#create(part).name)
