@@ -1,4 +1,11 @@
-import { ANONYMOUS, type ApiToken, bearerTokenOf, checkRole } from '../base/api-access.ts'
+import {
+  ANONYMOUS,
+  type ApiToken,
+  bearerTokenOf,
+  checkRole,
+  type StoredTokens,
+  storedTokenOf,
+} from '../base/api-access.ts'
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import { AuthThrottle } from '../base/io/auth-throttle.ts'
@@ -21,11 +28,13 @@ export interface RequestCredentials {
 /** Authenticates API requests by their bearer token. */
 export class ApiAuthenticator {
   #tokens: TokenTable
+  readonly #stored: StoredTokens | undefined
   readonly #throttle: AuthThrottle
   readonly #log: Logger
 
   /** With no tokens, every caller is an admin. The configuration allows that only on a loopback address. */
-  constructor(tokens: readonly ApiToken[], clock: Clock, log: Logger) {
+  constructor(tokens: readonly ApiToken[], clock: Clock, log: Logger, stored?: StoredTokens) {
+    this.#stored = stored
     this.#tokens = new TokenTable(tokens)
     this.#throttle = new AuthThrottle(clock)
     this.#log = log
@@ -38,7 +47,8 @@ export class ApiAuthenticator {
 
   /** Returns the API caller that the request's bearer token identifies, or throws if authentication fails. */
   identify({ address, authorization, host, origin }: RequestCredentials): ApiCaller {
-    if (this.#tokens.isEmpty) return anonymousCaller(host, origin)
+    const stored = storedTokenOf(authorization)
+    if (this.#tokens.isEmpty && stored === null) return anonymousCaller(host, origin)
     const given = bearerTokenOf(authorization)
     if (given === null) {
       throw new HttpError(
@@ -49,26 +59,35 @@ export class ApiAuthenticator {
     if (this.#throttle.tooMany(address)) {
       throw new HttpError('TOO_MANY_GUESSES', `Too many invalid tokens from ${address}: retry in a second`)
     }
-    const caller = this.#tokens.find(given)
-    if (caller !== null) return caller
+    const caller = this.#tokens.find(given) ?? (stored === null ? null : this.#stored?.find(stored))
+    if (caller) return caller
     if (this.#throttle.count(address))
       this.#log.warn({ address }, 'HTTP API authentication failed repeatedly: throttling the address')
     throw new HttpError(
       'TOKEN_NEEDED',
-      'Invalid token: it matches neither api.token nor any of api.tokens on this node',
+      stored === null
+        ? 'Invalid token: it matches neither api.token nor any of api.tokens on this node'
+        : 'Invalid token: it was deleted, has expired, or belongs to another cluster',
     )
+  }
+
+  /** Reports the revocation of a request's stored token. Returns a function that cancels, or null for other requests. */
+  watch(authorization: string | undefined, onRevoked: () => void): (() => void) | null {
+    const stored = storedTokenOf(authorization)
+    if (stored === null || this.#tokens.find(stored) !== null) return null
+    return this.#stored?.watch(stored, onRevoked) ?? null
   }
 }
 
 /** Throws NOT_AUTHORIZED unless the caller may use the route. All route authorization is decided here. */
 export function checkAllowed(
   caller: ApiCaller,
-  { path, role, overTenant }: Pick<ApiRoute, 'path' | 'role' | 'overTenant'>,
+  { path, role, overTenant, anyTenant }: Pick<ApiRoute, 'path' | 'role' | 'overTenant' | 'anyTenant'>,
   params: ApiRequest['params'],
 ): void {
   const { name, tenant } = caller
   const ofTenant = path.startsWith('/tenants/:tenant/') || path === '/tenants/:tenant'
-  if (tenant !== null && !(ofTenant && params.tenant === tenant)) {
+  if (tenant !== null && !anyTenant && !(ofTenant && params.tenant === tenant)) {
     throw notAuthorized(
       `The token "${name}" is restricted to tenant "${tenant}": it can only access paths under /tenants/${tenant}`,
     )

@@ -1,6 +1,7 @@
 import type { AddressInfo } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
 import type { FastifyInstance } from 'fastify'
+import type { StoredTokens } from '../base/api-access.ts'
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { Health } from '../base/health.ts'
@@ -33,6 +34,8 @@ export interface ApiOptions {
    * on a loopback address.
    */
   tokens: readonly ApiToken[]
+  /** The tokens that are stored in the cluster. Default: none. */
+  storedTokens?: StoredTokens
   /** Paths of the PEM files with the HTTPS certificate and key. If both are null, the server speaks plain HTTP. */
   tls: { cert: string | null; key: string | null }
   /** If true, the HTTP server serves only the health probes and metrics, and rejects everything under /api. */
@@ -73,7 +76,7 @@ export async function startApi(options: ApiOptions): Promise<Api> {
   const delay = new EventLoopDelay()
   const streams = new Streams(clock)
   const tls = await openTls(options)
-  const authenticator = new ApiAuthenticator(tokens, clock, log)
+  const authenticator = new ApiAuthenticator(tokens, clock, log, options.storedTokens)
   let configured = tokens
   const server = createServer(authenticator, tls?.credentials ?? null, log)
   addProbes(server, options, new Exposition(new MetricReader([delay, streams, ...options.metrics], log)))

@@ -32,6 +32,8 @@ interface RouteMetadata {
    * that a tenant cannot raise its own limits.
    */
   overTenant?: true
+  /** Set if a token that is restricted to a tenant may call the route, although it is not under `/tenants/:tenant`. */
+  anyTenant?: true
   /** The section of the API documentation that lists the route, such as `ranges`. */
   tag: string
   /** What the route does, in one sentence. */

@@ -1,5 +1,6 @@
 import { STATUS_CODES } from 'node:http'
 import type { Socket } from 'node:net'
+import { finished } from 'node:stream'
 import Fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify'
 import { InvariantError } from '../base/assert.ts'
 import { BrokerError } from '../base/errors.ts'
@@ -19,7 +20,7 @@ const BODY_BYTES_MAX = 65_536
 const BODIES_BYTES_MAX = 64 * 1024 * 1024
 
 /** Who may call an HTTP API path. The value `anybody` skips authentication. */
-type Guard = Pick<ApiRoute, 'path' | 'role' | 'overTenant'> | 'anybody'
+type Guard = Pick<ApiRoute, 'path' | 'role' | 'overTenant' | 'anyTenant'> | 'anybody'
 
 /**
  * Replaces Fastify's schema compilers, so that they are never loaded. {@link Validation} validates requests instead.
@@ -52,7 +53,7 @@ export function createServer(callers: ApiAuthenticator, tls: TlsFiles | null, lo
     frameworkErrors: (error, _request, reply) => void sendProblem(reply, problemOfError(error)!),
   }) as FastifyInstance
   server.decorateRequest('caller', null)
-  server.addHook('onRequest', async (request) => {
+  server.addHook('onRequest', async (request, reply) => {
     const { guard } = request.routeOptions.config as { guard?: Guard }
     if (guard === 'anybody') return
     const { authorization, host, origin } = request.headers
@@ -60,6 +61,9 @@ export function createServer(callers: ApiAuthenticator, tls: TlsFiles | null, lo
     takeParamsFromQuery(request)
     if (guard !== undefined) checkAllowed(caller, guard, request.params as ApiRequest['params'])
     request.setDecorator<ApiCaller>('caller', caller)
+    // Event streams and downloads must not outlive their token. Other methods finish, so a token can delete itself.
+    const cancel = request.method === 'GET' ? callers.watch(authorization, () => reply.raw.destroy()) : null
+    if (cancel !== null) finished(reply.raw, cancel)
   })
   boundBodies(server)
   server.addHook('onSend', async (_request, reply) => void reply.header('x-content-type-options', 'nosniff'))

@@ -22,6 +22,26 @@ export interface ApiToken extends ApiCaller {
   token: string
 }
 
+/** Begins the secret of every API token that is stored in the cluster. */
+export const STORED_TOKEN_PREFIX = 'fmq_'
+
+/**
+ * The API tokens that are stored in the cluster. They add to the configured ones, which alone decide whether a node
+ * requires a token. A stored token is always checked, even by a node that also admits callers without one.
+ */
+export interface StoredTokens {
+  /** Returns null if the token is unknown or has expired. Throws UNAVAILABLE while this node cannot read the tokens. */
+  find(secret: string): ApiCaller | null
+  /** Calls `onRevoked` once, within a second after the token is deleted or expires. Returns a function that cancels. */
+  watch(secret: string, onRevoked: () => void): () => void
+}
+
+/** Returns the bearer token of an `Authorization` header if it has the form of a stored token, and otherwise null. */
+export function storedTokenOf(authorization: string | undefined): string | null {
+  const token = bearerTokenOf(authorization)
+  return token?.startsWith(STORED_TOKEN_PREFIX) ? token : null
+}
+
 /** The identity that every request gets when no authentication is configured. */
 export const ANONYMOUS: ApiCaller = { name: 'anybody', role: 'admin', tenant: null }
 

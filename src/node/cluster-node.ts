@@ -160,8 +160,8 @@ export class ClusterNode {
     }
   }
 
-  /** The parts of the RPC server that a configuration reload changes. */
-  get rpcAccess(): Pick<NodeRpc, 'setTokens' | 'refreshCertificates'> {
+  /** The parts of the RPC server that change after it has started. */
+  get rpcAccess(): Pick<NodeRpc, 'setTokens' | 'useStoredTokens' | 'refreshCertificates'> {
     return this.#rpc
   }
 

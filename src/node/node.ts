@@ -1,4 +1,5 @@
 import { followRecords } from '../admin/tenants/records.ts'
+import { Tokens } from '../admin/users/tokens.ts'
 import { withNodeNamesInErrors } from '../api/error-names.ts'
 import { type Api, type ApiOptions, startApi } from '../api/index.ts'
 import { configRoutes } from '../api/v1/config.ts'
@@ -270,6 +271,7 @@ async function startHttp(
   metrics.push(nodeMetrics)
   const api = await startApi({
     ...apiOptions(config),
+    storedTokens: new Tokens(parts.ranges.records, clock),
     clock: clock.system,
     log,
     health,

@@ -1,4 +1,4 @@
-import type { ApiToken } from '../base/api-access.ts'
+import type { ApiToken, StoredTokens } from '../base/api-access.ts'
 import type { NodeId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { Peers } from './contract.ts'
@@ -52,6 +52,8 @@ export interface Rpc {
   useTls(tls: TlsOptions): void
   /** Replaces the configured API tokens, for new calls. */
   setTokens(tokens: readonly ApiToken[]): void
+  /** Also accepts the API tokens that are stored in the cluster. */
+  useStoredTokens(tokens: StoredTokens): void
   /** Rejects new calls, and waits up to `msMax` for those in flight. */
   drain(msMax: number): Promise<void>
   close(): void
@@ -124,6 +126,9 @@ export async function startRpc(options: RpcOptions): Promise<Rpc> {
       health.serving = serving
     },
     setTokens: (renewed) => callers.setTokens(renewed),
+    useStoredTokens(stored) {
+      callers.storedTokens = stored
+    },
     useTls(renewed) {
       server.useTls(renewed)
       transport.useTls(renewed)

@@ -1,6 +1,13 @@
 import type { Http2Session, IncomingHttpHeaders } from 'node:http2'
 import { status } from '@grpc/grpc-js'
-import { ANONYMOUS, type ApiCaller, type ApiToken, bearerTokenOf } from '../../base/api-access.ts'
+import {
+  ANONYMOUS,
+  type ApiCaller,
+  type ApiToken,
+  bearerTokenOf,
+  type StoredTokens,
+  storedTokenOf,
+} from '../../base/api-access.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { NodeId } from '../../base/ids.ts'
 import { AuthThrottle } from '../../base/io/auth-throttle.ts'
@@ -30,6 +37,8 @@ const CERTIFICATE_HOLDER: ApiCaller = { name: 'rpc.tls', role: 'admin', tenant: 
 export class CallAuthenticator {
   readonly #options: CallAuthenticatorOptions
   #tokens = new TokenTable([])
+  /** The API tokens that are stored in the cluster. Null until the node has opened its ranges. */
+  storedTokens: StoredTokens | null = null
   readonly #throttle: AuthThrottle
   /** The identity of a caller who sends no token, or null if a token is required. */
   #withoutToken: ApiCaller | null = null
@@ -61,8 +70,25 @@ export class CallAuthenticator {
     return null
   }
 
+  /** Reports the revocation of a call's stored token. Returns a function that cancels, or null for other calls. */
+  watch({ authorization }: IncomingHttpHeaders, onRevoked: () => void): (() => void) | null {
+    const stored = storedTokenOf(authorization)
+    if (stored === null || this.#tokens.find(stored) !== null) return null
+    return this.storedTokens?.watch(stored, onRevoked) ?? null
+  }
+
+  #findStored(secret: string): ApiCaller | null {
+    if (this.storedTokens === null) throw new Refusal(status.UNAVAILABLE, 'the node is starting')
+    try {
+      return this.storedTokens.find(secret)
+    } catch (error) {
+      throw new Refusal(status.UNAVAILABLE, (error as Error).message)
+    }
+  }
+
   #operator(address: string, { authorization }: IncomingHttpHeaders): ApiCaller {
-    const given = this.#tokens.isEmpty ? null : bearerTokenOf(authorization)
+    const stored = storedTokenOf(authorization)
+    const given = this.#tokens.isEmpty ? stored : bearerTokenOf(authorization)
     if (given === null) {
       if (this.#withoutToken !== null && (authorization === undefined || this.#tokens.isEmpty))
         return this.#withoutToken
@@ -73,7 +99,7 @@ export class CallAuthenticator {
     if (this.#throttle.tooMany(address)) {
       throw new Refusal(status.RESOURCE_EXHAUSTED, `Too many invalid tokens from ${address}: retry in a second`)
     }
-    const caller = this.#tokens.find(given)
+    const caller = this.#tokens.find(given) ?? (stored === null ? null : this.#findStored(stored))
     if (caller !== null) return caller
     if (this.#throttle.count(address)) {
       this.#options.log.warn({ address }, 'gRPC authentication failed repeatedly: throttling the address')

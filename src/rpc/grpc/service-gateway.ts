@@ -25,6 +25,8 @@ const CALLS_MAX = { nodes: 1_024, operators: 128 }
 const DEADLINE_MS = 30_000
 /** Passes the authenticated caller through grpc-js to the handler. It overwrites anything that the peer sent. */
 const CALLER = 'flockmq-caller'
+/** The HTTP/2 error code that ends a response stream whose token was revoked. The caller sees CANCELLED. */
+const CANCEL = 0x8
 const STOPPING = 'the node is stopping'
 
 type IncomingCall = ServerUnaryCall<Buffer, Buffer> | ServerWritableStream<Buffer, Buffer>
@@ -126,6 +128,8 @@ export class ServiceGateway implements StreamRouter {
     }
     this.#calls[group]++
     stream.once('close', () => this.#calls[group]--)
+    const cancel = method.kind === 'unary' ? null : this.#options.callers.watch(headers, () => stream.close(CANCEL))
+    if (cancel !== null) stream.once('close', cancel)
     if (method.kind === 'unary') headers['grpc-timeout'] ??= `${Math.max(DEADLINE_MS, method.deadlineMs)}m`
     headers[CALLER] = Buffer.from(JSON.stringify(caller)).toString('hex')
     this.#http2.emit('stream', stream, headers)

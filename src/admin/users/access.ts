@@ -1,0 +1,77 @@
+import { type AclSubject, TopicTemplate } from '../../auth/acl-template.ts'
+import { TenantPolicies } from '../../auth/builtin/policy.ts'
+import { DEFAULT_ROLE, type RoleRule } from '../../auth/builtin/records.ts'
+import { filtersOverlap } from '../../auth/filter-subset.ts'
+import { BrokerError } from '../../base/errors.ts'
+import { isShared, isValidTopicFilter, isValidTopicName, parseSharedFilter } from '../../base/topic.ts'
+import type { RecordReader } from '../../kv/records/index.ts'
+import type { RoleAdmin } from './role-admin.ts'
+import type { UserInfo } from './user-admin.ts'
+
+export const ACCESS_ACTIONS = ['publish', 'subscribe'] as const
+
+export interface AccessQuery {
+  action: (typeof ACCESS_ACTIONS)[number]
+  /** A topic name, or a topic filter for `subscribe`. */
+  topic: string
+  /** Default: the client id that the user is bound to, or else the user's name. */
+  clientId?: string | undefined
+}
+
+export interface AccessMatch {
+  role: string
+  /** The rule's position in its role, from 1. */
+  rule: number
+  effect: RoleRule['effect']
+  pattern: string
+}
+
+export interface AccessResult {
+  allowed: boolean
+  reason: string
+  clientId: string
+  /** The patterns that match the topic or overlap the filter, in the order in which they are checked. */
+  matches: AccessMatch[]
+}
+
+const MATCHES_MAX = 100
+
+/** Tests what a user may do. The decision comes from the ACL that its connections use; the matches explain it. */
+export function testAccess(records: RecordReader, roles: RoleAdmin, user: UserInfo, query: AccessQuery): AccessResult {
+  const { action, topic, clientId = user.clientId ?? user.name } = query
+  const filter = action === 'subscribe' && isShared(topic) ? (parseSharedFilter(topic)?.filter ?? '') : topic
+  if (!(action === 'publish' ? isValidTopicName(topic) : isValidTopicFilter(filter))) {
+    const expected = action === 'publish' ? 'a topic name, without wildcards' : 'a topic filter'
+    throw new BrokerError('INVALID_ARGUMENT', `"topic" must be ${expected}`)
+  }
+  if (user.disabled) return { allowed: false, reason: 'The user is disabled.', clientId, matches: [] }
+  if (user.clientId !== null && user.clientId !== clientId) {
+    return { allowed: false, reason: `The user may connect only as client "${user.clientId}".`, clientId, matches: [] }
+  }
+  const subject = { tenant: user.tenant, user: user.name, clientId }
+  const policy = new TenantPolicies(records, user.tenant).of(user.roles)
+  const allowed = policy === null || policy.compile(subject).acl[action](topic)
+  const matches: AccessMatch[] = []
+  for (const name of user.roles.length === 0 ? [DEFAULT_ROLE] : user.roles) {
+    for (const [index, rule] of (roles.find(user.tenant, name)?.rules ?? []).entries()) {
+      if (rule.action !== 'both' && rule.action !== action) continue
+      for (const pattern of rule.topics) {
+        if (matches.length === MATCHES_MAX || !overlaps(pattern, rule, subject, filter)) continue
+        matches.push({ role: name, rule: index + 1, effect: rule.effect, pattern })
+      }
+    }
+  }
+  return { allowed, reason: reasonOf(allowed, matches), clientId, matches }
+}
+
+function overlaps(pattern: string, { effect }: RoleRule, subject: AclSubject, filter: string): boolean {
+  const template = TopicTemplate.parse(pattern)
+  const filled = typeof template === 'string' ? null : template.fill(subject, effect)
+  return filled !== null && filtersOverlap(filled, filter)
+}
+
+function reasonOf(allowed: boolean, matches: readonly AccessMatch[]): string {
+  const match = matches.find(({ effect }) => (effect === 'allow') === allowed)
+  if (match === undefined) return allowed ? 'The default role grants full access.' : 'No rule allows it.'
+  return `Rule ${match.rule} of role "${match.role}" ${allowed ? 'allows' : 'denies'} ${match.pattern}.`
+}

@@ -1,0 +1,86 @@
+import { parse } from 'csv-parse/sync'
+import { stringify } from 'csv-stringify/sync'
+import type { User } from '../../../auth/builtin/records.ts'
+import { type Field, type Fields, fieldOf, fieldsOf, formatRoles, refuse } from './fields.ts'
+import type { Line } from './lines.ts'
+
+const DELIMITERS = [',', ';', '\t', '|']
+
+/**
+ * Finds each position at which a spreadsheet could start a formula: at the start of a cell, or after a character that
+ * it may take for the delimiter. Export inserts an apostrophe there, and import removes one. Apostrophes that are already
+ * there get another one, which makes this reversible. The `escape_formulas` option of csv-stringify is not.
+ */
+const FORMULA = String.raw`(?='*[\s"]*[=+\-@＝＋－＠])`
+const UNGUARDED = new RegExp(`(?<=^|[,;|])${FORMULA}`, 'g')
+const GUARD = new RegExp(`(?<=^|[,;|])'${FORMULA}`, 'g')
+
+/** The byte order mark makes Excel read the file as UTF-8. */
+export const CSV_HEADER = '\uFEFFname,password_hash,roles,disabled,client_id\r\n'
+
+export function formatCsv(users: readonly User[]): string {
+  const rows = users.map(({ name, passwordHash, roles, disabled, clientId }) => {
+    const cells = [name, passwordHash ?? '', formatRoles(roles), String(disabled), clientId ?? '']
+    return cells.map((cell) => cell.replaceAll(UNGUARDED, "'"))
+  })
+  return stringify(rows, { quoted_match: /^\s|\s$|[;|]/, record_delimiter: '\r\n' })
+}
+
+/** The columns of a CSV file, and the parser of its rows. A row is one line, because no field contains a line break. */
+export class CsvTable {
+  readonly #delimiter: string
+  /** The field of each column, or null if the column has no title. */
+  readonly #columns: (Field | null)[]
+
+  private constructor(delimiter: string, titles: readonly string[]) {
+    const fields = fieldsOf(titles.filter(Boolean), 'column')
+    this.#delimiter = delimiter
+    this.#columns = titles.map((title) => (title === '' ? null : fields.shift()!))
+  }
+
+  /** Returns the table whose header is this line, or null if the line has no column for the user name. */
+  static fromHeader(text: string): CsvTable | null {
+    for (const delimiter of DELIMITERS) {
+      const titles = parseRows(text, delimiter)?.[0] ?? []
+      if (titles.some((title) => fieldOf(title) === 'name')) return new CsvTable(delimiter, titles)
+    }
+    return null
+  }
+
+  /** Splits lines into cells, with null for a malformed line. One call of the parser for all lines is much faster. */
+  split(lines: readonly Line[]): (string[] | null)[] {
+    const rows = parseRows(lines.map(({ text }) => text).join('\n'), this.#delimiter)
+    return rows?.length === lines.length ? rows : lines.map(({ text }) => parseRows(text, this.#delimiter)?.[0] ?? null)
+  }
+
+  /** Returns the fields of a row, or null if it is empty or repeats the header. */
+  read(cells: readonly string[] | null): Fields | null {
+    if (cells === null) refuse('a quote is not closed, or a cell contains a line break')
+    if (cells.every((cell) => cell === '')) return null
+    const columns = this.#columns
+    if (columns.length > 1 && columns.every((field, index) => (fieldOf(cells[index] ?? '') ?? null) === field)) {
+      return null
+    }
+    const stray = cells.findIndex((cell, index) => cell !== '' && !columns[index])
+    if (stray >= 0) {
+      refuse(`cell ${stray + 1} has no column title: quote cells that contain ${JSON.stringify(this.#delimiter)}`)
+    }
+    const fields: Fields = {}
+    for (const [index, field] of columns.entries()) {
+      if (field === null) continue
+      // A short row may be the end of a truncated file, and would otherwise lose its roles.
+      const cell = cells[index] ?? refuse(`the row has ${cells.length} cells, but the header has ${columns.length}`)
+      fields[field] = field === 'password' || field === 'salt' ? cell : cell.replaceAll(GUARD, '')
+    }
+    return fields
+  }
+}
+
+/** Returns null for malformed CSV. The parser's message is dropped, because it quotes cells, which may be passwords. */
+function parseRows(text: string, delimiter: string): string[][] | null {
+  try {
+    return parse(text, { delimiter, record_delimiter: '\n', trim: true, relax_column_count: true, relax_quotes: true })
+  } catch {
+    return null
+  }
+}

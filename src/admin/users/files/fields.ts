@@ -1,0 +1,106 @@
+import { saltedDigestHash } from '../../../auth/password-formats.ts'
+import { BrokerError } from '../../../base/errors.ts'
+import type { UserInput } from '../user-input.ts'
+
+export const SALT_POSITIONS = ['prefix', 'suffix'] as const
+export type SaltPosition = (typeof SALT_POSITIONS)[number]
+
+/** A user in a file. `tenant` is set only if the file names one. */
+export interface FileUser extends UserInput {
+  tenant?: string
+}
+
+/** The accepted names of each CSV column or JSON field, in lower case and without punctuation. */
+const NAMES = {
+  name: ['name', 'user', 'username', 'userid', 'login'],
+  tenant: ['tenant'],
+  password: ['password'],
+  passwordHash: ['passwordhash', 'hash'],
+  salt: ['salt'],
+  roles: ['roles', 'role'],
+  disabled: ['disabled'],
+  clientId: ['clientid'],
+  /** EMQX's flag for bypassing its ACL. It is accepted and has no effect, because roles decide here. */
+  superuser: ['issuperuser'],
+}
+export type Field = keyof typeof NAMES
+export type Fields = Partial<Record<Field, unknown>>
+
+const FIELDS = new Map(Object.entries(NAMES).flatMap(([field, names]) => names.map((name) => [name, field as Field])))
+const BOOLEANS = new Map([
+  ...['true', 'yes', 'y', '1'].map((word) => [word, true] as const),
+  ...['false', 'no', 'n', '0', ''].map((word) => [word, false] as const),
+])
+
+export function fieldOf(title: string): Field | undefined {
+  return FIELDS.get(title.toLowerCase().replaceAll(/[\s_-]/g, ''))
+}
+
+/** Returns the field of each title. An unknown title is an error, because a misspelled `roles` would grant full access. */
+export function fieldsOf(titles: readonly string[], what: 'column' | 'field'): Field[] {
+  const fields = titles.map((title) => {
+    const known = 'name, password, password_hash, salt, roles, disabled, client_id and tenant'
+    return fieldOf(title) ?? refuse(`unknown ${what} ${JSON.stringify(title.slice(0, 40))}: the ${what}s are ${known}`)
+  })
+  const repeated = fields.find((field, index) => fields.indexOf(field) !== index)
+  if (repeated !== undefined) refuse(`more than one ${what} gives "${repeated}"`)
+  return fields
+}
+
+/** Converts the cells of a row or the fields of an object. The caller validates the result. */
+export function toUser(fields: Fields, saltPosition: SaltPosition | undefined): FileUser {
+  const { name, tenant, password, passwordHash, salt, roles, disabled, clientId } = fields
+  if (name === undefined || name === '') refuse('the user has no name')
+  const user: FileUser = { name: textOf('name', name) }
+  if (isGiven(tenant)) user.tenant = textOf('tenant', tenant)
+  if (isGiven(password)) user.password = textOf('password', password)
+  if (isGiven(passwordHash)) user.passwordHash = hashOf(textOf('password_hash', passwordHash), salt, saltPosition)
+  else if (passwordHash === null) user.passwordHash = null
+  if (roles !== undefined) user.roles = typeof roles === 'string' ? parseRoles(roles) : ((roles ?? []) as string[])
+  if (disabled !== undefined) user.disabled = booleanOf(disabled ?? false)
+  if (clientId !== undefined) user.clientId = isGiven(clientId) ? textOf('client_id', clientId) : null
+  return user
+}
+
+/** Formats roles for one cell: separated by `|`, or as a JSON array if a name would not be read back from that. */
+export function formatRoles(roles: readonly string[]): string {
+  return roles.some((role) => /[,;|]|^[\s[]|\s$/.test(role)) ? JSON.stringify(roles) : roles.join('|')
+}
+
+function parseRoles(text: string): string[] {
+  if (!text.startsWith('[')) return text.split(/[,;|]/).flatMap((role) => role.trim() || [])
+  try {
+    return JSON.parse(text)
+  } catch {
+    return refuse('"roles" must be names separated by |, or a JSON array')
+  }
+}
+
+/** A hexadecimal SHA-256 or SHA-512 digest is EMQX's format. Any other hash describes itself. */
+function hashOf(hash: string, salt: unknown, saltPosition: SaltPosition | undefined): string {
+  if (!/^(?:[0-9a-f]{64}){1,2}$/i.test(hash)) return hash
+  const saltText = isGiven(salt) ? textOf('salt', salt) : ''
+  if (saltText !== '' && saltPosition === undefined) {
+    refuse("the hash has a separate salt: give EMQX's salt_position with --salt-position prefix or suffix")
+  }
+  const algorithm = hash.length === 64 ? 'sha256' : 'sha512'
+  const digest = { algorithm, hexDigest: hash, salt: saltText, saltPosition: saltPosition ?? 'suffix' } as const
+  return saltedDigestHash(digest) ?? refuse('the salt is too long')
+}
+
+function booleanOf(value: unknown): boolean {
+  const word = typeof value === 'object' ? undefined : BOOLEANS.get(String(value).trim().toLowerCase())
+  return word ?? refuse('"disabled" must be true, false, yes, no, 1 or 0')
+}
+
+function textOf(field: string, value: unknown): string {
+  return typeof value === 'string' ? value : refuse(`"${field}" must be a string`)
+}
+
+function isGiven(value: unknown): boolean {
+  return value !== undefined && value !== null && value !== ''
+}
+
+export function refuse(problem: string): never {
+  throw new BrokerError('INVALID_ARGUMENT', problem)
+}

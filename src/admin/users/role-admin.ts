@@ -1,0 +1,68 @@
+import { DEFAULT_ROLE, decodeRole, encodeRole, type Role, validateName } from '../../auth/builtin/records.ts'
+import { BrokerError } from '../../base/errors.ts'
+import type { RecordStore } from '../../kv/records/index.ts'
+import { type NameQuery, scanOf } from './paging.ts'
+
+export interface RoleInfo extends Role {
+  /** True for a default role that has not been defined, and so grants full access within the tenant. */
+  initial: boolean
+}
+
+export interface RoleList {
+  roles: RoleInfo[]
+  next: string | null
+}
+
+const ROLES_PER_TENANT_MAX = 10_000
+
+/** Manages the roles of `plugins.auth: builtin`. */
+export class RoleAdmin {
+  readonly #records: RecordStore
+
+  constructor(records: RecordStore) {
+    this.#records = records
+  }
+
+  /** The first page begins with the default role, which exists even if it is not stored, and is not counted in `limit`. */
+  list(tenant: string, query: NameQuery): RoleList {
+    const { records, next } = this.#records.scan(scanOf('roles', tenant, query))
+    const roles = records
+      .filter(({ name }) => name !== DEFAULT_ROLE)
+      .map((record): RoleInfo => ({ ...decodeRole(record), initial: false }))
+    if (query.after === undefined && DEFAULT_ROLE.startsWith(query.prefix ?? '')) {
+      roles.unshift(this.show(tenant, DEFAULT_ROLE))
+    }
+    return { roles, next: next?.name ?? null }
+  }
+
+  find(tenant: string, name: string): RoleInfo | null {
+    validateName('role name', name)
+    const record = this.#records.get({ table: 'roles', tenant, name })
+    if (record !== null) return { ...decodeRole(record), initial: false }
+    if (name !== DEFAULT_ROLE) return null
+    return { tenant, name, rules: [{ effect: 'allow', action: 'both', topics: ['#'] }], initial: true }
+  }
+
+  show(tenant: string, name: string): RoleInfo {
+    const role = this.find(tenant, name)
+    if (role !== null) return role
+    throw new BrokerError('NOT_FOUND', `There is no role "${name}" in tenant "${tenant}"`)
+  }
+
+  /** Creates a role, or replaces its rules. */
+  async set(role: Role): Promise<RoleInfo> {
+    const write = encodeRole(role)
+    await this.#records.sync()
+    if (this.#records.get(write) === null && this.#records.count('roles', role.tenant) >= ROLES_PER_TENANT_MAX) {
+      throw new BrokerError('QUOTA_EXCEEDED', `The tenant "${role.tenant}" already has ${ROLES_PER_TENANT_MAX} roles`)
+    }
+    await this.#records.write([write])
+    return { ...decodeRole(write), initial: false }
+  }
+
+  async delete(tenant: string, name: string): Promise<void> {
+    await this.#records.sync()
+    this.show(tenant, name)
+    await this.#records.write([{ table: 'roles', tenant, name, value: null }])
+  }
+}

@@ -1,0 +1,140 @@
+import { createHash, randomBytes, timingSafeEqual } from 'node:crypto'
+import { decodeToken, encodeToken, type Token, validateName } from '../../auth/builtin/records.ts'
+import {
+  ANONYMOUS,
+  type ApiCaller,
+  type ApiRole,
+  checkRole,
+  STORED_TOKEN_PREFIX,
+  type StoredTokens,
+} from '../../base/api-access.ts'
+import type { Clock } from '../../base/clock.ts'
+import { BrokerError } from '../../base/errors.ts'
+import type { TenantId } from '../../base/ids.ts'
+import type { RecordPosition, RecordStore } from '../../kv/records/index.ts'
+
+export type TokenInfo = Omit<Token, 'secretHash'>
+
+export interface TokenList {
+  tokens: TokenInfo[]
+  next: string | null
+}
+
+export interface TokenRequest {
+  tenant: string | null
+  name: string
+  role: ApiRole
+  expiresSeconds?: number | undefined
+}
+
+export interface CreatedToken extends TokenInfo {
+  /** The secret. It is not stored, so this is the only time that it is shown. */
+  token: string
+}
+
+const RANDOM_BYTES = 32
+/** Maximum tokens of one tenant, and maximum cluster-wide tokens. */
+const TOKENS_MAX = 1_000
+/** Excludes `.`, so that a stored token cannot pass for `api.token` or `cluster.secret` in a log. */
+const NAME = /^[\p{L}\p{N}_@-]{1,64}$/u
+const RECHECK_MS = 500
+
+/**
+ * Manages and authenticates the API tokens that are stored in the cluster.
+ *
+ * A secret is the prefix and, in base64url, 32 random bytes followed by `tenant/name`. It therefore names its own
+ * record, and authentication is one read of the local replica, with no cache to keep current.
+ */
+export class Tokens implements StoredTokens {
+  readonly #records: RecordStore
+  readonly #clock: Clock
+
+  constructor(records: RecordStore, clock: Clock) {
+    this.#records = records
+    this.#clock = clock
+  }
+
+  find(secret: string): ApiCaller | null {
+    const key = Buffer.from(secret.slice(STORED_TOKEN_PREFIX.length), 'base64url').subarray(RANDOM_BYTES).toString()
+    const position = parsePosition(key)
+    const record = position && this.#records.get({ table: 'tokens', ...position })
+    if (record === null) return null
+    const { name, role, tenant, secretHash, expiresMs } = decodeToken(record)
+    if (!timingSafeEqual(digestOf(secret), Buffer.from(secretHash, 'hex'))) return null
+    if (expiresMs !== null && expiresMs <= this.#clock.now()) return null
+    return { name, role, tenant: tenant as TenantId | null }
+  }
+
+  watch(secret: string, onRevoked: () => void): () => void {
+    const check = () => {
+      if (this.#records.loaded && this.find(secret) === null) onRevoked()
+      else cancel = this.#clock.after(RECHECK_MS, check)
+    }
+    let cancel = this.#clock.after(RECHECK_MS, check)
+    return () => cancel()
+  }
+
+  /** @param tenant null lists the cluster-wide tokens, followed by those of all tenants */
+  list(tenant: string | null, { after, limit }: { after?: string | undefined; limit: number }): TokenList {
+    const position = after === undefined ? null : parsePosition(after)
+    if (after !== undefined && (position === null || (tenant !== null && position.tenant !== tenant))) {
+      throw new BrokerError('INVALID_ARGUMENT', '"after" must be the value of "next" from the previous page')
+    }
+    const page = this.#records.scan({ table: 'tokens', tenant: tenant ?? undefined, after: position, limit })
+    return {
+      tokens: page.records.map((record) => infoOf(decodeToken(record))),
+      next: page.next && formatPosition(page.next),
+    }
+  }
+
+  async create({ tenant, name, role, expiresSeconds }: TokenRequest, caller: ApiCaller): Promise<CreatedToken> {
+    checkRole(caller, role)
+    if (!NAME.test(name) || name === ANONYMOUS.name) {
+      const rule = `use 1 to 64 letters, digits and _ @ -, other than "${ANONYMOUS.name}"`
+      throw new BrokerError('INVALID_ARGUMENT', `Invalid token name ${JSON.stringify(name.slice(0, 100))}: ${rule}`)
+    }
+    await this.#records.sync()
+    if (this.#records.count('tokens', tenant ?? '') >= TOKENS_MAX) {
+      throw new BrokerError('QUOTA_EXCEEDED', `There are already ${TOKENS_MAX} tokens ${scopeOf(tenant)}: delete some`)
+    }
+    const key = Buffer.from(formatPosition({ tenant: tenant ?? '', name }))
+    const secret = STORED_TOKEN_PREFIX + Buffer.concat([randomBytes(RANDOM_BYTES), key]).toString('base64url')
+    const createdMs = Math.floor(this.#clock.now())
+    const expiresMs = expiresSeconds === undefined ? null : createdMs + expiresSeconds * 1000
+    const token = { tenant, name, role, createdMs, expiresMs, secretHash: digestOf(secret).toString('hex') }
+    const { conflicts } = await this.#records.write([{ ...encodeToken(token), expected: 0 }])
+    if (conflicts.length === 0) return { ...infoOf(token), token: secret }
+    throw new BrokerError('CONFLICT', `A token "${name}" already exists ${scopeOf(tenant)}`)
+  }
+
+  async delete(tenant: string | null, name: string): Promise<void> {
+    validateName('token name', name)
+    const key = { table: 'tokens', tenant: tenant ?? '', name } as const
+    await this.#records.sync()
+    if (this.#records.get(key) === null) {
+      throw new BrokerError('NOT_FOUND', `There is no stored token "${name}" ${scopeOf(tenant)}`)
+    }
+    await this.#records.write([{ ...key, value: null }])
+  }
+}
+
+function formatPosition({ tenant, name }: RecordPosition): string {
+  return `${tenant}/${name}`
+}
+
+function parsePosition(text: string): RecordPosition | null {
+  const match = /^([^/\0]{0,128})\/([^\0]{1,256})$/.exec(text)
+  return match && { tenant: match[1]!, name: match[2]! }
+}
+
+function scopeOf(tenant: string | null): string {
+  return tenant === null ? 'for the whole cluster' : `in tenant "${tenant}"`
+}
+
+function digestOf(secret: string): Buffer {
+  return createHash('sha256').update(secret).digest()
+}
+
+function infoOf({ secretHash: _, ...token }: Token): TokenInfo {
+  return token
+}

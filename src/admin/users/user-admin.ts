@@ -1,0 +1,239 @@
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises'
+import { DEFAULT_ROLE, decodeUser, encodeUser, type User, validateName } from '../../auth/builtin/records.ts'
+import { HashPool } from '../../auth/hash-pool.ts'
+import { hashPassword } from '../../auth/password.ts'
+import type { Clock } from '../../base/clock.ts'
+import { BrokerError } from '../../base/errors.ts'
+import { RECORD_LIMITS, type RecordStore, type RecordWrite, recordBytes } from '../../kv/records/index.ts'
+import { type NameQuery, scanOf } from './paging.ts'
+import { type UserInput, validateUserInput } from './user-input.ts'
+
+/** A user as the API shows it, without the password hash. */
+export interface UserInfo extends Omit<User, 'passwordHash'> {
+  hasPassword: boolean
+}
+
+export interface UserList {
+  users: UserInfo[]
+  next: string | null
+  total: number
+  /** False if the responding node does not log clients in with these users. */
+  active: boolean
+}
+
+/** What an import does with a user that exists: leave it unchanged, or set the fields that the file has. */
+export const CONFLICT_POLICIES = ['skip', 'update'] as const
+export type ConflictPolicy = (typeof CONFLICT_POLICIES)[number]
+
+export interface ImportOptions {
+  onConflict: ConflictPolicy
+  dryRun: boolean
+}
+
+export interface ImportCounts {
+  created: number
+  updated: number
+  skipped: number
+}
+
+export interface UserAdminOptions {
+  records: RecordStore
+  clock: Clock
+  /** Whether this node runs with `plugins.auth: builtin`. */
+  active: boolean
+}
+
+/** Maximum plaintext passwords in one request, because each takes about 100 ms to hash. */
+const PASSWORDS_MAX = 100
+/** Maximum attempts of a write whose user is changed concurrently. */
+const ATTEMPTS_MAX = 5
+const EXPORT_PAGE = 500
+/** A batch is closed at this size, which leaves space for one more record of any size. */
+const BATCH_BYTES = RECORD_LIMITS.batchBytesMax - 2 * RECORD_LIMITS.valueBytesMax
+
+/** Manages the users of `plugins.auth: builtin`. Reads use the local replica, so they work without a quorum. */
+export class UserAdmin {
+  readonly #records: RecordStore
+  readonly #clock: Clock
+  readonly #active: boolean
+  /** Hashes one password at a time, to leave the other threads of libuv's pool to logins. */
+  readonly #hashes: HashPool
+
+  constructor({ records, clock, active }: UserAdminOptions) {
+    this.#records = records
+    this.#clock = clock
+    this.#active = active
+    this.#hashes = new HashPool({ clock, runningMax: 1, waitingMax: 100, waitMsMax: 10_000 })
+  }
+
+  list(tenant: string, query: NameQuery): UserList {
+    const { records, next } = this.#records.scan(scanOf('users', tenant, query))
+    const users = records.map((record) => infoOf(decodeUser(record)))
+    return { users, next: next?.name ?? null, total: this.#records.count('users', tenant), active: this.#active }
+  }
+
+  show(tenant: string, name: string): UserInfo {
+    return infoOf(this.#require(tenant, name).user)
+  }
+
+  async create(tenant: string, input: UserInput): Promise<UserInfo & { active: boolean }> {
+    await this.#validate(tenant, [input])
+    const user = this.#merge(tenant, await this.#hashed(tenant, input), null)
+    const { conflicts } = await this.#records.write([{ ...encodeUser(user), expected: 0 }])
+    if (conflicts.length === 0) return { ...infoOf(user), active: this.#active }
+    throw new BrokerError('CONFLICT', `The user "${input.name}" already exists in tenant "${tenant}"`)
+  }
+
+  /** Sets the given fields of a user, and keeps the others. */
+  async update(tenant: string, input: UserInput): Promise<UserInfo> {
+    await this.#validate(tenant, [input])
+    const hashed = await this.#hashed(tenant, input)
+    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+      const stored = this.#require(tenant, input.name)
+      const user = this.#merge(tenant, hashed, stored.user)
+      const { conflicts } = await this.#records.write([{ ...encodeUser(user), expected: stored.version }])
+      if (conflicts.length === 0) return infoOf(user)
+    }
+    throw contended(input.name)
+  }
+
+  async delete(tenant: string, name: string): Promise<void> {
+    await this.#records.sync()
+    this.#require(tenant, name)
+    await this.#records.write([{ table: 'users', tenant, name, value: null }])
+  }
+
+  /** Validates all users, and then writes them in batches. Repeating an interrupted import is safe. */
+  async import(tenant: string, inputs: readonly UserInput[], options: ImportOptions): Promise<ImportCounts> {
+    const passwords = inputs.filter(({ password }) => password !== undefined).length
+    if (passwords > PASSWORDS_MAX) {
+      throw new BrokerError(
+        'INVALID_ARGUMENT',
+        `A request may contain ${PASSWORDS_MAX} plaintext passwords, not ${passwords}: send hashes, or use \`flockmq users import\``,
+      )
+    }
+    await this.#validate(tenant, inputs)
+    const counts = { created: 0, updated: 0, skipped: 0 }
+    for (const batch of batchesOf(inputs)) {
+      let pending: UserInput[] = []
+      for (const input of batch) {
+        const exists = this.#find(tenant, input.name) !== null
+        if (exists && options.onConflict === 'skip') counts.skipped++
+        else if (options.dryRun) counts[exists ? 'updated' : 'created']++
+        else pending.push(await this.#hashed(tenant, input))
+      }
+      for (let attempt = 0; pending.length > 0; attempt++) {
+        if (attempt === ATTEMPTS_MAX) throw contended(pending[0]!.name)
+        pending = await this.#writeSome(tenant, pending, options.onConflict, counts)
+      }
+      await yieldToEventLoop()
+    }
+    return counts
+  }
+
+  /** Reads all users of a tenant with their hashes, one page per turn of the event loop. */
+  async *export(tenant: string): AsyncGenerator<User[]> {
+    await this.#records.sync()
+    let after: string | undefined
+    do {
+      const { records, next } = this.#records.scan(scanOf('users', tenant, { after, limit: EXPORT_PAGE }))
+      yield records.map(decodeUser)
+      after = next?.name
+      await yieldToEventLoop()
+    } while (after !== undefined)
+  }
+
+  /** Writes users and adds them to `counts`. Returns those that were changed concurrently, and so not written. */
+  async #writeSome(tenant: string, inputs: UserInput[], policy: ConflictPolicy, counts: ImportCounts) {
+    const conflicting: UserInput[] = []
+    for (let next = 0; next < inputs.length; ) {
+      const writes: (RecordWrite & { input: UserInput })[] = []
+      for (let bytes = 0; next < inputs.length && bytes < BATCH_BYTES; next++) {
+        const input = inputs[next]!
+        const stored = this.#find(tenant, input.name)
+        if (stored !== null && policy === 'skip') {
+          counts.skipped++
+          continue
+        }
+        const write = encodeUser(this.#merge(tenant, input, stored?.user ?? null))
+        bytes += recordBytes(write)
+        writes.push({ ...write, expected: stored?.version ?? 0, input })
+      }
+      if (writes.length === 0) continue
+      const result = await this.#records.write(
+        writes.map(({ input: _, ...write }) => write),
+        { onConflict: 'skip' },
+      )
+      const conflicts = new Set(result.conflicts)
+      for (const [index, { expected, input }] of writes.entries()) {
+        if (conflicts.has(index)) conflicting.push(input)
+        else counts[expected === 0 ? 'created' : 'updated']++
+      }
+    }
+    return conflicting
+  }
+
+  /** Validates users against the current roles, so that a misspelled role is an error and not a user without access. */
+  async #validate(tenant: string, inputs: readonly UserInput[]): Promise<void> {
+    const names = new Set<string>()
+    const roles = new Set([DEFAULT_ROLE])
+    await this.#records.sync()
+    for (const batch of batchesOf(inputs)) {
+      if (names.size > 0) await yieldToEventLoop()
+      for (const input of batch) {
+        validateUserInput(input)
+        if (names.has(input.name)) throw new BrokerError('INVALID_ARGUMENT', `The user "${input.name}" is listed twice`)
+        names.add(input.name)
+        for (const name of input.roles ?? []) {
+          if (!roles.has(name) && this.#records.get({ table: 'roles', tenant, name }) === null) {
+            const problem = `there is no role "${name}" in tenant "${tenant}"; create it first`
+            throw new BrokerError('INVALID_ARGUMENT', `Invalid user "${input.name}": ${problem}`)
+          }
+          roles.add(name)
+        }
+      }
+    }
+  }
+
+  async #hashed(tenant: string, { password, ...input }: UserInput): Promise<UserInput> {
+    if (password === undefined) return input
+    return { ...input, passwordHash: await this.#hashes.run(tenant, () => hashPassword(password)) }
+  }
+
+  #merge(tenant: string, input: UserInput, stored: User | null): User {
+    const {
+      name,
+      passwordHash = stored?.passwordHash ?? null,
+      roles = stored?.roles ?? [],
+      disabled = stored?.disabled ?? false,
+      clientId = stored?.clientId ?? null,
+    } = input
+    const createdMs = stored?.createdMs ?? Math.floor(this.#clock.now())
+    return { tenant, name, passwordHash, roles, disabled, clientId, createdMs }
+  }
+
+  #find(tenant: string, name: string): { user: User; version: number } | null {
+    const record = this.#records.get({ table: 'users', tenant, name })
+    return record && { user: decodeUser(record), version: record.version }
+  }
+
+  #require(tenant: string, name: string): { user: User; version: number } {
+    validateName('user name', name)
+    const stored = this.#find(tenant, name)
+    if (stored !== null) return stored
+    throw new BrokerError('NOT_FOUND', `There is no user "${name}" in tenant "${tenant}"`)
+  }
+}
+
+function* batchesOf(inputs: readonly UserInput[]): Generator<readonly UserInput[]> {
+  const { batchMax } = RECORD_LIMITS
+  for (let start = 0; start < inputs.length; start += batchMax) yield inputs.slice(start, start + batchMax)
+}
+
+function infoOf({ passwordHash, ...user }: User): UserInfo {
+  return { ...user, hasPassword: passwordHash !== null }
+}
+
+function contended(name: string): BrokerError {
+  return new BrokerError('CONFLICT', `The user "${name}" is being changed by other requests: retry`)
+}

@@ -1,0 +1,28 @@
+import { encodeUser } from '../../auth/builtin/records.ts'
+import { BrokerError } from '../../base/errors.ts'
+import { DEFAULT_TENANT } from '../../base/ids.ts'
+
+/** A user as an operator gives it. An omitted field keeps its stored value, or gets its default in a new user. */
+export interface UserInput {
+  name: string
+  password?: string
+  /** Null removes the password, so that only a certificate can log the user in. */
+  passwordHash?: string | null
+  roles?: string[]
+  disabled?: boolean
+  clientId?: string | null
+}
+
+export const PASSWORD_CHARS_MAX = 1_024
+
+/** Throws INVALID_ARGUMENT unless the user can be stored. The message never quotes a password or a hash. */
+export function validateUserInput(input: UserInput): void {
+  const { name, password, passwordHash = null, roles = [], disabled = false, clientId = null } = input
+  encodeUser({ tenant: DEFAULT_TENANT, name, passwordHash, roles, disabled, clientId, createdMs: 0 })
+  if (password === undefined) return
+  const invalid = (problem: string) => new BrokerError('INVALID_ARGUMENT', `Invalid user "${name}": ${problem}`)
+  if (passwordHash !== null) throw invalid('give a password or a password hash, not both')
+  if (typeof password !== 'string' || password === '' || password.length > PASSWORD_CHARS_MAX) {
+    throw invalid(`a password must be text of 1 to ${PASSWORD_CHARS_MAX} characters`)
+  }
+}

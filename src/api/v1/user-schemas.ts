@@ -1,0 +1,114 @@
+/** Schemas of the routes for users, roles and tokens. */
+import { PAGE_DEFAULT } from '../../admin/users/paging.ts'
+import { PASSWORD_CHARS_MAX } from '../../admin/users/user-input.ts'
+import { USER_LIMITS } from '../../auth/builtin/records.ts'
+import { RECORD_LIMITS } from '../../kv/records/index.ts'
+import { API_ROLES, type Schema } from '../routes.ts'
+import { field, list, object, orNull, TEXT } from './session-schemas.ts'
+
+const NEXT = orNull('string', 'Pass as `after` to get the next page. null on the last page.')
+const CREATED = field('integer', 'Time of creation, in milliseconds since 1970.')
+const NAME = { type: 'string', minLength: 1, maxLength: USER_LIMITS.nameBytesMax }
+const ACTIVE = field('boolean', 'False if this node ignores these users, because its plugins.auth is not builtin.')
+const EFFECT = { type: 'string', enum: ['allow', 'deny'] }
+const API_ROLE = { type: 'string', enum: API_ROLES }
+const TOKEN_TENANT = orNull('string', 'The tenant that the token is restricted to, or null for a cluster-wide token.')
+
+export const PAGE = {
+  after: { type: 'string', maxLength: 512, description: 'The value of `next` from the previous page.' },
+  limit: { type: 'integer', minimum: 1, maximum: RECORD_LIMITS.pageMax, default: PAGE_DEFAULT },
+}
+export const NAME_PAGE = {
+  prefix: { type: 'string', maxLength: USER_LIMITS.nameBytesMax, description: 'List only names that begin with this.' },
+  ...PAGE,
+}
+export const DELETED = object({ deleted: field('string', 'The name of what was deleted.') })
+
+const SETTABLE = {
+  roles: {
+    ...list(NAME),
+    maxItems: USER_LIMITS.rolesMax,
+    description: 'Roles, in the order in which their rules are checked. An empty list stands for the role `default`.',
+  },
+  disabled: field('boolean', 'A disabled user is disconnected and cannot log in.'),
+  clientId: orNull('string', 'The only client id that the user may connect with, or null for any.'),
+}
+const USER_CHANGE_FIELDS = {
+  password: { type: 'string', minLength: 1, maxLength: PASSWORD_CHARS_MAX },
+  passwordHash: orNull('string', 'A hash instead of `password`, or null for a user who logs in with a certificate.'),
+  ...SETTABLE,
+}
+export const USER_CHANGE: Schema = { type: 'object', properties: USER_CHANGE_FIELDS }
+export const NEW_USER: Schema = {
+  type: 'object',
+  required: ['name'],
+  properties: { name: NAME, ...USER_CHANGE_FIELDS },
+}
+
+const USER_FIELDS = { tenant: TEXT, name: TEXT, ...SETTABLE, hasPassword: field('boolean'), createdMs: CREATED }
+export const USER = object(USER_FIELDS)
+export const CREATED_USER = object({ ...USER_FIELDS, active: ACTIVE })
+export const USERS = object({
+  users: list(USER),
+  next: NEXT,
+  total: field('integer', 'Number of users in the tenant, regardless of `prefix`.'),
+  active: ACTIVE,
+})
+export const IMPORTED = object({
+  created: field('integer'),
+  updated: field('integer'),
+  skipped: field('integer', 'Number of users that already existed and were left unchanged.'),
+})
+export const ACCESS = object({
+  allowed: field('boolean'),
+  reason: TEXT,
+  clientId: field('string', 'The client id that was tested.'),
+  matches: {
+    ...list(
+      object({ role: TEXT, rule: field('integer', 'Position in the role, from 1.'), effect: EFFECT, pattern: TEXT }),
+    ),
+    description: 'The first 100 patterns that match the topic or overlap the filter, in the order of checking.',
+  },
+})
+
+export const RULES: Schema = {
+  ...list(
+    object({
+      effect: EFFECT,
+      action: { type: 'string', enum: ['publish', 'subscribe', 'both'] },
+      topics: { ...list(TEXT), description: 'Topic filters. %u is the user, %c the client id and %t the tenant.' },
+    }),
+  ),
+  description: 'The first matching rule wins. What no rule allows is denied.',
+}
+export const ROLE = object({
+  tenant: TEXT,
+  name: TEXT,
+  rules: RULES,
+  initial: field('boolean', 'True for a default role that has not been defined, and so grants full access.'),
+})
+export const ROLES = object({ roles: list(ROLE), next: NEXT })
+
+const TOKEN_FIELDS = {
+  tenant: TOKEN_TENANT,
+  name: TEXT,
+  role: API_ROLE,
+  createdMs: CREATED,
+  expiresMs: orNull('integer', 'Time of expiry, in milliseconds since 1970, or null if the token does not expire.'),
+}
+export const NEW_TOKEN: Schema = {
+  type: 'object',
+  required: ['name', 'role'],
+  properties: {
+    name: field('string', '1 to 64 letters, digits and _ @ -'),
+    role: API_ROLE,
+    expiresSeconds: { type: 'integer', minimum: 1, maximum: 0xffff_ffff, description: 'Lifetime. Default: unlimited.' },
+  },
+}
+export const CREATED_TOKEN = object({ ...TOKEN_FIELDS, token: field('string', 'The secret. It is shown only once.') })
+export const TOKENS = object({ tokens: list(object(TOKEN_FIELDS)), next: NEXT })
+export const CALLER = object({
+  name: field('string', 'The name of the token, or `anybody` on a node that requires none.'),
+  role: API_ROLE,
+  tenant: TOKEN_TENANT,
+})
