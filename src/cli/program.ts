@@ -23,6 +23,7 @@ import { completionScript, SHELLS } from './completion.ts'
 import { startDaemon } from './daemon.ts'
 import { normalizeFlagValues } from './flag-values.ts'
 import { addImport } from './import/command.ts'
+import { addInit } from './init/command.ts'
 import { type ConfigFlags, loadFlags } from './load-config.ts'
 import { addLocalCluster } from './local-cluster/command.ts'
 import type { ShowFlags } from './output.ts'
@@ -38,7 +39,7 @@ Exit codes:
 
 /** The headings of `flockmq --help` with their commands, in display order. */
 const COMMAND_GROUPS = {
-  'Node:': ['start', 'stop', 'status', 'log-level', 'drain'],
+  'Node:': ['init', 'start', 'stop', 'status', 'log-level', 'drain'],
   'Messages:': ['pub', 'sub', 'retained', 'connectors', 'bench'],
   'Clients:': ['sessions', 'subs', 'kick', 'explain', 'trace', 'traces', 'top'],
   'Tenants and users:': ['tenants', 'settings', 'quotas', 'traffic', 'passwd'],
@@ -59,6 +60,7 @@ export function createProgram(finish: (exitCode: number) => void): Command {
     .showHelpAfterError('(run flockmq --help for usage)')
     .exitOverride()
     .addHelpText('after', `${EXIT_CODES}\n${examples('flockmq start', 'flockmq start --help')}`)
+  addInit(program, finish)
   addStart(program, finish)
   addControl(program, finish)
   addMembers(program, finish)

@@ -1,4 +1,5 @@
 import { isIP } from 'node:net'
+import { checkFirstUser } from '../auth/builtin/first-user.ts'
 import { isTenantName } from '../auth/identity.ts'
 import { checkJwtOptions } from '../auth/jwt/options.ts'
 import { isLoopback } from '../base/io/loopback.ts'
@@ -34,6 +35,11 @@ export function checkRules(config: Config): string[] {
   if (config.plugins.auth === 'http' && config.plugins.authHttp.url === null) {
     problems.push("plugins.authHttp.url: is required with plugins.auth: 'http'")
   }
+  problems.push(
+    ...checkFirstUser(config.plugins.authBuiltin.firstUser).map(
+      (problem) => `plugins.authBuiltin.firstUser: ${problem}`,
+    ),
+  )
   if (config.plugins.auth === 'jwt') problems.push(...checkJwtOptions(config.plugins.authJwt))
   for (const [name, sink] of Object.entries(config.plugins.sinks)) {
     problems.push(...checkSink(sink).map((problem) => `plugins.sinks.${name}.${problem}`))

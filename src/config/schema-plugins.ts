@@ -27,6 +27,30 @@ export const PLUGIN_OPTIONS = {
       },
     },
   },
+  authBuiltin: {
+    type: 'group',
+    sentence: "Options of `auth: 'builtin'`.",
+    options: {
+      firstUser: {
+        type: 'group',
+        sentence:
+          'A user that is created once per cluster, at the first start. Later changes here have no effect, and a deleted user stays deleted.',
+        options: {
+          name: {
+            type: 'string',
+            default: null,
+            absent: 'no user is created',
+            sentence: 'Login name: NAME or TENANT/NAME.',
+          },
+          passwordHash: {
+            type: 'secret',
+            default: null,
+            sentence: 'Password hash, as `flockmq init` and `flockmq passwd` write it.',
+          },
+        },
+      },
+    },
+  },
   authFile: {
     type: 'group',
     sentence: "Options of `auth: 'file'`.",

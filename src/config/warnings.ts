@@ -60,7 +60,8 @@ function unusedOfNode({ node, store, cluster, rpc, mqtt, metrics }: Config): Unu
 function unusedOfAuth({ plugins: { auth, authJwt, authHttp } }: Config): Unused[] {
   const groups = {
     none: ['plugins.authNone'],
-    file: ['plugins.authFile', 'mqtt.limits.passwordHashesMax'],
+    file: ['plugins.authFile', ...(auth === 'builtin' ? [] : ['mqtt.limits.passwordHashesMax'])],
+    builtin: ['plugins.authBuiltin'],
     jwt: ['plugins.authJwt'],
     http: ['plugins.authHttp'],
   }

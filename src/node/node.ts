@@ -4,6 +4,7 @@ import { withNodeNamesInErrors } from '../api/error-names.ts'
 import { type Api, type ApiOptions, startApi } from '../api/index.ts'
 import { configRoutes } from '../api/v1/config.ts'
 import { rebalanceRoutes } from '../api/v1/rebalance.ts'
+import { FirstUser } from '../auth/builtin/first-user.ts'
 import { systemClock, systemRandom } from '../base/clock.ts'
 import type { ClusterClock } from '../base/cluster-clock.ts'
 import { type Health, healthFrom } from '../base/health.ts'
@@ -50,10 +51,10 @@ const DRAIN_MS_MAX = 3_000
 const REST_MS_MAX = 4_000
 
 /**
- * At start-up, the MQTT listeners wait at most this long for the configured connectors, so that the connectors do not
- * miss the first messages. Without a quorum, the listeners open after this time and the connectors start later.
+ * At start-up, the MQTT listeners wait at most this long for the configured connectors and the first user, so that no
+ * early message is missed and no early login is refused. Without a quorum, the listeners open first.
  */
-const CONNECTORS_MS_MAX = 5_000
+const CONFIGURED_MS_MAX = 5_000
 
 export interface Assembly {
   config: Config
@@ -121,7 +122,7 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   const connectors = openConnectors(serving)
   stops.push(() => connectors.close())
   connectors.manager.start()
-  await connectors.manager.configured(CONNECTORS_MS_MAX)
+  await Promise.all([connectors.manager.configured(CONFIGURED_MS_MAX), createFirstUser(core, stops)])
 
   const { balancer, routes: trafficRoutes } = openTraffic(serving)
   const mqtt = config.node.roles.includes('mqtt')
@@ -197,6 +198,14 @@ export async function assemble({ config, context, plugins, served, stops, stop }
 function connectPlugins(plugins: Assembly['plugins'], ranges: RangeNode, log: Logger): void {
   followRecords(ranges.meta, plugins.settings, log)
   plugins.attachRecords(ranges.records)
+}
+
+/** Stores the first user of the configuration, unless the cluster has already done that once. */
+async function createFirstUser({ config, context, ranges, clock }: NodeCore, stops: Assembly['stops']): Promise<void> {
+  if (config.plugins.auth !== 'builtin') return
+  const firstUser = new FirstUser(config.plugins.authBuiltin.firstUser, ranges.records, clock, context.log)
+  stops.push(async () => firstUser.stop())
+  await firstUser.start(CONFIGURED_MS_MAX)
 }
 
 /** Opens this node's store of range replicas and connects it to the cluster. */

@@ -1,0 +1,24 @@
+import type { Command } from 'commander'
+import { collect, examples } from '../common-options.ts'
+
+export function addInit(program: Command, finish: (exitCode: number) => void): void {
+  program
+    .command('init')
+    .description('Create a configuration for a LAN or a cluster, with secrets and a first user. Overwrites no file.')
+    .argument('[directory]', 'directory for the files; created if it does not exist', '.')
+    .option('--cluster <hosts>', 'the first nodes of a cluster, as host or host:port, separated by commas', collect)
+    .option('--user <name>', 'name of the first MQTT user: NAME or TENANT/NAME', 'admin')
+    .option('--stdin', "read the user's password from standard input, instead of generating one")
+    .option('--tls', 'create a self-signed certificate, and accept only TLS from other machines')
+    .option('--tls-name <host>', 'with --tls: a further DNS name or IP address of the broker; may be repeated', collect)
+    .option('--json', 'print JSON')
+    .addHelpText(
+      'after',
+      examples(
+        'flockmq init',
+        'flockmq init broker --tls --tls-name mqtt.example.net',
+        'flockmq init /srv/flockmq --cluster 10.0.0.1,10.0.0.2,10.0.0.3 --tls',
+      ),
+    )
+    .action(async (directory, flags) => finish(await (await import('./init.ts')).init(directory, flags)))
+}

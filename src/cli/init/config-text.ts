@@ -1,0 +1,66 @@
+import { join } from 'node:path'
+import { Document, isMap, isScalar } from 'yaml'
+
+export const FILE_NAMES = {
+  config: 'flockmq.yml',
+  token: 'api-token',
+  secret: 'cluster-secret',
+  cert: 'tls-cert.pem',
+  key: 'tls-key.pem',
+} as const
+
+export interface InitialSettings {
+  /** An absolute path, so that the configuration works from any working directory. */
+  directory: string
+  /** The gossip addresses of the nodes of a cluster. Empty for a single node. */
+  seeds: readonly string[]
+  tls: boolean
+  user: string
+  passwordHash: string
+}
+
+const EVERY_ADDRESS = '0.0.0.0'
+
+/** Returns the text of the configuration file that `flockmq init` writes. */
+export function configText({ directory, seeds, tls, user, passwordHash }: InitialSettings): string {
+  const pathOf = (name: string) => literal(join(directory, name))
+  const pem = () => ({ cert: pathOf(FILE_NAMES.cert), key: pathOf(FILE_NAMES.key) })
+  const isCluster = seeds.length > 0
+  const document = new Document({
+    node: { data: pathOf('data') },
+    cluster: {
+      secretFile: pathOf(FILE_NAMES.secret),
+      ...(isCluster && { host: EVERY_ADDRESS, seeds, expect: seeds.length }),
+    },
+    ...(isCluster && tls && { rpc: { tls: { ...pem(), ca: pathOf(FILE_NAMES.cert) } } }),
+    mqtt: {
+      listeners: tls ? { tls: { type: 'tls', host: EVERY_ADDRESS, tls: pem() } } : { tcp: { host: EVERY_ADDRESS } },
+    },
+    api: { tokenFile: pathOf(FILE_NAMES.token), ...(tls && { host: EVERY_ADDRESS, tls: pem() }) },
+    plugins: { auth: 'builtin', authBuiltin: { firstUser: { name: literal(user), passwordHash } } },
+  })
+  document.commentBefore =
+    ' Written by `flockmq init`. Omitted keys have their defaults, which `flockmq config example` lists.\n' +
+    ' After a change, run `flockmq config reload -c FILE`.'
+  const comments = {
+    'cluster.expect': 'The cluster first forms when this many nodes see each other. Keep it when you add nodes.',
+    'mqtt.listeners.tcp': 'Passwords travel in clear text on this listener. On an untrusted network, use TLS instead.',
+    'mqtt.listeners.tls': 'The default listeners without TLS stay open too, on loopback only.',
+    'plugins.authBuiltin.firstUser': 'Created once, at the first start. From then on, use `flockmq users`.',
+  }
+  for (const [key, comment] of Object.entries(comments)) addComment(document, key.split('.'), comment)
+  return document.toString({ lineWidth: 0 })
+}
+
+/** Escapes text that the configuration loader would expand as a reference. */
+function literal(text: string): string {
+  return text.replaceAll('${', () => '$${')
+}
+
+/** Puts a comment above a key, if the document has that key. */
+function addComment(document: Document, path: readonly string[], comment: string): void {
+  const parent = document.getIn(path.slice(0, -1))
+  for (const { key } of isMap(parent) ? parent.items : []) {
+    if (isScalar(key) && key.value === path.at(-1)) key.commentBefore = ` ${comment}`
+  }
+}

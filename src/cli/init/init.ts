@@ -1,0 +1,164 @@
+import { randomBytes } from 'node:crypto'
+import { lstatSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
+import { isIP } from 'node:net'
+import { hostname, networkInterfaces } from 'node:os'
+import { join, resolve } from 'node:path'
+import { domainToASCII } from 'node:url'
+import { checkFirstUser } from '../../auth/builtin/first-user.ts'
+import { hashPassword } from '../../auth/password.ts'
+import { describeFileError } from '../../base/io/text-file.ts'
+import { addressOf, parseEndpoint } from '../../cluster/underlay/shell/addresses.ts'
+import { CLUSTER_OPTIONS } from '../../config/schema-cluster.ts'
+import { CommandError, EXIT } from '../exit.ts'
+import { show } from '../output.ts'
+import { readLineFromStdin } from '../prompt.ts'
+import { configText, FILE_NAMES } from './config-text.ts'
+
+export interface InitFlags {
+  cluster?: string[]
+  user: string
+  stdin?: boolean
+  tls?: boolean
+  tlsName?: string[]
+  json?: boolean
+}
+
+interface InitResult {
+  files: string[]
+  user: string
+  /** The generated password, or null if the caller supplied one. */
+  password: string | null
+  seeds: string[]
+  /** The commands that start the node and publish a first message. */
+  next: { start: string; publish: string }
+}
+
+const DNS_NAME = /^(?=.{1,253}$)[\w-]+(\.[\w-]+)*\.?$/
+
+/** Writes a configuration with its secrets into a directory. It writes all files, or none. */
+export async function init(given: string, flags: InitFlags): Promise<number> {
+  const { user, tls = false, tlsName = [] } = flags
+  if (tlsName.length > 0 && !tls) throw usage('--tls-name needs --tls')
+  const directory = resolve(given)
+  const nodes = parseNodes(flags.cluster)
+  const seeds = nodes.map(({ host, port }) => addressOf(host, port))
+  const hosts = [...tlsName.map((name) => checkedHost('--tls-name', name)), ...nodes.map(({ host }) => host)]
+  const password = flags.stdin ? await readLineFromStdin() : randomBytes(12).toString('hex')
+  if (password === '') throw usage('An empty password is not allowed')
+  const passwordHash = await hashPassword(password)
+  const [problem] = checkFirstUser({ name: user, passwordHash })
+  if (problem !== undefined) throw usage(`--user: ${problem}`)
+
+  const files = new Map<string, string>([
+    [FILE_NAMES.config, configText({ directory, seeds, tls, user, passwordHash })],
+    [FILE_NAMES.token, `${randomBytes(24).toString('hex')}\n`],
+    [FILE_NAMES.secret, `${randomBytes(32).toString('hex')}\n`],
+  ])
+  if (tls) {
+    const { selfSignedCertificate } = await import('./certificate.ts')
+    const { cert, key } = await selfSignedCertificate([...new Set([...hosts, ...ownHosts()])])
+    files.set(FILE_NAMES.cert, cert).set(FILE_NAMES.key, key)
+  }
+  const pathOf = (name: string) => shellWord(join(directory, name))
+  const overTls = tls ? ` --url mqtts://localhost:8883 --ca ${pathOf(FILE_NAMES.cert)}` : ''
+  const next = {
+    start: `flockmq start -c ${pathOf(FILE_NAMES.config)}`,
+    publish: `flockmq pub${overTls} -u ${shellWord(user)} -t hello -m world -P`,
+  }
+  const result = { files: createFiles(directory, files), user, password: flags.stdin ? null : password, seeds, next }
+  return show({ json: flags.json === true }, result, formatResult)
+}
+
+function parseNodes(lists: readonly string[] | undefined): { host: string; port: number }[] {
+  if (lists === undefined) return []
+  const nodes = new Map<string, { host: string; port: number }>()
+  for (const text of lists.flatMap((list) => list.split(/[\s,]+/)).filter((each) => each !== '')) {
+    const endpoint = parseEndpoint(text, CLUSTER_OPTIONS.port.default)
+    if (endpoint === null) throw usage(`--cluster: "${text}" is not allowed; must be host, host:port or [ip6]:port`)
+    const node = { host: checkedHost('--cluster', endpoint.host), port: endpoint.port }
+    const address = addressOf(node.host, node.port)
+    // A cluster that expects more nodes than exist would never form.
+    if (nodes.has(address)) throw usage(`--cluster: "${text}" is listed twice`)
+    nodes.set(address, node)
+  }
+  const { max } = CLUSTER_OPTIONS.expect
+  if (nodes.size < 2 || nodes.size > max) {
+    throw usage(`--cluster: list 2 to ${max} hosts, such as 10.0.0.1,10.0.0.2,10.0.0.3; three survive the loss of one`)
+  }
+  return [...nodes.values()]
+}
+
+/** Returns a host as a certificate names it: an IP address, or a DNS name in ASCII. Returns null for anything else. */
+function canonicalHost(text: string): string | null {
+  if (isIP(text) !== 0) return text.includes('%') ? null : text
+  const name = /^[\p{L}\p{N}_.-]+$/u.test(text) ? domainToASCII(text) : ''
+  return DNS_NAME.test(name) ? name : null
+}
+
+function checkedHost(flag: string, text: string): string {
+  const host = canonicalHost(text)
+  if (host === null) throw usage(`${flag}: "${text}" is not a DNS name or an IP address`)
+  return host
+}
+
+/** Returns the names and addresses by which clients probably reach this machine. */
+function ownHosts(): string[] {
+  const addresses = Object.values(networkInterfaces())
+    .flatMap((each) => each ?? [])
+    .filter(({ scopeid }) => !scopeid)
+  return [hostname(), 'localhost', ...addresses.map(({ address }) => address)].flatMap(
+    (each) => canonicalHost(each) ?? [],
+  )
+}
+
+/** Creates the files and returns their paths. Only the certificate is readable by other users. */
+function createFiles(directory: string, files: ReadonlyMap<string, string>): string[] {
+  const created: string[] = []
+  let path = directory
+  try {
+    mkdirSync(directory, { recursive: true })
+    const existing = [...files.keys()].filter((name) => lstatSync(join(directory, name), { throwIfNoEntry: false }))
+    if (existing.length > 0) {
+      throw usage(
+        `"${directory}" already contains ${existing.join(', ')}: choose another directory. Nothing was written`,
+      )
+    }
+    for (const [name, text] of files) {
+      path = join(directory, name)
+      writeFileSync(path, text, { flag: 'wx', mode: name === FILE_NAMES.cert ? 0o644 : 0o600 })
+      created.push(path)
+    }
+    return created
+  } catch (error) {
+    if (error instanceof CommandError) throw error
+    const { code, syscall } = error as NodeJS.ErrnoException
+    if (syscall === 'write') created.push(path)
+    for (const each of created) rmSync(each, { force: true })
+    const reason = code === 'EEXIST' ? 'a file of that name exists' : describeFileError(error)
+    throw new CommandError(EXIT.failed, `Cannot create "${path}": ${reason}`, { cause: error })
+  }
+}
+
+function formatResult({ files, user, password, seeds, next }: InitResult): string {
+  const start =
+    seeds.length === 0
+      ? 'Start the node:'
+      : `Before the first start, copy these files to the same path on each node (${seeds.join(', ')}).\nThen start each node:`
+  return [
+    ...files.map((file) => `created   ${file}`),
+    `user      ${user}`,
+    ...(password === null ? [] : [`password  ${password}   (shown only now)`]),
+    `\n${start}\n  ${next.start}`,
+    `Then publish a message from another terminal:\n  ${next.publish}\n`,
+  ].join('\n')
+}
+
+/** Quotes text for the shell, so that a printed command works when pasted. */
+function shellWord(text: string): string {
+  if (process.platform === 'win32') return /^[\w./:@\\-]+$/.test(text) ? text : `"${text}"`
+  return /^[\w./:@-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`
+}
+
+function usage(message: string): CommandError {
+  return new CommandError(EXIT.usage, message)
+}
