@@ -14,7 +14,7 @@ export interface ReloadPlan {
   /** The changed keys that keep their running value until a restart. */
   restartRequired: string[]
   /**
-   * The rules that `effective` breaks. Both configurations can be valid while their mix is not: removing the API tokens
+   * Why the reload must be rejected. Both configurations can be valid while their mix is not: removing the API tokens
    * and moving the API to loopback would leave it open on its old address.
    */
   problems: string[]
@@ -34,7 +34,15 @@ export function planReload(running: LoadedConfig, next: LoadedConfig): ReloadPla
   ])
   const hidden = new Set([...next.hidden, ...running.hidden])
   const problems = checkRules(config).map((problem) => `${problem} (until a restart applies the other changes)`)
+  // An empty file is valid, but applying one that was truncated by mistake would remove all tokens and tenant limits.
+  if (usesFile(running) && !usesFile(next)) {
+    problems.push('The configuration file sets no keys any more and may be truncated: restart the node if that is intended')
+  }
   return { effective: { config, origins, hidden, warnings: next.warnings }, applied, restartRequired, problems }
+}
+
+function usesFile({ origins }: LoadedConfig): boolean {
+  return [...origins.values()].includes('file')
 }
 
 /** Walks two configurations along the schema. Each method returns the values that are in effect after the reload. */

@@ -192,6 +192,12 @@ describe('a running node', () => {
     expect((await node.reload()).warnings).toEqual([expect.stringContaining('connectors.hook: keeps running')])
   })
 
+  test('rejects a file that has become empty', async () => {
+    writeFileSync(path('flockmq.yml'), '')
+    await expect(node.reload()).rejects.toThrow(/may be truncated/)
+    expect((await call('/config', 'no-such-token')).status).toBe(401)
+  })
+
   test.each([
     [{ nonsense: 1 }, /nonsense.*unknown key/],
     [{ cert: 'missing' }, /mqtt\.listeners\.tls\.tls\.cert: cannot read/],
