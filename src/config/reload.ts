@@ -36,7 +36,9 @@ export function planReload(running: LoadedConfig, next: LoadedConfig): ReloadPla
   const problems = checkRules(config).map((problem) => `${problem} (until a restart applies the other changes)`)
   // An empty file is valid, but applying one that was truncated by mistake would remove all tokens and tenant limits.
   if (usesFile(running) && !usesFile(next)) {
-    problems.push('The configuration file sets no keys any more and may be truncated: restart the node if that is intended')
+    problems.push(
+      'The configuration file sets no keys any more and may be truncated: restart the node if that is intended',
+    )
   }
   return { effective: { config, origins, hidden, warnings: next.warnings }, applied, restartRequired, problems }
 }
