@@ -146,8 +146,7 @@ export class FileAuth implements AuthPlugin, MetricSource {
   }
 
   collect(sink: MetricSink): void {
-    this.#passwords.collect(sink)
-    sink.gauge('flockmq_auth_users', 'Users in the users file.', this.#current.rules.users.size)
+    this.#passwords.collect(sink, this.#current.rules.users.size)
     sink.counter('flockmq_auth_reload_failures_total', 'Failed reloads of the users or ACL file.', this.#reloadFailures)
   }
 

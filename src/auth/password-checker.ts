@@ -1,6 +1,6 @@
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
-import type { MetricSink, MetricSource } from '../base/metrics.ts'
+import type { MetricSink } from '../base/metrics.ts'
 import type { AuthResult } from '../plugin/contract.ts'
 import { CredentialCache } from './credential-cache.ts'
 import { HashPool } from './hash-pool.ts'
@@ -38,7 +38,7 @@ const HASH_WAIT_MS_MAX = 4_000
 const CACHE_OPTIONS = { entriesMax: 100_000, acceptedMs: 24 * 3600_000, refusedMs: 5_000 }
 
 /** Checks the passwords of logins: it caches the results, and limits and queues the hashes. */
-export class PasswordChecker implements MetricSource {
+export class PasswordChecker {
   readonly pool: HashPool
   readonly #cache = new CredentialCache(CACHE_OPTIONS)
   /** Password checks in flight, by credential, so that clients with the same user name and password share one hash. */
@@ -85,7 +85,8 @@ export class PasswordChecker implements MetricSource {
     })
   }
 
-  collect(sink: MetricSink): void {
+  /** @param users the number of users that the auth plugin has, or null if it is not known yet */
+  collect(sink: MetricSink, users: number | null): void {
     const { pool } = this
     sink.gauge('flockmq_auth_hashes_running', 'Password hashes being computed.', pool.running)
     sink.gauge('flockmq_auth_hashes_waiting', 'Password hashes queued.', pool.waiting)
@@ -95,5 +96,7 @@ export class PasswordChecker implements MetricSource {
       'Logins refused because the password hash queue was full.',
       pool.refusedTotal,
     )
+    if (users !== null)
+      sink.gauge('flockmq_auth_users', 'Users in the users file, or in the cluster with auth builtin.', users)
   }
 }

@@ -111,7 +111,7 @@ function unusedOfListeners({ mqtt, plugins }: Config, listeners: [string, Listen
     }
     // An auth webhook or plugin module receives the client certificate and may use it, so no warning about the
     // certificate is given for either.
-    const ignoresCertificate = ['none', 'file', 'jwt'].includes(plugins.auth) && tls.userFromCert === 'none'
+    const ignoresCertificate = ['none', 'builtin', 'file', 'jwt'].includes(plugins.auth) && tls.userFromCert === 'none'
     if (isSecure(listener) && ignoresCertificate && !tls.requireClientCert) {
       unused.push([
         under(key, 'tls.ca'),

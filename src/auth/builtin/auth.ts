@@ -75,9 +75,8 @@ export class BuiltinAuth implements AuthPlugin, MetricSource {
   }
 
   collect(sink: MetricSink): void {
-    this.#passwords.collect(sink)
     const records = this.#accounts?.records
-    if (records?.loaded) sink.gauge('flockmq_auth_users', 'Users in the cluster.', records.count('users'))
+    this.#passwords.collect(sink, records?.loaded ? records.count('users') : null)
   }
 
   #checkPassword(accounts: Accounts, subject: FileSubject, password: Uint8Array): AuthResult | Promise<AuthResult> {
