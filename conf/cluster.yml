@@ -270,6 +270,17 @@ plugins:
     # Allows listeners on non-loopback addresses without authentication. Any client that reaches them has full
     # access.
     #beyondLoopback: false
+  # Options of `auth: 'builtin'`.
+  authBuiltin:
+    # A user that is created once per cluster, at the first start. Later changes here have no effect, and a
+    # deleted user stays deleted.
+    firstUser:
+      # Login name: NAME or TENANT/NAME. If unset: no user is created.
+      #name:
+      # Password hash, as `flockmq init` and `flockmq passwd` write it.
+      #passwordHash:
+      # File to read `passwordHash` from.
+      #passwordHashFile:
   # Options of `auth: 'file'`.
   authFile:
     # File of user names and password hashes, maintained with `flockmq passwd`. If unset: an error with `auth:
