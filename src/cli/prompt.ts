@@ -52,7 +52,7 @@ export async function confirm(question: string): Promise<boolean> {
   return /^y(es)?$/i.test((await readLineFromStdin()).trim())
 }
 
-/** Reads the first line of standard input, without the line ending. */
+/** Reads the first line of standard input, without the line ending or the byte order mark that Windows tools add. */
 export async function readLineFromStdin(): Promise<string> {
   let text = ''
   process.stdin.setEncoding('utf8')
@@ -60,5 +60,5 @@ export async function readLineFromStdin(): Promise<string> {
     text += chunk
     if (text.includes('\n') || text.length > CHARACTERS_MAX) break
   }
-  return text.split('\n', 1)[0]!.replace(/\r$/, '')
+  return text.split('\n', 1)[0]!.replace(/^\uFEFF|\r$/g, '')
 }
