@@ -6,6 +6,7 @@ import type { InboxRanges } from './feed/types.ts'
 import type { Incarnations, LeasePorts } from './leases/contract.ts'
 import { NodeLeases } from './leases/node-leases.ts'
 import { InboxObserver } from './observer.ts'
+import { InboxRestorer } from './restore.ts'
 import type { Command, Effect } from './store/command.ts'
 import { commandBytesOf } from './store/command-size.ts'
 import { type InboxCoprocessor, inboxCoprocessor } from './store/coprocessor.ts'
@@ -18,6 +19,10 @@ export { BACKUP_GATE, INBOX_FEATURES } from './features.ts'
 export type { InboxRanges } from './feed/types.ts'
 export type { Incarnations, LeasePorts } from './leases/contract.ts'
 export { legacyInbox, serveLegacyInbox } from './legacy.ts'
+export type { InboxRestorer, RestorePart } from './restore.ts'
+export type { RestoredEntry, RestoredSession } from './store/command.ts'
+export { encodeEntry, RELEASED_VALUE } from './store/queue-entry-codec.ts'
+export { hasExpired } from './store/restore.ts'
 export { InboxServer } from './server.ts'
 export { type InboxCoprocessor, inboxCoprocessor } from './store/coprocessor.ts'
 export type { ExportPosition } from './store/export-types.ts'
@@ -58,7 +63,7 @@ const STANDALONE: LeasePorts = {
  */
 export function createInbox(
   options: InboxOptions,
-): Inbox & { readonly stored: InboxUsageByTenant; readonly exporter: InboxExporter } {
+): Inbox & { readonly stored: InboxUsageByTenant; readonly exporter: InboxExporter; readonly restorer: InboxRestorer } {
   const { clock, defer, log, node, incarnations, leases: ports = STANDALONE } = options
   const observer = new InboxObserver(log, defer)
   const leases = new NodeLeases({
@@ -74,5 +79,5 @@ export function createInbox(
   const ranges = options.serve(inboxCoprocessor, observer, { commandBytes: commandBytesOf(), watch })
   const client: InboxStoreClient = new InboxStoreClient({ ...options, ranges, observer, leases })
   leases.holder.renew = (incarnation) => client.renewed(incarnation)
-  return Object.assign(client, { exporter: new InboxExporter(ranges) })
+  return Object.assign(client, { exporter: new InboxExporter(ranges), restorer: new InboxRestorer(ranges) })
 }

@@ -161,7 +161,7 @@ export class SessionOwnership {
         if (clock.monotonic() >= untilMs) {
           throw new BrokerError(
             'UNAVAILABLE',
-            'Cannot open a persistent session: another node still holds it; try again',
+            'Cannot open a persistent session: another node still holds it, or it is being restored; try again',
           )
         }
         if (!(await this.#endIfAbandoned(command.key))) await free.within(clock, RETRY_MS)

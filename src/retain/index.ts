@@ -5,6 +5,7 @@ import { RetainExporter } from './export.ts'
 import { RetainObserver } from './observer.ts'
 import type { RetainRanges } from './ranges.ts'
 import type { OtherNodes } from './remote-write-barrier.ts'
+import { RetainRestorer } from './restore.ts'
 import { commandBytes, type RetainCommand } from './store/codec.ts'
 import { type RetainCoprocessor, retainCoprocessor } from './store/coprocessor.ts'
 import type { UsageUpdate } from './store/usage-index.ts'
@@ -15,6 +16,7 @@ export type * from './contract.ts'
 export { RetainFull } from './errors.ts'
 export type { RetainExporter } from './export.ts'
 export type { RetainRanges } from './ranges.ts'
+export type { RetainRestorer } from './restore.ts'
 export { PAGE_MESSAGES_MAX, RetainServer } from './server.ts'
 export { type RetainCoprocessor, retainCoprocessor } from './store/coprocessor.ts'
 export { verifyRetain } from './store/verify.ts'
@@ -35,9 +37,14 @@ export interface RetainOptions {
 }
 
 /** Creates the `retain` service of one node: its ranges and its client. */
-export function createRetain(options: RetainOptions): Retain & { readonly exporter: RetainExporter } {
+export function createRetain(
+  options: RetainOptions,
+): Retain & { readonly exporter: RetainExporter; readonly restorer: RetainRestorer } {
   const { serve, clock, others } = options
   const observer = new RetainObserver()
   const ranges = serve(retainCoprocessor, observer, { commandBytes })
-  return Object.assign(new RetainStoreClient(ranges, observer, clock, others), { exporter: new RetainExporter(ranges) })
+  return Object.assign(new RetainStoreClient(ranges, observer, clock, others), {
+    exporter: new RetainExporter(ranges),
+    restorer: new RetainRestorer(ranges),
+  })
 }

@@ -58,11 +58,11 @@ export class ConnectorOperations implements ConnectorControl {
     return Promise.all(Array.from({ length }, (_, partition) => this.#options.queues.backlog(connector, partition)))
   }
 
-  async create(tenant: TenantId, name: string, input: unknown): Promise<ConnectorView> {
+  async create(tenant: TenantId, name: string, input: unknown, paused = false): Promise<ConnectorView> {
     const key = checkedKey(tenant, name)
     const definition = parseFor(tenant, input)
     const record = await this.#catalog.change(key, (stored) => {
-      if (stored === null) return this.#catalog.created(name, definition)
+      if (stored === null) return { ...this.#catalog.created(name, definition), paused }
       throw new BrokerError('CONFLICT', `Connector "${name}" already exists in tenant "${tenant}"`)
     })
     return this.#applied(record)

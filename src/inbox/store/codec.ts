@@ -13,7 +13,7 @@ import type { InboxId } from '../../base/ids.ts'
 import type { Message, QoS } from '../../base/message.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { Dedup, InboxLimits, InboxSubscription } from '../contract.ts'
-import type { Command, DetachCommand, InsertCommand } from './command.ts'
+import type { Command, DetachCommand, InsertCommand, RestoreCommand, RestoredSession } from './command.ts'
 import { decodeSubscription, encodeSubscription } from './records.ts'
 import { TIMERS } from './schema.ts'
 import { createRecordReader, damaged, type RecordReader } from './wire.ts'
@@ -52,6 +52,8 @@ const TYPES: readonly Command['type'][] = [
   'refuse',
   'configure',
   'retire',
+  'restore',
+  'finish-restore',
 ]
 const TYPE_NUMBERS = new Map(TYPES.map((type, i) => [type, i]))
 
@@ -148,6 +150,10 @@ function writeCommand(writer: BinaryWriter, command: Command, messages: Map<Mess
       writer.varint(command.subscriptions.length)
       for (const subscription of command.subscriptions) writeSubscription(writer, subscription)
       return
+    case 'restore':
+      return writeRestore(writer, command)
+    case 'finish-restore':
+      return writer.varint(command.incarnation)
     case 'index':
     case 'sweep':
     case 'retire':
@@ -228,6 +234,30 @@ function writeAttach(
   writer.text(command.address)
   writer.u8(command.protocol)
   writeLimits(writer, command.limits)
+}
+
+function writeRestore(writer: BinaryWriter, command: RestoreCommand): void {
+  const { session, subscriptions, entries } = command
+  writer.text(command.backup)
+  writer.u8((command.replace ? 1 : 0) | (command.isFirst ? 2 : 0) | (command.isLast ? 4 : 0) | (session ? 8 : 0))
+  if (session !== null) {
+    writer.text(session.user)
+    writer.text(session.address)
+    writer.u8(session.protocol)
+    writer.varint(session.expirySeconds)
+    writeOptional(writer, session.disconnectedAtMs)
+    writeLimits(writer, session.limits)
+    writeNumbers(writer, session.receivedPacketIds)
+  }
+  writer.varint(subscriptions.length)
+  for (const subscription of subscriptions) writeSubscription(writer, subscription)
+  writer.varint(entries.length)
+  for (const { sequence, packetId, member, value } of entries) {
+    writer.varint(sequence)
+    writer.varint(packetId)
+    writer.text(member)
+    writer.bytes(value)
+  }
 }
 
 function writeFence(writer: BinaryWriter, command: { incarnation: number; connection: string }): void {
@@ -317,6 +347,10 @@ function readCommand(
       assert(kind !== undefined, 'A timer in the log must have a known kind')
       return { type, key, kind, dueMs: reader.varint(), number: reader.varint() }
     }
+    case 'restore':
+      return readRestore(reader, key)
+    case 'finish-restore':
+      return { type, key, incarnation: reader.varint() }
     case 'configure': {
       const step = { version: reader.varint(), routed: reader.u8() === 1 }
       return { type, key, ...step, limits: readLimits(reader), subscriptions: reader.list(readSubscription) }
@@ -396,6 +430,36 @@ function readAttach(reader: RecordReader, key: Uint8Array, messages: readonly Me
   const will = reader.u8() === 0 ? null : { message: readMessageAt(reader, messages), delaySeconds: reader.varint() }
   const client = { user: reader.text(), address: reader.text(), protocol: reader.u8() as 3 | 4 | 5 }
   return { type: 'attach', key, ...at, cleanStart, expirySeconds, will, ...client, limits: readLimits(reader) }
+}
+
+function readRestore(reader: RecordReader, key: Uint8Array): RestoreCommand {
+  const backup = reader.text()
+  const flags = reader.u8()
+  return {
+    type: 'restore',
+    key,
+    backup,
+    replace: (flags & 1) !== 0,
+    isFirst: (flags & 2) !== 0,
+    isLast: (flags & 4) !== 0,
+    session: (flags & 8) === 0 ? null : readRestoredSession(reader),
+    subscriptions: readList(reader, readSubscription),
+    entries: readList(reader, (each) => {
+      return { sequence: each.varint(), packetId: each.varint(), member: each.text(), value: each.bytes() }
+    }),
+  }
+}
+
+function readRestoredSession(reader: RecordReader): RestoredSession {
+  return {
+    user: reader.text(),
+    address: reader.text(),
+    protocol: reader.u8() as 3 | 4 | 5,
+    expirySeconds: reader.varint(),
+    disconnectedAtMs: readOptional(reader),
+    limits: readLimits(reader),
+    receivedPacketIds: readNumbers(reader),
+  }
 }
 
 function readMessageAt(reader: RecordReader, messages: readonly Message[]): Message {

@@ -1,6 +1,6 @@
 import type { Message } from '../../base/message.ts'
 import { messageOf } from './codec.ts'
-import type { Command } from './command.ts'
+import type { Command, RestoreCommand } from './command.ts'
 
 /** Estimated size in bytes of a command in the Raft log, without its key and message. */
 const OVERHEAD_BYTES = 64
@@ -13,9 +13,17 @@ export function commandBytesOf(): (command: Command) => number {
   let last: Message | null = null
   return (command) => {
     const bytes = OVERHEAD_BYTES + command.key.length
+    if (command.type === 'restore') return bytes + restoreBytes(command)
     const message = messageOf(command)
     if (message === null || message === last) return bytes
     last = message
     return bytes + message.payload.length + message.properties.length + message.topic.length
   }
+}
+
+function restoreBytes({ session, subscriptions, entries }: RestoreCommand): number {
+  let bytes = session === null ? 0 : session.user.length + session.receivedPacketIds.length * 3 + OVERHEAD_BYTES
+  for (const { filter } of subscriptions) bytes += filter.length + 8
+  for (const { value } of entries) bytes += value.length + 8
+  return bytes
 }

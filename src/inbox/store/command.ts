@@ -60,6 +60,58 @@ export type Command =
   | ConfigureCommand
   /** Deletes the queue of a connector's partition. */
   | { type: 'retire'; key: Uint8Array }
+  | RestoreCommand
+  /** Completes a restored session after its routes have been added. */
+  | { type: 'finish-restore'; key: Uint8Array; incarnation: number }
+
+/** Stores one part of a session or queue from a backup. */
+export interface RestoreCommand {
+  type: 'restore'
+  key: Uint8Array
+  /** The id of the backup. */
+  backup: string
+  /** Whether to delete a session of the same client id that did not come from this backup. */
+  replace: boolean
+  isFirst: boolean
+  isLast: boolean
+  /** Null for the queue of a shared group or a connector. */
+  session: RestoredSession | null
+  subscriptions: readonly InboxSubscription[]
+  entries: readonly RestoredEntry[]
+}
+
+export interface RestoredSession {
+  user: string
+  address: string
+  protocol: 3 | 4 | 5
+  expirySeconds: number
+  /** Null if the client was connected during the backup. */
+  disconnectedAtMs: number | null
+  limits: InboxLimits
+  receivedPacketIds: readonly number[]
+}
+
+export interface RestoredEntry {
+  /** The entry's sequence number in the backup. */
+  sequence: number
+  /** The packet id under which the entry may have been sent, or 0. */
+  packetId: number
+  /** The group member that the packet id belongs to. */
+  member: string
+  /** The encoded queue entry. */
+  value: Uint8Array
+}
+
+/** `present`: this backup has already restored it. `skipped`: the cluster has something else under that name. */
+export type RestoreOutcome = 'restored' | 'replaced' | 'present' | 'skipped' | 'expired'
+
+export interface RestoreResponse {
+  type: 'restored'
+  outcome: RestoreOutcome
+  incarnation: number
+  /** After a session's last part: the subscriptions whose routes the caller must add. */
+  unrouted: InboxSubscription[]
+}
 
 /** Creates or updates the queue of a connector's partition. */
 export interface ConfigureCommand extends ConnectorInboxSetup {
@@ -234,9 +286,10 @@ export type Response =
   | 'quota'
   /** The requesting node is fenced: it has lost the right to hold sessions, so its commands are rejected. */
   | 'fenced'
-  /** Another node still holds the session, and is being notified to close its connection. */
+  /** Another node still holds the session and is being notified to close its connection, or it is being restored. */
   | 'held'
   | AttachResponse
+  | RestoreResponse
   | { type: 'subscribed'; outcomes: SubscribeOutcome[] }
   | { type: 'unsubscribed'; existed: boolean[] }
   | (PublishNumber & { type: 'number' })
@@ -307,6 +360,7 @@ export type Query =
   /** Reads the state of a connector's queue. */
   | { type: 'backlog'; key: Uint8Array }
   | ExportQuery
+  | { type: 'preview-restore'; keys: readonly Uint8Array[]; backup: string }
 
 export type InboxQueryResult =
   | null
@@ -341,6 +395,7 @@ export type InboxQueryResult =
   | { type: 'queue'; messages: number; bytes: number }
   | (ConnectorBacklog & { type: 'backlog' })
   | ExportResult
+  | { type: 'preview-restore'; outcomes: RestoreOutcome[] }
 
 /** The state of a session's queue at the moment a connection starts reading it. */
 export interface FeedStart {

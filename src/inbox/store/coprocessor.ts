@@ -9,6 +9,7 @@ import { bind, closeMember, join, leave, openMember, trimMember } from './group.
 import { receive, refuse, release } from './qos2.ts'
 import { query, scanOf } from './query.ts'
 import { insert, received, trim } from './queue.ts'
+import { finishRestore, restore } from './restore.ts'
 import { cutNear } from './schema.ts'
 import { attach, detach, due, expire, remove } from './session.ts'
 import { confirm, subscribe, unsubscribe } from './subscriptions.ts'
@@ -29,7 +30,7 @@ export const inboxCoprocessor: InboxCoprocessor = {
   decode: decodeCommands,
   // When the disk is almost full, only the insertion of messages is rejected. Clients must still be able to connect,
   // subscribe and acknowledge, because that drains the queues.
-  grows: ({ type }) => type === 'insert',
+  grows: ({ type }) => type === 'insert' || type === 'restore',
   cutNear,
   mutate,
   query,
@@ -107,6 +108,10 @@ function apply(txn: InboxTxn, command: Command): Response {
       return configure(txn, command)
     case 'retire':
       return retire(txn, command.key)
+    case 'restore':
+      return restore(txn, command)
+    case 'finish-restore':
+      return finishRestore(txn, command.key, command.incarnation)
     default:
       return unreachable(command)
   }

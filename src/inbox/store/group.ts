@@ -115,7 +115,7 @@ function endGroup(txn: InboxTxn, { inbox, queue }: GroupContext): number {
   txn.count.bytes -= queue.bytes
   const { messages: count } = queue
   if (count > 0) txn.effects.push({ type: 'dropped', key: inbox.key, reason: 'session-ended', count })
-  inbox.queue.set(null)
+  inbox.deleteQueue()
   inbox.group.set(null)
   return queue.incarnation
 }

@@ -24,6 +24,7 @@ import {
   type Session,
   sessionEndMs,
 } from './records.ts'
+import { previewRestore } from './restore.ts'
 import { scanInboxes } from './scan.ts'
 import {
   after,
@@ -87,6 +88,8 @@ export function query(request: Query, reader: Reader, context: QueryContext): In
     }
     case 'backlog':
       return readBacklog(request.key, reader, context.nowMs)
+    case 'preview-restore':
+      return { type: 'preview-restore', outcomes: previewRestore(request, reader, context) }
     case 'export':
       return exportPage(request, reader, context)
   }

@@ -44,7 +44,7 @@ export interface Session {
 }
 
 /** Returns the Unix time in ms at which the session expires, or Infinity if it is attached or never expires. */
-export function sessionEndMs(session: Session): number {
+export function sessionEndMs(session: Pick<Session, 'attached' | 'expirySeconds' | 'detachedAtMs'>): number {
   if (session.attached || session.expirySeconds === NEVER_SECONDS) return Number.POSITIVE_INFINITY
   return session.detachedAtMs + session.expirySeconds * 1_000
 }
@@ -259,6 +259,37 @@ export function decodeConnector(bytes: Uint8Array): ConnectorRecord {
 export function refusesMessages(queue: QueueState, record: ConnectorRecord, nowMs: number): boolean {
   const { messagesMax, bytesMax, dropNewest } = queue.limits
   return dropNewest && (queue.messages >= messagesMax || queue.bytes >= bytesMax || nowMs < record.refusingUntilMs)
+}
+
+/** Records how much of a session or queue has been restored from a backup. It is deleted with the queue. */
+export interface RestoreMark {
+  /** The id of the backup. */
+  backup: string
+  /** The last entry that was restored, by its sequence number in the backup. */
+  sequence: number
+  /** Until this time, the session's client must wait for the rest of the session. */
+  heldUntilMs: number
+  isComplete: boolean
+}
+
+export function encodeRestoreMark(mark: RestoreMark): Buffer {
+  const writer = new BinaryWriter()
+  writer.u8(VERSION)
+  writer.text(mark.backup)
+  writer.varint(mark.sequence)
+  writer.varint(mark.heldUntilMs)
+  writer.u8(mark.isComplete ? 1 : 0)
+  return writer.finish()
+}
+
+export function decodeRestoreMark(bytes: Uint8Array): RestoreMark {
+  const reader = open(bytes)
+  return {
+    backup: reader.text(),
+    sequence: reader.varint(),
+    heldUntilMs: reader.varint(),
+    isComplete: reader.u8() === 1,
+  }
 }
 
 /** A stored will. `dueMs` is the time at which it is published, or 0 while its connection is open. */

@@ -14,6 +14,7 @@ import { damaged } from './wire.ts'
  *                            | 0x05                            -> group        members, in a shared group's inbox
  *                            | 0x06 number u64 BE              -> a will that is being published
  *                            | 0x07                            -> connector    version and drops, in a connector's inbox
+ *                            | 0x08                            -> restore mark how much was restored from a backup
  *                            | 0x10 incarnation u64 BE | 0x01 sequence u64 BE             -> queue entry
  *                                                      | 0x02 filter                      -> subscription
  *                                                      | 0x03 publisher                   -> deduplication marks
@@ -36,6 +37,7 @@ export const KIND_NUMBERS = 0x04
 export const KIND_GROUP = 0x05
 export const KIND_FIRING = 0x06
 export const KIND_CONNECTOR = 0x07
+export const KIND_RESTORE = 0x08
 export const KIND_PARTS = 0x10
 const KIND_END = 0x11
 

@@ -43,6 +43,7 @@ export function attach(txn: InboxTxn, command: AttachCommand): AttachResponse | 
     txn.effects.push({ type: 'contended', node: before.node, incarnation: before.nodeIncarnation })
     return 'held'
   }
+  if (before?.attachment === 0 && !command.cleanStart && isBeingRestored(txn, inbox)) return 'held'
   const previous = before?.attached ? { connection: before.connection, node: before.node } : null
   let ended: AttachResponse['ended'] = null
   let session: Session
@@ -56,6 +57,10 @@ export function attach(txn: InboxTxn, command: AttachCommand): AttachResponse | 
   setOwner(txn, inbox, session, command)
   claim(txn, inbox, session, command)
   return attachResponse(txn, inbox, session, ended, previous)
+}
+
+function isBeingRestored(txn: InboxTxn, inbox: InboxState): boolean {
+  return txn.nowMs < (inbox.restoreMark.get()?.heldUntilMs ?? 0)
 }
 
 function claim(
@@ -299,7 +304,7 @@ export function endSession(
     inbox.numbers.set(firing.length === 0 ? null : { ...numbers, received: [] })
   }
   inbox.session.set(null)
-  inbox.queue.set(null)
+  inbox.deleteQueue()
   txn.count.sessions--
   txn.count.subscriptions -= session.filters
   if (session.attached) txn.count.attached--
@@ -308,7 +313,7 @@ export function endSession(
   txn.effects.push({ type: 'ended', key, name, incarnation, reason, subscriptions, messages: queue.messages })
 }
 
-function armExpiry(txn: InboxTxn, inbox: InboxState, session: Session): void {
+export function armExpiry(txn: InboxTxn, inbox: InboxState, session: Session): void {
   const dueMs = sessionEndMs(session)
   if (dueMs !== Number.POSITIVE_INFINITY) arm(txn, { dueMs, kind: 'expiry', number: 0, start: inbox.key })
 }

@@ -10,16 +10,19 @@ import {
   decodeConnector,
   decodeNumbers,
   decodeQueueState,
+  decodeRestoreMark,
   decodeSession,
   decodeWill,
   encodeConnector,
   encodeNumbers,
   encodeQueueState,
+  encodeRestoreMark,
   encodeSession,
   encodeWill,
   NO_CONNECTION,
   type PublishNumbers,
   type QueueState,
+  type RestoreMark,
   type Session,
   type StoredWill,
 } from './records.ts'
@@ -29,6 +32,7 @@ import {
   KIND_GROUP,
   KIND_NUMBERS,
   KIND_QUEUE_STATE,
+  KIND_RESTORE,
   KIND_SESSION,
   KIND_WILL,
   nameOf,
@@ -49,6 +53,7 @@ const QUEUE_STATE: Codec<QueueState> = { kind: KIND_QUEUE_STATE, decode: decodeQ
 const WILL: Codec<StoredWill> = { kind: KIND_WILL, decode: decodeWill, encode: encodeWill }
 const NUMBERS: Codec<PublishNumbers> = { kind: KIND_NUMBERS, decode: decodeNumbers, encode: encodeNumbers }
 const CONNECTOR: Codec<ConnectorRecord> = { kind: KIND_CONNECTOR, decode: decodeConnector, encode: encodeConnector }
+const RESTORE_MARK: Codec<RestoreMark> = { kind: KIND_RESTORE, decode: decodeRestoreMark, encode: encodeRestoreMark }
 const GROUP: Codec<SharedGroupRecord> = { kind: KIND_GROUP, decode: decodeGroup, encode: encodeGroup }
 
 /**
@@ -120,6 +125,7 @@ export class InboxState {
   #numbers: Slot<PublishNumbers> | null = null
   #group: Slot<SharedGroupRecord> | null = null
   #connector: Slot<ConnectorRecord> | null = null
+  #restoreMark: Slot<RestoreMark> | null = null
   #entriesOf = 0
   #entryStart: Buffer | null = null
 
@@ -159,6 +165,15 @@ export class InboxState {
     return (this.#connector ??= new Slot(this.#reader, this.key, CONNECTOR))
   }
 
+  get restoreMark(): Slot<RestoreMark> {
+    return (this.#restoreMark ??= new Slot(this.#reader, this.key, RESTORE_MARK))
+  }
+
+  deleteQueue(): void {
+    this.queue.set(null)
+    if (this.restoreMark.get() !== null) this.restoreMark.set(null)
+  }
+
   entryKey(incarnation: number, sequence: number): Buffer {
     if (this.#entryStart === null || this.#entriesOf !== incarnation) {
       this.#entryStart = partStart(this.key, incarnation, PART_ENTRY)
@@ -188,6 +203,7 @@ export class InboxState {
     this.#numbers?.commit(writes)
     this.#group?.commit(writes)
     this.#connector?.commit(writes)
+    this.#restoreMark?.commit(writes)
   }
 }
 

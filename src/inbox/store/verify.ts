@@ -14,6 +14,7 @@ import {
   decodeMarks,
   decodeNumbers,
   decodeQueueState,
+  decodeRestoreMark,
   decodeSession,
   decodeSubscription,
   decodeWill,
@@ -32,6 +33,7 @@ import {
   KIND_NUMBERS,
   KIND_PARTS,
   KIND_QUEUE_STATE,
+  KIND_RESTORE,
   KIND_SESSION,
   KIND_WILL,
   nodesStart,
@@ -208,6 +210,9 @@ class Verifier {
       case KIND_CONNECTOR:
         records.connector = decodeConnector(value)
         return
+      case KIND_RESTORE:
+        decodeRestoreMark(value)
+        return demand(records.queue !== null, 'A restore mark is stored without a queue')
       case KIND_WILL:
         records.will = decodeWill(value)
         demand(isValidTopicName(records.will.message.topic), 'The topic of the will is not valid')

@@ -6,13 +6,31 @@ import type { RetainLimits, RetainResult } from '../contract.ts'
 import { damaged, readSlot } from './schema.ts'
 import type { Usage } from './usage-index.ts'
 
-export type RetainCommand = SetCommand | ClearCommand | PurgeCommand | ExpireCommand | { type: 'rebuild' }
+export type RetainCommand =
+  | SetCommand
+  | ClearCommand
+  | PurgeCommand
+  | ExpireCommand
+  | RestoreCommand
+  | { type: 'rebuild' }
 
 export interface SetCommand extends RetainLimits {
   type: 'set'
   key: Uint8Array
   slot: Uint8Array
 }
+
+/** Stores a message from a backup. It is sent only while the feature gate `backup` is open. */
+export interface RestoreCommand {
+  type: 'restore'
+  key: Uint8Array
+  slot: Uint8Array
+  /** Whether to overwrite a different message, whatever its timestamp. */
+  replace: boolean
+}
+
+/** `present`: the topic already has this message. `skipped`: it has another one. */
+export type RestoreOutcome = 'restored' | 'replaced' | 'present' | 'skipped' | 'expired'
 
 export interface ClearCommand {
   type: 'clear'
@@ -45,6 +63,7 @@ export type RetainResponse =
    * which may be in the next range. It is null after the tenant's last key.
    */
   | { type: 'purge'; cleared: number; next: Uint8Array | null }
+  | { type: 'restore'; outcome: RestoreOutcome }
   | { type: 'none' }
 
 /**
@@ -53,7 +72,7 @@ export type RetainResponse =
  *     version u8 | count varint | { op u8 | fields }
  */
 const BATCH_VERSION = 1
-const OPS = ['set', 'clear', 'purge', 'expire', 'rebuild'] as const
+const OPS = ['set', 'clear', 'purge', 'expire', 'rebuild', 'restore'] as const
 
 export function encodeCommands(commands: readonly RetainCommand[]): Uint8Array {
   const writer = createEntryWriter()
@@ -71,6 +90,10 @@ function writeCommand(writer: BinaryWriter, command: RetainCommand): void {
       writer.bytes(command.slot)
       writeLimit(writer, command.topicsMax)
       return writeLimit(writer, command.bytesMax)
+    case 'restore':
+      writer.bytes(command.key)
+      writer.bytes(command.slot)
+      return writer.u8(command.replace ? 1 : 0)
     case 'clear':
       writer.bytes(command.key)
       // The timestamp is a length-prefixed float64, which preserves any clock value exactly.
@@ -116,6 +139,12 @@ function readCommand(reader: BinaryReader): RetainCommand {
   const op = reader.u8()
   const type = OPS[op]
   switch (type) {
+    case 'restore': {
+      const key = reader.bytes().slice()
+      const slot = reader.bytes().slice()
+      readSlot(slot)
+      return { type, key, slot, replace: reader.u8() === 1 }
+    }
     case 'set': {
       const key = reader.bytes().slice()
       const slot = reader.bytes().slice()
@@ -149,6 +178,7 @@ function readLimit(reader: BinaryReader): number {
 export function commandBytes(command: RetainCommand): number {
   switch (command.type) {
     case 'set':
+    case 'restore':
       return command.key.length + command.slot.length + 64
     case 'clear':
     case 'expire':

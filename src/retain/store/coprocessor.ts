@@ -3,7 +3,7 @@ import { asBuffer } from '../../base/binary.ts'
 import { lastTimestamp } from '../../base/hlc.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
-import { compareBytes, earlierEnd, keyAfter, laterStart } from '../../kv/engine/bytes.ts'
+import { compareBytes, earlierEnd, keyAfter, laterStart, within } from '../../kv/engine/bytes.ts'
 import type { Bounds, Write } from '../../kv/engine/engine.ts'
 import { readFirst } from '../../kv/engine/scan.ts'
 import type { Coprocessor, MutateContext, Mutation, QueryContext, Reader } from '../../kv/range/coprocessor.ts'
@@ -14,6 +14,8 @@ import {
   type ExpireCommand,
   encodeCommands,
   type PurgeCommand,
+  type RestoreCommand,
+  type RestoreOutcome,
   type RetainCommand,
   type RetainResponse,
   type SetCommand,
@@ -29,6 +31,7 @@ import {
   readSlotMessage,
   readTimeKey,
   slotBytes,
+  slotDigest,
   slotOf,
   TOMBSTONE_MS,
   tenantStart,
@@ -42,6 +45,8 @@ export type RetainQuery =
   | { type: 'get'; key: Uint8Array }
   | { type: 'match'; tenant: TenantId; filter: string; from: Uint8Array; messagesMax: number; bytesMax: number }
   | { type: 'usage'; tenant: TenantId }
+  /** Identifies the messages of these topics. The result stops at the first key of another range. */
+  | { type: 'digests'; keys: readonly Uint8Array[] }
   | ExportQuery
 
 export type RetainQueryResult =
@@ -49,7 +54,10 @@ export type RetainQueryResult =
    * The result of a query for retained messages or for their usage. In a page of messages, `next` is the key to
    * continue from, which may be in the next range, or null if no further topic can match the filter.
    */
-  { type: 'page'; messages: Message[]; next: Uint8Array | null } | { type: 'usage'; usage: Usage } | ExportResult
+  | { type: 'page'; messages: Message[]; next: Uint8Array | null }
+  | { type: 'usage'; usage: Usage }
+  | { type: 'digests'; digests: (string | null)[] }
+  | ExportResult
 
 export type RetainCoprocessor = Coprocessor<RetainCommand, RetainResponse, RetainQuery, RetainQueryResult, UsageUpdate>
 
@@ -75,7 +83,7 @@ export const retainCoprocessor: RetainCoprocessor = {
   version: 1,
   encode: encodeCommands,
   decode: decodeCommands,
-  grows: (command) => command.type === 'set',
+  grows: (command) => command.type === 'set' || command.type === 'restore',
   clampTimestamps,
   mutate: (commands, reader, context) => new Entry(reader, context).run(commands),
   query,
@@ -136,6 +144,8 @@ class Entry {
         return this.#set(command)
       case 'clear':
         return this.#clear(command)
+      case 'restore':
+        return { type: 'restore', outcome: this.#restore(command) }
       case 'purge':
         return this.#purge(command)
       case 'expire':
@@ -163,6 +173,21 @@ class Entry {
     }
     this.#put(key, stored, slot)
     return this.#response(key, 'stored')
+  }
+
+  #restore({ key, slot, replace }: RestoreCommand): RestoreOutcome {
+    const { nowMs } = this.#context
+    const own = readSlot(slot)
+    if (own.deadlineMs <= nowMs) return 'expired'
+    const stored = this.#get(key)
+    const exists = stored !== undefined && isLive(stored, nowMs)
+    if (exists && slotDigest(stored) === slotDigest(slot)) return 'present'
+    if (exists && !replace) return 'skipped'
+    // The slot's timestamp must not go back, or lie in the future, so that it still orders the publishes in flight.
+    const floor = stored === undefined ? 0 : readSlot(stored).timestamp
+    const timestamp = Math.max(floor, Math.min(own.timestamp, lastTimestamp(nowMs)))
+    this.#put(key, stored, timestamp === own.timestamp ? slot : slotOf(slot, timestamp))
+    return exists ? 'replaced' : 'restored'
   }
 
   #clear({ key, timestamp }: ClearCommand): RetainResponse {
@@ -280,6 +305,15 @@ function query(request: RetainQuery, reader: Reader, context: QueryContext): Ret
       return match(request, reader, context)
     case 'export':
       return exportPage(request, reader, context)
+    case 'digests': {
+      const digests: (string | null)[] = []
+      for (const key of request.keys) {
+        if (!within(key, context.boundary)) break
+        const value = reader.get(key)
+        digests.push(value !== undefined && isLive(value, context.nowMs) ? slotDigest(value) : null)
+      }
+      return { type: 'digests', digests }
+    }
     case 'usage': {
       const usage = readUsage(reader, context.boundary, tenantStart(request.tenant))
       return { type: 'usage', usage }

@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto'
 import { asBuffer } from '../../base/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
@@ -127,6 +128,11 @@ export function slotOf(value: Uint8Array, timestamp: number): Buffer {
   const slot = Buffer.from(value)
   slot.writeDoubleBE(timestamp, 1)
   return slot
+}
+
+/** Identifies the message in a slot. It ignores the slot's header, whose timestamp may have been adjusted. */
+export function slotDigest(value: Uint8Array): string {
+  return hash('sha256', value.subarray(SLOT_HEAD_BYTES), 'base64')
 }
 
 export function tombstoneSlot(timestamp: number, deadlineMs: number): Buffer {

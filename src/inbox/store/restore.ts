@@ -1,0 +1,225 @@
+/**
+ * Restores sessions and queues from a backup. These commands are sent only while the feature gate `backup` is open.
+ *
+ * A queue arrives in parts. Its restore mark names the backup and the last entry taken from it, so a repeated part
+ * changes nothing, even after the messages were delivered. Restored entries are never dropped for a queue's limits.
+ */
+import { BinaryWriter } from '../../base/binary.ts'
+import { within } from '../../kv/engine/bytes.ts'
+import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
+import type { Response, RestoreCommand, RestoredEntry, RestoredSession, RestoreOutcome } from './command.ts'
+import { assignAll } from './group-assign.ts'
+import { assignedKey, assignedTo, type GroupContext, publisherIn, putReturned } from './group-entries.ts'
+import { decodeEntry, isReleased, packetIdOf, qosOf, SEQUENCES_MAX } from './queue-entry-codec.ts'
+import {
+  decodeRestoreMark,
+  encodeSubscription,
+  type QueueState,
+  type RestoreMark,
+  type Session,
+  sessionEndMs,
+} from './records.ts'
+import { KIND_RESTORE, KIND_SESSION, PART_FILTER, partStart, textKey, withKind } from './schema.ts'
+import { armExpiry, create, remove, subscriptionsOf } from './session.ts'
+import type { InboxState, InboxTxn } from './transaction.ts'
+import { numbersOf } from './will.ts'
+
+/** After each part, the client of an incomplete session is kept waiting for this long, or until the last part. */
+const HOLD_MS = 30_000
+/** A restored queue starts below this sequence number, so that it never runs out of exact integers. */
+const FIRST_SEQUENCE_MAX = 2 ** 48
+const PACKET_IDS = SEQUENCES_MAX + 1
+
+export function restore(txn: InboxTxn, command: RestoreCommand): Response {
+  const inbox = txn.inbox(command.key)
+  if (inbox.isGroup || inbox.isConnector) return respond(restoreShared(txn, inbox, command))
+  const outcome = openSession(txn, inbox, command)
+  if (outcome !== 'restored' && outcome !== 'replaced') return respond(outcome)
+  const session = inbox.session.get()!
+  const mark = inbox.restoreMark.get()!
+  // A client that has connected after an interruption has added its routes itself, and may have changed them.
+  const isUnused = session.attachment === 0
+  if (isUnused) addSubscriptions(txn, inbox, session, command)
+  for (const entry of takeNew(mark, command)) {
+    if (isUnused) appendInPlace(txn, inbox, entry)
+    else append(txn, inbox, entry.value)
+  }
+  inbox.restoreMark.set({ ...mark, heldUntilMs: isUnused ? Math.ceil(txn.nowMs) + HOLD_MS : 0 })
+  if (!command.isLast) return respond(outcome)
+  const unrouted = isUnused ? subscriptionsOf(txn, inbox, session) : []
+  if (unrouted.length === 0) complete(txn, inbox)
+  return { type: 'restored', outcome, incarnation: session.incarnation, unrouted }
+}
+
+/** Completes a restored session whose routes have been added, and admits its client. */
+export function finishRestore(txn: InboxTxn, key: Uint8Array, incarnation: number): Response {
+  const inbox = txn.inbox(key)
+  const session = inbox.session.get()
+  if (session?.incarnation !== incarnation || inbox.restoreMark.get() === null) return 'none'
+  const prefix = partStart(key, incarnation, PART_FILTER)
+  for (const { filter, options } of session.attachment === 0 ? subscriptionsOf(txn, inbox, session) : []) {
+    txn.put(textKey(prefix, filter), encodeSubscription(options, false))
+  }
+  complete(txn, inbox)
+  return 'done'
+}
+
+/** Predicts the outcomes of restoring sessions without replacing any. It stops at the first key of another range. */
+export function previewRestore(
+  { keys, backup }: { keys: readonly Uint8Array[]; backup: string },
+  reader: Reader,
+  { boundary }: QueryContext,
+): RestoreOutcome[] {
+  const outcomes: RestoreOutcome[] = []
+  for (const key of keys) {
+    if (!within(key, boundary)) break
+    const exists = reader.get(withKind(key, KIND_SESSION)) !== undefined
+    const stored = exists ? reader.get(withKind(key, KIND_RESTORE)) : undefined
+    const mark = stored === undefined ? null : decodeRestoreMark(stored)
+    if (mark?.backup === backup) outcomes.push(mark.isComplete ? 'present' : 'restored')
+    else outcomes.push(exists ? 'skipped' : 'restored')
+  }
+  return outcomes
+}
+
+/** Whether a session of a backup has expired. The interval of a client that was connected starts at the restore. */
+export function hasExpired({ expirySeconds, disconnectedAtMs }: RestoredSession, nowMs: number): boolean {
+  return sessionEndMs({ attached: false, expirySeconds, detachedAtMs: disconnectedAtMs ?? nowMs }) <= nowMs
+}
+
+function respond(outcome: RestoreOutcome): Response {
+  return { type: 'restored', outcome, incarnation: 0, unrouted: [] }
+}
+
+/** Finds the session that this backup has begun to restore, or creates it. */
+function openSession(txn: InboxTxn, inbox: InboxState, command: RestoreCommand): RestoreOutcome {
+  const { key, backup, session: given } = command
+  const mark = inbox.restoreMark.get()
+  if (mark?.backup === backup) return mark.isComplete ? 'present' : 'restored'
+  if (given === null) return 'skipped'
+  if (hasExpired(given, txn.nowMs)) return 'expired'
+  const exists = inbox.session.get() !== null
+  if (!command.isFirst || (exists && !command.replace)) return 'skipped'
+  if (exists) remove(txn, { type: 'remove', key, incarnation: null })
+  const { user, address, protocol, expirySeconds, limits } = given
+  const detachedAtMs = Math.min(given.disconnectedAtMs ?? txn.nowMs, txn.nowMs)
+  const client = { user, address, protocol, expirySeconds, detachedAtMs, filtersMax: limits.filtersMax }
+  const session = { ...create(txn, inbox, limits), ...client }
+  inbox.session.set(session)
+  armExpiry(txn, inbox, session)
+  if (given.receivedPacketIds.length > 0) {
+    const numbers = numbersOf(inbox, session.incarnation)
+    numbers.received = given.receivedPacketIds.map((packetId) => ({ packetId, number: numbers.next++, refused: null }))
+    inbox.numbers.set(numbers)
+  }
+  inbox.restoreMark.set(newMark(backup))
+  return exists ? 'replaced' : 'restored'
+}
+
+function newMark(backup: string): RestoreMark {
+  return { backup, sequence: 0, heldUntilMs: 0, isComplete: false }
+}
+
+function complete(txn: InboxTxn, inbox: InboxState): void {
+  inbox.restoreMark.set({ ...inbox.restoreMark.get()!, heldUntilMs: 0, isComplete: true })
+  if (!inbox.session.get()!.attached) txn.effects.push({ type: 'freed', name: inbox.name })
+}
+
+function addSubscriptions(txn: InboxTxn, inbox: InboxState, session: Session, command: RestoreCommand): void {
+  const prefix = partStart(inbox.key, session.incarnation, PART_FILTER)
+  for (const { filter, options } of command.subscriptions) {
+    const key = textKey(prefix, filter)
+    if (txn.get(key) !== undefined) continue
+    txn.put(key, encodeSubscription(options, true))
+    session.filters++
+    txn.count.subscriptions++
+  }
+  inbox.session.set(session)
+}
+
+/** Returns the entries that the queue has not taken yet, and advances the mark past them. */
+function takeNew(mark: RestoreMark, { entries }: RestoreCommand): RestoredEntry[] {
+  const fresh = entries.filter(({ sequence }) => sequence > mark.sequence)
+  mark.sequence = fresh.at(-1)?.sequence ?? mark.sequence
+  return fresh
+}
+
+/** Appends an entry to a session that has had no connection. An entry that was in flight keeps its packet id. */
+function appendInPlace(txn: InboxTxn, inbox: InboxState, { sequence, packetId, value }: RestoredEntry): void {
+  const queue = inbox.queue.get()!
+  if (queue.tail === 0 && sequence < FIRST_SEQUENCE_MAX) queue.tail = sequence - 1
+  if (packetId !== 0) queue.tail += (packetId - packetIdOf(queue.tail + 1) + PACKET_IDS) % PACKET_IDS
+  if (queue.messages === 0) {
+    queue.head = queue.tail + 1
+    queue.window = queue.sentUpTo = queue.tail
+  }
+  store(txn, inbox, queue, value)
+  if (packetId !== 0) queue.window = queue.sentUpTo = queue.tail
+}
+
+/** Appends an entry as a new message. An entry that only awaits PUBREL has no message and is left out. */
+function append(txn: InboxTxn, inbox: InboxState, value: Uint8Array): void {
+  if (isReleased(value)) return
+  const queue = inbox.queue.get()!
+  const stored = store(txn, inbox, queue, value)
+  if (!queue.attached) return
+  const entry = decodeEntry(queue.tail, qosOf(value) === 0 ? 0 : packetIdOf(queue.tail), false, stored)
+  txn.effects.push({ type: 'grown', name: inbox.name, incarnation: queue.incarnation, entry, bytes: value.length })
+}
+
+function store(txn: InboxTxn, inbox: InboxState, queue: QueueState, value: Uint8Array): Uint8Array {
+  // The value may be a view into the log entry.
+  const copy = Buffer.from(value)
+  txn.putEntry(inbox, queue.incarnation, ++queue.tail, copy)
+  txn.addUsage(queue, 1, copy.length)
+  inbox.queue.set(queue)
+  return copy
+}
+
+/**
+ * Appends to the queue of a shared group or a connector. Such a queue takes a backup's entries only after a part with
+ * `isFirst` has marked it, which happens when one of its members, or its connector, is restored.
+ */
+function restoreShared(txn: InboxTxn, inbox: InboxState, command: RestoreCommand): RestoreOutcome {
+  const queue = inbox.queue.get()
+  const stored = inbox.restoreMark.get()
+  const mark = stored?.backup === command.backup ? stored : command.isFirst ? newMark(command.backup) : null
+  if (queue === null || mark === null) return 'skipped'
+  const entries = takeNew(mark, command)
+  inbox.restoreMark.set(mark)
+  if (inbox.isGroup) appendToGroup(txn, { inbox, queue, group: inbox.group.get()! }, entries)
+  else for (const { value } of entries) append(txn, inbox, value)
+  return entries.length === 0 && command.entries.length > 0 ? 'present' : 'restored'
+}
+
+/** A QoS 2 delivery that has begun stays with its member, unless the member is missing or has already reconnected. */
+function appendToGroup(txn: InboxTxn, opened: GroupContext, entries: readonly RestoredEntry[]): void {
+  const { inbox, queue, group } = opened
+  const idsInUse = new Map<string, Set<number>>()
+  for (const { member: name, packetId, value } of entries) {
+    const member = packetId === 0 ? undefined : group.members.find((each) => each.inbox === name)
+    if (member?.connection === '' && !idsInUse.has(name)) {
+      idsInUse.set(name, new Set(assignedTo(txn, opened, member).map((each) => each.packetId)))
+    }
+    const ids = idsInUse.get(name)
+    if (member === undefined || ids === undefined || ids.has(packetId)) {
+      append(txn, inbox, value)
+      continue
+    }
+    ids.add(packetId)
+    // An assigned entry lies within the window, so the unassigned entries before it must be listed as returned.
+    for (let sequence = Math.max(queue.window, queue.droppedTo) + 1; sequence <= queue.tail; sequence++) {
+      const waiting = txn.entry(inbox, queue.incarnation, sequence)
+      if (waiting !== undefined) putReturned(txn, opened, sequence, publisherIn(waiting))
+    }
+    store(txn, inbox, queue, value)
+    queue.window = queue.tail
+    const writer = new BinaryWriter(16)
+    writer.varint(packetId)
+    txn.put(assignedKey(opened, member, queue.tail), writer.finish())
+    member.assigned++
+  }
+  assignAll(txn, opened)
+  inbox.queue.set(queue)
+  inbox.group.set(group)
+}

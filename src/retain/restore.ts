@@ -1,0 +1,53 @@
+import type { TenantId } from '../base/ids.ts'
+import type { Message } from '../base/message.ts'
+import type { RetainRanges } from './ranges.ts'
+import type { RestoreOutcome } from './store/codec.ts'
+import { messageSlot, slotDigest, topicKey } from './store/schema.ts'
+
+type Retained = { tenant: TenantId; message: Message }
+
+/** Maximum topics in one query, which blocks the event loop. */
+const PREVIEW_KEYS_MAX = 1_000
+
+/** Writes retained messages from a backup, regardless of quotas. Use it only while the feature gate `backup` is open. */
+export class RetainRestorer {
+  readonly #ranges: RetainRanges
+
+  constructor(ranges: RetainRanges) {
+    this.#ranges = ranges
+  }
+
+  /** @param replace whether to overwrite a different message of the same topic, even a newer one */
+  restore(messages: readonly Retained[], replace: boolean): Promise<RestoreOutcome[]> {
+    return new Promise((resolve, reject) => {
+      const outcomes = new Array<RestoreOutcome>(messages.length)
+      let pending = messages.length
+      if (pending === 0) resolve(outcomes)
+      const done = (error: Error | null, response: unknown, at: number) => {
+        if (error !== null) return reject(error)
+        outcomes[at] = (response as { outcome: RestoreOutcome }).outcome
+        if (--pending === 0) resolve(outcomes)
+      }
+      for (const [at, { tenant, message }] of messages.entries()) {
+        const key = topicKey(tenant, message.topic)
+        this.#ranges.mutateWith(key, { type: 'restore', key, slot: messageSlot(message), replace }, done, undefined, at)
+      }
+    })
+  }
+
+  /** Predicts the outcomes of restoring these unexpired messages without replacing any. */
+  async preview(messages: readonly Retained[]): Promise<RestoreOutcome[]> {
+    const keys = messages.map(({ tenant, message }) => topicKey(tenant, message.topic))
+    const outcomes: RestoreOutcome[] = []
+    while (outcomes.length < keys.length) {
+      const some = keys.slice(outcomes.length, outcomes.length + PREVIEW_KEYS_MAX)
+      const result = await this.#ranges.query(some[0]!, { type: 'digests', keys: some })
+      for (const digest of (result as { digests: (string | null)[] }).digests) {
+        if (digest === null) outcomes.push('restored')
+        else
+          outcomes.push(digest === slotDigest(messageSlot(messages[outcomes.length]!.message)) ? 'present' : 'skipped')
+      }
+    }
+    return outcomes
+  }
+}
