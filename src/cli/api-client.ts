@@ -27,6 +27,7 @@ export interface CliApiRequest {
   /** The request's URL path, relative to `/api/v1`. */
   path: string
   method?: 'GET' | 'POST' | 'PUT' | 'DELETE'
+  /** Bytes are sent as they are, and any other object as JSON. */
   body?: object
   /** Timeout in milliseconds. Default 15,000. */
   msMax?: number
@@ -85,8 +86,10 @@ type Sent = Pick<CliApiRequest, 'path' | 'method' | 'body'>
 
 function send({ api, token, cert }: Target, { path, method = 'GET', body }: Sent, signal: AbortSignal) {
   const headers: Record<string, string> = token === null ? {} : { authorization: `Bearer ${token}` }
-  if (body !== undefined) headers['content-type'] = 'application/json'
-  return openHttp(api + path, { method, headers, body: body === undefined ? null : JSON.stringify(body), signal, cert })
+  const isBinary = body instanceof Uint8Array
+  if (body !== undefined) headers['content-type'] = isBinary ? 'application/octet-stream' : 'application/json'
+  const sent = body === undefined ? null : isBinary ? body : JSON.stringify(body)
+  return openHttp(api + path, { method, headers, body: sent, signal, cert })
 }
 
 /** Parses JSON. Returns null if the text is not JSON. */

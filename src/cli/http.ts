@@ -7,7 +7,7 @@ import { type ConnectionOptions, checkServerIdentity } from 'node:tls'
 export interface HttpRequest {
   method: string
   headers: Record<string, string>
-  body: string | null
+  body: string | Uint8Array | null
   /** Aborts the request, including the reading of its response. */
   signal: AbortSignal
   /** PEM file with the node's certificate, or with its CA. */

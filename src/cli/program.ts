@@ -1,7 +1,7 @@
 import { Argument, Command, Option } from 'commander'
 import { exampleFile, jsonSchema, printConfig } from '../config/index.ts'
 import { version } from '../node/version.ts'
-import { addBackup } from './backup/command.ts'
+import { addBackup, addRestore } from './backup/command.ts'
 import { addBench } from './commands/bench-options.ts'
 import { check } from './commands/check.ts'
 import { addClients } from './commands/clients.ts'
@@ -44,7 +44,7 @@ const COMMAND_GROUPS = {
   'Clients:': ['sessions', 'subs', 'kick', 'explain', 'trace', 'traces', 'top'],
   'Tenants and users:': ['tenants', 'settings', 'quotas', 'traffic', 'passwd'],
   'Cluster:': ['cluster', 'members', 'services', 'ranges', 'stores', 'balancers', 'rebalance', 'decommission', 'gates'],
-  'Backup:': ['backup'],
+  'Backup:': ['backup', 'restore'],
   'Offline repair:': ['check', 'recover'],
   'Configuration and help:': ['config', 'import', 'completion', 'help'],
 }
@@ -74,6 +74,7 @@ export function createProgram(finish: (exitCode: number) => void): Command {
   addQuotas(program, finish)
   addTraffic(program, finish)
   addBackup(program, finish)
+  addRestore(program, finish)
   addCheck(program, finish)
   addPasswd(program, finish)
   addConfig(program, finish)

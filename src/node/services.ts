@@ -11,6 +11,7 @@ import type { EventBus, ReservedTopics } from '../events/index.ts'
 import {
   createInbox,
   type InboxExporter,
+  type InboxRestorer,
   type InboxUsage,
   type InboxUsageByTenant,
   type Incarnations,
@@ -32,7 +33,13 @@ import {
   SessionRoutes,
   TenantTraffic,
 } from '../mqtt/index.ts'
-import { createRetain, type Retain, type RetainExporter, type RetainStats } from '../retain/index.ts'
+import {
+  createRetain,
+  type Retain,
+  type RetainExporter,
+  type RetainRestorer,
+  type RetainStats,
+} from '../retain/index.ts'
 import type { Peers } from '../rpc/index.ts'
 import type { StoredTotals } from '../telemetry/node-stats.ts'
 import { retainedPortions, storedPortions } from '../telemetry/tenant-usage.ts'
@@ -97,8 +104,8 @@ export interface Services extends MetricSource {
   storedByTenant(): { sessions: ReadonlyMap<string, InboxUsage>; retained: ReadonlyMap<string, RetainStats> }
   parts: Pick<MqttParts, 'router' | 'table' | 'inbox' | 'retain' | 'routes' | 'hlc' | 'clients' | 'traffic'> & {
     dist: DistService
-    inbox: { readonly exporter: InboxExporter }
-    retain: { readonly exporter: RetainExporter }
+    inbox: { readonly exporter: InboxExporter; readonly restorer: InboxRestorer }
+    retain: { readonly exporter: RetainExporter; readonly restorer: RetainRestorer }
   }
   health(): Health
   stop(): Promise<void>

@@ -40,3 +40,28 @@ export function addBackup(program: Command, finish: (exitCode: number) => void):
       finish(await (await import('./verify.ts')).verify(file, own.optsWithGlobals()))
     })
 }
+
+export function addRestore(program: Command, finish: (exitCode: number) => void): void {
+  withNode(program.command('restore'))
+    .description('Restore a backup into a running cluster. After an interruption, run it again.')
+    .argument('<file>', 'backup file to read, or - for standard input')
+    .addOption(
+      new Option('--on-conflict <policy>', 'what to do if the cluster has something else under the same name')
+        .choices(['fail', 'skip', 'replace'])
+        .default('fail'),
+    )
+    .option('--dry-run', 'show what would be restored, and change nothing')
+    .option('--start-connectors', 'run the connectors that were running, instead of restoring them paused')
+    .option('--timeout <seconds>', 'how long to retry without progress', integerFrom(1), 120)
+    .option('--quiet', 'print no progress and no summary')
+    .option('--json', 'print the summary as JSON')
+    .addHelpText(
+      'after',
+      examples(
+        'flockmq restore cluster.backup --dry-run',
+        'flockmq restore cluster.backup --on-conflict skip',
+        'gunzip < cluster.backup.gz | flockmq restore -',
+      ),
+    )
+    .action(async (file, flags) => finish(await (await import('./restore.ts')).restore(file, flags)))
+}

@@ -3,6 +3,7 @@ import type { ApiRoute } from '../../api/index.ts'
 import { systemRandom } from '../../base/clock.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { MetricSource } from '../../base/metrics.ts'
+import type { ConnectorControl } from '../../connectors/contract.ts'
 import { loadDriver } from '../../connectors/drivers.ts'
 import { type ConnectorManager, createConnectors } from '../../connectors/manager/index.ts'
 import { probe } from '../../connectors/probe.ts'
@@ -15,6 +16,7 @@ import type { NodeParts } from './parts.ts'
 
 export interface NodeConnectors {
   manager: Pick<ConnectorManager, 'start' | 'configured' | 'conflicts' | 'reconfigure' | 'stop'>
+  control: ConnectorControl
   routes: ApiRoute[]
   metrics: MetricSource
   /** Call it after the clients have left, so that their last events are queued, and before the services stop. */
@@ -65,7 +67,7 @@ export function openConnectors(parts: Omit<NodeParts, 'mqtt'>): NodeConnectors {
     unwatch()
     await queues.close()
   }
-  return { manager, routes, metrics, close }
+  return { manager, control, routes, metrics, close }
 }
 
 /**

@@ -1,0 +1,83 @@
+/** Divides the records of a backup into the batches that the API restores. */
+import { type BackupRecord, type QueueOwner, RecordEncoder } from '../format/index.ts'
+
+export interface RestoreBatch {
+  /** A batch must not be sent before all earlier batches of another stage have been restored. */
+  stage: 'setting' | 'row' | 'connector' | 'session' | 'shared' | 'retained' | 'token'
+  block: Uint8Array
+  /** The number of the backup's records in the batch. */
+  records: number
+  /** True if the batch continues a session or queue, and must therefore follow the previous batch. */
+  continued: boolean
+  unfinished: boolean
+}
+
+/**
+ * A batch ends before the next session or other independent record once it has this size. At twice the size, it ends
+ * within a queue.
+ */
+const BATCH_RECORDS = 2_000
+const BATCH_BYTES = 512 * 1024
+/** Each connector takes several Raft commits. */
+const BATCH_CONNECTORS = 10
+
+export class RestoreBatcher {
+  #encoder = new RecordEncoder()
+  #stage: RestoreBatch['stage'] = 'setting'
+  #owner: QueueOwner | null = null
+  #continued = false
+  /** API tokens are restored last, because they can change whether the restore's own requests are authorized. */
+  #tokens = new RecordEncoder();
+
+  /** Yields the batches that `records` complete. */
+  *add(records: Iterable<BackupRecord>): Generator<RestoreBatch> {
+    for (const record of records) {
+      if (record.type === 'row' && record.table === 'tokens') {
+        if (isFull(this.#tokens, 4)) yield* this.#cutTokens()
+        // A copy, so that the record does not keep its whole block in memory.
+        this.#tokens.add({ ...record, value: Buffer.from(record.value) })
+        continue
+      }
+      if (record.type === 'subscription' || record.type === 'queued') {
+        if (isFull(this.#encoder, 2)) {
+          yield* this.#cut(true)
+          this.#encoder.add(this.#owner!)
+        }
+      } else {
+        const isShared = record.type === 'group' || record.type === 'connectorQueue'
+        const stage = isShared ? 'shared' : record.type
+        const hasEnough = stage === 'connector' ? this.#encoder.count >= BATCH_CONNECTORS : isFull(this.#encoder, 1)
+        if (stage !== this.#stage || hasEnough) yield* this.#cut(false)
+        this.#stage = stage
+        if (isShared || record.type === 'session') this.#owner = record
+      }
+      this.#encoder.add(record)
+    }
+  }
+
+  *finish(): Generator<RestoreBatch> {
+    yield* this.#cut(false)
+    yield* this.#cutTokens()
+  }
+
+  *#cut(unfinished: boolean): Generator<RestoreBatch> {
+    const encoder = this.#encoder
+    if (encoder.count === 0) return
+    const continued = this.#continued
+    this.#encoder = new RecordEncoder()
+    this.#continued = unfinished
+    const records = encoder.count - (continued ? 1 : 0)
+    yield { stage: this.#stage, block: encoder.finish(), records, continued, unfinished }
+  }
+
+  *#cutTokens(): Generator<RestoreBatch> {
+    const encoder = this.#tokens
+    if (encoder.count === 0) return
+    this.#tokens = new RecordEncoder()
+    yield { stage: 'token', block: encoder.finish(), records: encoder.count, continued: false, unfinished: false }
+  }
+}
+
+function isFull(encoder: RecordEncoder, factor: number): boolean {
+  return encoder.count >= BATCH_RECORDS * factor || encoder.bytes >= BATCH_BYTES * factor
+}

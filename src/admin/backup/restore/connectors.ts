@@ -1,0 +1,88 @@
+import { isDeepStrictEqual } from 'node:util'
+import { connectorInbox } from '../../../base/connector-inbox.ts'
+import { BrokerError } from '../../../base/errors.ts'
+import type { TenantId } from '../../../base/ids.ts'
+import type { ConnectorControl, ConnectorDefinition, ConnectorView } from '../../../connectors/contract.ts'
+import { isConnectorName, redactDefinition, restoreDefinition } from '../../../connectors/definition.ts'
+import type { InboxRestorer, RestorePart } from '../../../inbox/index.ts'
+import type { ConnectorRecord } from '../format/index.ts'
+import { describe, type RestoreOptions, type RestoreReport } from './report.ts'
+
+export interface ConnectorRestoreParts {
+  connectors: Pick<ConnectorControl, 'get' | 'create' | 'update' | 'setPaused'>
+  inbox: InboxRestorer
+}
+
+/** Restores a connector's definition, and lets its queues take the backup's messages unless it is skipped. */
+export async function restoreConnector(
+  parts: ConnectorRestoreParts,
+  record: ConnectorRecord,
+  options: RestoreOptions,
+  report: RestoreReport,
+): Promise<void> {
+  const { connectors } = parts
+  const { tenant, name } = record
+  const definition = definitionOf(record)
+  const paused = record.paused || !options.startConnectors
+  const stored = await findConnector(parts, tenant, name)
+  if (stored === null) {
+    if (record.redacted) return report.leaveOut(record, 'the backup lacks its secrets; create it and restore again')
+    if (!options.dryRun) await admitBacklog(parts, await connectors.create(tenant, name, definition, paused), options)
+    return report.add(record, 'restored')
+  }
+  if (isDeepStrictEqual(stored.definition, redactDefinition(definition))) {
+    if (!options.dryRun) await admitBacklog(parts, stored, options)
+    return report.add(record, 'present')
+  }
+  if (!options.replace) return report.add(record, 'skipped')
+  if (stored.source === 'config') return report.leaveOut(record, "a node's configuration defines it differently")
+  if (stored.type !== definition.type || stored.definition.partitions !== definition.partitions) {
+    return report.leaveOut(record, 'its type or partitions differ; delete the existing one and restore again')
+  }
+  if (!options.dryRun) {
+    await connectors.setPaused(tenant, name, true)
+    await connectors.update(tenant, name, definition)
+    await admitBacklog(parts, await connectors.setPaused(tenant, name, paused), options)
+  }
+  report.add(record, 'replaced')
+}
+
+export async function findConnector(
+  { connectors }: ConnectorRestoreParts,
+  tenant: TenantId,
+  name: string,
+): Promise<ConnectorView | null> {
+  return await connectors.get(tenant, name).catch((error) => {
+    if (error instanceof BrokerError && error.code === 'NOT_FOUND') return null
+    throw error
+  })
+}
+
+/** Returns the part that lets the queue of a shared group or a connector take the entries of this backup. */
+export function admission({ backup }: RestoreOptions): RestorePart {
+  return { backup, replace: false, isFirst: true, isLast: false, session: null, subscriptions: [], entries: [] }
+}
+
+async function admitBacklog({ inbox }: ConnectorRestoreParts, connector: ConnectorView, options: RestoreOptions) {
+  const { tenant, name } = connector
+  const length = connector.definition.partitions as number
+  const outcomes = await Promise.all(
+    Array.from({ length }, (_, at) =>
+      inbox.restore({ tenant, inbox: connectorInbox(connector, at, length) }, admission(options)),
+    ),
+  )
+  if (outcomes.includes('skipped')) {
+    throw new BrokerError('UNAVAILABLE', `Cannot restore connector "${name}": its queues do not exist yet`)
+  }
+}
+
+function definitionOf(record: ConnectorRecord): ConnectorDefinition {
+  let definition: ConnectorDefinition | null
+  try {
+    definition = restoreDefinition(JSON.parse(record.definition))
+  } catch {
+    definition = null
+  }
+  if (definition?.tenant === record.tenant && isConnectorName(record.name)) return definition
+  throw new BrokerError('INVALID_ARGUMENT', `Cannot restore ${describe(record)}: its name or definition is not valid`)
+}

@@ -1,0 +1,141 @@
+/** Restores settings, traffic rules, users, roles, API tokens and bans. */
+import {
+  decodeRole,
+  decodeToken,
+  decodeUser,
+  encodeRole,
+  encodeToken,
+  encodeUser,
+} from '../../../auth/builtin/records.ts'
+import { BrokerError, errorMessage } from '../../../base/errors.ts'
+import type { MetaRanges } from '../../../kv/controller/bootstrap.ts'
+import type { MetaObserver } from '../../../kv/meta/index.ts'
+import {
+  RECORD_LIMITS,
+  type RecordStore,
+  type RecordTable,
+  type RecordWrite,
+  recordBytes,
+} from '../../../kv/records/index.ts'
+import { decodeSettings } from '../../tenants/records.ts'
+import { decodeRule } from '../../traffic-rules/records.ts'
+import type { RowRecord, SettingRecord } from '../format/index.ts'
+import { describe, type Outcome, type RestoreOptions, type RestoreReport } from './report.ts'
+
+export interface MetadataRestoreParts {
+  meta: Pick<MetaObserver, 'state'>
+  metaRanges: Pick<MetaRanges, 'query' | 'mutate'>
+  records: Pick<RecordStore, 'sync' | 'get' | 'write'>
+}
+
+/** The cluster metadata is stored in a single range, so a request with any key reaches it. */
+const ANY_KEY = new Uint8Array(1)
+/** Maximum settings that are read or written at the same time. */
+const SETTINGS_IN_FLIGHT_MAX = 100
+
+/** For each table that a backup may contain: throws unless the row is one that the API could have stored. */
+const ROW_CHECKS = new Map<string, (row: RowRecord) => unknown>([
+  ['users', (row) => encodeUser(decodeUser(row))],
+  ['roles', (row) => encodeRole(decodeRole(row))],
+  ['tokens', (row) => encodeToken(decodeToken(row))],
+  ['bans', (row) => row],
+])
+
+export async function restoreSettings(
+  { metaRanges }: MetadataRestoreParts,
+  settings: readonly SettingRecord[],
+  options: RestoreOptions,
+  report: RestoreReport,
+): Promise<void> {
+  const restoreOne = async (record: SettingRecord) => {
+    const { section, name, value } = record
+    if (section === 'balancer') {
+      return report.leaveOut(record, 'balancer rules depend on the nodes; set them with `flockmq balancers`')
+    }
+    checkSetting(record)
+    const found = await metaRanges.query(ANY_KEY, { type: 'setting', section, name })
+    const stored = found.type === 'setting' ? found.setting : null
+    const outcome = outcomeOf(stored, value, options)
+    if (isWritten(outcome, options)) {
+      const changes = [{ section, name, value, expected: stored?.version ?? 0 }]
+      const response = await metaRanges.mutate(ANY_KEY, { type: 'set', changes })
+      if (response.type !== 'done') {
+        const code = response.reason === 'conflict' ? 'UNAVAILABLE' : 'CONFLICT'
+        throw new BrokerError(code, `Cannot restore ${describe(record)}: ${response.detail}`)
+      }
+    }
+    report.add(record, outcome)
+  }
+  for (let at = 0; at < settings.length; at += SETTINGS_IN_FLIGHT_MAX) {
+    await Promise.all(settings.slice(at, at + SETTINGS_IN_FLIGHT_MAX).map(restoreOne))
+  }
+}
+
+export async function restoreRows(
+  { records }: MetadataRestoreParts,
+  rows: readonly RowRecord[],
+  options: RestoreOptions,
+  report: RestoreReport,
+): Promise<void> {
+  if (rows.length === 0) return
+  await records.sync()
+  let writes: RecordWrite[] = []
+  let bytes = 0
+  const flush = async () => {
+    if (writes.length > 0 && (await records.write(writes)).conflicts.length > 0) {
+      throw new BrokerError('UNAVAILABLE', 'Cannot restore users, roles, tokens or bans that are being changed: retry')
+    }
+    writes = []
+    bytes = 0
+  }
+  for (const row of rows) {
+    checkRow(row)
+    const key = { table: row.table as RecordTable, tenant: row.tenant, name: row.name }
+    const stored = records.get(key)
+    const outcome = outcomeOf(stored, row.value, options)
+    report.add(row, outcome)
+    if (!isWritten(outcome, options)) continue
+    if (writes.length === RECORD_LIMITS.batchMax || bytes + recordBytes(row) > RECORD_LIMITS.batchBytesMax)
+      await flush()
+    writes.push({ ...key, value: row.value, expected: stored?.version ?? 0 })
+    bytes += recordBytes(row)
+  }
+  await flush()
+}
+
+function outcomeOf(stored: { value: Uint8Array } | null, value: Uint8Array, { replace }: RestoreOptions): Outcome {
+  if (stored === null) return 'restored'
+  if (Buffer.compare(stored.value, value) === 0) return 'present'
+  return replace ? 'replaced' : 'skipped'
+}
+
+function isWritten(outcome: Outcome, { dryRun }: RestoreOptions): boolean {
+  return !dryRun && (outcome === 'restored' || outcome === 'replaced')
+}
+
+function checkSetting(record: SettingRecord): void {
+  if (record.section === 'traffic') {
+    if (decodeRule({ ...record, version: 0 }) === null) throw invalid(record, 'it is not a valid rule')
+    return
+  }
+  const { errors } = decodeSettings(record)
+  if (errors.length > 0) throw invalid(record, errors.join('; '))
+}
+
+function checkRow(row: RowRecord): void {
+  const check = ROW_CHECKS.get(row.table)
+  if (check === undefined) throw invalid(row, 'this version has no such table')
+  if (row.value.length > RECORD_LIMITS.valueBytesMax || Buffer.byteLength(row.name) > RECORD_LIMITS.nameBytesMax) {
+    throw invalid(row, 'its name or value is too long')
+  }
+  try {
+    check(row)
+  } catch (error) {
+    // The message of a JSON syntax error would quote the value, which may contain a password hash.
+    throw invalid(row, error instanceof BrokerError ? errorMessage(error) : 'its value is malformed')
+  }
+}
+
+function invalid(record: SettingRecord | RowRecord, reason: string): BrokerError {
+  return new BrokerError('INVALID_ARGUMENT', `Cannot restore ${describe(record)}: ${reason}`)
+}

@@ -1,0 +1,164 @@
+/** Restores sessions with their routes, and the queues of shared groups and connectors. */
+import type { Clock } from '../../../base/clock.ts'
+import { connectorInbox } from '../../../base/connector-inbox.ts'
+import type { InboxId, TenantId } from '../../../base/ids.ts'
+import { parseSharedFilter } from '../../../base/topic.ts'
+import {
+  encodeEntry,
+  groupInbox,
+  hasExpired,
+  type InboxKey,
+  type InboxLimits,
+  type InboxSubscription,
+  NO_CONNECTION,
+  RELEASED_VALUE,
+  type RestoredEntry,
+  type RestoredSession,
+  type RestorePart,
+} from '../../../inbox/index.ts'
+import { queueLimitsOf, type SessionRoutes } from '../../../mqtt/subscriptions/session-routes.ts'
+import type { SettingsSource } from '../../../tenant/index.ts'
+import type { BackupRecord, QueueOwner, SessionRecord } from '../format/index.ts'
+import { admission, type ConnectorRestoreParts, findConnector } from './connectors.ts'
+import { type Outcome, predicted, type RestoreOptions, type RestoreReport } from './report.ts'
+
+export interface QueueRestoreParts extends ConnectorRestoreParts {
+  routes: Pick<SessionRoutes, 'add'>
+  settings: Pick<SettingsSource, 'of'>
+  clock: Clock
+}
+
+/** What one batch contains of a session or queue. */
+interface Queue<Owner = QueueOwner> extends RestorePart {
+  owner: Owner
+  subscriptions: InboxSubscription[]
+  entries: RestoredEntry[]
+}
+
+export async function restoreQueues(
+  parts: QueueRestoreParts,
+  records: readonly BackupRecord[],
+  options: RestoreOptions,
+  report: RestoreReport,
+): Promise<void> {
+  const queues = queuesOf(parts, records, options)
+  const sessions = queues.filter((queue): queue is Queue<SessionRecord> => queue.owner.type === 'session')
+  const outcomes = await (options.dryRun ? previewSessions : restoreSessions)(parts, sessions, options)
+  for (const [at, session] of sessions.entries()) {
+    if (session.isFirst) report.add(session.owner, outcomes[at]!)
+    countContent(session, outcomes[at]!, report)
+  }
+  // A group's queue is created by its members, so it follows the sessions.
+  await Promise.all(
+    queues.map(async (queue) => {
+      const { owner, isFirst } = queue
+      if (owner.type === 'session') return
+      const outcome = options.dryRun ? 'restored' : await restoreShared(parts, owner, queue)
+      if (isFirst) report.counts[outcome][owner.type]++
+      countContent(queue, outcome, report)
+    }),
+  )
+}
+
+function countContent({ subscriptions, entries }: Queue, outcome: Outcome, report: RestoreReport): void {
+  const counts = report.counts[outcome === 'replaced' ? 'restored' : outcome]
+  counts.subscription += subscriptions.length
+  counts.queued += entries.length
+}
+
+async function previewSessions(
+  { inbox, clock }: QueueRestoreParts,
+  sessions: readonly Queue<SessionRecord>[],
+  options: RestoreOptions,
+): Promise<Outcome[]> {
+  const outcomes = await inbox.preview(options.backup, sessions.map(keyOf))
+  return outcomes.map((outcome, at) => {
+    const isExpired = outcome !== 'present' && hasExpired(sessions[at]!.session!, clock.now())
+    return isExpired ? 'expired' : predicted(outcome, options)
+  })
+}
+
+function restoreSessions(
+  { inbox, routes }: QueueRestoreParts,
+  sessions: readonly Queue<SessionRecord>[],
+  options: RestoreOptions,
+): Promise<Outcome[]> {
+  const addRoute = async (key: InboxKey, incarnation: number, subscription: InboxSubscription) => {
+    await routes.add({ ...key, incarnation, connection: NO_CONNECTION }, subscription.filter, subscription.options)
+    const group = groupQueueOf(key.tenant, subscription.filter)
+    if (group !== null) await inbox.restore(group, admission(options))
+  }
+  return Promise.all(
+    sessions.map((queue) => {
+      const { owner: _, ...part } = queue
+      const key = keyOf(queue)
+      return inbox.restore(key, part, (incarnation, all) =>
+        Promise.all(all.map((each) => addRoute(key, incarnation, each))),
+      )
+    }),
+  )
+}
+
+async function restoreShared(
+  parts: QueueRestoreParts,
+  owner: Exclude<QueueOwner, SessionRecord>,
+  { owner: _, ...part }: Queue,
+): Promise<Outcome> {
+  const { tenant } = owner
+  const send = (key: InboxKey) => parts.inbox.restore(key, { ...part, isFirst: false })
+  if (owner.type === 'group') return await send(groupQueueOf(tenant, owner.filter)!)
+  const connector = await findConnector(parts, tenant, owner.name)
+  if (connector === null) return 'skipped'
+  return await send({ tenant, inbox: connectorInbox(connector, owner.partition, owner.partitions) })
+}
+
+function keyOf({ owner }: Queue<SessionRecord>): InboxKey {
+  return { tenant: owner.tenant, inbox: owner.clientId as InboxId }
+}
+
+function groupQueueOf(tenant: TenantId, filter: string): InboxKey | null {
+  const shared = parseSharedFilter(filter)
+  return shared === null ? null : { tenant, inbox: groupInbox({ tenant, ...shared }) }
+}
+
+/** Collects each session's or queue's records. The caller has checked their order. */
+function queuesOf({ settings }: QueueRestoreParts, records: readonly BackupRecord[], options: RestoreOptions): Queue[] {
+  const { backup, replace } = options
+  const queues: Queue[] = []
+  for (const record of records) {
+    if (record.type === 'queued') {
+      const { sequence, packetId, member, message } = record
+      const value = message === null ? RELEASED_VALUE : encodeEntry(message, record)
+      queues.at(-1)!.entries.push({ sequence, packetId, member, value })
+    } else if (record.type === 'subscription') {
+      const { filter, qos, noLocal, retainAsPublished, subscriptionId } = record
+      queues
+        .at(-1)!
+        .subscriptions.push({ filter, options: { qos, noLocal, retainAsPublished, subscriptionId }, pending: true })
+    } else if (record.type === 'session' || record.type === 'group' || record.type === 'connectorQueue') {
+      const session = record.type === 'session' ? sessionOf(record, settings) : null
+      const isFirst = !options.continued || queues.length > 0
+      queues.push({ owner: record, backup, replace, isFirst, isLast: true, session, subscriptions: [], entries: [] })
+    }
+  }
+  if (options.unfinished && queues.length > 0) queues.at(-1)!.isLast = false
+  return queues
+}
+
+function sessionOf(record: SessionRecord, settings: QueueRestoreParts['settings']): RestoredSession {
+  const { user, address, protocol, expirySeconds, disconnectedAtMs, receivedPacketIds } = record
+  const limits = record.limits === null ? queueLimitsOf(settings.of(record.tenant)) : limitsOf(record.limits)
+  return { user, address, protocol, expirySeconds, disconnectedAtMs, limits, receivedPacketIds }
+}
+
+function limitsOf(limits: NonNullable<SessionRecord['limits']>): InboxLimits {
+  // The Raft log stores limits as whole numbers.
+  const whole = (limit: number) => Math.min(Math.floor(limit), Number.MAX_SAFE_INTEGER)
+  return {
+    messagesMax: whole(limits.messagesMax),
+    bytesMax: whole(limits.bytesMax),
+    dropPolicy: limits.dropNewest ? 'newest' : 'oldest',
+    queueQos0: limits.queueQos0,
+    filtersMax: whole(limits.filtersMax),
+  }
+}

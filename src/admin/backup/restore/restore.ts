@@ -1,0 +1,70 @@
+import type { Clock } from '../../../base/clock.ts'
+import { BrokerError } from '../../../base/errors.ts'
+import { NO_EXPIRY } from '../../../base/message.ts'
+import { BACKUP_GATE } from '../../../inbox/index.ts'
+import type { RetainRestorer } from '../../../retain/index.ts'
+import { type BackupRecord, decodeRecords, type RetainedRecord } from '../format/index.ts'
+import { RecordSequence } from '../format/validation.ts'
+import { type ConnectorRestoreParts, restoreConnector } from './connectors.ts'
+import { type MetadataRestoreParts, restoreRows, restoreSettings } from './metadata.ts'
+import { type QueueRestoreParts, restoreQueues } from './queues.ts'
+import { predicted, type RestoreOptions, RestoreReport } from './report.ts'
+
+export interface BackupRestoreParts extends MetadataRestoreParts, ConnectorRestoreParts, QueueRestoreParts {
+  retain: RetainRestorer
+  clock: Clock
+}
+
+/** Maximum records in one batch, which bounds the commands that one request proposes. */
+export const BATCH_RECORDS_MAX = 10_000
+
+/**
+ * Restores one batch of a backup's records into a running cluster. It keeps nothing between batches, and repeating a
+ * batch changes nothing.
+ * @param block a protobuf RecordBlock
+ */
+export async function restoreBatch(
+  parts: BackupRestoreParts,
+  block: Uint8Array,
+  options: RestoreOptions,
+): Promise<RestoreReport> {
+  checkCluster(parts)
+  const records = decodeRecords(block)
+  if (records.length > BATCH_RECORDS_MAX) {
+    throw new BrokerError('INVALID_ARGUMENT', `Cannot restore more than ${BATCH_RECORDS_MAX} records in one request`)
+  }
+  const sequence = new RecordSequence({ id: options.backup, createdAtMs: 0, source: '', tenant: null })
+  for (const record of records) sequence.add(record)
+  const ofType = <Type extends BackupRecord['type']>(type: Type) =>
+    records.filter((record): record is Extract<BackupRecord, { type: Type }> => record.type === type)
+  const report = new RestoreReport()
+  await restoreSettings(parts, ofType('setting'), options, report)
+  await restoreRows(parts, ofType('row'), options, report)
+  for (const connector of ofType('connector')) await restoreConnector(parts, connector, options, report)
+  await restoreQueues(parts, records, options, report)
+  await restoreRetained(parts, ofType('retained'), options, report)
+  return report
+}
+
+function checkCluster({ meta: { state } }: BackupRestoreParts): void {
+  if (state.cluster === null) throw new BrokerError('UNAVAILABLE', 'Cannot restore: the node is not in a cluster yet')
+  if (state.isOpen(BACKUP_GATE)) return
+  // In a new cluster, the gate opens just after the node has started, so the caller may retry.
+  const advice = 'upgrade all nodes and release the gates (see `flockmq gates`)'
+  throw new BrokerError('UNAVAILABLE', `Cannot restore while the feature gate "${BACKUP_GATE}" is closed: ${advice}`)
+}
+
+async function restoreRetained(
+  { retain, clock }: BackupRestoreParts,
+  records: readonly RetainedRecord[],
+  options: RestoreOptions,
+  report: RestoreReport,
+): Promise<void> {
+  const nowMs = clock.now()
+  const live = records.filter(({ message: { expirySeconds, timestamp } }) => {
+    return expirySeconds === NO_EXPIRY || Math.floor(timestamp / 1024) + expirySeconds * 1000 > nowMs
+  })
+  report.counts.expired.retained += records.length - live.length
+  const outcomes = await (options.dryRun ? retain.preview(live) : retain.restore(live, options.replace))
+  for (const [at, record] of live.entries()) report.add(record, predicted(outcomes[at]!, options))
+}

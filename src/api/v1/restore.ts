@@ -1,0 +1,54 @@
+import { BLOCK_BYTES_MAX, RECORD_TYPES } from '../../admin/backup/format/index.ts'
+import { OUTCOMES } from '../../admin/backup/restore/report.ts'
+import { BATCH_RECORDS_MAX, type BackupRestoreParts, restoreBatch } from '../../admin/backup/restore/restore.ts'
+import { NO_BYTES } from '../../base/message.ts'
+import type { ApiRoute, Schema } from '../index.ts'
+
+const flag = (description: string): Schema => ({ type: 'string', enum: ['true', 'false'], description })
+const texts = (description: string): Schema => ({ type: 'array', items: { type: 'string' }, description })
+
+function objectOf(properties: Record<string, Schema>): Schema {
+  return { type: 'object', properties, required: Object.keys(properties) }
+}
+
+const counts = objectOf(Object.fromEntries(RECORD_TYPES.map((type) => [type, { type: 'integer' }])))
+const report = objectOf({
+  counts: {
+    ...objectOf(Object.fromEntries(OUTCOMES.map((outcome) => [outcome, counts]))),
+    description: 'The number of records, by outcome and type.',
+  },
+  conflicts: { type: 'integer', description: 'The records under whose name the cluster had something else.' },
+  conflictExamples: texts('The first conflicts.'),
+  warnings: texts('The first records that were skipped for another reason.'),
+})
+
+/** A restore bypasses quotas and changes settings, so a tenant's own admin cannot run one. */
+export function restoreRoute(parts: BackupRestoreParts): ApiRoute {
+  return {
+    method: 'POST',
+    path: '/restore/:backup',
+    role: 'admin',
+    tag: 'backup',
+    summary: `Restore up to ${BATCH_RECORDS_MAX} records of a backup, sent as a protobuf message flockmq.backup.v1.RecordBlock.`,
+    params: { backup: { type: 'string', description: "The id in the backup's header." } },
+    query: {
+      replace: flag('Overwrite what the cluster has under the same name, instead of skipping the record.'),
+      dryRun: flag('Only predict the outcomes.'),
+      startConnectors: flag('Run the connectors that were running, instead of pausing all restored ones.'),
+      continued: flag('The first record repeats the session or queue that the previous batch ended in.'),
+      unfinished: flag('The next batch continues the last session or queue.'),
+    },
+    body: 'bytes',
+    bodyBytesMax: BLOCK_BYTES_MAX,
+    result: report,
+    handle: ({ params, query, body }) =>
+      restoreBatch(parts, (body as Buffer | null) ?? NO_BYTES, {
+        backup: params.backup!,
+        replace: query.replace === 'true',
+        dryRun: query.dryRun === 'true',
+        startConnectors: query.startConnectors === 'true',
+        continued: query.continued === 'true',
+        unfinished: query.unfinished === 'true',
+      }),
+  }
+}

@@ -1,0 +1,92 @@
+import { setTimeout as delay } from 'node:timers/promises'
+import type { RestoreBatch } from '../../admin/backup/restore/batches.ts'
+import { type RestoreOptions, RestoreReport } from '../../admin/backup/restore/report.ts'
+import type { Problem } from '../../api/problems.ts'
+import { errorMessage } from '../../base/errors.ts'
+import { apiRequestTo } from '../api-client.ts'
+import { CommandError, EXIT } from '../exit.ts'
+import type { Target } from '../target.ts'
+
+export interface BatchSenderOptions extends Omit<RestoreOptions, 'continued' | 'unfinished'> {
+  target: Target
+  /** How long one batch is retried. */
+  retryMsMax: number
+  /** Whether the node has responded before. If not, a connection error most likely means a wrong address. */
+  wasReached: boolean
+  onRetry(message: string): void
+  onSent(records: number): void
+}
+
+const IN_FLIGHT_MAX = 3
+/** A batch takes up to four Raft commits in a row, each with the node's own timeout. */
+const REQUEST_MS_MAX = 60_000
+const RETRY_DELAY_MS = 500
+const RETRIED_CODES = ['OVERLOADED', 'NOT_LEADER', 'EPOCH_MISMATCH']
+
+/** Sends the batches of a restore to one node, a few at a time, and adds up their reports. */
+export class BatchSender {
+  readonly report = new RestoreReport()
+  readonly #options: BatchSenderOptions
+  readonly #inFlight: Promise<void>[] = []
+  readonly #stopped = new AbortController()
+  #stage: RestoreBatch['stage'] | null = null
+  #wasReached: boolean
+
+  constructor(options: BatchSenderOptions) {
+    this.#options = options
+    this.#wasReached = options.wasReached
+  }
+
+  /** Resolves once the batch is in flight. Rejects if an earlier batch has failed. */
+  async send(batch: RestoreBatch): Promise<void> {
+    if (batch.continued || batch.stage !== this.#stage) await this.flush()
+    else if (this.#inFlight.length >= IN_FLIGHT_MAX) await this.#inFlight.shift()
+    this.#stage = batch.stage
+    const sent = this.#sendWithRetries(batch)
+    // The failure is thrown when the batch is awaited.
+    sent.catch(() => {})
+    this.#inFlight.push(sent)
+  }
+
+  async flush(): Promise<void> {
+    await Promise.all(this.#inFlight.splice(0))
+  }
+
+  /** Ends all retries. */
+  stop(): void {
+    this.#stopped.abort()
+  }
+
+  async #sendWithRetries({ block, records, continued, unfinished }: RestoreBatch): Promise<void> {
+    const { target, backup, replace, dryRun, startConnectors, retryMsMax, onRetry, onSent } = this.#options
+    const flags = Object.entries({ replace, dryRun, startConnectors, continued, unfinished })
+    const query = flags.flatMap(([name, isSet]) => (isSet ? [`${name}=true`] : [])).join('&')
+    const path = `/restore/${encodeURIComponent(backup)}?${query}`
+    const request = { to: 'restore', method: 'POST', path, body: block, msMax: REQUEST_MS_MAX } as const
+    const untilMs = performance.now() + retryMsMax
+    for (let attempt = 0; ; attempt++) {
+      try {
+        this.report.merge(await apiRequestTo<RestoreReport>(target, request))
+        this.#wasReached = true
+        return onSent(records)
+      } catch (error) {
+        if (this.#stopped.signal.aborted || !this.#mayRetry(error)) throw error
+        if (performance.now() >= untilMs) {
+          throw new CommandError(
+            EXIT.failed,
+            `No progress for ${retryMsMax / 1000} s (--timeout): ${errorMessage(error)}`,
+          )
+        }
+        if (attempt === 0) onRetry(`${errorMessage(error)}; retrying`)
+      }
+      await delay(RETRY_DELAY_MS, undefined, { signal: this.#stopped.signal })
+    }
+  }
+
+  #mayRetry(error: unknown): boolean {
+    const { status, code } = ((error as Error).cause ?? {}) as Partial<Problem>
+    // Of the failures without a problem response, only network errors have a code.
+    if (status === undefined) return code !== undefined && this.#wasReached
+    return status >= 503 || RETRIED_CODES.includes(code ?? '')
+  }
+}

@@ -1,0 +1,19 @@
+import type { ApiRoute } from '../../api/index.ts'
+import { restoreRoute } from '../../api/v1/restore.ts'
+import type { ConnectorControl } from '../../connectors/contract.ts'
+import type { NodeParts } from './parts.ts'
+
+export function wireRestore({ ranges, services, plugins, clock }: NodeParts, connectors: ConnectorControl): ApiRoute {
+  const { inbox, retain, routes } = services.parts
+  return restoreRoute({
+    meta: ranges.meta,
+    metaRanges: ranges.metaRanges,
+    records: ranges.records,
+    inbox: inbox.restorer,
+    retain: retain.restorer,
+    settings: plugins.settings,
+    routes,
+    connectors,
+    clock,
+  })
+}
