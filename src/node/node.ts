@@ -35,7 +35,6 @@ import type { NodeParts } from './wiring/parts.ts'
 import { createRangeAdminServices } from './wiring/range-admin.ts'
 import { startRebalance } from './wiring/rebalance.ts'
 import { createReloader } from './wiring/reload.ts'
-import { wireRestore } from './wiring/restore.ts'
 import { nodeRoutes } from './wiring/routes.ts'
 import { startMetrics } from './wiring/telemetry.ts'
 import { openTraffic } from './wiring/traffic-rules.ts'
@@ -167,13 +166,7 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   const { routes: maintenanceRoutes, logLevels } = serveNodeService({ ...parts, rangeAdmin, rebalance, status })
   const reloader = createReloader({ ...parts, context, connectors, logLevels, listening, api: () => starting })
   metrics.push(connectors.metrics)
-  const adminRoutes = [
-    ...rebalanceRoutes(rebalance),
-    ...trafficRoutes,
-    ...maintenanceRoutes,
-    ...connectors.routes,
-    wireRestore(parts, connectors.control),
-  ]
+  const adminRoutes = [...rebalanceRoutes(rebalance), ...trafficRoutes, ...maintenanceRoutes, ...connectors.routes]
   const routes = withNodeNamesInErrors(
     [...clusterRoutes(cluster, status), ...nodeRoutes(parts, rangeAdmin), ...configRoutes(reloader), ...adminRoutes],
     cluster.names,

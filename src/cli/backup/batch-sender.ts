@@ -21,6 +21,8 @@ const IN_FLIGHT_MAX = 3
 /** A batch takes up to four Raft commits in a row, each with the node's own timeout. */
 const REQUEST_MS_MAX = 60_000
 const RETRY_DELAY_MS = 500
+/** The first retries are not reported, because a node that has just started needs a moment. */
+const SILENT_RETRIES = 3
 const RETRIED_CODES = ['OVERLOADED', 'NOT_LEADER', 'EPOCH_MISMATCH']
 
 /** Sends the batches of a restore to one node, a few at a time, and adds up their reports. */
@@ -77,7 +79,7 @@ export class BatchSender {
             `No progress for ${retryMsMax / 1000} s (--timeout): ${errorMessage(error)}`,
           )
         }
-        if (attempt === 0) onRetry(`${errorMessage(error)}; retrying`)
+        if (attempt === SILENT_RETRIES) onRetry(`${errorMessage(error)}; retrying`)
       }
       await delay(RETRY_DELAY_MS, undefined, { signal: this.#stopped.signal })
     }

@@ -247,7 +247,7 @@ function writeRestore(writer: BinaryWriter, command: RestoreCommand): void {
     writer.varint(session.expirySeconds)
     writeOptional(writer, session.disconnectedAtMs)
     writeLimits(writer, session.limits)
-    writeNumbers(writer, session.receivedPacketIds)
+    writer.varints(session.receivedPacketIds)
   }
   writer.varint(subscriptions.length)
   for (const subscription of subscriptions) writeSubscription(writer, subscription)
@@ -443,8 +443,8 @@ function readRestore(reader: RecordReader, key: Uint8Array): RestoreCommand {
     isFirst: (flags & 2) !== 0,
     isLast: (flags & 4) !== 0,
     session: (flags & 8) === 0 ? null : readRestoredSession(reader),
-    subscriptions: readList(reader, readSubscription),
-    entries: readList(reader, (each) => {
+    subscriptions: reader.list(readSubscription),
+    entries: reader.list((each) => {
       return { sequence: each.varint(), packetId: each.varint(), member: each.text(), value: each.bytes() }
     }),
   }
@@ -458,7 +458,7 @@ function readRestoredSession(reader: RecordReader): RestoredSession {
     expirySeconds: reader.varint(),
     disconnectedAtMs: readOptional(reader),
     limits: readLimits(reader),
-    receivedPacketIds: readNumbers(reader),
+    receivedPacketIds: reader.varints(),
   }
 }
 

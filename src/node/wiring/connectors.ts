@@ -3,7 +3,6 @@ import type { ApiRoute } from '../../api/index.ts'
 import { systemRandom } from '../../base/clock.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { MetricSource } from '../../base/metrics.ts'
-import type { ConnectorControl } from '../../connectors/contract.ts'
 import { loadDriver } from '../../connectors/drivers.ts'
 import { type ConnectorManager, createConnectors } from '../../connectors/manager/index.ts'
 import { probe } from '../../connectors/probe.ts'
@@ -13,10 +12,11 @@ import type { ClusterNode } from '../cluster-node.ts'
 import { httpEnvironment } from '../http-environment.ts'
 import { startConnectorAdmin } from './connector-admin.ts'
 import type { NodeParts } from './parts.ts'
+import { wireRestore } from './restore.ts'
 
 export interface NodeConnectors {
   manager: Pick<ConnectorManager, 'start' | 'configured' | 'conflicts' | 'reconfigure' | 'stop'>
-  control: ConnectorControl
+  /** The connectors' routes, and the route that restores backups, which creates connectors too. */
   routes: ApiRoute[]
   metrics: MetricSource
   /** Call it after the clients have left, so that their last events are queued, and before the services stop. */
@@ -67,7 +67,7 @@ export function openConnectors(parts: Omit<NodeParts, 'mqtt'>): NodeConnectors {
     unwatch()
     await queues.close()
   }
-  return { manager, control, routes, metrics, close }
+  return { manager, routes: [...routes, wireRestore(parts, control)], metrics, close }
 }
 
 /**

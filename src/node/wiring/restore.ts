@@ -3,7 +3,10 @@ import { restoreRoute } from '../../api/v1/restore.ts'
 import type { ConnectorControl } from '../../connectors/contract.ts'
 import type { NodeParts } from './parts.ts'
 
-export function wireRestore({ ranges, services, plugins, clock }: NodeParts, connectors: ConnectorControl): ApiRoute {
+export function wireRestore(
+  { ranges, services, plugins, clock }: Omit<NodeParts, 'mqtt'>,
+  connectors: ConnectorControl,
+): ApiRoute {
   const { inbox, retain, routes } = services.parts
   return restoreRoute({
     meta: ranges.meta,

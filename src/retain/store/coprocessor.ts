@@ -26,6 +26,7 @@ import {
   afterSubtree,
   afterUsageIndex,
   cutNear,
+  haveSameMessage,
   isLive,
   readSlot,
   readSlotMessage,
@@ -181,7 +182,7 @@ class Entry {
     if (own.deadlineMs <= nowMs) return 'expired'
     const stored = this.#get(key)
     const exists = stored !== undefined && isLive(stored, nowMs)
-    if (exists && slotDigest(stored) === slotDigest(slot)) return 'present'
+    if (exists && haveSameMessage(stored, slot)) return 'present'
     if (exists && !replace) return 'skipped'
     // The slot's timestamp must not go back, or lie in the future, so that it still orders the publishes in flight.
     const floor = stored === undefined ? 0 : readSlot(stored).timestamp

@@ -1,6 +1,6 @@
-import { hash } from 'node:crypto'
 import { asBuffer } from '../../base/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { hashText } from '../../base/hash.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { type Message, messageBytes, NO_EXPIRY, readMessage, writeMessage } from '../../base/message.ts'
 import type { Bounds } from '../../kv/engine/engine.ts'
@@ -130,9 +130,14 @@ export function slotOf(value: Uint8Array, timestamp: number): Buffer {
   return slot
 }
 
-/** Identifies the message in a slot. It ignores the slot's header, whose timestamp may have been adjusted. */
+/** Whether two slots hold the same message. Their headers are ignored, because a timestamp may have been adjusted. */
+export function haveSameMessage(a: Uint8Array, b: Uint8Array): boolean {
+  return Buffer.compare(a.subarray(SLOT_HEAD_BYTES), b.subarray(SLOT_HEAD_BYTES)) === 0
+}
+
+/** Returns the length and a hash of a slot's message, so that a dry run can compare messages without sending them. */
 export function slotDigest(value: Uint8Array): string {
-  return hash('sha256', value.subarray(SLOT_HEAD_BYTES), 'base64')
+  return `${value.length}:${hashText(asBuffer(value).toString('latin1', SLOT_HEAD_BYTES))}`
 }
 
 export function tombstoneSlot(timestamp: number, deadlineMs: number): Buffer {
