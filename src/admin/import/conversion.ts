@@ -54,6 +54,8 @@ export class Conversion {
   readonly notes: Note[] = []
   /** The path of the `mosquitto.db` to convert, if there is one. */
   database: string | null = null
+  /** Whether a bridge publishes in this broker as soon as it connects, outside `$SYS`. */
+  bridgesPublish = false
   readonly source: SourceFiles
   readonly #directory: string
 

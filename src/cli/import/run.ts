@@ -58,11 +58,23 @@ export async function runImport(origin: Origin, file: string, flags: ImportFlags
   const config = join(out, CONFIG_FILE)
   const inspected = inspectFlags({ config })
   const problems = [...inspected.problems, ...(await checkFiles(inspected.config))]
-  const next = [`flockmq start --daemon -c ${shellQuote(config)}`]
-  if (backup) next.push(`flockmq restore ${shellQuote(join(out, BACKUP_FILE))} -c ${shellQuote(config)}`)
+  const next = nextCommands(out, backup !== null, conversion.database !== null && conversion.bridgesPublish)
   const written = [...files.keys(), ...(backup ? [BACKUP_FILE] : [])].map((name) => join(out, name))
   show(flags, { files: written, backup, notes: conversion.notes, problems, next }, formatReport)
   return problems.length === 0 ? EXIT.ok : EXIT.failed
+}
+
+/**
+ * Returns the commands that finish the move. A bridge that ran before the restore would deliver to sessions that do not
+ * exist yet. With `holdsBridges`, the node therefore first runs without the `mqtt` role, which runs the connectors.
+ */
+function nextCommands(out: string, hasBackup: boolean, holdsBridges: boolean): string[] {
+  const config = `-c ${shellQuote(join(out, CONFIG_FILE))}`
+  const start = `flockmq start --daemon ${config}`
+  const restore = `flockmq restore ${shellQuote(join(out, BACKUP_FILE))} ${config}`
+  if (!hasBackup) return [start]
+  if (!holdsBridges) return [start, restore]
+  return [`${start} --set node.roles=dist,inbox,retain,api`, restore, `flockmq stop ${config}`, start]
 }
 
 function convert(origin: Origin, file: string, conversion: Conversion): Conversion {

@@ -37,6 +37,7 @@ describe('mosquitto.conf', () => {
       },
     })
     expect(conversion.files.get('bridge-cloud.password')).toMatch(/^s3cret \$\{HOME\}\n$/)
+    expect(conversion.bridgesPublish).toBe(true)
     expect(conversion.files.get('mosquitto.acl')).toBe(FILES.acl)
     const { users, anonymous } = parseUsersFile(conversion.files.get('users.yml')!, 'users.yml')
     expect([anonymous, ...[...users.values()].map(({ name }) => name)]).toEqual([true, 'alice', 'bob'])
