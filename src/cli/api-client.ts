@@ -31,6 +31,8 @@ export interface CliApiRequest {
   body?: object
   /** Timeout in milliseconds. Default 15,000. */
   msMax?: number
+  /** What to do if the local node rejects the token of the configuration. */
+  tokenHint?: string
 }
 
 /**
@@ -67,7 +69,7 @@ export async function openApiStream(
     const which =
       target.pid === null
         ? 'pass it with --token-file or FLOCKMQ_API_TOKEN'
-        : 'use the api.token that the node was started with'
+        : (request.tokenHint ?? 'use the api.token that the node was started with')
     failed(target, request, new Error(`an API token is required; ${which}`))
   }
   if (detail === undefined) failed(target, request, new Error(`HTTP ${statusCode}`))

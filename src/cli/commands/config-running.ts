@@ -9,6 +9,7 @@ export async function configReload(flags: ShowFlags): Promise<number> {
     to: 'reload the configuration',
     method: 'POST',
     path: '/config/reload',
+    tokenHint: 'if you replaced it in the configuration, pass the previous one with --token-file',
   })
   if (!flags.json) printWarnings(result.warnings)
   return show(flags, result, formatReload)
