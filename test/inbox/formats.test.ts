@@ -409,6 +409,16 @@ const responses: EachType<Extract<Response, { type: string }>> = {
 }
 frozen('a command response', STRUCTURED, responses)
 const queries: EachType<Query> = {
+  export: [
+    {
+      type: 'export',
+      kind: 'sessions',
+      to: Buffer.of(116, 1),
+      from: key,
+      inside: { incarnation: 300, tail: 9, sentUpTo: 4, filter: 'a/#', sequence: 3 },
+    },
+    '01010905047479706506066578706f7274046b696e64060873657373696f6e7302746f070274010466726f6d0705740063310006696e7369646509050b696e6361726e6174696f6e04ac02047461696c04090873656e745570546f04040666696c7465720603612f230873657175656e63650403',
+  ],
   head: [{ type: 'head', key }, '010109020474797065060468656164036b657907057400633100'],
   open: [
     { type: 'open', ...owner },
@@ -447,6 +457,46 @@ const head: InboxHead = {
   queuedBytes: 600,
 }
 const answers: EachType<Extract<InboxQueryResult, { type: string }>> = {
+  export: [
+    {
+      type: 'export',
+      parts: [
+        {
+          key,
+          start: {
+            session: {
+              incarnation: 300,
+              connection: 'x1',
+              attached: true,
+              attachment: 2,
+              resumed: true,
+              node: 'n1',
+              nodeIncarnation: 3,
+              user: 'u',
+              address: '::1',
+              protocol: 5,
+              expirySeconds: 60,
+              detachedAtMs: 7,
+              filters: 1,
+              filtersMax: 9,
+            },
+            limits: { messagesMax: 5, bytesMax: 600, dropNewest: true, queueQos0: true },
+            receivedPacketIds: [7],
+          },
+          subscriptions: [
+            {
+              filter: 'a',
+              options: { qos: 1, noLocal: true, retainAsPublished: true, subscriptionId: 2 },
+              pending: true,
+            },
+          ],
+          entries: [[3, 4, 'm', Buffer.of(18)]],
+        },
+      ],
+      next: { from: key, inside: { incarnation: 300, tail: 9, sentUpTo: 4, filter: 'a/#', sequence: 3 } },
+    },
+    '01010903047479706506066578706f727405706172747308010904036b65790705740063310005737461727409030773657373696f6e090e0b696e6361726e6174696f6e04ac020a636f6e6e656374696f6e06027831086174746163686564030a6174746163686d656e74040207726573756d656403046e6f646506026e310f6e6f6465496e6361726e6174696f6e04030475736572060175076164647265737306033a3a310870726f746f636f6c04050d6578706972795365636f6e6473043c0c646574616368656441744d7304070766696c7465727304010a66696c746572734d61780409066c696d69747309040b6d657373616765734d617804050862797465734d617804d8040a64726f704e657765737403097175657565516f7330031172656365697665645061636b6574496473080104070d737562736372697074696f6e73080109030666696c746572060161076f7074696f6e73090403716f730401076e6f4c6f63616c031172657461696e41735075626c6973686564030e737562736372697074696f6e496404020770656e64696e670307656e7472696573080108040403040406016d070112046e65787409020466726f6d0705740063310006696e7369646509050b696e6361726e6174696f6e04ac02047461696c04090873656e745570546f04040666696c7465720603612f230873657175656e63650403',
+  ],
   backlog: [
     { type: 'backlog', messages: 3, bytes: 300, oldestTimestamp: MS, dropped: 5, refuses: true },
     '01010906047479706506076261636b6c6f67086d65737361676573040305627974657304ac020f6f6c6465737454696d657374616d700480d095ffbc310764726f707065640405077265667573657303',

@@ -105,6 +105,10 @@ const responses: EachType<RetainResponse> = {
 }
 frozen('a command response', STRUCTURED, responses)
 const queries: EachType<RetainQuery> = {
+  export: [
+    { type: 'export', from: key, to: Buffer.of(116, 2) },
+    '01010903047479706506066578706f72740466726f6d070674016101620102746f07027402',
+  ],
   get: [{ type: 'get', key }, '0101090204747970650603676574036b65790706740161016201'],
   match: [
     { type: 'match', tenant: 't' as TenantId, filter: 'a/#', from: key, messagesMax: 300, bytesMax: 4_000 },
@@ -114,6 +118,10 @@ const queries: EachType<RetainQuery> = {
 }
 frozen('a query', STRUCTURED, queries)
 const answers: EachType<RetainQueryResult> = {
+  export: [
+    { type: 'export', slots: [[key, Buffer.of(1, 2)]], next: key },
+    '01010903047479706506066578706f727405736c6f747308010802070674016101620107020102046e6578740706740161016201',
+  ],
   page: [
     { type: 'page', messages: [message], next: key },
     '010109030474797065060470616765086d657373616765730801090805746f7069630603612f62077061796c6f61640702686903716f7304010672657461696e030a70726f70657274696573070201010d6578706972795365636f6e647304ac020974696d657374616d7004808080adf9e78b03097075626c697368657206027031046e6578740706740161016201',

@@ -7,7 +7,7 @@ import { compareBytes } from '../../src/kv/engine/bytes.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { engineReader } from '../../src/kv/range/boundary.ts'
 import { Store } from '../../src/kv/store/store.ts'
-import { createRetain, retainCoprocessor } from '../../src/retain/index.ts'
+import { createRetain, type Retain, retainCoprocessor } from '../../src/retain/index.ts'
 import { RetainObserver } from '../../src/retain/observer.ts'
 import { commandBytes, type RetainCommand, type RetainResponse } from '../../src/retain/store/codec.ts'
 import type { RetainQuery, RetainQueryResult } from '../../src/retain/store/coprocessor.ts'
@@ -37,7 +37,7 @@ function openStore(world: World, engine: MemoryEngine, splits: string[]) {
     serve: (coprocessor, observer, options) =>
       store.serve(coprocessor, observer, { ...options, initialSplits: splits.map(key) }),
   })
-  return { store, retain: retain as RetainStoreClient }
+  return { store, retain: retain as Retain as RetainStoreClient }
 }
 
 describe('on a store', () => {
