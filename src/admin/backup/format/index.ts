@@ -1,6 +1,5 @@
-export { BLOCK_BYTES, BLOCK_BYTES_MAX, BLOCK_RECORDS_MAX, FORMAT_VERSION } from './blocks.ts'
+export { BLOCK_BYTES, BLOCK_BYTES_MAX, BLOCK_RECORDS_MAX } from './blocks.ts'
 export { decodeRecords, encodeRecords, RecordEncoder } from './codec.ts'
-export { BackupFormatError } from './errors.ts'
 export { writeBackupFile } from './file.ts'
 export { type BackupPart, type BackupProgress, type BackupSource, readBackup, verifyBackup } from './reader.ts'
 export * from './records.ts'
