@@ -1,0 +1,45 @@
+import { pipeline } from 'node:stream/promises'
+import { writeBackupFile } from '../../admin/backup/format/index.ts'
+import { OMITTED, type UserFormat } from '../../admin/users/files/formats.ts'
+import { describeFileError } from '../../base/io/text-file.ts'
+import { openApiStream } from '../api-client.ts'
+import { type TenantFlags, tenantPath } from '../common-options.ts'
+import { CommandError, EXIT } from '../exit.ts'
+import { show } from '../output.ts'
+import { printFailure } from '../report-error.ts'
+import { targetOf } from '../target.ts'
+
+const EXPORT_MS_MAX = 30 * 60_000
+const LINE_FEED = 0x0a
+
+/** Downloads a tenant's users. Like a backup, the file gets mode 0600 and appears only once it is complete. */
+export async function exportUsers(file: string, flags: TenantFlags & { format?: UserFormat }): Promise<number> {
+  const { format = /\.(jsonl?|ndjson)$/i.test(file) ? 'jsonl' : 'csv' } = flags
+  const request = { to: 'export users', path: `${tenantPath(flags.tenant)}/user-export?format=${format}` }
+  const response = await openApiStream(targetOf(flags), request, AbortSignal.timeout(EXPORT_MS_MAX))
+  const counts = { exported: format === 'csv' ? -1 : 0, omitted: 0 }
+  async function* counted(): AsyncGenerator<Buffer> {
+    let atLineStart = true
+    for await (const chunk of response as AsyncIterable<Buffer>) {
+      for (let index = 0; index < chunk.length; index++) {
+        const byte = chunk[index]!
+        if (atLineStart) counts[format === 'mosquitto' && byte === OMITTED.charCodeAt(0) ? 'omitted' : 'exported']++
+        atLineStart = byte === LINE_FEED
+      }
+      yield chunk
+    }
+  }
+  try {
+    await (file === '-' ? pipeline(counted(), process.stdout, { end: false }) : writeBackupFile(file, counted()))
+  } catch (error) {
+    const isOfFile = (error as NodeJS.ErrnoException).path !== undefined
+    const reason = isOfFile ? describeFileError(error) : (error as Error).message
+    throw new CommandError(EXIT.failed, `Cannot export users to "${file}": ${reason}`, { cause: error })
+  } finally {
+    response.destroy()
+  }
+  if (counts.omitted > 0) {
+    printFailure(`${counts.omitted} users do not fit a mosquitto password file: its comments name them and say why`)
+  }
+  return file === '-' ? EXIT.ok : show(flags, counts, ({ exported }) => `${exported} users exported\n`)
+}

@@ -1,0 +1,78 @@
+import type { Command } from 'commander'
+import type { RoleInfo, RoleList } from '../../admin/users/role-admin.ts'
+import type { RoleRule } from '../../auth/builtin/records.ts'
+import { apiRequest } from '../api-client.ts'
+import { examples, type TenantFlags, tenantPath, withTenant, withTenantTitle } from '../common-options.ts'
+import { CommandError, EXIT } from '../exit.ts'
+import { show } from '../output.ts'
+import { formatTable } from '../table.ts'
+import { formatNext, type PageFlags, pageQuery, withPaging } from './pages.ts'
+
+/** Adds the commands for the roles of `plugins.auth: builtin`. */
+export function addRoles(program: Command, finish: (exitCode: number) => void): void {
+  const roles = withPaging(withTenant(program.command('roles'), 'tenant of the roles'))
+    .description('List or change the roles, which say what users may publish and subscribe to.')
+    .addHelpText('after', examples('flockmq roles', 'flockmq roles --tenant acme --json'))
+    .action(async (flags) => finish(await listRoles(flags)))
+  const add = (name: string) => withTenant(roles.command(name), 'tenant of the role').argument('<role>', 'role name')
+  add('show')
+    .description('Show a role.')
+    .addHelpText('after', examples('flockmq roles show default'))
+    .action(async (name, _flags, own: Command) => finish(await showRole(name, own.optsWithGlobals())))
+  add('set')
+    .description('Create a role, or replace its rules. The first matching rule wins, and the rest is denied.')
+    .argument('<rules...>', "each rule as 'allow|deny publish|subscribe|both FILTER'; %u is the user, %c the client id")
+    .addHelpText(
+      'after',
+      examples(
+        "flockmq roles set sensor 'allow publish sensors/%u/#' 'allow subscribe commands/%c'",
+        "flockmq roles set default 'deny both secret/#' 'allow both #'",
+      ),
+    )
+    .action(async (name, rules, _flags, own: Command) => finish(await setRole(name, rules, own.optsWithGlobals())))
+  add('delete')
+    .description('Delete a role. Deleting the default role resets it to full access.')
+    .addHelpText('after', examples('flockmq roles delete sensor'))
+    .action(async (name, _flags, own: Command) => finish(await deleteRole(name, own.optsWithGlobals())))
+}
+
+async function listRoles(flags: TenantFlags & PageFlags): Promise<number> {
+  const path = `${tenantPath(flags.tenant)}/roles${pageQuery(flags)}`
+  const format = withTenantTitle(flags, ({ roles, next }: RoleList) => formatRoles(roles) + formatNext(next))
+  return show(flags, await apiRequest<RoleList>(flags, { to: 'list roles', path }), format)
+}
+
+async function showRole(name: string, flags: TenantFlags): Promise<number> {
+  const role = await apiRequest<RoleInfo>(flags, { to: 'show the role', path: pathOf(name, flags) })
+  return show(flags, role, () => formatRoles([role]))
+}
+
+async function setRole(name: string, rules: string[], flags: TenantFlags): Promise<number> {
+  const body = { rules: rules.map(parseRule) }
+  const role = await apiRequest<RoleInfo>(flags, { to: 'set the role', method: 'PUT', path: pathOf(name, flags), body })
+  return show(flags, role, () => formatRoles([role]))
+}
+
+async function deleteRole(name: string, flags: TenantFlags): Promise<number> {
+  const request = { to: 'delete the role', method: 'DELETE', path: pathOf(name, flags) } as const
+  return show(flags, await apiRequest<object>(flags, request), () => `deleted ${name}\n`)
+}
+
+function parseRule(text: string): RoleRule {
+  const match = /^\s*(allow|deny)\s+(publish|subscribe|both)\s+(\S.*)$/.exec(text)
+  if (match !== null) return { effect: match[1], action: match[2], topics: [match[3]] } as RoleRule
+  const form = "write allow or deny, then publish, subscribe or both, then a topic filter, as in 'allow publish a/#'"
+  throw new CommandError(EXIT.usage, `Invalid rule "${text}": ${form}, with the quotes`)
+}
+
+function pathOf(name: string, { tenant }: TenantFlags): string {
+  return `${tenantPath(tenant)}/roles/${encodeURIComponent(name)}`
+}
+
+function formatRoles(roles: readonly RoleInfo[]): string {
+  const rows = roles.flatMap(({ name, rules }) => {
+    if (rules.length === 0) return [[name, '-', '-', '-']]
+    return rules.flatMap(({ effect, action, topics }) => topics.map((topic) => [name, effect, action, topic]))
+  })
+  return formatTable([['ROLE', 'EFFECT', 'ACTION', 'TOPIC'], ...rows])
+}

@@ -1,0 +1,175 @@
+import { Argument, type Command, Option } from 'commander'
+import type { AccessResult } from '../../admin/users/access.ts'
+import { CONFLICT_POLICIES, SALT_POSITIONS, USER_FORMATS } from '../../admin/users/files/formats.ts'
+import type { UserInfo, UserList } from '../../admin/users/user-admin.ts'
+import type { UserInput } from '../../admin/users/user-input.ts'
+import { splitUserName } from '../../auth/identity.ts'
+import { DEFAULT_TENANT } from '../../base/ids.ts'
+import { apiRequest } from '../api-client.ts'
+import { collect, examples, type TenantFlags, tenantPath, withTenant, withTenantTitle } from '../common-options.ts'
+import { CommandError, EXIT } from '../exit.ts'
+import { show } from '../output.ts'
+import { readNewPassword } from '../prompt.ts'
+import { formatTable } from '../table.ts'
+import { formatNext, type PageFlags, pageQuery, queryOf, withPaging } from './pages.ts'
+
+interface UserFlags extends TenantFlags {
+  stdin?: boolean
+  /** False with `--no-password`. */
+  password?: boolean
+  role?: string[]
+  clientId?: string
+}
+
+const USER = ['<user>', 'login name: NAME or TENANT/NAME'] as const
+const STDIN = ['--stdin', 'read the password from the first line of standard input'] as const
+const INACTIVE = 'This node does not use these users for logins: set plugins.auth to builtin and restart it.\n'
+
+/** Adds the commands for the users of `plugins.auth: builtin`. */
+export function addUsers(program: Command, finish: (exitCode: number) => void): void {
+  const users = withPaging(withTenant(program.command('users'), 'tenant of the users'))
+    .description('List or change the users that are stored in the cluster (plugins.auth: builtin).')
+    .option('--prefix <text>', 'list only names that begin with this')
+    .addHelpText('after', examples('flockmq users', 'flockmq users --tenant acme --prefix sensor-'))
+    .action(async (flags) => finish(await listUsers(flags)))
+  const add = <Flags>(name: string, example: string, run: (flags: Flags, ...words: string[]) => Promise<number>) => {
+    const command = withTenant(users.command(name), 'tenant of the user')
+    return command
+      .addHelpText('after', examples(example))
+      .action(async () => finish(await run(command.optsWithGlobals() as Flags, ...command.processedArgs)))
+  }
+  const withAccess = (command: Command) => {
+    return command
+      .option('--role <name>', 'role of the user; may be repeated, in the order of precedence', collect)
+      .option('--client-id <id>', "the only client id that the user may connect with, or '' for any")
+  }
+  withAccess(add('add', 'echo "$PASSWORD" | flockmq users add alice --stdin --role sensor', addUser))
+    .description('Create a user. Prompts for the password.')
+    .argument(...USER)
+    .option(...STDIN)
+    .addOption(new Option('--no-password', 'create a user who logs in with a certificate').conflicts('stdin'))
+  add('show', 'flockmq users show acme/alice', showUser)
+    .description('Show a user.')
+    .argument(...USER)
+  add('passwd', 'flockmq users passwd alice', async (flags: UserFlags, login) => {
+    return await changeUser(flags, login, { password: await readNewPassword(flags.stdin === true) })
+  })
+    .description("Change a user's password. Connected clients stay connected.")
+    .argument(...USER)
+    .option(...STDIN)
+  withAccess(add('set', 'flockmq users set alice --role sensor --role dashboard', setUser))
+    .description("Replace a user's roles or client id.")
+    .argument(...USER)
+  add('disable', 'flockmq users disable alice', (flags: UserFlags, login) => changeUser(flags, login, { disabled: true }))
+    .description('Disconnect a user and refuse its logins.')
+    .argument(...USER)
+  add('enable', 'flockmq users enable alice', (flags: UserFlags, login) => changeUser(flags, login, { disabled: false }))
+    .description('Let a disabled user log in again.')
+    .argument(...USER)
+  add('delete', 'flockmq users delete alice', deleteUser)
+    .description('Delete a user and disconnect its clients.')
+    .argument(...USER)
+  add('test', 'flockmq users test alice publish sensors/alice/temp', testUser)
+    .description('Test whether a user may publish or subscribe, and show why. Exits with 1 if it may not.')
+    .argument(...USER)
+    .addArgument(new Argument('<action>').choices(['publish', 'subscribe']))
+    .argument('<topic>', 'topic name, or topic filter for subscribe')
+    .option('--client-id <id>', "value of %c (default: the user's client id, or else its name)")
+  const format = (fallback: string) => new Option('--format <format>', `file format (default: ${fallback})`)
+  add('import', 'flockmq users import users.csv --tenant acme --dry-run', async (flags: never, file) => {
+    return await (await import('./import.ts')).importUsers(file, flags)
+  })
+    .description('Import users from CSV, JSON Lines or a mosquitto password file. The whole file is validated first.')
+    .argument('<file>', 'file to read, or - for standard input')
+    .addOption(format('detected from the content').choices(USER_FORMATS))
+    .addOption(
+      new Option('--on-conflict <policy>', 'leave an existing user unchanged, or set the fields that the file has')
+        .choices(CONFLICT_POLICIES)
+        .default('skip'),
+    )
+    .addOption(new Option('--salt-position <position>', "EMQX's salt_position, for its hashes").choices(SALT_POSITIONS))
+    .option('--dry-run', 'validate and count, but change nothing')
+  add('export', 'flockmq users export users.csv --tenant acme', async (flags: never, file) => {
+    return await (await import('./export.ts')).exportUsers(file, flags)
+  })
+    .description("Export a tenant's users with their password hashes.")
+    .argument('<file>', 'file to write, or - for standard output')
+    .addOption(format('jsonl for a .jsonl file, otherwise csv').choices(USER_FORMATS))
+}
+
+async function listUsers(flags: TenantFlags & PageFlags): Promise<number> {
+  const path = `${tenantPath(flags.tenant)}/users${pageQuery(flags)}`
+  const format = ({ users, next, total, active }: UserList) => {
+    const table = users.length === 0 ? '' : formatUsers(users)
+    return `${table}${users.length} of ${total} users\n${formatNext(next)}${active ? '' : INACTIVE}`
+  }
+  return show(flags, await apiRequest<UserList>(flags, { to: 'list users', path }), withTenantTitle(flags, format))
+}
+
+async function addUser(flags: UserFlags, login: string): Promise<number> {
+  const { tenant, user: name } = nameOf(login, flags)
+  const password = flags.password === false ? {} : { password: await readNewPassword(flags.stdin === true) }
+  const body = { name, ...password, ...accessOf(flags) }
+  const request = { to: 'create the user', method: 'POST', path: `${tenantPath(tenant)}/users`, body } as const
+  const user = await apiRequest<UserInfo & { active: boolean }>(flags, request)
+  return show(flags, user, () => `created ${tenant}/${name}\n${user.active ? '' : INACTIVE}`)
+}
+
+async function showUser(flags: TenantFlags, login: string): Promise<number> {
+  const user = await apiRequest<UserInfo>(flags, { to: 'show the user', path: pathOf(login, flags) })
+  return show(flags, user, () => formatUsers([user]))
+}
+
+async function setUser(flags: UserFlags, login: string): Promise<number> {
+  const change = accessOf(flags)
+  if (Object.keys(change).length === 0) throw new CommandError(EXIT.usage, 'Give --role or --client-id')
+  return await changeUser(flags, login, change)
+}
+
+async function changeUser(flags: TenantFlags, login: string, body: Partial<UserInput>): Promise<number> {
+  const request = { to: 'change the user', method: 'PUT', path: pathOf(login, flags), body } as const
+  return show(flags, await apiRequest<UserInfo>(flags, request), (user) => formatUsers([user]))
+}
+
+async function deleteUser(flags: TenantFlags, login: string): Promise<number> {
+  const request = { to: 'delete the user', method: 'DELETE', path: pathOf(login, flags) } as const
+  return show(flags, await apiRequest<object>(flags, request), () => `deleted ${login}\n`)
+}
+
+async function testUser(flags: UserFlags, login: string, action: string, topic: string): Promise<number> {
+  const path = `${pathOf(login, flags)}/access${queryOf({ action, topic, clientId: flags.clientId })}`
+  const result = await apiRequest<AccessResult>(flags, { to: 'test access', path })
+  show(flags, result, ({ allowed, reason, matches }) => {
+    const rows = matches.map(({ role, rule, effect, pattern }) => [role, String(rule), effect, pattern])
+    const table = rows.length > 1 ? formatTable([['ROLE', 'RULE', 'EFFECT', 'PATTERN'], ...rows]) : ''
+    return `${allowed ? 'allowed' : 'denied'}: ${reason}\n${table}`
+  })
+  return result.allowed ? EXIT.ok : EXIT.failed
+}
+
+function accessOf({ role, clientId }: UserFlags): Partial<UserInput> {
+  return { ...(role && { roles: role }), ...(clientId !== undefined && { clientId: clientId || null }) }
+}
+
+/** With `--tenant`, a `/` is part of the user's name. */
+function nameOf(login: string, { tenant }: TenantFlags): { tenant: string; user: string } {
+  const name = tenant === DEFAULT_TENANT ? splitUserName(login) : { tenant, user: login }
+  if (name.tenant !== '' && name.user !== '') return name
+  throw new CommandError(EXIT.usage, `"${login}" is not a login name: write NAME or TENANT/NAME`)
+}
+
+function pathOf(login: string, flags: TenantFlags): string {
+  const { tenant, user } = nameOf(login, flags)
+  return `${tenantPath(tenant)}/users/${encodeURIComponent(user)}`
+}
+
+function formatUsers(users: readonly UserInfo[]): string {
+  const rows = users.map(({ name, roles, disabled, hasPassword, clientId }) => [
+    name,
+    roles.join(', ') || 'default',
+    disabled ? 'disabled' : 'enabled',
+    hasPassword ? 'yes' : 'no',
+    clientId ?? 'any',
+  ])
+  return formatTable([['USER', 'ROLES', 'STATE', 'PASSWORD', 'CLIENT ID'], ...rows])
+}
