@@ -5,6 +5,7 @@ import { hashPassword } from '../../auth/password.ts'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { RECORD_LIMITS, type RecordStore, type RecordWrite, recordBytes } from '../../kv/records/index.ts'
+import type { ConflictPolicy } from './files/formats.ts'
 import { type NameQuery, scanOf } from './paging.ts'
 import { type UserInput, validateUserInput } from './user-input.ts'
 
@@ -20,10 +21,6 @@ export interface UserList {
   /** False if the responding node does not log clients in with these users. */
   active: boolean
 }
-
-/** What an import does with a user that exists: leave it unchanged, or set the fields that the file has. */
-export const CONFLICT_POLICIES = ['skip', 'update'] as const
-export type ConflictPolicy = (typeof CONFLICT_POLICIES)[number]
 
 export interface ImportOptions {
   onConflict: ConflictPolicy

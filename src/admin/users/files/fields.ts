@@ -1,9 +1,7 @@
 import { saltedDigestHash } from '../../../auth/password-formats.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import type { UserInput } from '../user-input.ts'
-
-export const SALT_POSITIONS = ['prefix', 'suffix'] as const
-export type SaltPosition = (typeof SALT_POSITIONS)[number]
+import type { SaltPosition } from './formats.ts'
 
 /** A user in a file. `tenant` is set only if the file names one. */
 export interface FileUser extends UserInput {

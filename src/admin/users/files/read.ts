@@ -2,8 +2,8 @@ import { splitUserName, validateTenant } from '../../../auth/identity.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import { validateUserInput } from '../user-input.ts'
 import { CsvTable } from './csv.ts'
-import { type Fields, type FileUser, fieldsOf, refuse, type SaltPosition, toUser } from './fields.ts'
-import type { UserFormat } from './formats.ts'
+import { type Fields, type FileUser, fieldsOf, refuse, toUser } from './fields.ts'
+import type { SaltPosition, UserFormat } from './formats.ts'
 import { type Chunks, invalidLine, LINE_CHARS_MAX, type Line, readLines } from './lines.ts'
 
 export interface ReadOptions {
