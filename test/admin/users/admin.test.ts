@@ -1,0 +1,61 @@
+import { expect, test, vi } from 'vitest'
+import { Tokens } from '../../../src/admin/users/tokens.ts'
+import { UserAdmin } from '../../../src/admin/users/user-admin.ts'
+import { ANONYMOUS } from '../../../src/base/api-access.ts'
+import { ManualClock } from '../../../src/base/clock.ts'
+import { MemoryRecords } from '../../support/memory-records.ts'
+
+const HASH = `$7$101$${'A'.repeat(16)}$${'B'.repeat(86)}==`
+const SKIP = { onConflict: 'skip', dryRun: false } as const
+
+function setUp() {
+  const [records, clock] = [new MemoryRecords(), new ManualClock()]
+  return { records, clock, users: new UserAdmin({ records, clock, active: true }), tokens: new Tokens(records, clock) }
+}
+
+test('concurrent changes of different fields of a user are both kept', async () => {
+  const { users } = setUp()
+  await users.create('t', { name: 'a' })
+  await Promise.all([users.update('t', { name: 'a', disabled: true }), users.update('t', { name: 'a', clientId: 'c' })])
+  expect(users.show('t', 'a')).toMatchObject({ disabled: true, clientId: 'c' })
+})
+
+test('an import spans batches, is repeatable, and updates only the fields that it has', async () => {
+  const { users } = setUp()
+  await users.create('t', { name: 'u0', disabled: true })
+  const inputs = Array.from({ length: 1_100 }, (_, index) => ({ name: `u${index}`, passwordHash: HASH }))
+  await expect(users.import('t', [...inputs, { name: 'x', roles: ['typo'] }], SKIP)).rejects.toThrow('no role "typo"')
+  expect(await users.import('t', inputs, { ...SKIP, dryRun: true })).toEqual({ created: 1_099, updated: 0, skipped: 1 })
+  expect(users.list('t', { limit: 1 }).total).toBe(1)
+  const [first, second] = await Promise.all([users.import('t', inputs, SKIP), users.import('t', inputs, SKIP)])
+  expect([first.created + second.created, first.skipped + second.skipped]).toEqual([1_099, 1_101])
+  expect(await users.import('t', inputs, { ...SKIP, onConflict: 'update' })).toMatchObject({ updated: 1_100 })
+  expect(users.show('t', 'u0')).toMatchObject({ disabled: true, hasPassword: true })
+  let exported = 0
+  for await (const page of users.export('t')) exported += page.length
+  expect(exported).toBe(1_100)
+})
+
+test('a token works only with its exact secret, and until it expires', async () => {
+  const { tokens, clock, records } = setUp()
+  const { token } = await tokens.create({ tenant: 't', name: 'ci', role: 'read', expiresSeconds: 10 }, ANONYMOUS)
+  expect(tokens.find(token)).toEqual({ tenant: 't', name: 'ci', role: 'read' })
+  const altered = token.replace(/^fmq_./, (start) => (start === 'fmq_A' ? 'fmq_B' : 'fmq_A'))
+  expect([tokens.find(altered), tokens.find('fmq_')]).toEqual([null, null])
+  const revoked = vi.fn()
+  tokens.watch(token, revoked)
+  records.setLoaded(false)
+  clock.advance(9_000)
+  expect(() => tokens.find(token)).toThrow(expect.objectContaining({ code: 'UNAVAILABLE' }))
+  expect(revoked).not.toHaveBeenCalled()
+  records.setLoaded(true)
+  clock.advance(5_000)
+  expect([tokens.find(token), revoked.mock.calls.length]).toEqual([null, 1])
+})
+
+test("a token cannot exceed its creator's role or pass for a configured one", async () => {
+  const { tokens } = setUp()
+  const request = { tenant: null, name: 'ci', role: 'admin' } as const
+  await expect(tokens.create(request, { ...ANONYMOUS, role: 'operate' })).rejects.toThrow('requires the role "admin"')
+  await expect(tokens.create({ ...request, name: 'api.token' }, ANONYMOUS)).rejects.toThrow('Invalid token name')
+})

@@ -1,0 +1,129 @@
+import { parse } from 'csv-parse/sync'
+import fc from 'fast-check'
+import { expect, test } from 'vitest'
+import type { UserFormat } from '../../../src/admin/users/files/formats.ts'
+import { type ReadOptions, readUsers } from '../../../src/admin/users/files/read.ts'
+import { readUpload } from '../../../src/admin/users/files/upload.ts'
+import { writeUsers } from '../../../src/admin/users/files/write.ts'
+import type { User } from '../../../src/auth/builtin/records.ts'
+import { parseStoredPassword, verifyPassword } from '../../../src/auth/password.ts'
+import { fuzz } from '../../fuzz/fuzz.ts'
+import { target } from '../../fuzz/targets/users-import.ts'
+
+const HASH = `$7$101$${'A'.repeat(16)}$${'B'.repeat(86)}==`
+const ARGON2 = `$argon2id$v=19$m=64,t=1,p=1$${'A'.repeat(16)}$+${'B'.repeat(42)}`
+const seed = Number(process.env.SEED ?? 1)
+
+async function read(file: string | Buffer, options: ReadOptions = {}, chunkBytes = 65_536) {
+  const bytes = Buffer.from(file)
+  const chunks = Array.from({ length: Math.ceil(bytes.length / chunkBytes) }, (_, index) => {
+    return bytes.subarray(index * chunkBytes, (index + 1) * chunkBytes)
+  })
+  const users = []
+  for await (const rows of readUsers(chunks, options)) users.push(...rows.map(({ user }) => user))
+  return users
+}
+
+async function write(users: Omit<User, 'tenant' | 'createdMs'>[], format: UserFormat): Promise<Buffer> {
+  async function* pages() {
+    yield users.map((user) => ({ ...user, tenant: 'default', createdMs: 0 }))
+  }
+  const chunks = []
+  for await (const chunk of writeUsers(pages(), format)) chunks.push(chunk)
+  return Buffer.concat(chunks)
+}
+
+const unit = fc.constantFrom(...`ab1é😀 =+-@＝'",;|:#[{/\\\u00a0\uFEFF`, 'name')
+const text = fc.string({ unit, minLength: 1, maxLength: 5 })
+const users = fc.array(
+  fc.record(
+    {
+      name: text,
+      passwordHash: fc.constantFrom(HASH, ARGON2, null),
+      roles: fc.array(text, { maxLength: 2 }),
+      disabled: fc.boolean(),
+      clientId: fc.option(text),
+    },
+    { noNullPrototype: true },
+  ),
+  { maxLength: 5 },
+)
+
+test.each(['csv', 'jsonl'] as const)('an export as %s is imported unchanged, in chunks of any size', async (format) => {
+  const property = fc.asyncProperty(users, fc.integer({ min: 1, max: 400 }), async (users, chunkBytes) => {
+    const found = await read(await write(users, format), {}, chunkBytes)
+    expect(found.map((user) => ({ passwordHash: null, ...user }))).toEqual(users)
+  })
+  await fc.assert(property, { seed, numRuns: 200 })
+})
+
+test('a mosquitto export has each user either as an entry or as a comment', async () => {
+  const property = fc.asyncProperty(users, async (users) => {
+    const file = await write(users, 'mosquitto')
+    const found = await read(file, { format: 'mosquitto' })
+    for (const user of found) expect(users).toContainEqual(expect.objectContaining({ ...user, disabled: false }))
+    expect(found.length + (String(file).match(/^# omitted /gm)?.length ?? 0)).toBe(users.length)
+  })
+  await fc.assert(property, { seed })
+})
+
+test('no exported cell is a formula, whichever delimiter the spreadsheet assumes', async () => {
+  const property = fc.asyncProperty(users, async (users) => {
+    const file = await write(users, 'csv')
+    const cells = [...parse(file, { bom: true }).flat(), ...String(file).split(/[;,\n]/)]
+    for (const cell of cells) expect(cell).not.toMatch(/^[\s"]*[=+\-@＝]/)
+  })
+  await fc.assert(property, { seed })
+})
+
+const CSV = 'name,password,roles,disabled\nzoë,"p,""w",a|b,TRUE\nbob,pw,,\n'
+test.each<[string, string | Buffer]>([
+  ['plain', CSV],
+  ['BOM and CRLF', `\uFEFF${CSV.replaceAll('\n', '\r\n')}`],
+  ['CR', CSV.replaceAll('\n', '\r')],
+  ['UTF-16 with tabs', Buffer.from('\uFEFFname\tpassword\troles\tdisabled\nzoë\t"p,""w"\ta,b\t1\nbob\tpw\t\t', 'utf16le')],
+  ['UTF-16BE', Buffer.from(`\uFEFF${CSV}`, 'utf16le').swap16()],
+  ['semicolons and a title', 'sep=;\nUsers;;\nUser Name;Password;Roles;Disabled;\n;;;;\nzoë;"p,""w";a, b;yes;\nbob;pw;;;'],
+  ['spaces', 'name, password, roles, disabled\nzoë, "p,""w", a|b, true\n\nbob, pw, , no\n'],
+])('reads CSV: %s', async (_name, file) => {
+  expect(await read(file)).toEqual([
+    { name: 'zoë', password: 'p,"w', roles: ['a', 'b'], disabled: true },
+    { name: 'bob', password: 'pw', roles: [], disabled: false },
+  ])
+})
+
+test("converts EMQX's salted digests", async () => {
+  // The SHA-256 test vector for "abc", with "a" as the salt.
+  const digest = 'ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad'
+  const csv = `user_id,password_hash,salt,is_superuser\nu,${digest},a,false\n`
+  const json = JSON.stringify([{ user_id: 'u', password_hash: digest, salt: 'a', is_superuser: true }], null, 1)
+  for (const file of [csv, json]) {
+    const [user] = await read(file, { saltPosition: 'prefix' })
+    expect(await verifyPassword(parseStoredPassword(user!.passwordHash!)!, Buffer.from('bc'))).toBe(true)
+    await expect(read(file)).rejects.toThrow('--salt-position')
+  }
+})
+
+test.each<[string | Buffer, string]>([
+  ['name,pasword\na,s3cret', 'Line 1: unknown column "pasword"'],
+  ['a,s3cret\nb,s3cret', 'has no CSV header'],
+  ['name,password\n\na,"s3cret\nb,c', 'Line 3: a quote is not closed'],
+  ['name,password\na,s3cret,x', 'Line 2: cell 3 has no column title'],
+  ['name,password,roles\na,s3cret', 'Line 2: the row has 2 cells'],
+  ['name,password_hash\na,s3cret', 'Line 2: invalid user "a": the password hash has an unsupported format'],
+  ['name,disabled\na,maybe', 'Line 2: "disabled" must be'],
+  ['name\na\nb\na', 'Line 4: the user "a" is listed twice'],
+  ['{"name":"a"}\n{"password":s3cret}', 'Line 2: expected one JSON object'],
+  [`a:${HASH}\ns3cret`, 'Line 2: expected NAME:HASH'],
+  [`acme/a:${HASH}`, 'Line 1: the user "a" belongs to tenant "acme"'],
+  [Buffer.from('name\nzoë\n', 'latin1'), 'save it as "CSV UTF-8"'],
+])('refuses %j, without quoting a password', async (file, message) => {
+  const error = await readUpload(Buffer.from(file), 'default', {}).catch((error) => error)
+  expect(error.message).toContain(message)
+  expect(error.message).not.toContain('s3cret')
+})
+
+test('a damaged file gives users or a clear error', async () => {
+  for (const sample of await target.samples()) expect(await target.run(Buffer.from(sample))).not.toHaveLength(0)
+  await fuzz(target, { seeds: 300 })
+})

@@ -1,0 +1,119 @@
+/** Manages users, roles and tokens on a running node. Every JSON response is checked against the OpenAPI document. */
+import { once } from 'node:events'
+import { connect } from 'node:http2'
+import { Ajv2020 } from 'ajv/dist/2020.js'
+import { connectAsync } from 'mqtt'
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
+import type { Schema } from '../../../src/api/index.ts'
+import { closed } from '../../../src/api/validation.ts'
+import { createProgram } from '../../../src/cli/program.ts'
+import { startBroker, type TestBroker } from '../../support/broker.ts'
+
+type Described = { responses: { 200: { content: { 'application/json': { schema: Schema } } } } }
+
+const ajv = new Ajv2020({ strictTypes: false })
+let broker: TestBroker
+let paths: Record<string, Record<string, Described>>
+
+beforeAll(async () => {
+  broker = await startBroker({ set: ['plugins.auth=builtin'] })
+  ;({ paths } = (await (await fetch(`${broker.api}/api/docs/openapi.json`)).json()) as { paths: typeof paths })
+  await vi.waitFor(async () => expect((await call('PUT /tenants/ready/roles/r', { rules: [] })).status).toBe(200), 20_000)
+})
+afterAll(() => broker.stop())
+
+async function call(route: string, body?: object | string, token?: string) {
+  const [method, path] = route.split(' ') as [string, string]
+  const headers: Record<string, string> = token === undefined ? {} : { authorization: `Bearer ${token}` }
+  if (typeof body === 'object') headers['content-type'] = 'application/json'
+  const sent = typeof body === 'object' ? JSON.stringify(body) : (body ?? null)
+  const response = await fetch(`${broker.api}/api/v1${path}`, { method, headers, body: sent })
+  const json = (await response.json()) as Record<string, unknown>
+  if (response.ok) {
+    const matches = (pattern: string) => RegExp(`^${pattern.replaceAll(/\{\w+\}/g, '[^/?]+')}(\\?|$)`).test(`/api/v1${path}`)
+    const { responses } = paths[Object.keys(paths).find(matches)!]![method.toLowerCase()]!
+    expect(ajv.validate(closed(responses[200].content['application/json'].schema), json) || ajv.errors).toBe(true)
+  }
+  return { status: response.status, json }
+}
+
+/** Runs a command in this process, and returns its exit code and output. */
+async function cli(...words: string[]): Promise<[number, string]> {
+  const result: [number, string] = [-1, '']
+  const write = vi.spyOn(process.stdout, 'write').mockImplementation((text) => {
+    result[1] += text
+    return true
+  })
+  const program = createProgram((code) => {
+    result[0] = code
+  })
+  await program.parseAsync([...words, '--api', broker.api], { from: 'user' }).finally(() => write.mockRestore())
+  return result
+}
+
+test('a user logs in with its role until it is disabled, also after an export and import', async () => {
+  await cli('roles', 'set', 'sensor', 'deny both s/%u/secret', 'allow publish s/%u/#', '--tenant', 'acme')
+  const alice = { name: 'alice', password: 'pw', roles: ['sensor'] }
+  expect((await call('POST /tenants/acme/users', alice)).json).toMatchObject({ hasPassword: true, active: true })
+  expect((await call('POST /tenants/acme/users', { name: 'alice' })).status).toBe(409)
+  expect(await cli('users', 'test', 'acme/alice', 'publish', 's/alice/t')).toEqual([
+    0,
+    'allowed: Rule 2 of role "sensor" allows s/%u/#.\n',
+  ])
+  expect((await cli('users', 'test', 'acme/alice', 'subscribe', 's/alice/t'))[0]).toBe(1)
+  const denied = await call('GET /tenants/acme/users/alice/access?action=publish&topic=s/alice/secret')
+  expect(denied.json).toMatchObject({ allowed: false, matches: [{ effect: 'deny' }, { effect: 'allow' }] })
+
+  const file = `${broker.data}/users.csv`
+  expect(await cli('users', 'export', file, '--tenant', 'acme')).toEqual([0, '1 users exported\n'])
+  await expect(cli('users', 'import', file, '--tenant', 'copy')).rejects.toThrow('Line 2: There is no role "sensor"')
+  await call('DELETE /tenants/acme/users/alice')
+  expect((await call('GET /tenants/acme/users/alice')).status).toBe(404)
+  expect(await cli('users', 'import', file, '--tenant', 'acme')).toEqual([0, '1 created, 0 updated, 0 skipped\n'])
+
+  const client = await connectAsync({ port: broker.port, username: 'acme/alice', password: 'pw', reconnectPeriod: 0 })
+  const closing = new Promise<void>((resolve) => client.once('close', resolve))
+  expect((await call('PUT /tenants/acme/users/alice', { disabled: true })).json).toMatchObject({ roles: ['sensor'] })
+  await closing
+})
+
+test('lists are paged', async () => {
+  expect((await call('POST /tenants/paged/user-import', 'name\nc\na\nb\n')).json).toMatchObject({ created: 3 })
+  const first = await call('GET /tenants/paged/users?limit=2')
+  expect(first.json).toMatchObject({ users: [{ name: 'a' }, { name: 'b' }], next: 'b', total: 3 })
+  expect((await call('GET /tenants/paged/users?after=b')).json).toMatchObject({ users: [{ name: 'c' }], next: null })
+  await call('PUT /tenants/paged/roles/a', { rules: [] })
+  const { json } = await call('GET /tenants/paged/roles')
+  expect(json).toMatchObject({ roles: [{ name: 'default', initial: true }, { name: 'a' }] })
+})
+
+test("a tenant's stored token is confined to it, and deleting it ends its streams", async () => {
+  const token = (await cli('tokens', 'create', 'boss', '--role', 'admin', '--tenant', 'acme'))[1].trim()
+  expect((await call('GET /whoami', undefined, token)).json).toEqual({ name: 'boss', role: 'admin', tenant: 'acme' })
+  expect((await call('GET /whoami')).json).toEqual({ name: 'anybody', role: 'admin', tenant: null })
+  const create = async (path: string) => (await call(`POST ${path}`, { name: 'x', role: 'read' }, token)).status
+  expect(await Promise.all(['/tokens', '/tenants/other/tokens', '/tenants/acme/tokens'].map(create))).toEqual([403, 403, 200])
+  expect((await call('GET /tenants/other/users', undefined, token)).status).toBe(403)
+  expect((await call('GET /tokens?limit=1')).json).toMatchObject({ tokens: [{ name: 'boss' }], next: 'acme/boss' })
+
+  const headers = { authorization: `Bearer ${token}` }
+  const stream = await fetch(`${broker.api}/api/v1/tenants/acme/subscribe?filter=a`, { headers })
+  expect(stream.status).toBe(200)
+  await call('DELETE /tenants/acme/tokens/boss', undefined, token)
+  await expect(stream.text()).rejects.toThrow('terminated')
+  expect((await call('GET /whoami', undefined, token)).status).toBe(401)
+})
+
+test('gRPC accepts a stored token with its role', async () => {
+  const session = connect(`http://${broker.listeners.find(({ name }) => name === 'rpc')!.address.replace(/^\w+:\/\//, '')}`)
+  onTestFinished(() => session.destroy())
+  const refusalOf = async (token: unknown) => {
+    const headers = { ':method': 'POST', 'content-type': 'application/grpc', authorization: `Bearer ${token}` }
+    const request = session.request({ ...headers, ':path': '/flockmq.node.v1.Node/Drain' })
+    return decodeURIComponent((await once(request, 'response'))[0]['grpc-message'])
+  }
+  const { token } = (await call('POST /tokens', { name: 'viewer', role: 'read' })).json
+  expect(await refusalOf(token)).toContain('the token "viewer" has the role "read"')
+  await call('DELETE /tokens/viewer')
+  expect(await refusalOf(token)).toContain('Invalid token')
+})
