@@ -27,6 +27,9 @@ import { addInit } from './init/command.ts'
 import { type ConfigFlags, loadFlags } from './load-config.ts'
 import { addLocalCluster } from './local-cluster/command.ts'
 import type { ShowFlags } from './output.ts'
+import { addRoles } from './users/roles.ts'
+import { addTokens } from './users/tokens.ts'
+import { addUsers } from './users/users.ts'
 
 const EXIT_CODES = `
 Exit codes:
@@ -42,7 +45,7 @@ const COMMAND_GROUPS = {
   'Node:': ['init', 'start', 'stop', 'status', 'log-level', 'drain'],
   'Messages:': ['pub', 'sub', 'retained', 'connectors', 'bench'],
   'Clients:': ['sessions', 'subs', 'kick', 'explain', 'trace', 'traces', 'top'],
-  'Tenants and users:': ['tenants', 'settings', 'quotas', 'traffic', 'passwd'],
+  'Tenants and users:': ['tenants', 'settings', 'quotas', 'traffic', 'users', 'roles', 'tokens', 'passwd'],
   'Cluster:': ['cluster', 'members', 'services', 'ranges', 'stores', 'balancers', 'rebalance', 'decommission', 'gates'],
   'Backup:': ['backup', 'restore'],
   'Offline repair:': ['check', 'recover'],
@@ -73,6 +76,9 @@ export function createProgram(finish: (exitCode: number) => void): Command {
   addSettings(program, finish)
   addQuotas(program, finish)
   addTraffic(program, finish)
+  addUsers(program, finish)
+  addRoles(program, finish)
+  addTokens(program, finish)
   addBackup(program, finish)
   addRestore(program, finish)
   addCheck(program, finish)

@@ -46,6 +46,16 @@ async function readUntilEnter(input: NodeJS.ReadStream): Promise<string> {
   })
 }
 
+/** Reads a password from standard input, or prompts for it twice. */
+export async function readNewPassword(fromStdin: boolean): Promise<string> {
+  const password = fromStdin ? await readLineFromStdin() : await promptHidden('Password: ')
+  if (password === '') throw new CommandError(EXIT.usage, 'An empty password is not allowed: nothing was changed')
+  if (!fromStdin && (await promptHidden('Again: ')) !== password) {
+    throw new CommandError(EXIT.usage, 'The passwords differ: nothing was changed')
+  }
+  return password
+}
+
 /** Asks a yes-or-no question on the terminal. Any answer but `y` or `yes` means no. */
 export async function confirm(question: string): Promise<boolean> {
   process.stderr.write(`${question} [y/N] `)

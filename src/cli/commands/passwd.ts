@@ -1,5 +1,5 @@
 import { CommandError, EXIT } from '../exit.ts'
-import { promptHidden, readLineFromStdin } from '../prompt.ts'
+import { readNewPassword } from '../prompt.ts'
 
 export interface PasswdFlags {
   file: string
@@ -26,19 +26,10 @@ export async function passwd(flags: PasswdFlags): Promise<number> {
     process.stdout.write(`deleted ${shown}\n`)
     return EXIT.ok
   }
-  const password = await readPassword(flags.stdin === true)
+  const password = await readNewPassword(flags.stdin === true)
   const done = await withFileErrors(flags.file, setPassword(flags.file, { ...name, password }))
   process.stdout.write(`${done} ${shown}\n`)
   return EXIT.ok
-}
-
-async function readPassword(fromStdin: boolean): Promise<string> {
-  const password = fromStdin ? await readLineFromStdin() : await promptHidden('Password: ')
-  if (password === '') throw new CommandError(EXIT.usage, 'An empty password is not allowed: nothing was changed')
-  if (!fromStdin && (await promptHidden('Again: ')) !== password) {
-    throw new CommandError(EXIT.usage, 'The passwords differ: nothing was changed')
-  }
-  return password
 }
 
 /** Converts a file system error into a one-line {@link CommandError}. */

@@ -66,7 +66,10 @@ async function validate(chunks: Chunks, target: Target, flags: ImportFlags, prog
         roles.add(path)
         await apiRequestTo(target, { to: 'check a role', path }).catch((error: Error) => {
           if ((error.cause as { code?: string } | undefined)?.code !== 'NOT_FOUND') throw error
-          throw new BrokerError('INVALID_ARGUMENT', `${row.place}: ${error.message}: create it with \`flockmq roles set\``)
+          throw new BrokerError(
+            'INVALID_ARGUMENT',
+            `${row.place}: ${error.message}: create it with \`flockmq roles set\``,
+          )
         })
       }
     }

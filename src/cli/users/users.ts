@@ -52,7 +52,7 @@ export function addUsers(program: Command, finish: (exitCode: number) => void): 
     .description('Show a user.')
     .argument(...USER)
   add('passwd', 'flockmq users passwd alice', async (flags: UserFlags, login) => {
-    return await changeUser(flags, login, { password: await readNewPassword(flags.stdin === true) })
+    return await changeUser(flags, login, { password: await passwordOf(flags) })
   })
     .description("Change a user's password. Connected clients stay connected.")
     .argument(...USER)
@@ -60,10 +60,14 @@ export function addUsers(program: Command, finish: (exitCode: number) => void): 
   withAccess(add('set', 'flockmq users set alice --role sensor --role dashboard', setUser))
     .description("Replace a user's roles or client id.")
     .argument(...USER)
-  add('disable', 'flockmq users disable alice', (flags: UserFlags, login) => changeUser(flags, login, { disabled: true }))
+  add('disable', 'flockmq users disable alice', (flags: UserFlags, login) =>
+    changeUser(flags, login, { disabled: true }),
+  )
     .description('Disconnect a user and refuse its logins.')
     .argument(...USER)
-  add('enable', 'flockmq users enable alice', (flags: UserFlags, login) => changeUser(flags, login, { disabled: false }))
+  add('enable', 'flockmq users enable alice', (flags: UserFlags, login) =>
+    changeUser(flags, login, { disabled: false }),
+  )
     .description('Let a disabled user log in again.')
     .argument(...USER)
   add('delete', 'flockmq users delete alice', deleteUser)
@@ -108,7 +112,7 @@ async function listUsers(flags: TenantFlags & PageFlags): Promise<number> {
 
 async function addUser(flags: UserFlags, login: string): Promise<number> {
   const { tenant, user: name } = nameOf(login, flags)
-  const password = flags.password === false ? {} : { password: await readNewPassword(flags.stdin === true) }
+  const password = flags.password === false ? {} : { password: await passwordOf(flags) }
   const body = { name, ...password, ...accessOf(flags) }
   const request = { to: 'create the user', method: 'POST', path: `${tenantPath(tenant)}/users`, body } as const
   const user = await apiRequest<UserInfo & { active: boolean }>(flags, request)
@@ -145,6 +149,11 @@ async function testUser(flags: UserFlags, login: string, action: string, topic: 
     return `${allowed ? 'allowed' : 'denied'}: ${reason}\n${table}`
   })
   return result.allowed ? EXIT.ok : EXIT.failed
+}
+
+async function passwordOf({ stdin = false }: UserFlags): Promise<string> {
+  if (stdin || process.stdin.isTTY) return await readNewPassword(stdin)
+  throw new CommandError(EXIT.usage, 'Cannot prompt for a password without a terminal: use --stdin')
 }
 
 function accessOf({ role, clientId }: UserFlags): Partial<UserInput> {

@@ -2,7 +2,7 @@ import { expect, test, vi } from 'vitest'
 import { Tokens } from '../../../src/admin/users/tokens.ts'
 import { UserAdmin } from '../../../src/admin/users/user-admin.ts'
 import { ANONYMOUS } from '../../../src/base/api-access.ts'
-import { ManualClock } from '../../../src/base/clock.ts'
+import { ManualClock } from '../../plugin/helpers.ts'
 import { MemoryRecords } from '../../support/memory-records.ts'
 
 const HASH = `$7$101$${'A'.repeat(16)}$${'B'.repeat(86)}==`

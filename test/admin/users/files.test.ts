@@ -81,9 +81,15 @@ test.each<[string, string | Buffer]>([
   ['plain', CSV],
   ['BOM and CRLF', `\uFEFF${CSV.replaceAll('\n', '\r\n')}`],
   ['CR', CSV.replaceAll('\n', '\r')],
-  ['UTF-16 with tabs', Buffer.from('\uFEFFname\tpassword\troles\tdisabled\nzoë\t"p,""w"\ta,b\t1\nbob\tpw\t\t', 'utf16le')],
+  [
+    'UTF-16 with tabs',
+    Buffer.from('\uFEFFname\tpassword\troles\tdisabled\nzoë\t"p,""w"\ta,b\t1\nbob\tpw\t\t', 'utf16le'),
+  ],
   ['UTF-16BE', Buffer.from(`\uFEFF${CSV}`, 'utf16le').swap16()],
-  ['semicolons and a title', 'sep=;\nUsers;;\nUser Name;Password;Roles;Disabled;\n;;;;\nzoë;"p,""w";a, b;yes;\nbob;pw;;;'],
+  [
+    'semicolons and a title',
+    'sep=;\nUsers;;\nUser Name;Password;Roles;Disabled;\n;;;;\nzoë;"p,""w";a, b;yes;\nbob;pw;;;',
+  ],
   ['spaces', 'name, password, roles, disabled\nzoë, "p,""w", a|b, true\n\nbob, pw, , no\n'],
 ])('reads CSV: %s', async (_name, file) => {
   expect(await read(file)).toEqual([

@@ -18,7 +18,10 @@ let paths: Record<string, Record<string, Described>>
 beforeAll(async () => {
   broker = await startBroker({ set: ['plugins.auth=builtin'] })
   ;({ paths } = (await (await fetch(`${broker.api}/api/docs/openapi.json`)).json()) as { paths: typeof paths })
-  await vi.waitFor(async () => expect((await call('PUT /tenants/ready/roles/r', { rules: [] })).status).toBe(200), 20_000)
+  await vi.waitFor(
+    async () => expect((await call('PUT /tenants/ready/roles/r', { rules: [] })).status).toBe(200),
+    20_000,
+  )
 })
 afterAll(() => broker.stop())
 
@@ -30,7 +33,8 @@ async function call(route: string, body?: object | string, token?: string) {
   const response = await fetch(`${broker.api}/api/v1${path}`, { method, headers, body: sent })
   const json = (await response.json()) as Record<string, unknown>
   if (response.ok) {
-    const matches = (pattern: string) => RegExp(`^${pattern.replaceAll(/\{\w+\}/g, '[^/?]+')}(\\?|$)`).test(`/api/v1${path}`)
+    const matches = (pattern: string) =>
+      RegExp(`^${pattern.replaceAll(/\{\w+\}/g, '[^/?]+')}(\\?|$)`).test(`/api/v1${path}`)
     const { responses } = paths[Object.keys(paths).find(matches)!]![method.toLowerCase()]!
     expect(ajv.validate(closed(responses[200].content['application/json'].schema), json) || ajv.errors).toBe(true)
   }
@@ -71,7 +75,11 @@ test('a user logs in with its role until it is disabled, also after an export an
   expect((await call('GET /tenants/acme/users/alice')).status).toBe(404)
   expect(await cli('users', 'import', file, '--tenant', 'acme')).toEqual([0, '1 created, 0 updated, 0 skipped\n'])
 
-  const client = await connectAsync({ port: broker.port, username: 'acme/alice', password: 'pw', reconnectPeriod: 0 })
+  const client = await connectAsync(`mqtt://127.0.0.1:${broker.port}`, {
+    username: 'acme/alice',
+    password: 'pw',
+    reconnectPeriod: 0,
+  })
   const closing = new Promise<void>((resolve) => client.once('close', resolve))
   expect((await call('PUT /tenants/acme/users/alice', { disabled: true })).json).toMatchObject({ roles: ['sensor'] })
   await closing
@@ -92,12 +100,14 @@ test("a tenant's stored token is confined to it, and deleting it ends its stream
   expect((await call('GET /whoami', undefined, token)).json).toEqual({ name: 'boss', role: 'admin', tenant: 'acme' })
   expect((await call('GET /whoami')).json).toEqual({ name: 'anybody', role: 'admin', tenant: null })
   const create = async (path: string) => (await call(`POST ${path}`, { name: 'x', role: 'read' }, token)).status
-  expect(await Promise.all(['/tokens', '/tenants/other/tokens', '/tenants/acme/tokens'].map(create))).toEqual([403, 403, 200])
+  expect(await Promise.all(['/tokens', '/tenants/other/tokens', '/tenants/acme/tokens'].map(create))).toEqual([
+    403, 403, 200,
+  ])
   expect((await call('GET /tenants/other/users', undefined, token)).status).toBe(403)
   expect((await call('GET /tokens?limit=1')).json).toMatchObject({ tokens: [{ name: 'boss' }], next: 'acme/boss' })
 
   const headers = { authorization: `Bearer ${token}` }
-  const stream = await fetch(`${broker.api}/api/v1/tenants/acme/subscribe?filter=a`, { headers })
+  const stream = await fetch(`${broker.api}/api/v1/tenants/acme/messages?filter=a`, { headers })
   expect(stream.status).toBe(200)
   await call('DELETE /tenants/acme/tokens/boss', undefined, token)
   await expect(stream.text()).rejects.toThrow('terminated')
@@ -105,11 +115,13 @@ test("a tenant's stored token is confined to it, and deleting it ends its stream
 })
 
 test('gRPC accepts a stored token with its role', async () => {
-  const session = connect(`http://${broker.listeners.find(({ name }) => name === 'rpc')!.address.replace(/^\w+:\/\//, '')}`)
+  const session = connect(
+    `http://${broker.listeners.find(({ name }) => name === 'rpc')!.address.replace(/^\w+:\/\//, '')}`,
+  )
   onTestFinished(() => session.destroy())
   const refusalOf = async (token: unknown) => {
     const headers = { ':method': 'POST', 'content-type': 'application/grpc', authorization: `Bearer ${token}` }
-    const request = session.request({ ...headers, ':path': '/flockmq.node.v1.Node/Drain' })
+    const request = session.request({ ...headers, ':path': '/flockmq.node.v1.Node/StartDrain' })
     return decodeURIComponent((await once(request, 'response'))[0]['grpc-message'])
   }
   const { token } = (await call('POST /tokens', { name: 'viewer', role: 'read' })).json
