@@ -38,6 +38,13 @@ const CONNECTORS = [
   `post ${CONNECTOR}/test`,
 ]
 const BACKUPS = ['', '/tenants/{tenant}'].flatMap((scope) => [`get ${scope}/backup`, `get ${scope}/backup/pages`])
+const USERS = [
+  ...['post users', 'put users/{name}', 'delete users/{name}', 'put roles/{name}', 'delete roles/{name}'],
+  ...['post user-batch', 'post user-import', 'get user-export'],
+].map((route) => route.replace(' ', ' /tenants/{tenant}/'))
+const STORED_TOKENS = ['', '/tenants/{tenant}'].flatMap((scope) => {
+  return [`get ${scope}/tokens`, `post ${scope}/tokens`, `delete ${scope}/tokens/{name}`]
+})
 const PAUSES = [`post ${CONNECTOR}/pause`, `post ${CONNECTOR}/resume`]
 
 test('changing the cluster, connectors or tenant settings requires the role admin', async () => {
@@ -45,8 +52,11 @@ test('changing the cluster, connectors or tenant settings requires the role admi
     ...['put /balancers/rules/{name}', 'delete /balancers/rules/{name}', 'post /ranges/{id}/{act}'],
     ...['post /decommission/{node}', 'delete /decommission/{node}'],
     ...['put /traffic/{prefix}', 'delete /traffic/{prefix}', 'put /gates/hold', 'delete /gates/hold'],
+    ...['get /config', 'post /config/reload', 'post /restore/{backup}'],
   ]
-  expect(await operationsWith('x-role', 'admin')).toEqual([...cluster, ...SETTINGS, ...CONNECTORS, ...BACKUPS].sort())
+  expect(await operationsWith('x-role', 'admin')).toEqual(
+    [...cluster, ...SETTINGS, ...CONNECTORS, ...USERS, ...STORED_TOKENS, ...BACKUPS].sort(),
+  )
   const statusOf = async (token: string) => {
     const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json' }
     const body = '{"settings":{"connectionsMax":5}}'
