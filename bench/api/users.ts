@@ -113,11 +113,12 @@ async function listAll(api: string): Promise<number> {
 
 async function logIn(flock: LocalCluster, users: number, step: number): Promise<number> {
   let count = 0
+  const password = Buffer.from(PASSWORD)
   const worker = async () => {
     while (count * step < users) {
       const { host, port } = flock.nodes[count % flock.nodes.length]!.target
       const username = `user-${count++ * step}`
-      const link = new Link({ host, port, version: 5, clientId: username, clean: true, username, password: PASSWORD })
+      const link = new Link({ host, port, version: 5, clientId: username, clean: true, username, password })
       await link.open({})
       await link.close(disconnectPacket)
     }
