@@ -13,6 +13,7 @@ import {
 import { apiCommands } from './api/publish.ts'
 import { scrapeCommand } from './api/scrape.ts'
 import { sessionsCommand } from './api/sessions.ts'
+import { backupCommand } from './backup/command.ts'
 import type { BrokerOptions } from './brokers/index.ts'
 import { clusterCommands } from './cluster/commands.ts'
 import { compare } from './compare.ts'
@@ -125,6 +126,7 @@ sessionsCommand(program)
 isolationCommand(program)
 overheadCommand(program)
 connectorCommands(program)
+backupCommand(program)
 
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(130))
 await program.parseAsync().catch((error: unknown) => {
