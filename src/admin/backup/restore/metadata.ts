@@ -33,8 +33,8 @@ const ANY_KEY = new Uint8Array(1)
 /** Maximum settings that are read or written at the same time. */
 const SETTINGS_IN_FLIGHT_MAX = 100
 
-/** For each table that a backup may contain: throws unless the row is one that the API could have stored. */
-const ROW_CHECKS = new Map<string, (row: RowRecord) => unknown>([
+/** For each table that a backup may contain: returns the value that the API would have stored, or throws. */
+const ROW_CHECKS = new Map<string, (row: RowRecord) => { value: Uint8Array }>([
   ['users', (row) => encodeUser(decodeUser(row))],
   ['roles', (row) => encodeRole(decodeRole(row))],
   ['tokens', (row) => encodeToken(decodeToken(row))],
@@ -89,16 +89,16 @@ export async function restoreRows(
     bytes = 0
   }
   for (const row of rows) {
-    checkRow(row)
+    const value = checkedValue(row)
     const key = { table: row.table as RecordTable, tenant: row.tenant, name: row.name }
     const stored = records.get(key)
-    const outcome = outcomeOf(stored, row.value, options)
+    const outcome = outcomeOf(stored, value, options)
     report.add(row, outcome)
     if (!isWritten(outcome, options)) continue
-    if (writes.length === RECORD_LIMITS.batchMax || bytes + recordBytes(row) > RECORD_LIMITS.batchBytesMax)
-      await flush()
-    writes.push({ ...key, value: row.value, expected: stored?.version ?? 0 })
-    bytes += recordBytes(row)
+    const size = recordBytes({ ...key, value })
+    if (writes.length === RECORD_LIMITS.batchMax || bytes + size > RECORD_LIMITS.batchBytesMax) await flush()
+    writes.push({ ...key, value, expected: stored?.version ?? 0 })
+    bytes += size
   }
   await flush()
 }
@@ -122,14 +122,14 @@ function checkSetting(record: SettingRecord): void {
   if (errors.length > 0) throw invalid(record, errors.join('; '))
 }
 
-function checkRow(row: RowRecord): void {
+function checkedValue(row: RowRecord): Uint8Array {
   const check = ROW_CHECKS.get(row.table)
   if (check === undefined) throw invalid(row, 'this version has no such table')
   if (row.value.length > RECORD_LIMITS.valueBytesMax || Buffer.byteLength(row.name) > RECORD_LIMITS.nameBytesMax) {
     throw invalid(row, 'its name or value is too long')
   }
   try {
-    check(row)
+    return check(row).value
   } catch (error) {
     // The message of a JSON syntax error would quote the value, which may contain a password hash.
     throw invalid(row, error instanceof BrokerError ? errorMessage(error) : 'its value is malformed')
