@@ -13,6 +13,7 @@ import {
 import { apiCommands } from './api/publish.ts'
 import { scrapeCommand } from './api/scrape.ts'
 import { sessionsCommand } from './api/sessions.ts'
+import { usersCommand } from './api/users.ts'
 import { backupCommand } from './backup/command.ts'
 import type { BrokerOptions } from './brokers/index.ts'
 import { clusterCommands } from './cluster/commands.ts'
@@ -123,6 +124,7 @@ clusterCommands(program)
 apiCommands(program)
 scrapeCommand(program)
 sessionsCommand(program)
+usersCommand(program)
 isolationCommand(program)
 overheadCommand(program)
 connectorCommands(program)
