@@ -147,6 +147,29 @@ const commands: EachType<Command> = {
   fence: [{ type: 'fence', key, node: 'n1', incarnation: 3 }, '01000115057400633100026e3103'],
   exit: [{ type: 'exit', key, node: 'n1', incarnation: 3 }, '01000116057400633100026e3103'],
   routed: [{ type: 'routed', key, node: 'n1', incarnation: 3 }, '01000117057400633100026e3103'],
+  restore: [
+    {
+      type: 'restore',
+      key,
+      backup: 'b1',
+      replace: true,
+      isFirst: true,
+      isLast: true,
+      session: {
+        user: 'u',
+        address: '::1',
+        protocol: 5,
+        expirySeconds: 60,
+        disconnectedAtMs: MS,
+        limits,
+        receivedPacketIds: [300],
+      },
+      subscriptions: [{ filter: 'a/+', options, pending: true }],
+      entries: [{ sequence: 300, packetId: 301, member: 'c2', value: Buffer.of(18) }],
+    },
+    '0100011e0574006331000262310f0175033a3a31053c81d095ffbc31ac02a01f030901ac020103612f2b06011e0000000501ac02ad020263320112',
+  ],
+  'finish-restore': [{ type: 'finish-restore', key, incarnation: 300 }, '0100011f057400633100ac02'],
 }
 frozen<Command>(
   'a command in the log',
@@ -222,6 +245,11 @@ test("the name of a connector's inbox and the partition of a topic are unchanged
   expect(connectorInbox({ name: 'lake', id: 'x1' }, 2, 3)).toBe('\u0001clake/x1/2/3')
   expect(['a', 'sensors/1', 'ü/x'].map((topic) => partitionOf(topic, 64))).toEqual([51, 51, 16])
 })
+frozen<records.RestoreMark>(
+  'a restore mark on disk',
+  { encode: records.encodeRestoreMark, decode: records.decodeRestoreMark },
+  { mark: [{ backup: 'b1', sequence: 300, heldUntilMs: MS, isComplete: true }, '01026231ac0280d095ffbc3101'] },
+)
 frozen<records.StoredWill>(
   'a will on disk',
   { encode: records.encodeWill, decode: records.decodeWill },
@@ -338,6 +366,7 @@ frozen('keys', KEY, {
   session: [schema.withKind(key, schema.KIND_SESSION), '740063310001'],
   tally: [schema.withKind(key, schema.KIND_QUEUE_STATE), '740063310002'],
   will: [schema.withKind(key, schema.KIND_WILL), '740063310003'],
+  restoreMark: [schema.withKind(key, schema.KIND_RESTORE), '740063310008'],
   numbers: [schema.withKind(key, schema.KIND_NUMBERS), '740063310004'],
   group: [schema.withKind(key, schema.KIND_GROUP), '740063310005'],
   firing: [schema.firingKey(key, 300), '740063310006000000000000012c'],
@@ -406,6 +435,10 @@ const responses: EachType<Extract<Response, { type: string }>> = {
     { type: 'configured', version: 2, incarnation: 300, subscriptions: [] },
     '010109040474797065060a636f6e666967757265640776657273696f6e04020b696e6361726e6174696f6e04ac020d737562736372697074696f6e730800',
   ],
+  restored: [
+    { type: 'restored', outcome: 'replaced', incarnation: 300, unrouted: [{ filter: 'a/+', options, pending: true }] },
+    '0101090404747970650608726573746f726564076f7574636f6d6506087265706c616365640b696e6361726e6174696f6e04ac0208756e726f75746564080109030666696c7465720603612f2b076f7074696f6e73090403716f730402076e6f4c6f63616c031172657461696e41735075626c6973686564030e737562736372697074696f6e496404050770656e64696e6703',
+  ],
 }
 frozen('a command response', STRUCTURED, responses)
 const queries: EachType<Query> = {
@@ -439,6 +472,10 @@ const queries: EachType<Query> = {
   filters: [{ type: 'filters', key }, '010109020474797065060766696c74657273036b657907057400633100'],
   queue: [{ type: 'queue', key }, '01010902047479706506057175657565036b657907057400633100'],
   backlog: [{ type: 'backlog', key }, '01010902047479706506076261636b6c6f67036b657907057400633100'],
+  'preview-restore': [
+    { type: 'preview-restore', keys: [key], backup: 'b1' },
+    '010109030474797065060f707265766965772d726573746f7265046b657973080107057400633100066261636b757006026231',
+  ],
 }
 frozen('a query', STRUCTURED, queries)
 const head: InboxHead = {
@@ -531,6 +568,10 @@ const answers: EachType<Extract<InboxQueryResult, { type: string }>> = {
   queue: [
     { type: 'queue', messages: 5, bytes: 600 },
     '01010903047479706506057175657565086d65737361676573040505627974657304d804',
+  ],
+  'preview-restore': [
+    { type: 'preview-restore', outcomes: ['present'] },
+    '010109020474797065060f707265766965772d726573746f7265086f7574636f6d65730801060770726573656e74',
   ],
 }
 frozen('a query result', STRUCTURED, answers)

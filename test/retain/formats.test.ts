@@ -34,6 +34,10 @@ const commands: EachType<RetainCommand> = {
   purge: [{ type: 'purge', from: key, olderThanSeconds: 300 }, '01010206740161016201ac02'],
   expire: [{ type: 'expire', deadlineMs: 1_700_000_000_000, key }, '01010380d095ffbc3106740161016201'],
   rebuild: [{ type: 'rebuild' }, '010104'],
+  restore: [
+    { type: 'restore', key, slot, replace: true },
+    '010105067401610162012f014318bcfe568000004278bcfe9fbe000001054318bcfe568000000000012c0000000200000002000070310101686901',
+  ],
 }
 frozen<RetainCommand>(
   'a command in the log',
@@ -102,6 +106,10 @@ const responses: EachType<RetainResponse> = {
     '0101090304747970650605707572676507636c65617265640403046e6578740706740161016201',
   ],
   none: [{ type: 'none' }, '01010901047479706506046e6f6e65'],
+  restore: [
+    { type: 'restore', outcome: 'replaced' },
+    '0101090204747970650607726573746f7265076f7574636f6d6506087265706c61636564',
+  ],
 }
 frozen('a command response', STRUCTURED, responses)
 const queries: EachType<RetainQuery> = {
@@ -115,6 +123,7 @@ const queries: EachType<RetainQuery> = {
     '01010906047479706506056d617463680674656e616e740601740666696c7465720603612f230466726f6d07067401610162010b6d657373616765734d617804ac020862797465734d617804a01f',
   ],
   usage: [{ type: 'usage', tenant: 't' as TenantId }, '010109020474797065060575736167650674656e616e74060174'],
+  digests: [{ type: 'digests', keys: [key] }, '010109020474797065060764696765737473046b65797308010706740161016201'],
 }
 frozen('a query', STRUCTURED, queries)
 const answers: EachType<RetainQueryResult> = {
@@ -129,6 +138,10 @@ const answers: EachType<RetainQueryResult> = {
   usage: [
     { type: 'usage', usage },
     '01010902047479706506057573616765057573616765090206746f70696373040205627974657304ac02',
+  ],
+  digests: [
+    { type: 'digests', digests: [schema.slotDigest(slot), null] },
+    '01010902047479706506076469676573747307646967657374730802060d34373a2d33353832353431393701',
   ],
 }
 frozen('a query result', STRUCTURED, answers)
