@@ -2,11 +2,13 @@
  * Bundles the program into a few files in build/, because loading a thousand modules doubles the start-up time.
  * The output is not minified, so stack traces keep their names. `node --enable-source-maps` shows the lines of src/.
  * With `--package`, as in `npm run build`, it starts from an empty build/ and adds the public type declarations.
+ * With `--console`, it builds only the web console.
  */
 import { spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { chmodSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join, relative } from 'node:path'
+import { gzipSync } from 'node:zlib'
 
 const THREADS = [
   'kv/engine/rocksdb/worker',
@@ -43,9 +45,11 @@ if (process.argv.includes('--package')) {
   rmSync('build', { recursive: true, force: true })
   await bundle()
   emitPublicTypes()
-} else await bundle()
+} else if (process.argv.includes('--console')) await bundleConsole()
+else await bundle()
 
 async function bundle() {
+  const browserOutput = await bundleConsole()
   const { build } = await import('rolldown')
   const { output } = await build({
     input: {
@@ -72,7 +76,38 @@ async function bundle() {
   })
   chmodSync('build/main.js', 0o755)
   writeFileSync('build/build-id', `${idOf(output)}\n`)
-  writeFileSync('build/THIRD-PARTY-NOTICES.txt', noticesOf(output))
+  writeFileSync('build/THIRD-PARTY-NOTICES.txt', noticesOf([...output, ...browserOutput]))
+}
+
+/** Writes the web console to build/console. Each file also gets a gzipped copy, so that no node has to compress it. */
+async function bundleConsole() {
+  const { build } = await import('rolldown')
+  const { output } = await build({
+    input: 'src/console/main.tsx',
+    platform: 'browser',
+    tsconfig: 'src/console/tsconfig.json',
+    write: false,
+    output: { minify: true, codeSplitting: false },
+  })
+  const read = (name) => readFileSync(join('src/console', name), 'utf8')
+  // The shared stylesheet comes before those of the screens, so that they can override it.
+  const sheets = readdirSync('src/console', { recursive: true }).filter((name) => /[\\/].*\.css$/.test(name))
+  const styles = [
+    readFileSync('node_modules/uplot/dist/uPlot.min.css', 'utf8'),
+    ...['style.css', ...sheets.sort()].map(read),
+  ]
+  const files = {
+    'index.html': read('index.html'),
+    'icon.svg': read('icon.svg'),
+    'console.js': output[0].code,
+    'console.css': styles.join('\n'),
+  }
+  mkdirSync('build/console', { recursive: true })
+  for (const [name, text] of Object.entries(files)) {
+    writeFileSync(`build/console/${name}`, text)
+    writeFileSync(`build/console/${name}.gz`, gzipSync(text, { level: 9 }))
+  }
+  return output
 }
 
 /**

@@ -71,7 +71,8 @@ function takeLock(): boolean {
 function isStale(program: string, folder: string): boolean {
   const builtMs = modifiedMs(program)
   return readdirSync(folder, { recursive: true, withFileTypes: true }).some(
-    (entry) => /\.[jt]s$/.test(entry.name) && modifiedMs(`${entry.parentPath}/${entry.name}`) > builtMs,
+    (entry) =>
+      /\.([jt]s|tsx|css|html|svg)$/.test(entry.name) && modifiedMs(`${entry.parentPath}/${entry.name}`) > builtMs,
   )
 }
 

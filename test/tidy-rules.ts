@@ -83,7 +83,7 @@ export function checkImports(path: string, text: string): string[] {
   for (const specifier of importsOf(text)) {
     if (!specifier.startsWith('.')) continue
     const target = resolvePath(path, specifier)
-    if (!specifier.endsWith('.ts')) problems.push(`${path}: imports "${specifier}" without .ts`)
+    if (!/\.tsx?$/.test(specifier)) problems.push(`${path}: imports "${specifier}" without .ts`)
     if (!target.startsWith('src/')) problems.push(`${path}: imports ${target}, which is outside of src`)
     else problems.push(...checkDirection(path, target))
   }
@@ -94,6 +94,9 @@ function checkDirection(path: string, target: string): string[] {
   const from = folderOf(path)
   const to = folderOf(target)
   if (from === to) return []
+  if (from === 'console' || to === 'console') {
+    return [`${path}: imports ${target}; the console and the broker communicate only over HTTP`]
+  }
   if (to === '') return [`${path}: imports ${target}, which is above all folders`]
   const toRank = rankOf(to)
   if (toRank < 0) return [`${path}: imports ${target}, a folder that is not in the layer table`]

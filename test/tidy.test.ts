@@ -26,13 +26,13 @@ describe('the source tree', () => {
   const sources = filesOf('src')
 
   test('src obeys the layer table and the purity rules', () => {
-    const code = sources.filter((path) => path.endsWith('.ts'))
+    const code = sources.filter((path) => /\.tsx?$/.test(path))
     expect(code.length).toBeGreaterThan(10)
     expect(code.flatMap((path) => checkSource(path, readFileSync(path, 'utf8')))).toEqual([])
   })
 
   test('src has no import cycle', () => {
-    const code = sources.filter((path) => path.endsWith('.ts'))
+    const code = sources.filter((path) => /\.tsx?$/.test(path))
     expect(checkCycles(new Map(code.map((path) => [path, readFileSync(path, 'utf8')])))).toEqual([])
   })
 
@@ -49,7 +49,7 @@ describe('the source tree', () => {
 
   test('every metric named in src has a row in docs/metrics.md', () => {
     const rows = TABLE.map(({ name }) => name)
-    const code = sources.filter((path) => path.endsWith('.ts')).map((path) => readFileSync(path, 'utf8'))
+    const code = sources.filter((path) => /\.tsx?$/.test(path)).map((path) => readFileSync(path, 'utf8'))
     const named = [...code.join('').matchAll(/'(flockmq_\w+)'/g)].map(([, name]) => name!)
     expect(named.length).toBeGreaterThan(100)
     expect(named.filter((name) => !rows.includes(name))).toEqual([])
@@ -89,6 +89,8 @@ describe('planted violations of the layer table are caught', () => {
     ['src/util/x.ts', "import { a } from '../base/ids.ts'", 'not in the layer table'],
     ['src/node/x.ts', "import { a } from '../../test/sim/world.ts'", 'outside of src'],
     ['src/node/x.ts', "import { a } from './contract'", 'without .ts'],
+    ['src/console/x.tsx', "import { a } from '../base/ids.ts'", 'only over HTTP'],
+    ['src/api/x.ts', "import { a } from '../console/format.ts'", 'only over HTTP'],
     ['src/main.ts', "import { a } from './inbox/client.ts'", 'only through src/inbox/index.ts'],
   ]
   test.each(cases)('%s: %s', (path, text, problem) => {

@@ -141,17 +141,25 @@ function announce(node: RunningNode, config: Config, facts: StartFacts): void {
   const isReady = waiting.length === 0
   if (!isReady) announceReady(node, config, facts)
   const ms = Math.round(performance.now() - startedMs)
+  const api = node.listeners.find(({ name }) => name === 'api')
+  const url = api !== undefined && config.node.roles.includes('api') ? consoleUrl(api.address) : null
   if (config.log.format === 'json') {
     for (const listener of node.listeners) log.info(listener, 'Listening')
-    log.info({ version: version(), data: path, pid: process.pid, ms }, isReady ? 'Ready' : 'Started')
+    log.info({ version: version(), data: path, pid: process.pid, ms, console: url }, isReady ? 'Ready' : 'Started')
     return
   }
   const lines = node.listeners.map(({ name, type, address }) => `listening  ${name} (${type}) ${address}`)
+  if (url !== null) lines.push(`console    ${url}`)
   lines.push(
     `${isReady ? 'ready  ' : 'started'}    flockmq ${version()}, data ${path}, pid ${process.pid}, in ${ms} ms`,
   )
   for (const { message } of waiting) lines.push(`not ready  ${message}`)
   process.stdout.write(`${lines.join('\n')}\n`)
+}
+
+/** A browser cannot open a wildcard address, so the URL then names this machine. */
+function consoleUrl(apiAddress: string): string {
+  return `${apiAddress.replace(/\/\/(0\.0\.0\.0|\[::\]):/, '//localhost:')}/console/`
 }
 
 /**

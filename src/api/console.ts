@@ -1,0 +1,75 @@
+/** Serves the files of the web console. They need no token: they are the same for every cluster. */
+import { createHash } from 'node:crypto'
+import { existsSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify'
+import { BrokerError } from '../base/errors.ts'
+import { guarded } from './server.ts'
+
+/** The media type of each file that the build writes to build/console, both plain and gzipped. */
+const FILES = {
+  'index.html': 'text/html; charset=utf-8',
+  'console.js': 'text/javascript; charset=utf-8',
+  'console.css': 'text/css; charset=utf-8',
+  'icon.svg': 'image/svg+xml',
+}
+
+/** The page may load and call only its own origin, cannot be framed, and cannot turn a string into markup or code. */
+const POLICY = [
+  "default-src 'none'",
+  "script-src 'self'",
+  "style-src 'self'",
+  "img-src 'self'",
+  "connect-src 'self'",
+  "base-uri 'none'",
+  "form-action 'none'",
+  "frame-ancestors 'none'",
+  "require-trusted-types-for 'script'",
+].join('; ')
+
+const HEADERS = {
+  'content-security-policy': POLICY,
+  'cross-origin-opener-policy': 'same-origin',
+  'cross-origin-resource-policy': 'same-origin',
+  'referrer-policy': 'no-referrer',
+  // The browser revalidates each file by its ETag, so that it loads the new console after an upgrade.
+  'cache-control': 'no-cache',
+  vary: 'accept-encoding',
+}
+
+export function addConsole(server: FastifyInstance): void {
+  // The location is relative, so that the redirect also works under a proxy's sub-path.
+  for (const path of ['/', '/console']) server.get(path, guarded('anybody'), (_, reply) => reply.redirect('console/'))
+  for (const [name, type] of Object.entries(FILES)) {
+    const path = `/console/${name === 'index.html' ? '' : name}`
+    server.get(path, guarded('anybody'), (request, reply) => sendFile(name, type, request, reply))
+  }
+}
+
+async function sendFile(
+  name: string,
+  type: string,
+  request: FastifyRequest,
+  reply: FastifyReply,
+): Promise<FastifyReply> {
+  const isGzipped = /\bgzip\b(?!;\s*q=0(\.0*)?\s*(,|$))/.test(request.headers['accept-encoding'] ?? '')
+  const body = await readFile(new URL(isGzipped ? `${name}.gz` : name, consoleDirectory())).catch((cause) => {
+    if (cause.code !== 'ENOENT') throw cause
+    throw new BrokerError(
+      'NOT_FOUND',
+      `The console's file ${name} is missing: run \`npm run build\`, or reinstall FlockMQ`,
+    )
+  })
+  const etag = `"${createHash('sha256').update(body).digest('base64url').slice(0, 16)}"`
+  reply.headers({ ...HEADERS, etag })
+  if (request.headers['if-none-match']?.includes(etag)) return reply.code(304).send()
+  if (isGzipped) reply.header('content-encoding', 'gzip')
+  return reply.type(type).send(body)
+}
+
+/** Finds build/console from the package's root, because this module runs both from src/ and from the bundle. */
+function consoleDirectory(): URL {
+  let root = new URL('./', import.meta.url)
+  while (root.pathname !== '/' && !existsSync(new URL('package.json', root))) root = new URL('../', root)
+  return new URL('build/console/', root)
+}

@@ -1,0 +1,146 @@
+/** Calls the public HTTP API. The token is kept for the browser tab only, and is sent only in a header. */
+import { Store } from '../store.ts'
+import type { Operations } from './operations.ts'
+
+export type Operation = keyof Operations
+/** The path parameters, query and body of an operation. */
+export type Input<Name extends Operation> = Operations[Name]['input']
+/** The JSON response of an operation. For an event stream, the data of each event by event name. */
+export type Result<Name extends Operation> = Operations[Name]['result']
+/** Makes the input optional for an operation that requires none. */
+export type InputArgument<Name extends Operation, Rest extends unknown[], Also = never> =
+  Record<never, never> extends Input<Name>
+    ? [input?: Input<Name> | Also, ...Rest]
+    : [input: Input<Name> | Also, ...Rest]
+
+interface AnyInput {
+  params?: Record<string, string>
+  query?: Record<string, unknown>
+  body?: unknown
+}
+
+const TOKEN_KEY = 'flockmq.token'
+/** Time limit of a read. Without it, a node that has stalled would leave old data on the page unmarked. */
+const READ_TIMEOUT_MS = 15_000
+const WRITE_TIMEOUT_MS = 120_000
+
+export const token = new Store(sessionStorage.getItem(TOKEN_KEY))
+/** False while the node that serves the console does not respond. */
+export const reachable = new Store(true)
+/** The latest response that rejected the token. */
+export const rejection = new Store<ApiError | null>(null)
+
+export function setToken(value: string | null): void {
+  if (value === null) sessionStorage.removeItem(TOKEN_KEY)
+  else sessionStorage.setItem(TOKEN_KEY, value)
+  token.set(value)
+}
+
+/** A failed request. `code` is the problem's code, or UNREACHABLE with status 0 if the node did not respond. */
+export class ApiError extends Error {
+  readonly code: string
+  readonly status: number
+
+  constructor(code: string, status: number, message: string) {
+    super(message)
+    this.code = code
+    this.status = status
+  }
+}
+
+/** Calls an operation and returns its JSON response. Rejects with an ApiError. */
+export async function call<Name extends Operation>(
+  name: Name,
+  ...[input, signal]: InputArgument<Name, [signal?: AbortSignal]>
+): Promise<Result<Name>> {
+  const timeout = AbortSignal.timeout(name.startsWith('GET ') ? READ_TIMEOUT_MS : WRITE_TIMEOUT_MS)
+  const response = await send(name, input, signal === undefined ? timeout : AbortSignal.any([signal, timeout]))
+  return await response.json().catch(() => {
+    throw new ApiError('UNREACHABLE', 0, 'The response was cut off. Check the connection to the node and try again.')
+  })
+}
+
+/** Sends a request and returns the successful response, whose body is not read yet. */
+export async function send(name: Operation, input: object = {}, signal?: AbortSignal): Promise<Response> {
+  const [method, pattern] = name.split(' ') as [string, string]
+  const { body } = input as AnyInput
+  const sentToken = token.value
+  const headers: Record<string, string> = sentToken === null ? {} : { authorization: `Bearer ${sentToken}` }
+  const init: RequestInit = { method, headers, cache: 'no-store', signal: signal ?? null }
+  if (body !== undefined) {
+    headers['content-type'] = body instanceof Blob ? 'application/octet-stream' : 'application/json'
+    init.body = body instanceof Blob ? body : JSON.stringify(body)
+  }
+  const response = await fetch(urlOf(pattern, input), init).catch((cause: Error) => {
+    throw cause.name === 'AbortError' ? cause : unreachable()
+  })
+  const error = response.ok ? null : await errorOf(response)
+  if (error?.code !== 'UNREACHABLE') reachable.set(true)
+  if (error === null) return response
+  if (error.status === 401 && sentToken === token.value) rejection.set(error)
+  throw error
+}
+
+function urlOf(pattern: string, { params = {}, query = {} }: AnyInput): string {
+  const search = new URLSearchParams()
+  for (const [name, value] of Object.entries(query)) {
+    if (value !== undefined && value !== null) search.set(name, String(value))
+  }
+  const path = pattern.replaceAll(/\{(\w+)\}/g, (_, name: string) => {
+    const value = params[name]!
+    if (value !== '.' && value !== '..') return encodeURIComponent(value)
+    // Browsers remove dot segments from a path, so the API accepts these names in the query.
+    search.set(name, value)
+    return '-'
+  })
+  return `../api/v1${path}${search.size === 0 ? '' : `?${search}`}`
+}
+
+async function errorOf(response: Response): Promise<ApiError> {
+  const { status } = response
+  const problem = (await response.json().catch(() => null)) as { code?: unknown; detail?: unknown } | null
+  if (typeof problem?.code === 'string') return new ApiError(problem.code, status, String(problem.detail))
+  // A response that is not a problem document comes from a proxy.
+  if (status >= 502 && status <= 504) return unreachable()
+  return new ApiError(
+    'PROXY',
+    status,
+    `The request failed with HTTP status ${status}. Check the proxy before the node.`,
+  )
+}
+
+function unreachable(): ApiError {
+  reachable.set(false)
+  return new ApiError(
+    'UNREACHABLE',
+    0,
+    'The node does not respond. Check that it runs, or open another node’s console.',
+  )
+}
+
+/** Saves a download as a file, and resolves with its name and size. `onProgress` receives the bytes read so far. */
+export async function download<Name extends Operation>(
+  name: Name,
+  input: Input<Name>,
+  { signal, onProgress }: { signal?: AbortSignal; onProgress?: (bytes: number) => void } = {},
+): Promise<{ filename: string; bytes: number }> {
+  const response = await send(name, input, signal)
+  let bytes = 0
+  const counter = new TransformStream<Uint8Array, Uint8Array>({
+    transform(chunk, output) {
+      bytes += chunk.length
+      onProgress?.(bytes)
+      output.enqueue(chunk)
+    },
+  })
+  const blob = await new Response(response.body!.pipeThrough(counter)).blob().catch((cause: Error) => {
+    if (signal?.aborted) throw cause
+    throw new ApiError('UNREACHABLE', 0, 'The download was cut off, and nothing was saved. See the node’s log.')
+  })
+  const filename = /filename="([^"]+)"/.exec(response.headers.get('content-disposition') ?? '')?.[1] ?? 'flockmq'
+  const url = URL.createObjectURL(blob)
+  Object.assign(document.createElement('a'), { href: url, download: filename }).click()
+  // The browser reads the blob after the click has returned.
+  setTimeout(() => URL.revokeObjectURL(url), 60_000)
+  return { filename, bytes }
+}

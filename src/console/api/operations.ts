@@ -1,0 +1,1350 @@
+// Generated from the route schemas: npx vitest run test/console/api-types.test.ts -u
+
+export interface Operations {
+  'GET /backup': {
+    input: Record<string, never>
+    result: Blob
+  }
+  'GET /backup/pages': {
+    input: { query?: { after?: string | undefined } }
+    result: Blob
+  }
+  'GET /balancers': {
+    input: Record<string, never>
+    result: Record<string, unknown>
+  }
+  'PUT /balancers/rules/{name}': {
+    input: { params: { name: string }; body: { value: string | number | boolean } }
+    result: Record<string, unknown>
+  }
+  'DELETE /balancers/rules/{name}': {
+    input: { params: { name: string } }
+    result: Record<string, unknown>
+  }
+  'GET /config': {
+    input: Record<string, never>
+    result: {
+      node: string
+      config: Record<string, unknown>
+      sources: Record<string, string>
+      yaml: string
+      restartRequired: string[]
+    }
+  }
+  'POST /config/reload': {
+    input: Record<string, never>
+    result: { node: string; applied: string[]; files: string[]; restartRequired: string[]; warnings: string[] }
+  }
+  'GET /connectors': {
+    input: Record<string, never>
+    result: {
+      connectors: {
+        tenant: string
+        name: string
+        type: 'mqtt' | 'kafka' | 'http'
+        source: 'config' | 'api'
+        version: number
+        paused: boolean
+        state: 'unassigned' | 'unknown' | 'retrying' | 'stalled' | 'starting' | 'connecting' | 'connected' | 'paused'
+        backlog: { messages: number; bytes: number; oldestAgeMs: number | null; dropped: number } | null
+        lastError: { message: string; time: string } | null
+        sent: number
+        received: number
+        deadLetters: number
+        retries: number
+        partitions: {
+          partition: number
+          node: string | null
+          since: string | null
+          state: 'unassigned' | 'unknown' | 'retrying' | 'stalled' | 'starting' | 'connecting' | 'connected' | 'paused'
+          backlog: { messages: number; bytes: number; oldestAgeMs: number | null; dropped: number } | null
+          lastError: { message: string; time: string } | null
+          sent: number
+          received: number
+          deadLetters: number
+          retries: number
+        }[]
+        definition: {
+          type: unknown
+          tenant?: unknown
+          partitions?: unknown
+          backlog?: unknown
+          retry?: unknown
+          rate?: unknown
+          timeoutMs?: unknown
+          deadLetterTopic?: unknown
+          [other: string]: unknown
+        }
+      }[]
+      silent: { node: string; error: string }[]
+    }
+  }
+  'GET /decommission/{node}': {
+    input: { params: { node: string } }
+    result: Record<string, unknown>
+  }
+  'POST /decommission/{node}': {
+    input: { params: { node: string }; body?: { yes?: boolean | undefined } }
+    result: Record<string, unknown>
+  }
+  'DELETE /decommission/{node}': {
+    input: { params: { node: string } }
+    result: Record<string, unknown>
+  }
+  'GET /drain/{node}': {
+    input: { params: { node: string } }
+    result: {
+      node?: string
+      id?: string
+      draining?: boolean
+      connections?: number
+      leaders?: number
+      quorumAtRisk?: string[]
+    }
+  }
+  'POST /drain/{node}': {
+    input: { params: { node: string }; body?: { perSecond?: number | undefined } }
+    result: {
+      node?: string
+      id?: string
+      draining?: boolean
+      connections?: number
+      leaders?: number
+      quorumAtRisk?: string[]
+    }
+  }
+  'DELETE /drain/{node}': {
+    input: { params: { node: string } }
+    result: {
+      node?: string
+      id?: string
+      draining?: boolean
+      connections?: number
+      leaders?: number
+      quorumAtRisk?: string[]
+    }
+  }
+  'GET /gates': {
+    input: Record<string, never>
+    result: { held?: boolean; gates?: { feature?: string; open?: boolean; lacking?: string[] }[] }
+  }
+  'PUT /gates/hold': {
+    input: Record<string, never>
+    result: { held?: boolean }
+  }
+  'DELETE /gates/hold': {
+    input: Record<string, never>
+    result: { held?: boolean }
+  }
+  'GET /log-level': {
+    input: Record<string, never>
+    result: {
+      nodes?: {
+        node?: string
+        level?: 'error' | 'warn' | 'info' | 'debug'
+        configured?: 'error' | 'warn' | 'info' | 'debug'
+      }[]
+      silent?: Record<string, unknown>[]
+    }
+  }
+  'PUT /log-level': {
+    input: { body: { level: 'error' | 'warn' | 'info' | 'debug' | null; node?: string | undefined } }
+    result: {
+      nodes?: {
+        node?: string
+        level?: 'error' | 'warn' | 'info' | 'debug'
+        configured?: 'error' | 'warn' | 'info' | 'debug'
+      }[]
+      silent?: Record<string, unknown>[]
+    }
+  }
+  'GET /members': {
+    input: Record<string, never>
+    result: {
+      cluster?: Record<string, unknown>
+      members?: {
+        name?: string
+        id?: string
+        state?: 'alive' | 'suspect' | 'dead' | 'left'
+        stopped?: boolean
+        since?: string
+        version?: string
+        zone?: string | null
+        roles?: string[]
+        self?: boolean
+      }[]
+    }
+  }
+  'GET /members/{id}': {
+    input: { params: { id: string } }
+    result: Record<string, unknown>
+  }
+  'GET /ranges': {
+    input: {
+      query?: {
+        service?: 'cluster' | 'dist' | 'inbox' | 'retain' | undefined
+        after?: string | undefined
+        limit?: number | undefined
+      }
+    }
+    result: Record<string, unknown>
+  }
+  'GET /ranges/{id}': {
+    input: { params: { id: string } }
+    result: Record<string, unknown>
+  }
+  'POST /ranges/{id}/{act}': {
+    input: {
+      params: { id: string; act: string }
+      body?: { at?: string | undefined; from?: string | undefined; to?: string | undefined }
+    }
+    result: Record<string, unknown>
+  }
+  'GET /rebalance': {
+    input: { query?: { spreadPercent?: number | undefined; perSecond?: number | undefined } }
+    result: Record<string, unknown>
+  }
+  'POST /rebalance': {
+    input: { body?: { spreadPercent?: number | undefined; perSecond?: number | undefined } }
+    result: Record<string, unknown>
+  }
+  'DELETE /rebalance': {
+    input: Record<string, never>
+    result: Record<string, unknown>
+  }
+  'POST /restore/{backup}': {
+    input: {
+      params: { backup: string }
+      query?: {
+        replace?: 'true' | 'false' | undefined
+        dryRun?: 'true' | 'false' | undefined
+        startConnectors?: 'true' | 'false' | undefined
+        continued?: 'true' | 'false' | undefined
+        unfinished?: 'true' | 'false' | undefined
+      }
+      body: Blob
+    }
+    result: {
+      counts: {
+        restored: {
+          setting: number
+          row: number
+          connector: number
+          session: number
+          subscription: number
+          group: number
+          connectorQueue: number
+          queued: number
+          retained: number
+        }
+        replaced: {
+          setting: number
+          row: number
+          connector: number
+          session: number
+          subscription: number
+          group: number
+          connectorQueue: number
+          queued: number
+          retained: number
+        }
+        present: {
+          setting: number
+          row: number
+          connector: number
+          session: number
+          subscription: number
+          group: number
+          connectorQueue: number
+          queued: number
+          retained: number
+        }
+        skipped: {
+          setting: number
+          row: number
+          connector: number
+          session: number
+          subscription: number
+          group: number
+          connectorQueue: number
+          queued: number
+          retained: number
+        }
+        expired: {
+          setting: number
+          row: number
+          connector: number
+          session: number
+          subscription: number
+          group: number
+          connectorQueue: number
+          queued: number
+          retained: number
+        }
+      }
+      conflicts: number
+      conflictExamples: string[]
+      warnings: string[]
+    }
+  }
+  'GET /services': {
+    input: Record<string, never>
+    result: Record<string, unknown>
+  }
+  'GET /settings': {
+    input: Record<string, never>
+    result: { tenant?: string | null; version?: number; settings?: Record<string, unknown>[]; warnings?: string[] }
+  }
+  'PUT /settings': {
+    input: { body: { settings: Record<string, string | number | boolean | null>; version?: number | undefined } }
+    result: { tenant?: string | null; version?: number; settings?: Record<string, unknown>[]; warnings?: string[] }
+  }
+  'DELETE /settings/{name}': {
+    input: { params: { name: string } }
+    result: { tenant?: string | null; version?: number; settings?: Record<string, unknown>[]; warnings?: string[] }
+  }
+  'GET /status': {
+    input: Record<string, never>
+    result: Record<string, unknown>
+  }
+  'GET /stores': {
+    input: Record<string, never>
+    result: {
+      stores?: {
+        node?: string
+        id?: string
+        zone?: string | null
+        alive?: boolean
+        draining?: boolean
+        decommissioning?: boolean
+        full?: boolean
+        freeBytes?: number | null
+        sizeBytes?: number
+        replicas?: number
+        leaders?: number
+      }[]
+    }
+  }
+  'GET /tenants': {
+    input: { query?: { after?: string | undefined; limit?: number | undefined } }
+    result: {
+      tenants: { tenant: string; connections: number; sessions: number; retained: number; configured: boolean }[]
+      next: string | null
+      silent: { node: string; error: string }[]
+    }
+  }
+  'GET /tenants/{tenant}/backup': {
+    input: { params: { tenant: string } }
+    result: Blob
+  }
+  'GET /tenants/{tenant}/backup/pages': {
+    input: { params: { tenant: string }; query?: { after?: string | undefined } }
+    result: Blob
+  }
+  'GET /tenants/{tenant}/connectors': {
+    input: { params: { tenant: string } }
+    result: {
+      connectors: {
+        tenant: string
+        name: string
+        type: 'mqtt' | 'kafka' | 'http'
+        source: 'config' | 'api'
+        version: number
+        paused: boolean
+        state: 'unassigned' | 'unknown' | 'retrying' | 'stalled' | 'starting' | 'connecting' | 'connected' | 'paused'
+        backlog: { messages: number; bytes: number; oldestAgeMs: number | null; dropped: number } | null
+        lastError: { message: string; time: string } | null
+        sent: number
+        received: number
+        deadLetters: number
+        retries: number
+        partitions: {
+          partition: number
+          node: string | null
+          since: string | null
+          state: 'unassigned' | 'unknown' | 'retrying' | 'stalled' | 'starting' | 'connecting' | 'connected' | 'paused'
+          backlog: { messages: number; bytes: number; oldestAgeMs: number | null; dropped: number } | null
+          lastError: { message: string; time: string } | null
+          sent: number
+          received: number
+          deadLetters: number
+          retries: number
+        }[]
+        definition: {
+          type: unknown
+          tenant?: unknown
+          partitions?: unknown
+          backlog?: unknown
+          retry?: unknown
+          rate?: unknown
+          timeoutMs?: unknown
+          deadLetterTopic?: unknown
+          [other: string]: unknown
+        }
+      }[]
+      silent: { node: string; error: string }[]
+    }
+  }
+  'POST /tenants/{tenant}/connectors': {
+    input: {
+      params: { tenant: string }
+      body: {
+        name: string
+        definition: {
+          type: unknown
+          tenant?: unknown | undefined
+          partitions?: unknown | undefined
+          backlog?: unknown | undefined
+          retry?: unknown | undefined
+          rate?: unknown | undefined
+          timeoutMs?: unknown | undefined
+          deadLetterTopic?: unknown | undefined
+          [other: string]: unknown
+        }
+      }
+    }
+    result: {
+      tenant: string
+      name: string
+      type: 'mqtt' | 'kafka' | 'http'
+      source: 'config' | 'api'
+      version: number
+      paused: boolean
+      state: 'unassigned' | 'unknown' | 'retrying' | 'stalled' | 'starting' | 'connecting' | 'connected' | 'paused'
+      backlog: { messages: number; bytes: number; oldestAgeMs: number | null; dropped: number } | null
+      lastError: { message: string; time: string } | null
+      sent: number
+      received: number
+      deadLetters: number
+      retries: number
+      partitions: {
+        partition: number
+        node: string | null
+        since: string | null
+        state: 'unassigned' | 'unknown' | 'retrying' | 'stalled' | 'starting' | 'connecting' | 'connected' | 'paused'
+        backlog: { messages: number; bytes: number; oldestAgeMs: number | null; dropped: number } | null
+        lastError: { message: string; time: string } | null
+        sent: number
+        received: number
+        deadLetters: number
+        retries: number
+      }[]
+      definition: {
+        type: unknown
+        tenant?: unknown
+        partitions?: unknown
+        backlog?: unknown
+        retry?: unknown
+        rate?: unknown
+        timeoutMs?: unknown
+        deadLetterTopic?: unknown
+        [other: string]: unknown
+      }
+      silent: { node: string; error: string }[]
+    }
+  }
+  'GET /tenants/{tenant}/connectors/{name}': {
+    input: { params: { tenant: string; name: string } }
+    result: {
+      tenant: string
+      name: string
+      type: 'mqtt' | 'kafka' | 'http'
+      source: 'config' | 'api'
+      version: number
+      paused: boolean
+      state: 'unassigned' | 'unknown' | 'retrying' | 'stalled' | 'starting' | 'connecting' | 'connected' | 'paused'
+      backlog: { messages: number; bytes: number; oldestAgeMs: number | null; dropped: number } | null
+      lastError: { message: string; time: string } | null
+      sent: number
+      received: number
+      deadLetters: number
+      retries: number
+      partitions: {
+        partition: number
+        node: string | null
+        since: string | null
+        state: 'unassigned' | 'unknown' | 'retrying' | 'stalled' | 'starting' | 'connecting' | 'connected' | 'paused'
+        backlog: { messages: number; bytes: number; oldestAgeMs: number | null; dropped: number } | null
+        lastError: { message: string; time: string } | null
+        sent: number
+        received: number
+        deadLetters: number
+        retries: number
+      }[]
+      definition: {
+        type: unknown
+        tenant?: unknown
+        partitions?: unknown
+        backlog?: unknown
+        retry?: unknown
+        rate?: unknown
+        timeoutMs?: unknown
+        deadLetterTopic?: unknown
+        [other: string]: unknown
+      }
+      silent: { node: string; error: string }[]
+    }
+  }
+  'PUT /tenants/{tenant}/connectors/{name}': {
+    input: {
+      params: { tenant: string; name: string }
+      body: {
+        definition: {
+          type: unknown
+          tenant?: unknown | undefined
+          partitions?: unknown | undefined
+          backlog?: unknown | undefined
+          retry?: unknown | undefined
+          rate?: unknown | undefined
+          timeoutMs?: unknown | undefined
+          deadLetterTopic?: unknown | undefined
+          [other: string]: unknown
+        }
+      }
+    }
+    result: {
+      tenant: string
+      name: string
+      type: 'mqtt' | 'kafka' | 'http'
+      source: 'config' | 'api'
+      version: number
+      paused: boolean
+      state: 'unassigned' | 'unknown' | 'retrying' | 'stalled' | 'starting' | 'connecting' | 'connected' | 'paused'
+      backlog: { messages: number; bytes: number; oldestAgeMs: number | null; dropped: number } | null
+      lastError: { message: string; time: string } | null
+      sent: number
+      received: number
+      deadLetters: number
+      retries: number
+      partitions: {
+        partition: number
+        node: string | null
+        since: string | null
+        state: 'unassigned' | 'unknown' | 'retrying' | 'stalled' | 'starting' | 'connecting' | 'connected' | 'paused'
+        backlog: { messages: number; bytes: number; oldestAgeMs: number | null; dropped: number } | null
+        lastError: { message: string; time: string } | null
+        sent: number
+        received: number
+        deadLetters: number
+        retries: number
+      }[]
+      definition: {
+        type: unknown
+        tenant?: unknown
+        partitions?: unknown
+        backlog?: unknown
+        retry?: unknown
+        rate?: unknown
+        timeoutMs?: unknown
+        deadLetterTopic?: unknown
+        [other: string]: unknown
+      }
+      silent: { node: string; error: string }[]
+    }
+  }
+  'DELETE /tenants/{tenant}/connectors/{name}': {
+    input: { params: { tenant: string; name: string }; query?: { force?: boolean | undefined } }
+    result: { tenant: string; name: string; discarded: number | null }
+  }
+  'POST /tenants/{tenant}/connectors/{name}/pause': {
+    input: { params: { tenant: string; name: string } }
+    result: {
+      tenant: string
+      name: string
+      type: 'mqtt' | 'kafka' | 'http'
+      source: 'config' | 'api'
+      version: number
+      paused: boolean
+      state: 'unassigned' | 'unknown' | 'retrying' | 'stalled' | 'starting' | 'connecting' | 'connected' | 'paused'
+      backlog: { messages: number; bytes: number; oldestAgeMs: number | null; dropped: number } | null
+      lastError: { message: string; time: string } | null
+      sent: number
+      received: number
+      deadLetters: number
+      retries: number
+      partitions: {
+        partition: number
+        node: string | null
+        since: string | null
+        state: 'unassigned' | 'unknown' | 'retrying' | 'stalled' | 'starting' | 'connecting' | 'connected' | 'paused'
+        backlog: { messages: number; bytes: number; oldestAgeMs: number | null; dropped: number } | null
+        lastError: { message: string; time: string } | null
+        sent: number
+        received: number
+        deadLetters: number
+        retries: number
+      }[]
+      definition: {
+        type: unknown
+        tenant?: unknown
+        partitions?: unknown
+        backlog?: unknown
+        retry?: unknown
+        rate?: unknown
+        timeoutMs?: unknown
+        deadLetterTopic?: unknown
+        [other: string]: unknown
+      }
+      silent: { node: string; error: string }[]
+    }
+  }
+  'POST /tenants/{tenant}/connectors/{name}/resume': {
+    input: { params: { tenant: string; name: string } }
+    result: {
+      tenant: string
+      name: string
+      type: 'mqtt' | 'kafka' | 'http'
+      source: 'config' | 'api'
+      version: number
+      paused: boolean
+      state: 'unassigned' | 'unknown' | 'retrying' | 'stalled' | 'starting' | 'connecting' | 'connected' | 'paused'
+      backlog: { messages: number; bytes: number; oldestAgeMs: number | null; dropped: number } | null
+      lastError: { message: string; time: string } | null
+      sent: number
+      received: number
+      deadLetters: number
+      retries: number
+      partitions: {
+        partition: number
+        node: string | null
+        since: string | null
+        state: 'unassigned' | 'unknown' | 'retrying' | 'stalled' | 'starting' | 'connecting' | 'connected' | 'paused'
+        backlog: { messages: number; bytes: number; oldestAgeMs: number | null; dropped: number } | null
+        lastError: { message: string; time: string } | null
+        sent: number
+        received: number
+        deadLetters: number
+        retries: number
+      }[]
+      definition: {
+        type: unknown
+        tenant?: unknown
+        partitions?: unknown
+        backlog?: unknown
+        retry?: unknown
+        rate?: unknown
+        timeoutMs?: unknown
+        deadLetterTopic?: unknown
+        [other: string]: unknown
+      }
+      silent: { node: string; error: string }[]
+    }
+  }
+  'POST /tenants/{tenant}/connectors/{name}/test': {
+    input: {
+      params: { tenant: string; name: string }
+      body?: {
+        definition?:
+          | {
+              type: unknown
+              tenant?: unknown | undefined
+              partitions?: unknown | undefined
+              backlog?: unknown | undefined
+              retry?: unknown | undefined
+              rate?: unknown | undefined
+              timeoutMs?: unknown | undefined
+              deadLetterTopic?: unknown | undefined
+              [other: string]: unknown
+            }
+          | undefined
+      }
+    }
+    result: { ok: boolean; node: string; error: string | null }
+  }
+  'GET /tenants/{tenant}/explain': {
+    input: { params: { tenant: string }; query: { topic: string } }
+    result: {
+      topic: string
+      node: string
+      complete: boolean
+      receivers: (
+        | { kind: 'clients'; filter: string; node: string; total: number | null; clients: string[] }
+        | {
+            kind: 'session'
+            filter: string
+            qos: number
+            client: string
+            node: string | null
+            queuedMessages: number | null
+            queuedBytes: number | null
+            range: string | null
+            leader: string | null
+          }
+        | {
+            kind: 'group'
+            filter: string
+            group: string
+            ordered: boolean
+            members: { node: string | null; members: number | null }[]
+            queuedMessages: number | null
+            queuedBytes: number | null
+            range: string | null
+            leader: string | null
+          }
+        | { kind: 'plugin'; filter: string; broker: string; receiver: string }
+        | { kind: 'connector'; filter: string; qos: number; connector: string; partition: number }
+      )[]
+      more: number
+      silent: { node: string; error: string }[]
+    }
+  }
+  'GET /tenants/{tenant}/messages': {
+    input: { params: { tenant: string }; query: { filter: string | string[]; retained?: boolean | undefined } }
+    result: Record<string, unknown>
+  }
+  'POST /tenants/{tenant}/publish': {
+    input: {
+      params: { tenant: string }
+      body: {
+        topic: string
+        payload?: string | undefined
+        payloadBase64?: string | undefined
+        qos?: 0 | 1 | 2 | undefined
+        retain?: boolean | undefined
+        expirySeconds?: number | undefined
+        payloadFormatIndicator?: 0 | 1 | undefined
+        contentType?: string | undefined
+        responseTopic?: string | undefined
+        correlationData?: string | undefined
+        clientId?: string | undefined
+        correlationDataBase64?: string | undefined
+        userProperties?: Record<string, string | string[]> | undefined
+      }
+    }
+    result: { reasonCode?: number; reason?: string }
+  }
+  'POST /tenants/{tenant}/publish/batch': {
+    input: {
+      params: { tenant: string }
+      body: {
+        messages: {
+          topic: string
+          payload?: string | undefined
+          payloadBase64?: string | undefined
+          qos?: 0 | 1 | 2 | undefined
+          retain?: boolean | undefined
+          expirySeconds?: number | undefined
+          payloadFormatIndicator?: 0 | 1 | undefined
+          contentType?: string | undefined
+          responseTopic?: string | undefined
+          correlationData?: string | undefined
+          clientId?: string | undefined
+          correlationDataBase64?: string | undefined
+          userProperties?: Record<string, string | string[]> | undefined
+        }[]
+      }
+    }
+    result: { failed?: number; outcomes?: { reasonCode?: number; reason?: string; error?: string; code?: string }[] }
+  }
+  'GET /tenants/{tenant}/quotas': {
+    input: { params: { tenant: string } }
+    result: {
+      tenant?: string
+      quotas?: { name?: string; kind?: 'total' | 'rate'; used?: number | null; limit?: number | null }[]
+      silent?: Record<string, unknown>[]
+    }
+  }
+  'GET /tenants/{tenant}/retained': {
+    input: {
+      params: { tenant: string }
+      query?: {
+        filter?: string | undefined
+        after?: string | undefined
+        limit?: number | undefined
+        payload?: boolean | undefined
+      }
+    }
+    result: {
+      messages?: {
+        topic?: string
+        payload?: string
+        payloadBase64?: string
+        qos?: 0 | 1 | 2
+        retain?: boolean
+        expirySeconds?: number
+        payloadFormatIndicator?: 0 | 1
+        contentType?: string
+        responseTopic?: string
+        correlationData?: string
+        clientId?: string
+        correlationDataBase64?: string
+        userProperties?: Record<string, string | string[]>
+        bytes?: number
+        time?: string
+      }[]
+      next?: string | null
+    }
+  }
+  'DELETE /tenants/{tenant}/retained': {
+    input: {
+      params: { tenant: string }
+      query: { filter: string; after?: string | undefined; limit?: number | undefined }
+    }
+    result: { cleared?: number; next?: string | null }
+  }
+  'POST /tenants/{tenant}/retained/expire': {
+    input: { params: { tenant: string }; body: { olderThanSeconds: number } }
+    result: { cleared?: number }
+  }
+  'GET /tenants/{tenant}/retained/message': {
+    input: { params: { tenant: string }; query: { topic: string } }
+    result: {
+      topic?: string
+      payload?: string
+      payloadBase64?: string
+      qos?: 0 | 1 | 2
+      retain?: boolean
+      expirySeconds?: number
+      payloadFormatIndicator?: 0 | 1
+      contentType?: string
+      responseTopic?: string
+      correlationData?: string
+      clientId?: string
+      correlationDataBase64?: string
+      userProperties?: Record<string, string | string[]>
+      bytes?: number
+      time?: string
+    }
+  }
+  'PUT /tenants/{tenant}/retained/message': {
+    input: {
+      params: { tenant: string }
+      body: {
+        topic: string
+        payload?: string | undefined
+        payloadBase64?: string | undefined
+        qos?: 0 | 1 | 2 | undefined
+        retain?: boolean | undefined
+        expirySeconds?: number | undefined
+        payloadFormatIndicator?: 0 | 1 | undefined
+        contentType?: string | undefined
+        responseTopic?: string | undefined
+        correlationData?: string | undefined
+        clientId?: string | undefined
+        correlationDataBase64?: string | undefined
+        userProperties?: Record<string, string | string[]> | undefined
+      }
+    }
+    result: { result?: 'stored' | 'cleared' | 'unchanged' }
+  }
+  'DELETE /tenants/{tenant}/retained/message': {
+    input: { params: { tenant: string }; query: { topic: string } }
+    result: { cleared?: number }
+  }
+  'GET /tenants/{tenant}/roles': {
+    input: {
+      params: { tenant: string }
+      query?: { prefix?: string | undefined; after?: string | undefined; limit?: number | undefined }
+    }
+    result: {
+      roles: {
+        tenant: string
+        name: string
+        rules: { effect: 'allow' | 'deny'; action: 'publish' | 'subscribe' | 'both'; topics: string[] }[]
+        initial: boolean
+      }[]
+      next: string | null
+    }
+  }
+  'GET /tenants/{tenant}/roles/{name}': {
+    input: { params: { tenant: string; name: string } }
+    result: {
+      tenant: string
+      name: string
+      rules: { effect: 'allow' | 'deny'; action: 'publish' | 'subscribe' | 'both'; topics: string[] }[]
+      initial: boolean
+    }
+  }
+  'PUT /tenants/{tenant}/roles/{name}': {
+    input: {
+      params: { tenant: string; name: string }
+      body: { rules: { effect: 'allow' | 'deny'; action: 'publish' | 'subscribe' | 'both'; topics: string[] }[] }
+    }
+    result: {
+      tenant: string
+      name: string
+      rules: { effect: 'allow' | 'deny'; action: 'publish' | 'subscribe' | 'both'; topics: string[] }[]
+      initial: boolean
+    }
+  }
+  'DELETE /tenants/{tenant}/roles/{name}': {
+    input: { params: { tenant: string; name: string } }
+    result: { deleted: string }
+  }
+  'GET /tenants/{tenant}/sessions': {
+    input: {
+      params: { tenant: string }
+      query?: {
+        after?: string | undefined
+        limit?: number | undefined
+        state?: 'online' | 'offline' | undefined
+        prefix?: string | undefined
+        node?: string | undefined
+      }
+    }
+    result: {
+      sessions: {
+        client: string
+        state: 'online' | 'offline'
+        node: string | null
+        user: string
+        address: string
+        protocol: '3.1' | '3.1.1' | '5.0'
+        connectedAt: string | null
+        disconnectedAt: string | null
+        persistent: boolean
+        keepAliveSeconds: number | null
+        expirySeconds: number
+        subscriptions: number
+        queuedMessages: number | null
+        queuedBytes: number | null
+        inFlight: number | null
+        bytesIn: number | null
+        bytesOut: number | null
+        lost: number | null
+      }[]
+      next: string | null
+      silent: { node: string; error: string }[]
+    }
+  }
+  'POST /tenants/{tenant}/sessions/expire': {
+    input: { params: { tenant: string }; body: { idleSeconds: number; after?: string | undefined } }
+    result: { expired: number; next: string | null }
+  }
+  'GET /tenants/{tenant}/sessions/{client}': {
+    input: { params: { tenant: string; client: string } }
+    result: {
+      client: string
+      state: 'online' | 'offline'
+      node: string | null
+      user: string
+      address: string
+      protocol: '3.1' | '3.1.1' | '5.0'
+      connectedAt: string | null
+      disconnectedAt: string | null
+      persistent: boolean
+      keepAliveSeconds: number | null
+      expirySeconds: number
+      subscriptions: number
+      queuedMessages: number | null
+      queuedBytes: number | null
+      inFlight: number | null
+      bytesIn: number | null
+      bytesOut: number | null
+      lost: number | null
+    }
+  }
+  'DELETE /tenants/{tenant}/sessions/{client}': {
+    input: {
+      params: { tenant: string; client: string }
+      query?: { remove?: boolean | undefined; reference?: string | undefined; permanent?: boolean | undefined }
+    }
+    result: { client: string; disconnected: boolean; removed: boolean }
+  }
+  'GET /tenants/{tenant}/sessions/{client}/subscriptions': {
+    input: {
+      params: { tenant: string; client: string }
+      query?: { after?: string | undefined; limit?: number | undefined }
+    }
+    result: {
+      subscriptions: {
+        filter: string
+        qos: number
+        noLocal: boolean
+        retainAsPublished: boolean
+        subscriptionId: number
+      }[]
+      next: string | null
+    }
+  }
+  'POST /tenants/{tenant}/sessions/{client}/subscriptions': {
+    input: {
+      params: { tenant: string; client: string }
+      body: {
+        filter: string
+        qos?: number | undefined
+        noLocal?: boolean | undefined
+        retainAsPublished?: boolean | undefined
+        retainHandling?: number | undefined
+        subscriptionId?: number | undefined
+      }
+    }
+    result: { filter: string; qos: number; noLocal: boolean; retainAsPublished: boolean; subscriptionId: number }
+  }
+  'DELETE /tenants/{tenant}/sessions/{client}/subscriptions': {
+    input: { params: { tenant: string; client: string }; query: { filter: string } }
+    result: { filter: string }
+  }
+  'GET /tenants/{tenant}/settings': {
+    input: { params: { tenant: string } }
+    result: { tenant?: string | null; version?: number; settings?: Record<string, unknown>[]; warnings?: string[] }
+  }
+  'PUT /tenants/{tenant}/settings': {
+    input: {
+      params: { tenant: string }
+      body: { settings: Record<string, string | number | boolean | null>; version?: number | undefined }
+    }
+    result: { tenant?: string | null; version?: number; settings?: Record<string, unknown>[]; warnings?: string[] }
+  }
+  'DELETE /tenants/{tenant}/settings/{name}': {
+    input: { params: { tenant: string; name: string } }
+    result: { tenant?: string | null; version?: number; settings?: Record<string, unknown>[]; warnings?: string[] }
+  }
+  'GET /tenants/{tenant}/tokens': {
+    input: { params: { tenant: string }; query?: { after?: string | undefined; limit?: number | undefined } }
+    result: {
+      tokens: {
+        tenant: string | null
+        name: string
+        role: 'read' | 'publish' | 'operate' | 'admin'
+        createdMs: number
+        expiresMs: number | null
+      }[]
+      next: string | null
+    }
+  }
+  'POST /tenants/{tenant}/tokens': {
+    input: {
+      params: { tenant: string }
+      body: { name: string; role: 'read' | 'publish' | 'operate' | 'admin'; expiresSeconds?: number | undefined }
+    }
+    result: {
+      tenant: string | null
+      name: string
+      role: 'read' | 'publish' | 'operate' | 'admin'
+      createdMs: number
+      expiresMs: number | null
+      token: string
+    }
+  }
+  'DELETE /tenants/{tenant}/tokens/{name}': {
+    input: { params: { tenant: string; name: string } }
+    result: { deleted: string }
+  }
+  'GET /tenants/{tenant}/top': {
+    input: { params: { tenant: string }; query?: { limit?: number | undefined } }
+    result: Record<string, unknown>
+  }
+  'GET /tenants/{tenant}/traces': {
+    input: { params: { tenant: string } }
+    result: Record<string, unknown>
+  }
+  'POST /tenants/{tenant}/traces': {
+    input: {
+      params: { tenant: string }
+      body?: {
+        client?: string | undefined
+        topic?: string | undefined
+        address?: string | undefined
+        seconds?: number | undefined
+      }
+    }
+    result: Record<string, unknown>
+  }
+  'GET /tenants/{tenant}/traces/{id}': {
+    input: {
+      params: { tenant: string; id: string }
+      query?: { after?: string | undefined; limit?: number | undefined }
+    }
+    result: Record<string, unknown>
+  }
+  'DELETE /tenants/{tenant}/traces/{id}': {
+    input: { params: { tenant: string; id: string } }
+    result: Record<string, unknown>
+  }
+  'GET /tenants/{tenant}/traces/{id}/events': {
+    input: { params: { tenant: string; id: string } }
+    result: Record<string, unknown>
+  }
+  'POST /tenants/{tenant}/user-batch': {
+    input: {
+      params: { tenant: string }
+      query?: { onConflict?: 'skip' | 'update' | undefined; dryRun?: boolean | undefined }
+      body: {
+        users: {
+          name: string
+          password?: string | undefined
+          passwordHash?: string | null | undefined
+          roles?: string[] | undefined
+          disabled?: boolean | undefined
+          clientId?: string | null | undefined
+        }[]
+      }
+    }
+    result: { created: number; updated: number; skipped: number }
+  }
+  'GET /tenants/{tenant}/user-export': {
+    input: { params: { tenant: string }; query?: { format?: 'csv' | 'jsonl' | 'mosquitto' | undefined } }
+    result: Blob
+  }
+  'POST /tenants/{tenant}/user-import': {
+    input: {
+      params: { tenant: string }
+      query?: {
+        onConflict?: 'skip' | 'update' | undefined
+        dryRun?: boolean | undefined
+        format?: 'csv' | 'jsonl' | 'mosquitto' | undefined
+        saltPosition?: 'prefix' | 'suffix' | undefined
+      }
+      body: Blob
+    }
+    result: { created: number; updated: number; skipped: number }
+  }
+  'GET /tenants/{tenant}/users': {
+    input: {
+      params: { tenant: string }
+      query?: { prefix?: string | undefined; after?: string | undefined; limit?: number | undefined }
+    }
+    result: {
+      users: {
+        tenant: string
+        name: string
+        roles: string[]
+        disabled: boolean
+        clientId: string | null
+        hasPassword: boolean
+        createdMs: number
+      }[]
+      next: string | null
+      total: number
+      active: boolean
+    }
+  }
+  'POST /tenants/{tenant}/users': {
+    input: {
+      params: { tenant: string }
+      body: {
+        name: string
+        password?: string | undefined
+        passwordHash?: string | null | undefined
+        roles?: string[] | undefined
+        disabled?: boolean | undefined
+        clientId?: string | null | undefined
+      }
+    }
+    result: {
+      tenant: string
+      name: string
+      roles: string[]
+      disabled: boolean
+      clientId: string | null
+      hasPassword: boolean
+      createdMs: number
+      active: boolean
+    }
+  }
+  'GET /tenants/{tenant}/users/{name}': {
+    input: { params: { tenant: string; name: string } }
+    result: {
+      tenant: string
+      name: string
+      roles: string[]
+      disabled: boolean
+      clientId: string | null
+      hasPassword: boolean
+      createdMs: number
+    }
+  }
+  'PUT /tenants/{tenant}/users/{name}': {
+    input: {
+      params: { tenant: string; name: string }
+      body?: {
+        password?: string | undefined
+        passwordHash?: string | null | undefined
+        roles?: string[] | undefined
+        disabled?: boolean | undefined
+        clientId?: string | null | undefined
+      }
+    }
+    result: {
+      tenant: string
+      name: string
+      roles: string[]
+      disabled: boolean
+      clientId: string | null
+      hasPassword: boolean
+      createdMs: number
+    }
+  }
+  'DELETE /tenants/{tenant}/users/{name}': {
+    input: { params: { tenant: string; name: string } }
+    result: { deleted: string }
+  }
+  'GET /tenants/{tenant}/users/{name}/access': {
+    input: {
+      params: { tenant: string; name: string }
+      query: { action: 'publish' | 'subscribe'; topic: string; clientId?: string | undefined }
+    }
+    result: {
+      allowed: boolean
+      reason: string
+      clientId: string
+      matches: { role: string; rule: number; effect: 'allow' | 'deny'; pattern: string }[]
+    }
+  }
+  'GET /tokens': {
+    input: { query?: { after?: string | undefined; limit?: number | undefined } }
+    result: {
+      tokens: {
+        tenant: string | null
+        name: string
+        role: 'read' | 'publish' | 'operate' | 'admin'
+        createdMs: number
+        expiresMs: number | null
+      }[]
+      next: string | null
+    }
+  }
+  'POST /tokens': {
+    input: {
+      body: { name: string; role: 'read' | 'publish' | 'operate' | 'admin'; expiresSeconds?: number | undefined }
+    }
+    result: {
+      tenant: string | null
+      name: string
+      role: 'read' | 'publish' | 'operate' | 'admin'
+      createdMs: number
+      expiresMs: number | null
+      token: string
+    }
+  }
+  'DELETE /tokens/{name}': {
+    input: { params: { name: string } }
+    result: { deleted: string }
+  }
+  'GET /top': {
+    input: { query?: { limit?: number | undefined } }
+    result: Record<string, unknown>
+  }
+  'GET /traffic': {
+    input: Record<string, never>
+    result: {
+      rules?: {
+        prefix?: string
+        tag?: string
+        otherwise?: 'any' | 'none'
+        nodes?: { node?: string; reference?: string | null }[]
+      }[]
+    }
+  }
+  'PUT /traffic/{prefix}': {
+    input: { params: { prefix: string }; body: { tag: string; otherwise?: 'any' | 'none' | undefined } }
+    result: {
+      prefix?: string
+      tag?: string
+      otherwise?: 'any' | 'none'
+      nodes?: { node?: string; reference?: string | null }[]
+    }
+  }
+  'DELETE /traffic/{prefix}': {
+    input: { params: { prefix: string } }
+    result: Record<string, unknown>
+  }
+  'GET /whoami': {
+    input: Record<string, never>
+    result: { name: string; role: 'read' | 'publish' | 'operate' | 'admin'; tenant: string | null }
+  }
+}
+
+/** Each role includes the ones before it. */
+export const ROLES = ['read', 'publish', 'operate', 'admin'] as const
+
+/** The role that each operation needs, and whether a token that is restricted to a tenant may call it. */
+export const ACCESS = {
+  'GET /backup': ['admin', 'cluster'],
+  'GET /backup/pages': ['admin', 'cluster'],
+  'GET /balancers': ['read', 'cluster'],
+  'PUT /balancers/rules/{name}': ['admin', 'cluster'],
+  'DELETE /balancers/rules/{name}': ['admin', 'cluster'],
+  'GET /config': ['admin', 'cluster'],
+  'POST /config/reload': ['admin', 'cluster'],
+  'GET /connectors': ['read', 'cluster'],
+  'GET /decommission/{node}': ['read', 'cluster'],
+  'POST /decommission/{node}': ['admin', 'cluster'],
+  'DELETE /decommission/{node}': ['admin', 'cluster'],
+  'GET /drain/{node}': ['read', 'cluster'],
+  'POST /drain/{node}': ['operate', 'cluster'],
+  'DELETE /drain/{node}': ['operate', 'cluster'],
+  'GET /gates': ['read', 'cluster'],
+  'PUT /gates/hold': ['admin', 'cluster'],
+  'DELETE /gates/hold': ['admin', 'cluster'],
+  'GET /log-level': ['read', 'cluster'],
+  'PUT /log-level': ['operate', 'cluster'],
+  'GET /members': ['read', 'cluster'],
+  'GET /members/{id}': ['read', 'cluster'],
+  'GET /ranges': ['read', 'cluster'],
+  'GET /ranges/{id}': ['read', 'cluster'],
+  'POST /ranges/{id}/{act}': ['admin', 'cluster'],
+  'GET /rebalance': ['read', 'cluster'],
+  'POST /rebalance': ['operate', 'cluster'],
+  'DELETE /rebalance': ['operate', 'cluster'],
+  'POST /restore/{backup}': ['admin', 'cluster'],
+  'GET /services': ['read', 'cluster'],
+  'GET /settings': ['read', 'cluster'],
+  'PUT /settings': ['admin', 'cluster'],
+  'DELETE /settings/{name}': ['admin', 'cluster'],
+  'GET /status': ['read', 'cluster'],
+  'GET /stores': ['read', 'cluster'],
+  'GET /tenants': ['read', 'cluster'],
+  'GET /tenants/{tenant}/backup': ['admin', 'tenant'],
+  'GET /tenants/{tenant}/backup/pages': ['admin', 'tenant'],
+  'GET /tenants/{tenant}/connectors': ['read', 'tenant'],
+  'POST /tenants/{tenant}/connectors': ['admin', 'cluster'],
+  'GET /tenants/{tenant}/connectors/{name}': ['read', 'tenant'],
+  'PUT /tenants/{tenant}/connectors/{name}': ['admin', 'cluster'],
+  'DELETE /tenants/{tenant}/connectors/{name}': ['admin', 'cluster'],
+  'POST /tenants/{tenant}/connectors/{name}/pause': ['operate', 'cluster'],
+  'POST /tenants/{tenant}/connectors/{name}/resume': ['operate', 'cluster'],
+  'POST /tenants/{tenant}/connectors/{name}/test': ['admin', 'cluster'],
+  'GET /tenants/{tenant}/explain': ['read', 'tenant'],
+  'GET /tenants/{tenant}/messages': ['publish', 'tenant'],
+  'POST /tenants/{tenant}/publish': ['publish', 'tenant'],
+  'POST /tenants/{tenant}/publish/batch': ['publish', 'tenant'],
+  'GET /tenants/{tenant}/quotas': ['read', 'tenant'],
+  'GET /tenants/{tenant}/retained': ['read', 'tenant'],
+  'DELETE /tenants/{tenant}/retained': ['publish', 'tenant'],
+  'POST /tenants/{tenant}/retained/expire': ['publish', 'tenant'],
+  'GET /tenants/{tenant}/retained/message': ['publish', 'tenant'],
+  'PUT /tenants/{tenant}/retained/message': ['publish', 'tenant'],
+  'DELETE /tenants/{tenant}/retained/message': ['publish', 'tenant'],
+  'GET /tenants/{tenant}/roles': ['read', 'tenant'],
+  'GET /tenants/{tenant}/roles/{name}': ['read', 'tenant'],
+  'PUT /tenants/{tenant}/roles/{name}': ['admin', 'tenant'],
+  'DELETE /tenants/{tenant}/roles/{name}': ['admin', 'tenant'],
+  'GET /tenants/{tenant}/sessions': ['read', 'tenant'],
+  'POST /tenants/{tenant}/sessions/expire': ['operate', 'tenant'],
+  'GET /tenants/{tenant}/sessions/{client}': ['read', 'tenant'],
+  'DELETE /tenants/{tenant}/sessions/{client}': ['operate', 'tenant'],
+  'GET /tenants/{tenant}/sessions/{client}/subscriptions': ['read', 'tenant'],
+  'POST /tenants/{tenant}/sessions/{client}/subscriptions': ['operate', 'tenant'],
+  'DELETE /tenants/{tenant}/sessions/{client}/subscriptions': ['operate', 'tenant'],
+  'GET /tenants/{tenant}/settings': ['read', 'tenant'],
+  'PUT /tenants/{tenant}/settings': ['admin', 'cluster'],
+  'DELETE /tenants/{tenant}/settings/{name}': ['admin', 'cluster'],
+  'GET /tenants/{tenant}/tokens': ['admin', 'tenant'],
+  'POST /tenants/{tenant}/tokens': ['admin', 'tenant'],
+  'DELETE /tenants/{tenant}/tokens/{name}': ['admin', 'tenant'],
+  'GET /tenants/{tenant}/top': ['read', 'tenant'],
+  'GET /tenants/{tenant}/traces': ['operate', 'tenant'],
+  'POST /tenants/{tenant}/traces': ['operate', 'tenant'],
+  'GET /tenants/{tenant}/traces/{id}': ['operate', 'tenant'],
+  'DELETE /tenants/{tenant}/traces/{id}': ['operate', 'tenant'],
+  'GET /tenants/{tenant}/traces/{id}/events': ['operate', 'tenant'],
+  'POST /tenants/{tenant}/user-batch': ['admin', 'tenant'],
+  'GET /tenants/{tenant}/user-export': ['admin', 'tenant'],
+  'POST /tenants/{tenant}/user-import': ['admin', 'tenant'],
+  'GET /tenants/{tenant}/users': ['read', 'tenant'],
+  'POST /tenants/{tenant}/users': ['admin', 'tenant'],
+  'GET /tenants/{tenant}/users/{name}': ['read', 'tenant'],
+  'PUT /tenants/{tenant}/users/{name}': ['admin', 'tenant'],
+  'DELETE /tenants/{tenant}/users/{name}': ['admin', 'tenant'],
+  'GET /tenants/{tenant}/users/{name}/access': ['read', 'tenant'],
+  'GET /tokens': ['admin', 'cluster'],
+  'POST /tokens': ['admin', 'cluster'],
+  'DELETE /tokens/{name}': ['admin', 'cluster'],
+  'GET /top': ['read', 'cluster'],
+  'GET /traffic': ['read', 'cluster'],
+  'PUT /traffic/{prefix}': ['admin', 'cluster'],
+  'DELETE /traffic/{prefix}': ['admin', 'cluster'],
+  'GET /whoami': ['read', 'tenant'],
+} as const

@@ -1,0 +1,103 @@
+import { useEffect, useRef, useState } from 'preact/hooks'
+import { Store } from '../store.ts'
+import { type ApiError, call, type InputArgument, type Operation, type Result } from './client.ts'
+
+const POLL_MS = 3000
+/** Maximum delay before a failed request is retried. */
+const RETRY_MS = 2000
+
+/** Data that is loaded from the API. After a failed refresh it has both the old `data` and the `error`. */
+export interface Resource<Data> {
+  data: Data | undefined
+  error: ApiError | null
+  /** When `data` arrived, in milliseconds since 1970. */
+  updatedAt: number | null
+  refresh(): void
+}
+
+interface PollOptions {
+  /** Delay between a response and the next request (default: 3 s). With null, the data is loaded once. */
+  everyMs?: number | null
+  /** Keeps the old data while the first response for a new input is pending, so that a list does not flicker. */
+  keep?: boolean
+}
+
+const refreshes = new Store(0)
+
+/** Reloads all polled data on the page, as is needed after a change. */
+export function refreshAll(): void {
+  refreshes.set(refreshes.value + 1)
+}
+
+/** Polls an operation while the page is visible. An input of null suspends it. */
+export function usePoll<Name extends Operation>(
+  name: Name,
+  ...[input, options]: InputArgument<Name, [options?: PollOptions], null>
+): Resource<Result<Name>> {
+  const request = call as (name: Operation, input: unknown, signal: AbortSignal) => Promise<Result<Name>>
+  const key = input === null ? null : JSON.stringify([name, input])
+  return useLoad(key, (signal) => request(name, input, signal), options)
+}
+
+/** Polls any function, with one call in flight at a time. It starts again when `key` changes; null suspends it. */
+export function useLoad<Data>(
+  key: string | null,
+  load: (signal: AbortSignal) => Promise<Data>,
+  { everyMs = POLL_MS, keep = false }: PollOptions = {},
+): Resource<Data> {
+  const empty = { key, data: undefined, error: null, updatedAt: null }
+  const [state, setState] = useState<Omit<Resource<Data>, 'refresh'> & { key: string | null }>(empty)
+  const latest = useRef({ load, refresh: () => {} })
+  latest.current.load = load
+
+  useEffect(() => {
+    if (key === null) return
+    let pending: AbortController | null = null
+    let timer: number | undefined
+    let isDue = false
+    const stop = () => {
+      clearTimeout(timer)
+      pending?.abort()
+    }
+    const poll = async () => {
+      stop()
+      isDue = false
+      pending = new AbortController()
+      const { signal } = pending
+      let delayMs = everyMs
+      try {
+        const data = await latest.current.load(signal)
+        if (signal.aborted) return
+        setState({ key, data, error: null, updatedAt: Date.now() })
+      } catch (cause) {
+        if (signal.aborted) return
+        const error = cause as ApiError
+        setState((old) => ({ ...(old.key === key ? old : empty), error }))
+        if (error.status === 0 || error.status >= 500) delayMs = Math.min(everyMs ?? RETRY_MS, RETRY_MS)
+      }
+      if (delayMs === null) return
+      timer = setTimeout(() => {
+        isDue = true
+        resume()
+      }, delayMs)
+    }
+    const resume = () => {
+      if (isDue && !document.hidden) void poll()
+    }
+    const refresh = () => void poll()
+    latest.current.refresh = refresh
+    const unsubscribe = everyMs === null ? null : refreshes.subscribe(refresh)
+    document.addEventListener('visibilitychange', resume)
+    refresh()
+    return () => {
+      stop()
+      unsubscribe?.()
+      latest.current.refresh = () => {}
+      document.removeEventListener('visibilitychange', resume)
+    }
+  }, [key, everyMs])
+
+  const { data, error, updatedAt } =
+    state.key === key ? state : keep && key !== null ? { ...state, error: null } : empty
+  return { data, error, updatedAt, refresh: () => latest.current.refresh() }
+}

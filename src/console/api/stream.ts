@@ -1,0 +1,74 @@
+/** Reads server-sent events with fetch, because EventSource cannot send an Authorization header. */
+import { useEffect, useRef, useState } from 'preact/hooks'
+import { ApiError, type Input, type Operation, type Result, send } from './client.ts'
+
+const RECONNECT_MS = 2000
+
+/** An event of a stream. Its name determines the type of its data. */
+export type StreamEvent<Name extends Operation> = {
+  [Event in keyof Result<Name>]-?: { event: Event; data: Result<Name>[Event] }
+}[keyof Result<Name>]
+
+export interface StreamStatus {
+  /** `ended`: the server closed the stream or rejected the request, and it is not opened again. */
+  state: 'idle' | 'connecting' | 'open' | 'reconnecting' | 'ended'
+  error: ApiError | null
+}
+
+/**
+ * Keeps an event stream open, and reconnects after a failure. An input of null closes it. `onEvents` receives all events
+ * of one network read together. With `finite`, a stream that the server ends is not opened again.
+ */
+export function useStream<Name extends Operation>(
+  name: Name,
+  input: Input<Name> | null,
+  onEvents: (events: StreamEvent<Name>[]) => void,
+  { finite = false }: { finite?: boolean } = {},
+): StreamStatus {
+  const [status, setStatus] = useState<StreamStatus>({ state: 'idle', error: null })
+  const listener = useRef(onEvents)
+  listener.current = onEvents
+
+  useEffect(() => {
+    setStatus({ state: input === null ? 'idle' : 'connecting', error: null })
+    if (input === null) return
+    const controller = new AbortController()
+    const { signal } = controller
+    let timer: number | undefined
+    const connect = async () => {
+      let error: ApiError | null = null
+      try {
+        const response = await send(name, input, signal)
+        setStatus({ state: 'open', error: null })
+        await readEvents(response, (events) => listener.current(events as StreamEvent<Name>[]))
+      } catch (cause) {
+        error = cause instanceof ApiError ? cause : new ApiError('UNREACHABLE', 0, 'The stream was interrupted.')
+      }
+      if (signal.aborted) return
+      const isFinal = error === null ? finite : error.status >= 400 && error.status < 500
+      setStatus({ state: isFinal ? 'ended' : 'reconnecting', error })
+      if (!isFinal) timer = setTimeout(connect, RECONNECT_MS)
+    }
+    void connect()
+    return () => {
+      clearTimeout(timer)
+      controller.abort()
+    }
+  }, [name, JSON.stringify(input)])
+
+  return status
+}
+
+async function readEvents(response: Response, onEvents: (events: unknown[]) => void): Promise<void> {
+  const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader()
+  let rest = ''
+  for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
+    const blocks = (rest + chunk.value).split('\n\n')
+    rest = blocks.pop()!
+    const events = blocks.flatMap((block) => {
+      const match = /^event: ([^\n]+)\ndata: (.*)$/s.exec(block)
+      return match === null ? [] : [{ event: match[1], data: JSON.parse(match[2]!) }]
+    })
+    if (events.length > 0) onEvents(events)
+  }
+}

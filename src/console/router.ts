@@ -1,0 +1,62 @@
+/** Routes are in the URL's fragment, as in `#/clients/pump-7?tenant=acme`, so they work under any proxy sub-path. */
+import { Store, useStore } from './store.ts'
+
+export interface Route {
+  /** The decoded path segments. The first one names the screen. */
+  path: readonly string[]
+  query: Readonly<Record<string, string | undefined>>
+}
+
+/** Query parameters. An empty, null or undefined value is left out of the URL. */
+type Query = Readonly<Record<string, string | number | null | undefined>>
+
+export const route = new Store(parse(location.hash))
+addEventListener('hashchange', () => route.set(parse(location.hash)))
+
+function parse(hash: string): Route {
+  const [, path = '', search = ''] = /^#?\/?([^?]*)\??(.*)$/s.exec(hash)!
+  return {
+    path: path === '' ? [] : path.split('/').map(decode),
+    query: Object.fromEntries(new URLSearchParams(search)),
+  }
+}
+
+function decode(segment: string): string {
+  try {
+    return decodeURIComponent(segment)
+  } catch {
+    // A mistyped URL may have a `%` that starts no escape sequence.
+    return segment
+  }
+}
+
+export function useRoute(): Route {
+  return useStore(route)
+}
+
+/** Returns the link to a view. It keeps the selected tenant unless `query` has a `tenant`. */
+export function href(path: readonly string[], query: Query = {}): string {
+  const search = new URLSearchParams()
+  for (const [name, value] of Object.entries({ tenant: route.value.query.tenant, ...query })) {
+    if (value !== undefined && value !== null && value !== '') search.set(name, String(value))
+  }
+  return `#/${path.map(encodeURIComponent).join('/')}${search.size === 0 ? '' : `?${search}`}`
+}
+
+/** Opens a view and adds it to the browser's history. */
+export function navigate(path: readonly string[], query: Query = {}): void {
+  location.hash = href(path, query)
+  route.set(parse(location.hash))
+}
+
+/** Changes some query parameters of the current view, without a new history entry. */
+export function setQuery(changes: Query): void {
+  history.replaceState(null, '', href(route.value.path, { ...route.value.query, ...changes }))
+  route.set(parse(location.hash))
+}
+
+/** State that is kept in a query parameter. The URL omits the fallback value. */
+export function useQueryParam(name: string, fallback = ''): [string, (value: string) => void] {
+  const value = useRoute().query[name] ?? fallback
+  return [value, (next) => setQuery({ [name]: next === fallback ? null : next })]
+}

@@ -1,0 +1,6 @@
+import type { VNode } from 'preact'
+import { Page } from '../../ui/index.ts'
+
+export function BackupScreen(): VNode {
+  return <Page title="Backup" />
+}

@@ -1,0 +1,100 @@
+import type { FunctionComponent } from 'preact'
+import type { Operation } from '../api/index.ts'
+import { BackupScreen } from '../screens/backup/index.tsx'
+import { ClientsScreen } from '../screens/clients/index.tsx'
+import { ClusterScreen } from '../screens/cluster/index.tsx'
+import { ConnectorsScreen } from '../screens/connectors/index.tsx'
+import { EventsScreen } from '../screens/events/index.tsx'
+import { OverviewScreen } from '../screens/overview/index.tsx'
+import { TenantsScreen } from '../screens/tenants/index.tsx'
+import { TopicsScreen } from '../screens/topics/index.tsx'
+import { UsersScreen } from '../screens/users/index.tsx'
+import type { IconName } from '../ui/index.ts'
+
+export interface Screen {
+  /** The first segment of the screen's routes, and the name of its icon. */
+  id: IconName
+  title: string
+  /** The heading that the screen is listed under in the sidebar. */
+  group: string
+  /** The screen is offered only to callers who may call this operation. */
+  needs: Operation
+  /** Whether the screen shows one tenant's data, and so has the tenant selector. */
+  perTenant: boolean
+  View: FunctionComponent
+}
+
+export const SCREENS: readonly Screen[] = [
+  {
+    id: 'overview',
+    title: 'Overview',
+    group: 'Monitor',
+    needs: 'GET /members',
+    perTenant: false,
+    View: OverviewScreen,
+  },
+  {
+    id: 'cluster',
+    title: 'Cluster',
+    group: 'Monitor',
+    needs: 'GET /members',
+    perTenant: false,
+    View: ClusterScreen,
+  },
+  {
+    id: 'events',
+    title: 'Events',
+    group: 'Monitor',
+    needs: 'GET /tenants/{tenant}/sessions',
+    perTenant: true,
+    View: EventsScreen,
+  },
+  {
+    id: 'clients',
+    title: 'Clients',
+    group: 'Messaging',
+    needs: 'GET /tenants/{tenant}/sessions',
+    perTenant: true,
+    View: ClientsScreen,
+  },
+  {
+    id: 'topics',
+    title: 'Topics',
+    group: 'Messaging',
+    needs: 'GET /tenants/{tenant}/retained',
+    perTenant: true,
+    View: TopicsScreen,
+  },
+  {
+    id: 'connectors',
+    title: 'Connectors',
+    group: 'Messaging',
+    needs: 'GET /tenants/{tenant}/connectors',
+    perTenant: true,
+    View: ConnectorsScreen,
+  },
+  {
+    id: 'tenants',
+    title: 'Tenants',
+    group: 'Manage',
+    needs: 'GET /tenants/{tenant}/quotas',
+    perTenant: false,
+    View: TenantsScreen,
+  },
+  {
+    id: 'users',
+    title: 'Users',
+    group: 'Manage',
+    needs: 'GET /tenants/{tenant}/users',
+    perTenant: true,
+    View: UsersScreen,
+  },
+  {
+    id: 'backup',
+    title: 'Backup',
+    group: 'Manage',
+    needs: 'GET /backup',
+    perTenant: false,
+    View: BackupScreen,
+  },
+]

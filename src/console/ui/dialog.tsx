@@ -1,0 +1,123 @@
+import type { ComponentChildren, VNode } from 'preact'
+import { useId, useLayoutEffect, useRef, useState } from 'preact/hooks'
+import { refreshAll } from '../api/index.ts'
+import { route } from '../router.ts'
+import { Store, useStore } from '../store.ts'
+import { Button } from './button.tsx'
+import { Form, TextField } from './form.tsx'
+import { visible } from './text.tsx'
+import { toast } from './toast.tsx'
+
+interface DialogProps {
+  title: ComponentChildren
+  wide?: boolean | undefined
+  onClose(): void
+  children?: ComponentChildren
+}
+
+/** A modal dialog, which is open while it is rendered. The browser traps the focus, and restores it afterwards. */
+export function Dialog({ title, wide, onClose, children }: DialogProps): VNode {
+  const element = useRef<HTMLDialogElement>(null)
+  const id = useId()
+  useLayoutEffect(() => {
+    const dialog = element.current!
+    dialog.showModal()
+    return () => dialog.close()
+  }, [])
+  return (
+    <dialog ref={element} class={wide ? 'large' : undefined} aria-labelledby={id} onCancel={onClose}>
+      <h2 id={id}>{title}</h2>
+      <div class="stack">{children}</div>
+      <div class="dialog-close">
+        <Button variant="ghost" small icon="close" label="Close" onClick={onClose} />
+      </div>
+    </dialog>
+  )
+}
+
+interface FormDialogProps extends DialogProps {
+  /** The text of the submit button. */
+  action: string
+  danger?: boolean
+  disabled?: boolean
+  /** When it resolves, the dialog closes and the page's data is reloaded. A rejection is shown in the dialog. */
+  onSubmit(): unknown
+  /** Further buttons, before Cancel. */
+  extra?: ComponentChildren
+}
+
+export function FormDialog(props: FormDialogProps): VNode {
+  const { title, wide, action, danger, disabled = false, onSubmit, onClose, extra, children } = props
+  const submit = async () => {
+    await onSubmit()
+    onClose()
+    refreshAll()
+  }
+  const footer = (
+    <>
+      {extra}
+      <Button onClick={onClose}>Cancel</Button>
+      <Button submit variant={danger ? 'danger' : 'primary'} disabled={disabled}>
+        {action}
+      </Button>
+    </>
+  )
+  return (
+    <Dialog title={title} wide={wide} onClose={onClose}>
+      <Form onSubmit={submit} footer={footer}>
+        {children}
+      </Form>
+    </Dialog>
+  )
+}
+
+interface Confirmation {
+  title: ComponentChildren
+  /** What the action does, and what is lost. */
+  message: ComponentChildren
+  /** The text of the button that runs the action. */
+  action: string
+  /** For an action that cannot be undone: a name that the user must type first. */
+  typed?: string
+  run(): Promise<unknown>
+  /** The toast after success. */
+  done?: string
+}
+
+const pending = new Store<Confirmation | null>(null)
+// A question about one view must not stay open over another.
+route.subscribe(() => pending.set(null))
+
+/** Asks before it runs a destructive action. */
+export function confirmAction(confirmation: Confirmation): void {
+  pending.set(confirmation)
+}
+
+export function Confirmations(): VNode | null {
+  const confirmation = useStore(pending)
+  return confirmation && <ConfirmDialog {...confirmation} />
+}
+
+function ConfirmDialog({ title, message, action, typed, run, done }: Confirmation): VNode {
+  const [text, setText] = useState('')
+  const submit = async () => {
+    await run()
+    if (done !== undefined) toast(done)
+  }
+  const isBlocked = typed !== undefined && text !== visible(typed)
+  return (
+    <FormDialog
+      title={title}
+      action={action}
+      danger
+      disabled={isBlocked}
+      onSubmit={submit}
+      onClose={() => pending.set(null)}
+    >
+      <div>{message}</div>
+      {typed !== undefined && (
+        <TextField label={`Type ${visible(typed)} to confirm`} mono value={text} onChange={setText} />
+      )}
+    </FormDialog>
+  )
+}

@@ -1,0 +1,196 @@
+import type { ComponentChildren, VNode } from 'preact'
+import { useEffect, useId, useRef, useState } from 'preact/hooks'
+import { Icon } from './icon.tsx'
+import { Notice } from './states.tsx'
+import { Text, visible } from './text.tsx'
+
+const SEARCH_DELAY_MS = 250
+
+interface FieldProps<Value> {
+  label: string
+  /** Shows the label only to screen readers, as in a toolbar. */
+  hideLabel?: boolean
+  hint?: ComponentChildren
+  value: Value
+  onChange(value: Value): void
+  disabled?: boolean
+}
+
+interface InputProps extends FieldProps<string> {
+  type?: 'text' | 'password' | 'number'
+  placeholder?: string
+  required?: boolean
+  mono?: boolean
+  min?: number
+  max?: number
+  /** Renders a text area with this many rows. */
+  rows?: number
+  /** Values that the browser offers while the user types. */
+  suggestions?: readonly string[]
+}
+
+function Field(props: { id: string; of: Omit<FieldProps<unknown>, 'onChange'>; children: ComponentChildren }): VNode {
+  const { label, hideLabel, hint } = props.of
+  return (
+    <div class="field">
+      <label for={props.id} class={hideLabel ? 'sr-only' : undefined}>
+        {label}
+      </label>
+      {props.children}
+      {hint && <small id={`${props.id}-hint`}>{hint}</small>}
+    </div>
+  )
+}
+
+export function TextField(props: InputProps): VNode {
+  const { value, onChange, type = 'text', placeholder, required, disabled, min, max, rows, suggestions } = props
+  const id = useId()
+  const shared = {
+    id,
+    value,
+    placeholder,
+    required,
+    disabled,
+    class: props.mono ? 'mono' : undefined,
+    spellcheck: false,
+    autocomplete: type === 'password' ? 'new-password' : 'off',
+    autocapitalize: 'off',
+    'aria-describedby': props.hint ? `${id}-hint` : undefined,
+    onInput: (event: Event) => onChange((event.target as HTMLInputElement).value),
+  } as const
+  const kind = { type, min, max, list: suggestions && `${id}-list` } as object
+  return (
+    <Field id={id} of={props}>
+      {rows === undefined ? <input {...shared} {...kind} /> : <textarea {...shared} rows={rows} />}
+      {suggestions && (
+        <datalist id={`${id}-list`}>
+          {suggestions.map((each) => (
+            <option key={each} value={each} />
+          ))}
+        </datalist>
+      )}
+    </Field>
+  )
+}
+
+interface SelectProps<Value extends string> extends FieldProps<Value> {
+  /** Each option is a value, or a value and its label. */
+  options: readonly (Value | readonly [Value, string])[]
+}
+
+export function Select<Value extends string>(props: SelectProps<Value>): VNode {
+  const id = useId()
+  return (
+    <Field id={id} of={props}>
+      <select
+        id={id}
+        value={props.value}
+        disabled={props.disabled}
+        aria-describedby={props.hint ? `${id}-hint` : undefined}
+        onChange={(event) => props.onChange(event.currentTarget.value as Value)}
+      >
+        {props.options.map((option) => {
+          const [value, label] = typeof option === 'string' ? [option, option] : option
+          return (
+            <option key={value} value={value}>
+              {visible(label)}
+            </option>
+          )
+        })}
+      </select>
+    </Field>
+  )
+}
+
+export function Checkbox({ label, hint, value, onChange, disabled }: FieldProps<boolean>): VNode {
+  return (
+    <label class="checkbox">
+      <input type="checkbox" checked={value} disabled={disabled} onChange={(e) => onChange(e.currentTarget.checked)} />
+      <span>
+        {label}
+        {hint && <small>{hint}</small>}
+      </span>
+    </label>
+  )
+}
+
+/** A choice between a few views of the same data, as a row of buttons. */
+export function Segmented<Value extends string>({ label, value, onChange, options }: SelectProps<Value>): VNode {
+  return (
+    <fieldset class="segmented" aria-label={label}>
+      {options.map((option) => {
+        const [each, text] = typeof option === 'string' ? [option, option] : option
+        return (
+          <button key={each} type="button" aria-pressed={each === value} onClick={() => onChange(each)}>
+            {text}
+          </button>
+        )
+      })}
+    </fieldset>
+  )
+}
+
+/** A search box that reports its text once the user stops typing. */
+export function SearchField({ label, value, onChange, placeholder = label }: InputProps): VNode {
+  const [draft, setDraft] = useState<string | null>(null)
+  const timer = useRef<number | undefined>(undefined)
+  useEffect(() => () => clearTimeout(timer.current), [])
+  const type = (text: string) => {
+    setDraft(text)
+    clearTimeout(timer.current)
+    timer.current = setTimeout(() => {
+      onChange(text)
+      setDraft(null)
+    }, SEARCH_DELAY_MS)
+  }
+  return (
+    <div class="search">
+      <Icon name="search" />
+      <input
+        type="search"
+        aria-label={label}
+        placeholder={placeholder}
+        spellcheck={false}
+        value={draft ?? value}
+        onInput={(event) => type(event.currentTarget.value)}
+      />
+    </div>
+  )
+}
+
+interface FormProps {
+  /** A rejection is shown in the form, which keeps its input. */
+  onSubmit(): unknown
+  /** The buttons below the fields. */
+  footer?: ComponentChildren
+  children?: ComponentChildren
+}
+
+/** A form that ignores further submits while one is pending. */
+export function Form({ onSubmit, footer, children }: FormProps): VNode {
+  const [isBusy, setBusy] = useState(false)
+  const [error, setError] = useState<string | null>(null)
+  const submit = async (event: Event) => {
+    event.preventDefault()
+    if (isBusy) return
+    setBusy(true)
+    setError(null)
+    try {
+      await onSubmit()
+    } catch (cause) {
+      setError((cause as Error).message)
+    }
+    setBusy(false)
+  }
+  return (
+    <form class="stack" aria-busy={isBusy} onSubmit={submit}>
+      {children}
+      {error !== null && (
+        <Notice tone="bad">
+          <Text value={error} max={1000} />
+        </Notice>
+      )}
+      {footer && <div class="row form-footer">{footer}</div>}
+    </form>
+  )
+}

@@ -1,0 +1,29 @@
+/** Drives the console in a browser against three nodes. Select one screen with `-t`, as in `-t '^clients'`. */
+import { afterAll, afterEach, beforeAll, describe } from 'vitest'
+import { Harness } from './harness.ts'
+import { backupTests } from './screens/backup.ts'
+import { clientsTests } from './screens/clients.ts'
+import { clusterTests } from './screens/cluster.ts'
+import { connectorsTests } from './screens/connectors.ts'
+import { eventsTests } from './screens/events.ts'
+import { overviewTests } from './screens/overview.ts'
+import { tenantsTests } from './screens/tenants.ts'
+import { topicsTests } from './screens/topics.ts'
+import { usersTests } from './screens/users.ts'
+
+const harness = new Harness()
+
+beforeAll(() => harness.start(), 180_000)
+afterEach(() => harness.endTest())
+afterAll(() => harness.stop())
+
+describe('overview', () => overviewTests(harness))
+describe('clients', () => clientsTests(harness))
+describe('topics', () => topicsTests(harness))
+describe('tenants', () => tenantsTests(harness))
+describe('users', () => usersTests(harness))
+describe('connectors', () => connectorsTests(harness))
+describe('events', () => eventsTests(harness))
+describe('backup', () => backupTests(harness))
+// These tests come last, because they kill a node.
+describe('cluster', () => clusterTests(harness))

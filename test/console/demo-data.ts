@@ -1,0 +1,89 @@
+/** Fills a demo cluster with three tenants, their clients, retained messages, backlogs and a connector. */
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import type { MqttClient } from 'mqtt'
+import type { DemoCluster } from './demo-cluster.ts'
+
+const TICK_MS = 50
+const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 86_400 } }
+const SITES = ['berlin', 'lyon', 'porto']
+const MACHINES = ['press', 'oven', 'pump', 'robot']
+
+/** Publishes one message, given the current time in seconds. */
+type Source = (seconds: number) => void
+
+/** Starts about 20 messages a second, and returns a function that stops them. */
+export async function populate(cluster: DemoCluster): Promise<() => void> {
+  const webhook = createServer((request, response) => request.resume().on('end', () => response.end()))
+  await once(webhook.listen(0, '127.0.0.1'), 'listening')
+  const url = `http://127.0.0.1:${(webhook.address() as AddressInfo).port}/ingest`
+  const definition = { type: 'http', url, out: [{ filter: 'factory/+/+/power' }] }
+  await cluster.api('POST', '/tenants/default/connectors', { name: 'energy-webhook', definition })
+  await cluster.api('PUT', '/tenants/acme/settings', { settings: { connectionsMax: 10, persistentSessionsMax: 50 } })
+  await cluster.api('PUT', '/tenants/globex/settings', { settings: { connectionsMax: 500, maximumQos: 1 } })
+  await cluster.createToken('grafana', 'read')
+  await cluster.createToken('acme-support', 'operate', 'acme')
+  await addConsumers(cluster)
+  const sources = (
+    await Promise.all([addFactory(cluster), addFleet(cluster, 'acme', 8), addFleet(cluster, 'globex', 3)])
+  ).flat()
+  const timer = setInterval(() => {
+    const seconds = Date.now() / 1000
+    if (Math.random() < 0.8 + 0.2 * Math.sin(seconds / 40))
+      sources[Math.floor(Math.random() * sources.length)]!(seconds)
+  }, TICK_MS)
+  return () => {
+    clearInterval(timer)
+    webhook.close().closeAllConnections()
+  }
+}
+
+async function addConsumers(cluster: DemoCluster): Promise<void> {
+  const subscribe = async (id: string, user: string, node: number, filter: string, options = {}) => {
+    const client = await cluster.connect(id, { user, node, ...options })
+    await client.subscribeAsync(filter, { qos: 1 })
+    return client
+  }
+  await subscribe('control-room', 'dashboard', 0, 'factory/#')
+  for (const node of [0, 1, 2])
+    await subscribe(`ingest-${node + 1}`, 'backend', node, '$share/ingest/factory/#', PERSISTENT)
+  // These sessions go offline, so that their backlogs grow.
+  await (await subscribe('archiver', 'backend', 1, 'factory/+/+/temperature', PERSISTENT)).endAsync()
+  await (await subscribe('tablet-lyon', 'dashboard', 2, 'factory/lyon/#', PERSISTENT)).endAsync()
+}
+
+async function addFactory(cluster: DemoCluster): Promise<Source[]> {
+  const machines = SITES.flatMap((site) => MACHINES.map((kind, index) => ({ site, name: `${kind}-${index + 1}` })))
+  const sources = machines.map(async ({ site, name }, index): Promise<Source[]> => {
+    const protocol = index % 4 === 3 ? { protocolVersion: 4 as const } : PERSISTENT
+    const client = await cluster.connect(`${site}-${name}`, { user: `plant-${site}`, node: index % 3, ...protocol })
+    const topic = `factory/${site}/${name}`
+    await client.subscribeAsync(`commands/${site}/${name}/#`, { qos: 1 })
+    const status = { state: 'running', firmware: `2.${index % 3}.1`, shift: 'late' }
+    await client.publishAsync(`${topic}/status`, JSON.stringify(status), { qos: 1, retain: true })
+    const wave = (seconds: number) => Math.sin(seconds / 30 + index) + Math.random() / 4
+    return [
+      (seconds) => publish(client, `${topic}/temperature`, (62 + 8 * wave(seconds)).toFixed(1), 1, true),
+      (seconds) => publish(client, `${topic}/power`, JSON.stringify({ kw: Math.round(40 + 12 * wave(seconds)) }), 0),
+    ]
+  })
+  return (await Promise.all(sources)).flat()
+}
+
+function addFleet(cluster: DemoCluster, tenant: string, size: number): Promise<Source[]> {
+  const trucks = Array.from({ length: size }, async (_, index): Promise<Source> => {
+    const id = `truck-${101 + index}`
+    const client = await cluster.connect(id, { tenant, user: 'fleet', node: index % 3, ...PERSISTENT })
+    await client.subscribeAsync(`fleet/${id}/route`, { qos: 1 })
+    return (seconds) => {
+      const position = { lat: Number((48 + Math.sin(seconds / 900 + index)).toFixed(4)), lon: 9 + index / 4 }
+      publish(client, `fleet/${id}/position`, JSON.stringify(position), 1, true)
+    }
+  })
+  return Promise.all(trucks)
+}
+
+function publish(client: MqttClient, topic: string, payload: string, qos: 0 | 1, retain = false): void {
+  if (client.connected) client.publish(topic, payload, { qos, retain }, () => {})
+}

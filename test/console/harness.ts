@@ -1,0 +1,89 @@
+import axe from 'axe-core'
+import type { Browser, Page } from 'playwright-core'
+import { expect } from 'vitest'
+import { launchBrowser, newTab } from './browser.ts'
+import { DemoCluster, TOKEN } from './demo-cluster.ts'
+
+/** Text that would run a script if a page treated it as markup. It is valid as a client id and as a topic level. */
+export const MARKUP = '<img src=x onerror=alert(1)>'
+
+interface OpenOptions {
+  /** Default: the admin token. With null, the tab is not signed in. */
+  token?: string | null
+  /** The URL that `/console/` is appended to. Default: that of n1. */
+  base?: string
+  width?: number
+  colorScheme?: 'light' | 'dark'
+}
+
+/** The cluster and the browser that all console tests share. Each test has its own tabs, and its own tenant. */
+export class Harness {
+  readonly cluster = new DemoCluster()
+  #browser: Browser | null = null
+  #pages: Page[] = []
+  #errors: string[] = []
+  #allowed: RegExp[] = []
+
+  async start(): Promise<void> {
+    this.#browser = await launchBrowser()
+    await this.cluster.start()
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all([this.#browser?.close(), this.cluster.stop()])
+  }
+
+  /** Opens a route, such as `/clients?tenant=acme`, in a new tab. */
+  async open(route: string, options: OpenOptions = {}): Promise<Page> {
+    const { token = TOKEN, base = this.cluster.nodes[0]!.api, width = 1440, colorScheme = 'light' } = options
+    const page = await newTab(this.#browser!, token, { viewport: { width, height: 900 }, colorScheme })
+    this.#pages.push(page)
+    page.setDefaultTimeout(30_000)
+    page.on('pageerror', (error) => this.#errors.push(error.stack ?? error.message))
+    page.on('dialog', (dialog) => this.#errors.push(`A script opened a dialog: ${dialog.message()}`))
+    page.on('console', (message) => {
+      if (message.type() === 'error') this.#errors.push(`${message.text()} ${message.location().url}`)
+    })
+    page.on('request', (request) => {
+      if (
+        !request
+          .url()
+          .replace(/^blob:/, '')
+          .startsWith(`${base}/`)
+      )
+        this.#errors.push(`Request outside ${base}: ${request.url()}`)
+    })
+    await page.goto(`${base}/console/#${route}`)
+    return page
+  }
+
+  /** Declares a failed request that the current test causes on purpose. The browser logs each one as an error. */
+  allowFailedRequest(pattern: RegExp): void {
+    this.#allowed.push(pattern)
+  }
+
+  /** Fails on a serious or critical axe-core finding, or if the page is wider than its window. */
+  async checkAccessibility(page: Page): Promise<void> {
+    if (await page.evaluate('window.axe === undefined')) await page.evaluate(axe.source)
+    const violations = await page.evaluate<axe.Result[]>(
+      "axe.run({ resultTypes: ['violations'], preload: false }).then(({ violations }) => violations)",
+    )
+    const serious = violations.filter(({ impact }) => impact === 'serious' || impact === 'critical')
+    expect(
+      serious.flatMap(({ id, nodes }) => nodes.map((node) => `${id}: ${node.html} ${node.failureSummary}`)),
+    ).toEqual([])
+    expect(await page.evaluate('document.documentElement.scrollWidth - innerWidth'), 'overflow').toBeLessThanOrEqual(0)
+  }
+
+  /** Closes the test's tabs, and fails if the browser reported an error. */
+  async endTest(): Promise<void> {
+    const isAllowed = (error: string) =>
+      error.startsWith('Failed to load resource') && this.#allowed.some((pattern) => pattern.test(error))
+    const errors = this.#errors.filter((error) => !isAllowed(error))
+    await Promise.all(this.#pages.map((page) => page.close()))
+    this.#pages = []
+    this.#errors = []
+    this.#allowed = []
+    expect(errors).toEqual([])
+  }
+}
