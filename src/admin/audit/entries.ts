@@ -1,0 +1,59 @@
+/**
+ * The audit log consists of several logs in the record store, each with its own retention, so that no caller can push
+ * out the entries of a more privileged one:
+ *
+ *     ''       the calls that cluster-wide tokens were allowed to make
+ *     '*'      all other calls: those of tenants' tokens, and refused ones
+ *     TENANT   a copy of each entry that the tenant's admins may see
+ *
+ * A value is an {@link AuditEntry} as JSON.
+ */
+import { isTenantName } from '../../auth/identity.ts'
+import type { AuditedCall } from '../../base/audit.ts'
+
+export const OPERATORS_LOG = ''
+export const OTHERS_LOG = '*'
+
+/** Maximum length of each text in an entry. Longer ones are cut. */
+const TEXT_CHARS_MAX = 200
+const TARGET_FIELDS_MAX = 8
+
+export interface AuditEntry extends Omit<AuditedCall, 'caller' | 'isContinuation'> {
+  /** Unix time in ms at which the outcome was known. */
+  timeMs: number
+  /** The name of the node that received the call. */
+  node: string
+  /** The name of the token, or null if the call failed authentication. */
+  caller: string | null
+  /** The tenant that the token is restricted to, if any. */
+  callerTenant: string | null
+}
+
+export function entryOf(call: AuditedCall, timeMs: number, node: string): AuditEntry {
+  const { caller, address, protocol, operation, tenant, outcome, error } = call
+  const fields = Object.entries(call.target).slice(0, TARGET_FIELDS_MAX)
+  return {
+    timeMs,
+    node,
+    caller: caller && cut(caller.name),
+    callerTenant: caller?.tenant ?? null,
+    address,
+    protocol,
+    operation,
+    tenant: tenant && cut(tenant),
+    target: Object.fromEntries(fields.map(([name, value]) => [name, cut(value)])),
+    outcome,
+    error,
+  }
+}
+
+/** Returns the logs that get an entry. A tenant sees its own tokens' calls, and the allowed calls that concern it. */
+export function logsOf({ caller, tenant, outcome }: AuditedCall): string[] {
+  if (caller?.tenant) return [OTHERS_LOG, caller.tenant]
+  if (outcome === 'refused' || caller === null) return [OTHERS_LOG]
+  return tenant !== null && isTenantName(tenant) ? [OPERATORS_LOG, tenant] : [OPERATORS_LOG]
+}
+
+function cut(text: string): string {
+  return text.length > TEXT_CHARS_MAX ? `${text.slice(0, TEXT_CHARS_MAX)}...` : text
+}

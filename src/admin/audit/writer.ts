@@ -1,0 +1,142 @@
+import type { AuditedCall } from '../../base/audit.ts'
+import { type Clock, toWallMs } from '../../base/clock.ts'
+import type { Logger } from '../../base/logging.ts'
+import { TokenBucket } from '../../base/token-bucket.ts'
+import { RECORD_LIMITS, type RecordAppend, type RecordStore, recordBytes } from '../../kv/records/index.ts'
+import { entryOf, logsOf, OPERATORS_LOG, OTHERS_LOG } from './entries.ts'
+
+export const AUDIT_LIMITS = {
+  /** Entries kept in each of the two cluster-wide logs. */
+  clusterKept: 100_000,
+  tenantKept: 10_000,
+  /** Maximum entries that wait in memory for a quorum: for the operators' log, the other one, and all tenants. */
+  pendingMax: 5_000,
+  /** Maximum calls per second that a node records although they failed authentication. */
+  unauthenticatedPerSecond: 10,
+} as const
+
+const RETRY_MS = 1_000
+/** A download that is read in pages gets one entry for its first page, and then one per interval. */
+const CONTINUATION_MS = 60_000
+const DOWNLOADS_MAX = 1_000
+
+export interface AuditWriterOptions {
+  records: Pick<RecordStore, 'writable' | 'append'>
+  node: string
+  clock: Clock
+  /** A rate-limited logger. */
+  log: Logger
+}
+
+interface Queue {
+  kept: number
+  entries: RecordAppend[]
+}
+
+/**
+ * Appends audited calls to the record store in the background, so that an operator can still act on a cluster that has
+ * no quorum. An append whose outcome is unknown is retried, which can store its entries twice.
+ */
+export class AuditWriter {
+  readonly #options: AuditWriterOptions
+  readonly #operators: Queue = { kept: AUDIT_LIMITS.clusterKept, entries: [] }
+  readonly #others: Queue = { kept: AUDIT_LIMITS.clusterKept, entries: [] }
+  readonly #tenants: Queue = { kept: AUDIT_LIMITS.tenantKept, entries: [] }
+  readonly #queues = [this.#operators, this.#others, this.#tenants]
+  readonly #unauthenticated: TokenBucket
+  /** The monotonic time of the last entry of each recent download. */
+  readonly #downloads = new Map<string, number>()
+  #flushing: Promise<void> | null = null
+  #cancelRetry = () => {}
+  #stopped = false
+
+  constructor(options: AuditWriterOptions) {
+    this.#options = options
+    this.#unauthenticated = new TokenBucket(AUDIT_LIMITS.unauthenticatedPerSecond, options.clock.monotonic())
+  }
+
+  record(call: AuditedCall): void {
+    const { clock, node, log } = this.#options
+    if (call.caller === null && !this.#unauthenticated.tryTakeLazily(clock.monotonic())) return
+    if (this.#isRecordedDownload(call)) return
+    const entry = entryOf(call, Math.floor(toWallMs(clock, clock.now())), node)
+    const value = Buffer.from(JSON.stringify(entry))
+    for (const tenant of logsOf(call)) {
+      const { entries } = tenant === OPERATORS_LOG ? this.#operators : tenant === OTHERS_LOG ? this.#others : this.#tenants
+      if (!this.#stopped && entries.length < AUDIT_LIMITS.pendingMax) entries.push({ table: 'audit', tenant, value })
+      else log.warn({ entry }, 'Cannot store an audit entry: too many are pending, or the node is stopping')
+    }
+    this.#flush()
+  }
+
+  /** Resolves when the pending entries are stored, an attempt to store them has failed, or `msMax` has passed. */
+  async flushed(msMax: number): Promise<void> {
+    this.#flush()
+    if (this.#flushing === null) return
+    let cancel = () => {}
+    const overdue = new Promise<void>((resolve) => {
+      cancel = this.#options.clock.after(msMax, resolve)
+    })
+    await Promise.race([this.#flushing, overdue])
+    cancel()
+  }
+
+  async stop(msMax: number): Promise<void> {
+    await this.flushed(msMax)
+    this.#stopped = true
+    this.#cancelRetry()
+    const entries = this.#operators.entries.length + this.#others.entries.length
+    if (entries > 0) this.#options.log.warn({ entries }, 'Stopping with audit entries that could not be stored')
+  }
+
+  #isRecordedDownload({ caller, address, operation, tenant, outcome, isContinuation }: AuditedCall): boolean {
+    if (isContinuation === undefined || outcome !== 'ok') return false
+    const key = JSON.stringify([caller, address, operation, tenant])
+    const nowMs = this.#options.clock.monotonic()
+    if (isContinuation && nowMs - (this.#downloads.get(key) ?? -Infinity) < CONTINUATION_MS) return true
+    if (this.#downloads.size >= DOWNLOADS_MAX) this.#downloads.clear()
+    this.#downloads.set(key, nowMs)
+    return false
+  }
+
+  get #hasPending(): boolean {
+    return !this.#stopped && this.#queues.some(({ entries }) => entries.length > 0)
+  }
+
+  #flush(): void {
+    if (this.#flushing !== null || !this.#hasPending) return
+    this.#cancelRetry()
+    const { clock, log } = this.#options
+    this.#flushing = this.#appendAll()
+      .catch((error: unknown) => {
+        if (!this.#stopped) log.warn({ error: (error as Error).message }, 'Cannot store audit entries: retrying')
+      })
+      .then(() => {
+        this.#flushing = null
+        if (this.#hasPending) this.#cancelRetry = clock.after(RETRY_MS, () => this.#flush())
+      })
+  }
+
+  async #appendAll(): Promise<void> {
+    const { records } = this.#options
+    while (this.#hasPending && records.writable) {
+      for (const { kept, entries } of this.#queues) {
+        const batch = firstBatch(entries)
+        if (batch.length === 0) continue
+        await records.append(batch, kept)
+        entries.splice(0, batch.length)
+      }
+    }
+  }
+}
+
+function firstBatch(entries: readonly RecordAppend[]): RecordAppend[] {
+  const batch: RecordAppend[] = []
+  let bytes = 0
+  for (const entry of entries) {
+    bytes += recordBytes(entry)
+    if (batch.length === RECORD_LIMITS.batchMax || bytes > RECORD_LIMITS.batchBytesMax) break
+    batch.push(entry)
+  }
+  return batch
+}

@@ -1,0 +1,97 @@
+import type { BanList } from '../../auth/bans/ban-list.ts'
+import {
+  BAN_LIMITS,
+  type Ban,
+  type BanKind,
+  type BanTarget,
+  banKey,
+  banName,
+  decodeBan,
+  encodeBan,
+  isExpired,
+} from '../../auth/bans/records.ts'
+import { type Clock, wallClock } from '../../base/clock.ts'
+import { BrokerError } from '../../base/errors.ts'
+import { RECORD_LIMITS, type RecordStore } from '../../kv/records/index.ts'
+
+export interface BanPage {
+  bans: Ban[]
+  next: string | null
+}
+
+export interface BanQuery {
+  /** The tenant whose bans to list, or null for the cluster-wide ones. */
+  tenant: string | null
+  kind?: BanKind | undefined
+  after?: string | undefined
+  limit: number
+}
+
+export interface BanTerms {
+  reason?: string | undefined
+  /** If absent or null, the ban does not expire. */
+  seconds?: number | null | undefined
+}
+
+/** Maximum expired bans that one new ban deletes. So many of the longest names still fit one batch. */
+const PRUNED_MAX = RECORD_LIMITS.batchMax / 2
+
+/** Creates, lists and deletes bans. An expired ban is invisible, and a later ban of the same tenant deletes it. */
+export class BanAdmin {
+  readonly #records: RecordStore
+  readonly #bans: BanList
+  readonly #clock: Clock
+
+  constructor(records: RecordStore, bans: BanList, clock: Clock) {
+    this.#records = records
+    this.#bans = bans
+    this.#clock = wallClock(clock)
+  }
+
+  /** Lists the bans that this node enforces. It reads the local replica, so it needs no quorum. */
+  list({ tenant, kind, after, limit }: BanQuery): BanPage {
+    const scope = { table: 'bans', tenant: tenant ?? '', prefix: kind && banName(kind, '') } as const
+    const nowMs = this.#clock.now()
+    const bans: Ban[] = []
+    let next = after === undefined ? null : { tenant: scope.tenant, name: after }
+    do {
+      const page = this.#records.scan({ ...scope, after: next, limit: limit - bans.length })
+      bans.push(...page.records.map(decodeBan).filter((ban) => !isExpired(ban, nowMs)))
+      next = page.next
+    } while (next !== null && bans.length < limit)
+    return { bans, next: next?.name ?? null }
+  }
+
+  /** Creates a ban, or replaces the reason and expiry of an existing one. */
+  async set(target: BanTarget, { reason = '', seconds = null }: BanTerms): Promise<Ban> {
+    const createdMs = Math.floor(this.#clock.now())
+    const write = encodeBan({ ...target, reason, createdMs, expiresMs: seconds && createdMs + seconds * 1_000 })
+    const records = this.#records
+    await records.sync()
+    const expired = this.#bans.expired(write.tenant).filter(({ name }) => name !== write.name)
+    if (records.get(write) === null && records.count('bans', write.tenant) - expired.length >= BAN_LIMITS.bansMax) {
+      const message = `Cannot add the ban: ${ownerOf(target)} already has ${BAN_LIMITS.bansMax} bans; delete some, or ban a range`
+      throw new BrokerError('QUOTA_EXCEEDED', message)
+    }
+    await records.write([write, ...expired.slice(0, PRUNED_MAX)], { onConflict: 'skip' })
+    return decodeBan(write)
+  }
+
+  /** Deletes a ban and returns it. Throws NOT_FOUND if there is none. */
+  async remove(target: BanTarget): Promise<Ban> {
+    const key = banKey(target)
+    await this.#records.sync()
+    const record = this.#records.get(key)
+    const ban = record && decodeBan(record)
+    if (ban === null || isExpired(ban, this.#clock.now())) {
+      const message = `Cannot delete the ban: ${ownerOf(target)} has no ban of ${target.kind} ${JSON.stringify(target.value)}`
+      throw new BrokerError('NOT_FOUND', message)
+    }
+    await this.#records.write([{ ...key, value: null }])
+    return ban
+  }
+}
+
+function ownerOf({ tenant }: BanTarget): string {
+  return tenant === null ? 'the cluster-wide list' : `tenant "${tenant}"`
+}

@@ -1,0 +1,146 @@
+import { type Clock, wallClock } from '../../base/clock.ts'
+import {
+  RECORD_LIMITS,
+  type RecordKey,
+  type RecordPosition,
+  type RecordReader,
+  type RecordWrite,
+  type StoredRecord,
+} from '../../kv/records/index.ts'
+import { formatRange, parseAddress, parseRange } from './addresses.ts'
+import { type BanKind, banName, canonicalFingerprint, decodeBan, isExpired } from './records.ts'
+
+/** What bans can match about a client. */
+export interface BanSubject {
+  clientId: string
+  /** Empty for a unix socket. */
+  address: string
+  fingerprint: string | null
+  /** Null before authentication, when only the cluster-wide bans apply. */
+  identity: { tenant: string; user: string } | null
+}
+
+/**
+ * Matches clients against the bans in this node's replica of the records. A tenant's bans are loaded into memory on
+ * first use, and a match costs one lookup per kind and per prefix length in use.
+ */
+export class BanList {
+  /** Increases whenever a ban may have been added, so that open connections must be checked again. */
+  generation = 0
+  readonly #records: RecordReader
+  readonly #clock: Clock
+  /** The loaded bans by tenant, with '' for the cluster-wide ones. A tenant without bans has no entry. */
+  readonly #scopes = new Map<string, Scope>()
+  /** Whether the cluster has any ban, or null if that must be read again. */
+  #hasBans: boolean | null = null
+  readonly #waiting = new Set<() => void>()
+
+  constructor(records: RecordReader, clock: Clock) {
+    this.#records = records
+    this.#clock = wallClock(clock)
+    records.watch((changed) => this.#onChange(changed))
+  }
+
+  /** False while this node has no replica of the records. No client can then be known not to be banned. */
+  get loaded(): boolean {
+    return this.#records.loaded
+  }
+
+  /** Resolves when the replica is loaded, or after `msMax`. */
+  whenLoaded(msMax: number): Promise<void> {
+    return new Promise((resolve) => {
+      const done = () => {
+        cancel()
+        this.#waiting.delete(done)
+        resolve()
+      }
+      const cancel = this.#clock.after(msMax, done)
+      if (this.loaded) done()
+      else this.#waiting.add(done)
+    })
+  }
+
+  /** Returns the kind of a ban that applies to the client. Returns null if there is none, or if not {@link loaded}. */
+  match(subject: BanSubject): BanKind | null {
+    if (!this.loaded) return null
+    this.#hasBans ??= this.#records.count('bans') > 0
+    if (!this.#hasBans) return null
+    const nowMs = this.#clock.now()
+    const clusterWide = this.#scope('')?.match(subject, nowMs) ?? null
+    if (clusterWide !== null || subject.identity === null) return clusterWide
+    return this.#scope(subject.identity.tenant)?.match(subject, nowMs) ?? null
+  }
+
+  /** Returns conditional deletes for the expired bans of a tenant, or for '' the cluster-wide ones. */
+  expired(tenant: string): RecordWrite[] {
+    const nowMs = this.#clock.now()
+    return [...(this.#scope(tenant)?.bans ?? [])]
+      .filter(([, ban]) => isExpired(ban, nowMs))
+      .map(([name, { version }]) => ({ table: 'bans', tenant, name, value: null, expected: version }))
+  }
+
+  #scope(tenant: string): Scope | null {
+    const known = this.#scopes.get(tenant)
+    if (known !== undefined) return known
+    if (this.#records.count('bans', tenant) === 0) return null
+    const scope = new Scope()
+    let after: RecordPosition | null = null
+    do {
+      const page = this.#records.scan({ table: 'bans', tenant, after, limit: RECORD_LIMITS.pageMax })
+      for (const record of page.records) scope.add(record)
+      after = page.next
+    } while (after !== null)
+    this.#scopes.set(tenant, scope)
+    return scope
+  }
+
+  #onChange(changed: readonly RecordKey[] | null): void {
+    const keys = changed?.filter(({ table }) => table === 'bans')
+    if (keys?.length === 0) return
+    this.generation++
+    this.#hasBans = null
+    if (keys === undefined || !this.loaded) this.#scopes.clear()
+    for (const key of keys ?? []) {
+      const scope = this.#scopes.get(key.tenant)
+      if (scope === undefined) continue
+      const record = this.#records.get(key)
+      if (record !== null) scope.add(record)
+      else scope.bans.delete(key.name)
+      if (scope.bans.size === 0) this.#scopes.delete(key.tenant)
+    }
+    if (this.loaded) for (const done of this.#waiting) done()
+  }
+}
+
+/** The bans of one tenant, or the cluster-wide ones. */
+class Scope {
+  /** By record name. */
+  readonly bans = new Map<string, { expiresMs: number | null; version: number }>()
+  /** The prefix lengths of the address bans. A length stays after its last ban is deleted, which costs one lookup. */
+  readonly #prefixes = { ipv4: new Set<number>(), ipv6: new Set<number>() }
+
+  add(record: StoredRecord): void {
+    const { kind, value, expiresMs } = decodeBan(record)
+    this.bans.set(record.name, { expiresMs, version: record.version })
+    const range = kind === 'address' ? parseRange(value) : null
+    if (range !== null) this.#prefixes[range.address.kind()].add(range.prefix)
+  }
+
+  match({ clientId, address, fingerprint, identity }: BanSubject, nowMs: number): BanKind | null {
+    if (this.#has('client', clientId, nowMs)) return 'client'
+    if (identity !== null && this.#has('user', identity.user, nowMs)) return 'user'
+    if (fingerprint !== null && this.#has('certificate', canonicalFingerprint(fingerprint), nowMs)) return 'certificate'
+    const { ipv4, ipv6 } = this.#prefixes
+    const parsed = ipv4.size + ipv6.size === 0 ? null : parseAddress(address)
+    if (parsed === null) return null
+    for (const prefix of this.#prefixes[parsed.kind()]) {
+      if (this.#has('address', formatRange(parsed, prefix), nowMs)) return 'address'
+    }
+    return null
+  }
+
+  #has(kind: BanKind, value: string, nowMs: number): boolean {
+    const ban = this.bans.get(banName(kind, value))
+    return ban !== undefined && !isExpired(ban, nowMs)
+  }
+}

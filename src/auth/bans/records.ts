@@ -1,0 +1,117 @@
+/**
+ * Bans in the record store. A record's tenant is the ban's tenant, or '' for a cluster-wide ban. Its name is
+ * `KIND:VALUE` with the value in canonical form, and its value is a JSON object with the other fields.
+ */
+import { BrokerError } from '../../base/errors.ts'
+import type { RecordKey, RecordWrite, StoredRecord } from '../../kv/records/index.ts'
+import { validateTenant } from '../identity.ts'
+import { formatRange, parseRange } from './addresses.ts'
+
+export const BAN_KINDS = ['client', 'user', 'address', 'certificate'] as const
+export type BanKind = (typeof BAN_KINDS)[number]
+
+export const BAN_LIMITS = {
+  /** Maximum bans of one tenant, and maximum cluster-wide bans. */
+  bansMax: 10_000,
+  /** Maximum UTF-8 length of a banned client id or user name. */
+  valueBytesMax: 1_000,
+  reasonCharsMax: 256,
+  /** Maximum duration of a ban that expires: 100 years. */
+  secondsMax: 100 * 365 * 86_400,
+} as const
+
+export interface BanTarget {
+  /** The tenant whose clients the ban applies to, or null for all tenants. */
+  tenant: string | null
+  kind: BanKind
+  /** A client id, a user name, an IP address or CIDR range, or the SHA-256 fingerprint of a certificate. */
+  value: string
+}
+
+export interface Ban extends BanTarget {
+  /** A note for operators. Clients never see it. */
+  reason: string
+  /** Unix time in ms. */
+  createdMs: number
+  /** Unix time in ms, or null if the ban does not expire. */
+  expiresMs: number | null
+}
+
+/** Returns the key of a ban. Equivalent spellings of a value have the same key. Throws INVALID_ARGUMENT. */
+export function banKey({ tenant, kind, value }: BanTarget): RecordKey {
+  if (tenant !== null) validateTenant(tenant)
+  return { table: 'bans', tenant: tenant ?? '', name: banName(kind, canonicalValue(kind, value)) }
+}
+
+/** Returns the record name for a value that is already canonical. */
+export function banName(kind: BanKind, value: string): string {
+  return `${kind}:${value}`
+}
+
+export function canonicalFingerprint(fingerprint: string): string {
+  return fingerprint.replaceAll(':', '').toLowerCase()
+}
+
+/** Validates a ban and returns its write. Throws INVALID_ARGUMENT. */
+export function encodeBan(ban: Ban): RecordWrite & { value: Uint8Array } {
+  const { reason, createdMs, expiresMs } = ban
+  const key = banKey(ban)
+  if (typeof reason !== 'string' || [...reason].length > BAN_LIMITS.reasonCharsMax) {
+    throw invalid(`the reason must be text of at most ${BAN_LIMITS.reasonCharsMax} characters`)
+  }
+  if (!isTime(createdMs) || (expiresMs !== null && !isTime(expiresMs))) {
+    throw invalid('a time must be a whole number of ms since 1970')
+  }
+  return { ...key, value: Buffer.from(JSON.stringify({ reason, createdMs, expiresMs })) }
+}
+
+/** Parses a stored ban. Its fields are not validated: {@link checkBanRecord} does that. */
+export function decodeBan({ tenant, name, value }: Pick<StoredRecord, 'tenant' | 'name' | 'value'>): Ban {
+  const colon = name.indexOf(':')
+  const target = { tenant: tenant || null, kind: name.slice(0, colon) as BanKind, value: name.slice(colon + 1) }
+  try {
+    const { reason, createdMs, expiresMs } = JSON.parse(Buffer.from(value).toString()) as Ban
+    return { ...target, reason, createdMs, expiresMs }
+  } catch (cause) {
+    const message = `Cannot read the ban ${JSON.stringify(name)}: it is not a JSON object`
+    throw new BrokerError('STORAGE_FAILED', message, { cause })
+  }
+}
+
+/** Throws unless a record from elsewhere, such as a backup, is one that {@link encodeBan} could have written. */
+export function checkBanRecord(record: Pick<StoredRecord, 'tenant' | 'name' | 'value'>): void {
+  const { name } = encodeBan(decodeBan(record))
+  if (name !== record.name) throw invalid(`its name must be written as ${JSON.stringify(name)}`)
+}
+
+export function isExpired({ expiresMs }: Pick<Ban, 'expiresMs'>, nowMs: number): boolean {
+  return expiresMs !== null && expiresMs <= nowMs
+}
+
+function canonicalValue(kind: BanKind, value: string): string {
+  const quoted = JSON.stringify(value.slice(0, 100))
+  switch (kind) {
+    case 'client':
+    case 'user':
+      if (value !== '' && Buffer.byteLength(value) <= BAN_LIMITS.valueBytesMax && !/[\0\p{Cs}]/u.test(value)) return value
+      throw invalid(`a client id or user name must be 1 to ${BAN_LIMITS.valueBytesMax} bytes of text, not ${quoted}`)
+    case 'address': {
+      const range = parseRange(value)
+      if (range === null) throw invalid(`${quoted} is not an IP address or a range such as 10.0.0.0/8`)
+      return formatRange(range.address, range.prefix)
+    }
+    case 'certificate':
+      if (/^[\da-f]{64}$/.test(canonicalFingerprint(value))) return canonicalFingerprint(value)
+      throw invalid(`${quoted} is not the SHA-256 fingerprint of a certificate (64 hexadecimal digits)`)
+    default:
+      throw invalid(`the kind must be one of ${BAN_KINDS.join(', ')}`)
+  }
+}
+
+function isTime(timeMs: number): boolean {
+  return Number.isSafeInteger(timeMs) && timeMs >= 0 && !Number.isNaN(new Date(timeMs).getTime())
+}
+
+function invalid(problem: string): BrokerError {
+  return new BrokerError('INVALID_ARGUMENT', `Invalid ban: ${problem}`)
+}

@@ -1,0 +1,106 @@
+import { X509Certificate } from 'node:crypto'
+import { readFileSync } from 'node:fs'
+import { Argument, type Command, Option } from 'commander'
+import type { BanPage } from '../../admin/bans/ban-admin.ts'
+import { BAN_KINDS, BAN_LIMITS, type Ban, type BanKind } from '../../auth/bans/records.ts'
+import { DEFAULT_TENANT } from '../../base/ids.ts'
+import { apiRequest } from '../api-client.ts'
+import { examples, integerBetween, type TenantFlags, tenantPath, withTenant } from '../common-options.ts'
+import { CommandError, EXIT } from '../exit.ts'
+import { show } from '../output.ts'
+import { formatTable } from '../table.ts'
+
+interface BanFlags extends TenantFlags {
+  allTenants?: boolean
+  for?: number
+  reason?: string
+}
+
+/** Adds the `bans` command. */
+export function addBans(program: Command, finish: (exitCode: number) => void): void {
+  const bans = withScope(program.command('bans'))
+    .description('List, add or remove bans of client ids, users, addresses and certificates.')
+    .addHelpText('after', examples('flockmq bans', 'flockmq bans --tenant acme', 'flockmq bans --all-tenants'))
+    .action(async (flags: BanFlags) => finish(await listBans(flags)))
+  withTarget(bans.command('add'))
+    .description('Ban clients, and disconnect them on all nodes.')
+    .option('--for <seconds>', 'duration, such as 90, 15m or 7d (default: no expiry)', integerBetween(1, BAN_LIMITS.secondsMax))
+    .option('--reason <text>', 'a note for operators')
+    .addHelpText(
+      'after',
+      examples(
+        "flockmq bans add client sensor-7 --for 1h --reason 'floods the broker'",
+        'flockmq bans add user alice --tenant acme',
+        'flockmq bans add address 203.0.113.0/24 --all-tenants',
+        'flockmq bans add certificate client.pem',
+      ),
+    )
+    .action(async (kind: BanKind, value: string, _flags, own: Command) => {
+      const flags = own.optsWithGlobals<BanFlags>()
+      const body = { seconds: flags.for, reason: flags.reason }
+      const ban = await apiRequest<Ban>(flags, { to: 'add a ban', method: 'PUT', path: pathOf(kind, value, flags), body })
+      finish(show(flags, ban, (added) => formatBans([added])))
+    })
+  withTarget(bans.command('remove'))
+    .description('Remove a ban.')
+    .addHelpText('after', examples('flockmq bans remove client sensor-7'))
+    .action(async (kind: BanKind, value: string, _flags, own: Command) => {
+      const flags = own.optsWithGlobals<BanFlags>()
+      const ban = await apiRequest<Ban>(flags, { to: 'remove a ban', method: 'DELETE', path: pathOf(kind, value, flags) })
+      finish(show(flags, ban, () => ''))
+    })
+}
+
+function withScope(command: Command): Command {
+  return withTenant(command, 'the tenant that the bans apply to').addOption(
+    new Option('--all-tenants', 'use the cluster-wide bans, which apply to every tenant').conflicts('tenant'),
+  )
+}
+
+function withTarget(command: Command): Command {
+  return withScope(command)
+    .addArgument(new Argument('<kind>', 'what to match').choices(BAN_KINDS))
+    .argument('<value>', "a client id, a user name, an IP address or CIDR range, or a certificate's file or SHA-256 fingerprint")
+}
+
+async function listBans(flags: BanFlags): Promise<number> {
+  const bans: Ban[] = []
+  let after: string | null = null
+  do {
+    const query: URLSearchParams = new URLSearchParams({ limit: '1000', ...(after === null ? {} : { after }) })
+    const page = await apiRequest<BanPage>(flags, { to: 'list bans', path: `${scopePath(flags)}?${query}` })
+    bans.push(...page.bans)
+    after = page.next
+  } while (after !== null)
+  const hint = flags.tenant === DEFAULT_TENANT ? ' (select others with --tenant or --all-tenants)' : ''
+  const none = flags.allTenants ? 'There are no cluster-wide bans.\n' : `Tenant ${flags.tenant} has no bans${hint}.\n`
+  return show(flags, { bans }, () => (bans.length === 0 ? none : formatBans(bans)))
+}
+
+function scopePath({ allTenants, tenant }: BanFlags): string {
+  return `${allTenants ? '' : tenantPath(tenant)}/bans`
+}
+
+/** The value goes in the query, because a client id such as `..` cannot be a path segment. */
+function pathOf(kind: BanKind, given: string, flags: BanFlags): string {
+  if (given === '') throw new CommandError(EXIT.usage, 'The value of a ban must not be empty')
+  const value = kind === 'certificate' && !/^[\da-f:]+$/i.test(given) ? fingerprintOf(given) : given
+  return `${scopePath(flags)}/${kind}/-?${new URLSearchParams({ value })}`
+}
+
+function fingerprintOf(file: string): string {
+  try {
+    return new X509Certificate(readFileSync(file)).fingerprint256
+  } catch (cause) {
+    const { code, syscall } = cause as NodeJS.ErrnoException
+    const problem = syscall === undefined ? 'it holds no certificate' : code
+    throw new CommandError(EXIT.usage, `Cannot read "${file}": ${problem}; give a PEM file or a SHA-256 fingerprint`, { cause })
+  }
+}
+
+function formatBans(bans: readonly Ban[]): string {
+  const rows = bans.map(({ tenant, kind, value, expiresMs, reason }) => {
+    return [tenant ?? '(all)', kind, value, expiresMs === null ? 'never' : new Date(expiresMs).toISOString(), reason]
+  })
+  return formatTable([['TENANT', 'KIND', 'VALUE', 'EXPIRES', 'REASON'], ...rows])
+}

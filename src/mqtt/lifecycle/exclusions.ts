@@ -1,0 +1,68 @@
+import type { BanKind, BanList } from '../../auth/index.ts'
+import type { Identity } from '../../plugin/index.ts'
+import { REASON } from '../codec/index.ts'
+import type { ConnectionInfo, Listener } from '../listener/index.ts'
+import type { Refusal } from '../session/effects.ts'
+
+/** Maximum time that a CONNECT waits for this node to receive the bans of the cluster. */
+const LOAD_MS_MAX = 4_000
+
+const BANNED: Readonly<Record<BanKind, Refusal>> = {
+  client: { reasonCode: REASON.BANNED, reason: 'The client id is banned' },
+  user: { reasonCode: REASON.BANNED, reason: 'The user is banned' },
+  address: { reasonCode: REASON.BANNED, reason: 'The address is banned' },
+  certificate: { reasonCode: REASON.BANNED, reason: 'The client certificate is banned' },
+}
+const REVOKED: Refusal = { reasonCode: REASON.NOT_AUTHORIZED, reason: 'The client certificate is revoked' }
+const NOT_LOADED: Refusal = {
+  reasonCode: REASON.SERVER_UNAVAILABLE,
+  reason: 'This node has not received the bans of the cluster yet',
+}
+
+interface Connecting {
+  readonly clientId: string
+  readonly socket: ConnectionInfo
+}
+
+/** Decides which clients are shut out, whatever the auth plugin says: by a ban, or by the CRL of their listener. */
+export class Exclusions {
+  readonly #bans: BanList | null
+  /** The listeners that have a CRL, by name. */
+  #listeners = new Map<string, Listener>()
+
+  constructor(bans: BanList | null) {
+    this.#bans = bans
+  }
+
+  useListeners(listeners: readonly Listener[]): void {
+    this.#listeners = new Map(listeners.filter(({ revocations }) => revocations).map((each) => [each.name, each]))
+  }
+
+  /** Changes whenever open connections must be checked again. */
+  get generation(): number {
+    let generation = this.#bans?.generation ?? 0
+    for (const { counters } of this.#listeners.values()) generation += counters.certificateReloads
+    return generation
+  }
+
+  /** Returns a promise to await before {@link admit} if this node is still waiting for the bans, and otherwise null. */
+  loading(): Promise<void> | null {
+    return this.#bans === null || this.#bans.loaded ? null : this.#bans.whenLoaded(LOAD_MS_MAX)
+  }
+
+  /** Like {@link check}, but also refuses the client if the bans are not known. */
+  admit(client: Connecting, identity: Identity): Refusal | null {
+    return this.#bans?.loaded === false ? NOT_LOADED : this.check(client, identity)
+  }
+
+  /**
+   * Returns why the client is shut out, or null if no known ban or CRL applies.
+   * @param identity null before authentication, when the tenant and the user are unknown
+   */
+  check({ clientId, socket }: Connecting, identity: Identity | null): Refusal | null {
+    const { certificate, remoteAddress: address } = socket
+    if (certificate !== null && this.#listeners.get(socket.listener)?.revocations?.problemOf(certificate)) return REVOKED
+    const kind = this.#bans?.match({ clientId, address, fingerprint: certificate?.fingerprint ?? null, identity })
+    return kind ? BANNED[kind] : null
+  }
+}

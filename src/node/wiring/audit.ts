@@ -1,0 +1,28 @@
+import { readAudit } from '../../admin/audit/reader.ts'
+import { AuditWriter } from '../../admin/audit/writer.ts'
+import type { ApiRoute } from '../../api/index.ts'
+import { auditRoutes } from '../../api/v1/audit.ts'
+import type { AuditSink } from '../../base/audit.ts'
+import { rateLimitedLogger } from '../../telemetry/rate-limited-logger.ts'
+import type { NodeParts } from './parts.ts'
+
+/** Maximum time that a read of the audit log, or a shutdown, waits for this node's pending entries to be stored. */
+const FLUSH_MS_MAX = 500
+
+export interface NodeAudit {
+  record: AuditSink
+  routes: ApiRoute[]
+  stop(): Promise<void>
+}
+
+/** Opens the audit log and connects the gRPC services to it. The caller connects the HTTP API. */
+export function openAudit({ config, cluster, ranges: { records }, clock, log }: Omit<NodeParts, 'mqtt'>): NodeAudit {
+  const writer = new AuditWriter({ records, node: config.node.name, clock, log: rateLimitedLogger(log, clock) })
+  const record: AuditSink = (call) => writer.record(call)
+  cluster.rpcAccess.useAudit(record)
+  const routes = auditRoutes(async (query) => {
+    await writer.flushed(FLUSH_MS_MAX)
+    return readAudit(records, query)
+  })
+  return { record, routes, stop: () => writer.stop(FLUSH_MS_MAX) }
+}
