@@ -2,6 +2,7 @@ import type { AddressInfo } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
 import type { FastifyInstance } from 'fastify'
 import type { StoredTokens } from '../base/api-access.ts'
+import type { AuditSink } from '../base/audit.ts'
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { Health } from '../base/health.ts'
@@ -47,6 +48,8 @@ export interface ApiOptions {
   health(): Health
   /** The handlers of the HTTP routes under /api/v1. */
   routes: readonly ApiRoute[]
+  /** Receives the calls that belong in the audit log. */
+  audit?: AuditSink
   metrics: readonly MetricSource[]
 }
 
@@ -82,7 +85,7 @@ export async function startApi(options: ApiOptions): Promise<Api> {
   addProbes(server, options, new Exposition(new MetricReader([delay, streams, ...options.metrics], log)))
   if (options.probesOnly) server.all('/api/*', guarded('anybody'), refuseApi)
   else {
-    addRoutes(server, options.routes, { streams, downloads: new Downloads(log) })
+    addRoutes(server, options.routes, { streams, downloads: new Downloads(log), audit: options.audit })
     addDocs(server, options.routes)
   }
   try {

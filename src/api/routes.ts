@@ -34,6 +34,8 @@ interface RouteMetadata {
   overTenant?: true
   /** Set if a token that is restricted to a tenant may call the route, although it is not under `/tenants/:tenant`. */
   anyTenant?: true
+  /** Whether calls are recorded in the audit log. By default, downloads and all methods but GET are. */
+  audited?: boolean
   /** The section of the API documentation that lists the route, such as `ranges`. */
   tag: string
   /** What the route does, in one sentence. */

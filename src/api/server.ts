@@ -3,8 +3,10 @@ import type { Socket } from 'node:net'
 import { finished } from 'node:stream'
 import Fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify'
 import { InvariantError } from '../base/assert.ts'
+import type { AuditSink } from '../base/audit.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { Logger } from '../base/logging.ts'
+import { auditHooks } from './audit.ts'
 import { type ApiAuthenticator, checkAllowed } from './auth.ts'
 import type { Downloads } from './downloads.ts'
 import { HttpError, PROBLEM_TYPE, type Problem, problemOf, problemOfError } from './problems.ts'
@@ -58,9 +60,9 @@ export function createServer(callers: ApiAuthenticator, tls: TlsFiles | null, lo
     if (guard === 'anybody') return
     const { authorization, host, origin } = request.headers
     const caller = callers.identify({ address: request.ip, authorization, host, origin })
+    request.setDecorator<ApiCaller>('caller', caller)
     takeParamsFromQuery(request)
     if (guard !== undefined) checkAllowed(caller, guard, request.params as ApiRequest['params'])
-    request.setDecorator<ApiCaller>('caller', caller)
     // Event streams and downloads must not outlive their token. Other methods finish, so a token can delete itself.
     const cancel = request.method === 'GET' ? callers.watch(authorization, () => reply.raw.destroy()) : null
     if (cancel !== null) finished(reply.raw, cancel)
@@ -78,10 +80,11 @@ export function createServer(callers: ApiAuthenticator, tls: TlsFiles | null, lo
   return server
 }
 
-/** The senders of the responses that are not JSON. */
+/** The senders of the responses that are not JSON, and the audit log. */
 interface Responders {
   streams: Streams
   downloads: Downloads
+  audit?: AuditSink | undefined
 }
 
 /** Registers the routes under `/api/v1`, and the 404 and 405 responses. */
@@ -103,12 +106,13 @@ export function addRoutes(server: FastifyInstance, routes: readonly ApiRoute[], 
   })
 }
 
-function addRoute(server: FastifyInstance, route: ApiRoute, { streams, downloads }: Responders): void {
+function addRoute(server: FastifyInstance, route: ApiRoute, { streams, downloads, audit }: Responders): void {
   const validation = new Validation(route)
   server.route({
     method: route.method,
     url: `/api/v1${route.path}`,
     ...guarded(route),
+    ...(audit && auditHooks(route, audit)),
     ...(route.bodyBytesMax === undefined ? {} : { bodyLimit: route.bodyBytesMax }),
     exposeHeadRoute: 'handle' in route,
     handler: async (request, reply) => {

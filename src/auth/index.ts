@@ -1,3 +1,5 @@
+export { BanList } from './bans/ban-list.ts'
+export type { BanKind } from './bans/records.ts'
 export { FLAPPING_OPTIONS, FlapGuard, type FlappingOptions } from './flapping.ts'
 export { GuardedAuth, type GuardedAuthOptions } from './guard.ts'
 export { type CertificateField, type CertificateMapping, isTenantName, splitUserName } from './identity.ts'

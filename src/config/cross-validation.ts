@@ -81,6 +81,9 @@ function checkListener(key: string, listener: ListenerConfig): string[] {
   if (tls.requireClientCert && tls.ca === null) {
     problems.push(`${key}.tls.ca: is required with tls.requireClientCert, to verify client certificates`)
   }
+  if (tls.crl !== null && tls.ca === null) {
+    problems.push(`${key}.tls.ca: is required with tls.crl, to verify the revocation lists`)
+  }
   if (tls.userFromCert !== 'none' && tls.ca === null) {
     problems.push(`${key}.tls.ca: is required with tls.userFromCert, to verify client certificates`)
   }

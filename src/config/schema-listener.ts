@@ -89,6 +89,15 @@ export const LISTENER_OPTIONS = {
         absent: "the system's CA certificates",
         sentence: 'PEM file: CA certificates that sign client certificates.',
       },
+      crl: {
+        type: 'string',
+        reload: 'if-set',
+        path: true,
+        default: null,
+        absent: 'revocation is not checked',
+        sentence:
+          'PEM or DER file: a revocation list from each CA that issues client certificates. Revoked clients are refused and disconnected.',
+      },
       requireClientCert: {
         type: 'boolean',
         default: false,

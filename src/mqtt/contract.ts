@@ -1,4 +1,4 @@
-import type { FlappingOptions } from '../auth/index.ts'
+import type { BanList, FlappingOptions } from '../auth/index.ts'
 import type { ListenerOptions } from './listener/index.ts'
 import type { Services } from './services.ts'
 
@@ -22,6 +22,8 @@ export type MqttParts = Services<
   | 'log'
   | 'node'
 > & {
+  /** The bans of the cluster. If absent, no client is banned. */
+  bans?: BanList
   /** Runs a callback in the next event loop turn. Default: `setImmediate`. */
   defer?: (callback: () => void) => void
   /**

@@ -11,6 +11,7 @@ import { FlushQueue } from './connection/flush-queue.ts'
 import { ReadScheduler } from './connection/read-scheduler.ts'
 import type { MqttOptions, MqttParts } from './contract.ts'
 import { DeferredCleanStarts } from './lifecycle/deferred-clean-start.ts'
+import { Exclusions } from './lifecycle/exclusions.ts'
 import { ConnectionSweep } from './lifecycle/keep-alive.ts'
 import { LocalClients } from './lifecycle/local-clients.ts'
 import { OpenSessions } from './lifecycle/open-sessions.ts'
@@ -115,6 +116,7 @@ export class MqttServer implements MetricSource {
       offload: this.#offload,
       pace: (accept) => this.#services.readScheduler.open(accept),
     })
+    this.#services.exclusions.useListeners(this.#listeners)
     this.#listenerMetrics = new ListenerMetrics(this.#listeners)
     this.#endWatch = this.#parts.settings.onChange((tenant) => this.#changed.add(tenant))
     this.#tick()
@@ -302,6 +304,7 @@ export class MqttServer implements MetricSource {
       nowMs: () => parts.clock.now(),
       stopping: () => this.#stopping,
       flapping,
+      exclusions: new Exclusions(parts.bans ?? null),
     }
     return {
       localClients: this.#localClients,

@@ -23,6 +23,7 @@ const OPERATE = {
 } as const
 const PUBLISH = {
   access: 'publish',
+  audited: false,
   tenantField: 'tenant',
   idempotent: false,
   deadlineMs: PUBLISH_DEADLINE_MS,

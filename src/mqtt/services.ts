@@ -12,6 +12,7 @@ import type { SettingsSource } from '../tenant/index.ts'
 import type { ClusterClients } from './client-registry/index.ts'
 import type { FlushQueue } from './connection/flush-queue.ts'
 import type { ReadScheduler } from './connection/read-scheduler.ts'
+import type { Exclusions } from './lifecycle/exclusions.ts'
 import type { Counters } from './metrics/counters.ts'
 import type { TenantTraffic } from './metrics/tenant-metrics.ts'
 import type { LocalTable } from './routing/local-table.ts'
@@ -41,6 +42,7 @@ export interface MqttServices {
   /** Plugin that rewrites user properties. If absent, messages are forwarded unchanged. */
   userProperties?: UserPropertiesPlugin | null
   flapping: FlapGuard
+  exclusions: Exclusions
   settings: SettingsSource
   events: EventBus
   counters: Counters

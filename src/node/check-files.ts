@@ -147,6 +147,7 @@ async function checkCertificates(key: string, files: PemFiles): Promise<string[]
     [`${key}.tls.cert`]: files.cert,
     [`${key}.tls.key`]: files.key,
     [`${key}.tls.ca`]: files.ca,
+    [`${key}.tls.crl`]: files.crl ?? null,
   })
   // A certificate without a private key, or the reverse, is reported by configuration validation instead.
   if (unreadable.length > 0 || files.cert === null || files.key === null) return unreadable

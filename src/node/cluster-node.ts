@@ -161,7 +161,7 @@ export class ClusterNode {
   }
 
   /** The parts of the RPC server that change after it has started. */
-  get rpcAccess(): Pick<NodeRpc, 'setTokens' | 'useStoredTokens' | 'refreshCertificates'> {
+  get rpcAccess(): Pick<NodeRpc, 'setTokens' | 'useStoredTokens' | 'useAudit' | 'refreshCertificates'> {
     return this.#rpc
   }
 

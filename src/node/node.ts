@@ -1,10 +1,14 @@
+import { BanAdmin } from '../admin/bans/ban-admin.ts'
 import { followRecords } from '../admin/tenants/records.ts'
 import { Tokens } from '../admin/users/tokens.ts'
 import { withNodeNamesInErrors } from '../api/error-names.ts'
 import { type Api, type ApiOptions, startApi } from '../api/index.ts'
+import { banRoutes } from '../api/v1/bans.ts'
 import { configRoutes } from '../api/v1/config.ts'
 import { rebalanceRoutes } from '../api/v1/rebalance.ts'
 import { FirstUser } from '../auth/builtin/first-user.ts'
+import { BanList } from '../auth/index.ts'
+import type { AuditSink } from '../base/audit.ts'
 import { systemClock, systemRandom } from '../base/clock.ts'
 import type { ClusterClock } from '../base/cluster-clock.ts'
 import { type Health, healthFrom } from '../base/health.ts'
@@ -13,7 +17,7 @@ import type { MetricSource } from '../base/metrics.ts'
 import { hasMatchingRole } from '../cluster/roles.ts'
 import type { Config } from '../config/index.ts'
 import type { Replication } from '../kv/controller/rules.ts'
-import { MqttServer } from '../mqtt/index.ts'
+import { type MqttParts, MqttServer } from '../mqtt/index.ts'
 import { rateLimitedLogger } from '../telemetry/rate-limited-logger.ts'
 import { brokerAccess } from './broker-access.ts'
 import { waitForAdmission } from './cluster-admission.ts'
@@ -28,6 +32,7 @@ import { apiTokens, mqttOptions } from './options.ts'
 import type { startPlugins } from './plugins.ts'
 import { RangeNode } from './range-node.ts'
 import { type Services, startServices } from './services.ts'
+import { openAudit } from './wiring/audit.ts'
 import { clusterRoutes } from './wiring/cluster-routes.ts'
 import { openConnectors } from './wiring/connectors.ts'
 import { serveNodeService } from './wiring/node-service.ts'
@@ -77,6 +82,7 @@ interface HttpParts {
   version: string
   health(): Health
   routes: ApiOptions['routes']
+  audit: AuditSink
   metrics: MetricSource[]
   /** The rate-limited logger for events that clients can cause at will, such as failed TLS handshakes. */
   clientsLog: Logger
@@ -119,18 +125,16 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   if (lossy) void ranges.store.flushed().then(settled)
   open(ranges)
   const serving = { config, cluster, ranges, services, plugins, clock, log }
+  const audit = openAudit(serving)
+  stops.push(() => audit.stop())
+  const bans = new BanList(ranges.records, clock)
   const connectors = openConnectors(serving)
   stops.push(() => connectors.close())
   connectors.manager.start()
   await Promise.all([connectors.manager.configured(CONFIGURED_MS_MAX), createFirstUser(core, stops)])
 
   const { balancer, routes: trafficRoutes } = openTraffic(serving)
-  const mqtt = config.node.roles.includes('mqtt')
-    ? new MqttServer(
-        { ...services.parts, ...plugins, balancer, clock, log: clientsLog, node: hostId },
-        mqttOptions(config),
-      )
-    : null
+  const mqtt = createMqttServer(serving, { bans, balancer, log: clientsLog, node: hostId })
   connections = () => mqtt?.connections ?? 0
   const listening = (await mqtt?.start()) ?? []
   // The HTTP API stops after the MQTT clients have left. Otherwise a load balancer would see its health check fail and
@@ -167,13 +171,14 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   const reloader = createReloader({ ...parts, context, connectors, logLevels, listening, api: () => starting })
   metrics.push(connectors.metrics)
   const adminRoutes = [...rebalanceRoutes(rebalance), ...trafficRoutes, ...maintenanceRoutes, ...connectors.routes]
+  adminRoutes.push(...banRoutes(new BanAdmin(ranges.records, bans, clock)), ...audit.routes)
   const routes = withNodeNamesInErrors(
     [...clusterRoutes(cluster, status), ...nodeRoutes(parts, rangeAdmin), ...configRoutes(reloader), ...adminRoutes],
     cluster.names,
   )
   const starting: Promise<Api> = startHttp(
     parts,
-    { version: context.version, health, routes, metrics, clientsLog },
+    { version: context.version, health, routes, audit: audit.record, metrics, clientsLog },
     stops,
   )
   const api = await starting
@@ -192,6 +197,15 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   const messagePath = { ...services.parts, settings: plugins.settings, clock }
   const admitted = () => waitForAdmission(cluster.underlay, ranges, clock)
   return { listeners, health, metrics, messagePath, admitted, left, reload: () => reloader.reload(), stop }
+}
+
+/** Returns null if this node has no mqtt role. */
+function createMqttServer(
+  { config, services, plugins, clock }: Omit<NodeParts, 'mqtt'>,
+  own: Pick<MqttParts, 'bans' | 'balancer' | 'log' | 'node'>,
+): MqttServer | null {
+  if (!config.node.roles.includes('mqtt')) return null
+  return new MqttServer({ ...services.parts, ...plugins, clock, ...own }, mqttOptions(config))
 }
 
 /** Gives the plugins the tenant settings, users and roles that are stored in the cluster. */
@@ -267,7 +281,7 @@ function startNodeServices(
 /** Starts collecting node-level metrics, adds their source to `metrics`, and then starts the HTTP server. */
 async function startHttp(
   parts: NodeParts & { clock: ClusterClock },
-  { version, health, routes, metrics, clientsLog }: HttpParts,
+  { version, health, routes, audit, metrics, clientsLog }: HttpParts,
   stops: Assembly['stops'],
 ): Promise<Api> {
   const { config, clock, log } = parts
@@ -285,6 +299,7 @@ async function startHttp(
     log,
     health,
     routes,
+    audit,
     metrics,
     handshakeLog: clientsLog,
   })

@@ -1,4 +1,5 @@
 import type { ApiToken, StoredTokens } from '../base/api-access.ts'
+import type { AuditSink } from '../base/audit.ts'
 import type { NodeId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { Peers } from './contract.ts'
@@ -54,6 +55,8 @@ export interface Rpc {
   setTokens(tokens: readonly ApiToken[]): void
   /** Also accepts the API tokens that are stored in the cluster. */
   useStoredTokens(tokens: StoredTokens): void
+  /** Reports operators' calls to the audit log. */
+  useAudit(audit: AuditSink): void
   /** Rejects new calls, and waits up to `msMax` for those in flight. */
   drain(msMax: number): Promise<void>
   close(): void
@@ -128,6 +131,9 @@ export async function startRpc(options: RpcOptions): Promise<Rpc> {
     setTokens: (renewed) => callers.setTokens(renewed),
     useStoredTokens(stored) {
       callers.storedTokens = stored
+    },
+    useAudit(audit) {
+      gateway.audit = audit
     },
     useTls(renewed) {
       server.useTls(renewed)

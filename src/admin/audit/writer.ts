@@ -62,7 +62,8 @@ export class AuditWriter {
     const entry = entryOf(call, Math.floor(toWallMs(clock, clock.now())), node)
     const value = Buffer.from(JSON.stringify(entry))
     for (const tenant of logsOf(call)) {
-      const { entries } = tenant === OPERATORS_LOG ? this.#operators : tenant === OTHERS_LOG ? this.#others : this.#tenants
+      const { entries } =
+        tenant === OPERATORS_LOG ? this.#operators : tenant === OTHERS_LOG ? this.#others : this.#tenants
       if (!this.#stopped && entries.length < AUDIT_LIMITS.pendingMax) entries.push({ table: 'audit', tenant, value })
       else log.warn({ entry }, 'Cannot store an audit entry: too many are pending, or the node is stopping')
     }

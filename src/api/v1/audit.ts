@@ -16,7 +16,8 @@ const ENTRY = object({
   target: {
     type: 'object',
     additionalProperties: TEXT,
-    description: 'The parameters that identify what the call acts on. `fields` has the names of the fields in its body.',
+    description:
+      'The parameters that identify what the call acts on. `fields` has the names of the fields in its body.',
   },
   outcome: { type: 'string', enum: ['ok', 'refused', 'failed'] },
   error: orNull('string', 'The error code, or null if the call succeeded.'),

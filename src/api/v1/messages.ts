@@ -30,6 +30,7 @@ export function publishRoutes(
       ...place,
       method: 'POST',
       path: '/tenants/:tenant/publish',
+      audited: false,
       bodyBytesMax,
       summary: 'Publish a message. At QoS 1 and 2, the response is sent once the message is persisted.',
       body: MESSAGE,
@@ -40,6 +41,7 @@ export function publishRoutes(
       ...place,
       method: 'POST',
       path: '/tenants/:tenant/publish/batch',
+      audited: false,
       bodyBytesMax,
       summary: 'Publish up to 1,000 messages in order and return a result for each.',
       body: {

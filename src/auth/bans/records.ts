@@ -93,7 +93,8 @@ function canonicalValue(kind: BanKind, value: string): string {
   switch (kind) {
     case 'client':
     case 'user':
-      if (value !== '' && Buffer.byteLength(value) <= BAN_LIMITS.valueBytesMax && !/[\0\p{Cs}]/u.test(value)) return value
+      if (value !== '' && Buffer.byteLength(value) <= BAN_LIMITS.valueBytesMax && !/[\0\p{Cs}]/u.test(value))
+        return value
       throw invalid(`a client id or user name must be 1 to ${BAN_LIMITS.valueBytesMax} bytes of text, not ${quoted}`)
     case 'address': {
       const range = parseRange(value)

@@ -34,7 +34,17 @@ function formatAudit({ entries, next }: AuditPage): string {
   return formatTable([header, ...entries.map(rowOf)]) + (next === null ? '' : `Older entries: add --after ${next}\n`)
 }
 
-function rowOf({ timeMs, caller, callerTenant, address, tenant, outcome, error, operation, target }: AuditEntry): string[] {
+function rowOf({
+  timeMs,
+  caller,
+  callerTenant,
+  address,
+  tenant,
+  outcome,
+  error,
+  operation,
+  target,
+}: AuditEntry): string[] {
   return [
     new Date(timeMs).toISOString(),
     callerTenant === null ? (caller ?? '-') : `${callerTenant}/${caller}`,

@@ -24,7 +24,11 @@ export function addBans(program: Command, finish: (exitCode: number) => void): v
     .action(async (flags: BanFlags) => finish(await listBans(flags)))
   withTarget(bans.command('add'))
     .description('Ban clients, and disconnect them on all nodes.')
-    .option('--for <seconds>', 'duration, such as 90, 15m or 7d (default: no expiry)', integerBetween(1, BAN_LIMITS.secondsMax))
+    .option(
+      '--for <seconds>',
+      'duration, such as 90, 15m or 7d (default: no expiry)',
+      integerBetween(1, BAN_LIMITS.secondsMax),
+    )
     .option('--reason <text>', 'a note for operators')
     .addHelpText(
       'after',
@@ -38,7 +42,12 @@ export function addBans(program: Command, finish: (exitCode: number) => void): v
     .action(async (kind: BanKind, value: string, _flags, own: Command) => {
       const flags = own.optsWithGlobals<BanFlags>()
       const body = { seconds: flags.for, reason: flags.reason }
-      const ban = await apiRequest<Ban>(flags, { to: 'add a ban', method: 'PUT', path: pathOf(kind, value, flags), body })
+      const ban = await apiRequest<Ban>(flags, {
+        to: 'add a ban',
+        method: 'PUT',
+        path: pathOf(kind, value, flags),
+        body,
+      })
       finish(show(flags, ban, (added) => formatBans([added])))
     })
   withTarget(bans.command('remove'))
@@ -46,7 +55,11 @@ export function addBans(program: Command, finish: (exitCode: number) => void): v
     .addHelpText('after', examples('flockmq bans remove client sensor-7'))
     .action(async (kind: BanKind, value: string, _flags, own: Command) => {
       const flags = own.optsWithGlobals<BanFlags>()
-      const ban = await apiRequest<Ban>(flags, { to: 'remove a ban', method: 'DELETE', path: pathOf(kind, value, flags) })
+      const ban = await apiRequest<Ban>(flags, {
+        to: 'remove a ban',
+        method: 'DELETE',
+        path: pathOf(kind, value, flags),
+      })
       finish(show(flags, ban, () => ''))
     })
 }
@@ -60,7 +73,10 @@ function withScope(command: Command): Command {
 function withTarget(command: Command): Command {
   return withScope(command)
     .addArgument(new Argument('<kind>', 'what to match').choices(BAN_KINDS))
-    .argument('<value>', "a client id, a user name, an IP address or CIDR range, or a certificate's file or SHA-256 fingerprint")
+    .argument(
+      '<value>',
+      "a client id, a user name, an IP address or CIDR range, or a certificate's file or SHA-256 fingerprint",
+    )
 }
 
 async function listBans(flags: BanFlags): Promise<number> {
@@ -94,7 +110,9 @@ function fingerprintOf(file: string): string {
   } catch (cause) {
     const { code, syscall } = cause as NodeJS.ErrnoException
     const problem = syscall === undefined ? 'it holds no certificate' : code
-    throw new CommandError(EXIT.usage, `Cannot read "${file}": ${problem}; give a PEM file or a SHA-256 fingerprint`, { cause })
+    throw new CommandError(EXIT.usage, `Cannot read "${file}": ${problem}; give a PEM file or a SHA-256 fingerprint`, {
+      cause,
+    })
   }
 }
 

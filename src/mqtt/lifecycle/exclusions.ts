@@ -61,7 +61,8 @@ export class Exclusions {
    */
   check({ clientId, socket }: Connecting, identity: Identity | null): Refusal | null {
     const { certificate, remoteAddress: address } = socket
-    if (certificate !== null && this.#listeners.get(socket.listener)?.revocations?.problemOf(certificate)) return REVOKED
+    if (certificate !== null && this.#listeners.get(socket.listener)?.revocations?.problemOf(certificate))
+      return REVOKED
     const kind = this.#bans?.match({ clientId, address, fingerprint: certificate?.fingerprint ?? null, identity })
     return kind ? BANNED[kind] : null
   }

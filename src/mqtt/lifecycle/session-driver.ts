@@ -61,7 +61,9 @@ type Close = Extract<Effect, { type: 'close' }>
 /**
  * The node-wide services that the session driver needs, for itself and for the connection components that it creates.
  */
-export type DriverServices = Services<'assignClientId' | 'auth' | 'counters' | 'settings' | 'table' | 'traffic'> &
+export type DriverServices = Services<
+  'assignClientId' | 'auth' | 'counters' | 'exclusions' | 'settings' | 'table' | 'traffic'
+> &
   AttachServices &
   ConnectionServices &
   InboundServices &
@@ -294,6 +296,14 @@ export class SessionDriver implements SessionHandler, AttachingClient {
     this.#subscriptionHandler?.enforceAcl()
   }
 
+  /** Closes the connection if a ban or a CRL now applies. A client that has not authenticated is checked when it has. */
+  enforceExclusions(): void {
+    const { state, identity } = this.#session
+    if (identity === null || state === 'closed') return
+    const refusal = this.#services.exclusions.check(this, identity)
+    if (refusal !== null) this.step({ type: state === 'open' ? 'end' : 'refused', ...refusal })
+  }
+
   /** Applies changed tenant settings to this client. */
   renewSettings(settings: TenantSettings): void {
     this.#session.settings = settings
@@ -371,6 +381,9 @@ export class SessionDriver implements SessionHandler, AttachingClient {
   }
 
   #authenticate(packet: Connect): void {
+    // Cluster-wide bans are checked first, so that a banned client costs no password hash or webhook call.
+    const refusal = this.#services.exclusions.check(this, null)
+    if (refusal !== null) return this.#authenticated({ result: 'refused', ...refusal })
     const response = this.#services.auth.authenticate(toAuthRequest(packet, this.#clientId, this.socket))
     const done = (result: AuthResult) =>
       this.#authenticated(
@@ -397,11 +410,20 @@ export class SessionDriver implements SessionHandler, AttachingClient {
   #authenticated(response: ExtendedAuthResult): void {
     const result = checkCertificateTenant(response, this.socket)
     if (result.result !== 'continue') this.#exchange = null
-    const assignedClientId = this.#clientId
     if (result.result !== 'accepted') {
-      return this.step({ type: 'authenticated', result, settings: null, assignedClientId })
+      return this.step({ type: 'authenticated', result, settings: null, assignedClientId: this.#clientId })
     }
-    const { clock } = this.#services
+    const loading = this.#services.exclusions.loading()
+    if (loading === null) this.#admit(result)
+    else pauseUntil(this.#connection, this, loading, () => this.#admit(result))
+  }
+
+  /** Passes an identity that the auth plugin has accepted to the session, unless a ban or a CRL applies to it. */
+  #admit(result: Extract<ExtendedAuthResult, { result: 'accepted' }>): void {
+    const { clock, exclusions } = this.#services
+    const refusal = exclusions.admit(this, result.identity)
+    if (refusal !== null) return this.#authenticated({ result: 'refused', ...refusal })
+    const assignedClientId = this.#clientId
     const settings = this.#services.settings.of(result.identity.tenant)
     const { expiresAtMs = null } = result.identity
     const untilMs =
@@ -575,8 +597,9 @@ export class SessionDriver implements SessionHandler, AttachingClient {
     return (isShutdown || reasonCode === REASON.USE_ANOTHER_SERVER) && this.#session.settings?.willOnShutdown === false
   }
 
-  /** Checks the will against the ACL again, because permissions may have changed since CONNECT. Reports a denial. */
+  /** Checks the will again, because permissions, bans and CRLs may have changed since CONNECT. Reports an ACL denial. */
   #isWillDenied(): boolean {
+    if (this.#willDelaySeconds !== null && this.#services.exclusions.check(this, this.#session.identity)) return true
     if (this.#will === null) return false
     const { permissions } = this.#session.identity!
     const { topic, qos, retain } = this.#will

@@ -32,6 +32,8 @@ export class CertificateReloader implements MetricSource {
   #use: (credentials: Credentials) => void = () => {}
   #cancelCheck = () => {}
   #stopped = false
+  /** The credentials whose CRL was last reported as outdated, so that it is logged once. */
+  #outdated: Credentials | null = null
 
   private constructor(options: ReloaderOptions, credentials: Credentials) {
     this.#options = options
@@ -49,7 +51,7 @@ export class CertificateReloader implements MetricSource {
   static async open(options: ReloaderOptions): Promise<CertificateReloader> {
     const { endpoint, files, logger } = options
     const credentials = await loadCredentials(endpoint, files)
-    await warnAboutFileMounts([files.cert, files.key, files.ca], logger)
+    await warnAboutFileMounts([files.cert, files.key, files.ca, files.crl ?? null], logger)
     return new CertificateReloader(options, credentials)
   }
 
@@ -117,6 +119,7 @@ export class CertificateReloader implements MetricSource {
 
   #recordExpiry(): void {
     const { endpoint, files, clock, logger } = this.#options
+    this.#warnOfOutdatedCrl()
     this.#counters.certificateExpiresAtMs = this.#current.expiresAtMs
     for (const [file, expiresAtMs] of this.#expiries()) {
       if (expiresAtMs > clock.now()) continue
@@ -124,6 +127,15 @@ export class CertificateReloader implements MetricSource {
       if (file === 'ca') logger.warn(fields, 'A CA certificate has expired: certificates that it issued are refused')
       else logger.warn(fields, 'The certificate has expired, so clients will reject it: replace its files')
     }
+  }
+
+  #warnOfOutdatedCrl(): void {
+    const { endpoint, files, clock, logger } = this.#options
+    const dueMs = this.#current.revocations?.nextUpdateMs ?? Infinity
+    if (dueMs > clock.now() || this.#outdated === this.#current) return
+    this.#outdated = this.#current
+    const fields = { endpoint, path: files.crl, nextUpdate: new Date(dueMs).toISOString() }
+    logger.warn(fields, 'A CRL is past its next update: it stays in use, but may lack recent revocations')
   }
 
   #scheduleCheck(): void {
@@ -134,6 +146,7 @@ export class CertificateReloader implements MetricSource {
 
   async #check(): Promise<boolean> {
     const { endpoint, files, logger } = this.#options
+    this.#warnOfOutdatedCrl()
     const stamp = await stampOf(files)
     if (stamp === this.#stamp || this.#stopped) return false
     this.#stamp = stamp

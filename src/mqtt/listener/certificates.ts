@@ -4,12 +4,16 @@ import { createSecureContext, type PeerCertificate } from 'node:tls'
 import { fingerprint } from '../../auth/file-watch.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { CertificateInfo, TlsOptions } from './contract.ts'
+import { parseCrls } from './crl.ts'
 import { earliestExpiryMs, type PemCertificate, parseCertificates, withTrustAnchors } from './pem.ts'
+import { Issuers, Revocations } from './revocations.ts'
 
 const TICKET_KEYS_BYTES = 48
+/** Maximum size of a CRL file. It is parsed on the event loop. */
+const CRL_BYTES_MAX = 8 * 1024 * 1024
 
 /** Paths of an endpoint's PEM files. */
-export type PemFiles = Pick<TlsOptions, 'cert' | 'key' | 'ca'>
+export type PemFiles = Pick<TlsOptions, 'cert' | 'key' | 'ca' | 'crl'>
 
 /** The validated contents of the PEM files. The key is known to match the certificate. */
 export interface Credentials {
@@ -17,6 +21,8 @@ export interface Credentials {
   key: Buffer
   /** Every CA in this bundle is trusted, also an intermediate without its root. */
   ca: Buffer | null
+  /** Absent without `tls.crl`, and in a TLS offload process, because the node checks the CRLs itself. */
+  revocations?: Revocations | undefined
   /**
    * TLS session ticket keys, generated per listener at each load. They are shared with the TLS processes, so any of
    * them can resume a session.
@@ -64,6 +70,7 @@ export async function loadCredentials(endpoint: string, tls: PemFiles): Promise<
     cert,
     key,
     ca,
+    revocations: tls.crl ? await loadRevocations(endpoint, tls.crl, authorities ?? []) : undefined,
     ticketKeys: randomBytes(TICKET_KEYS_BYTES),
     expiresAtMs: Date.parse(leaf.validTo),
     chainExpiresAtMs: earliestExpiryMs(chain),
@@ -77,8 +84,20 @@ export async function loadCredentials(endpoint: string, tls: PemFiles): Promise<
  * value.
  */
 export async function stampOf(tls: PemFiles): Promise<string> {
-  const paths = [tls.cert, tls.key, tls.ca].filter((path) => path !== null)
+  const paths = [tls.cert, tls.key, tls.ca, tls.crl ?? null].filter((path) => path !== null)
   return (await Promise.all(paths.map(fingerprint))).join(' ')
+}
+
+async function loadRevocations(endpoint: string, path: string, authorities: PemCertificate[]): Promise<Revocations> {
+  const file = await readPem(endpoint, 'crl', path)
+  try {
+    if (file.length > CRL_BYTES_MAX) throw new Error(`the file has ${file.length} bytes, more than ${CRL_BYTES_MAX}`)
+    const crls = parseCrls(file)
+    if (crls.length === 0) throw new Error('the file holds no PEM or DER revocation list')
+    return new Revocations(crls, new Issuers(authorities))
+  } catch (error) {
+    throw invalid(endpoint, `tls.crl: "${path}": ${(error as Error).message}`, error)
+  }
 }
 
 async function readPem(endpoint: string, option: string, path: string | null): Promise<Buffer> {

@@ -70,6 +70,20 @@ export interface CertificateInfo {
   subject: Record<string, string>
   /** The certificate's SHA-256 fingerprint, in hexadecimal with colons. */
   fingerprint: string
+  /** Set only on a listener with a CRL. Null if the certificate's issuer is not in `tls.ca`. */
+  issuance?: Issuance | null
+}
+
+/** What a CRL identifies a certificate by. */
+export interface Issuance {
+  /** A digest of the issuing CA's public key. */
+  issuer: string
+  serial: string
+}
+
+export interface RevocationCheck {
+  /** Returns why the listener's CRLs rule out a verified certificate, or null if they do not. */
+  problemOf(certificate: CertificateInfo): string | null
 }
 
 export type ListenerType = 'tcp' | 'tls' | 'ws' | 'wss' | 'unix'
@@ -104,6 +118,8 @@ export interface TlsOptions {
   cert: string | null
   key: string | null
   ca: string | null
+  /** The file with the certificate revocation lists for client certificates. */
+  crl?: string | null
   requireClientCert: boolean
   tenantFromCert: 'none' | 'cn' | 'o' | 'ou'
 }
@@ -131,6 +147,8 @@ export interface Listener {
   readonly counters: Readonly<ListenerCounters>
   /** Metrics on the expiry and reloads of the listener's certificates; null without TLS. */
   readonly certificates: MetricSource | null
+  /** The CRLs in use, which a reload of the certificates replaces; null without `tls.crl`. */
+  readonly revocations: RevocationCheck | null
   /** Reloads the certificates. If they are unusable, it rejects and the previous ones stay in use. */
   reloadCertificates(): Promise<void>
   /** Switches to these certificate files, and loads them if they have changed. Resolves with true if it loaded them. */

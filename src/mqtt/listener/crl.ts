@@ -42,7 +42,9 @@ const DAMAGED = 'is truncated or damaged'
 /** Parses a file with any number of PEM lists, or with one DER list. Throws an Error that says which one is unusable. */
 export function parseCrls(file: Buffer): Crl[] {
   const blocks = file.toString('latin1').split(BEGIN).slice(1)
-  const encoded = blocks.map((block) => Buffer.from(block.slice(0, Math.max(0, block.indexOf(END))), 'base64'))
+  const encoded: Buffer[] = blocks.map((block) =>
+    Buffer.from(block.slice(0, Math.max(0, block.indexOf(END))), 'base64'),
+  )
   if (blocks.length === 0 && file[0] === TAG.SEQUENCE) encoded.push(file)
   return encoded.map((der, index) => {
     try {

@@ -12,11 +12,12 @@ import type {
   ListenerCounters,
   ListenerOptions,
   ListenerType,
+  RevocationCheck,
   StageContext,
   Transport,
 } from './contract.ts'
 import { HandleTransport } from './handle-transport.ts'
-import { type HandshakeFailure, type Origin, type Outcome, plainAddress } from './handshake.ts'
+import { type HandshakeFailure, type Origin, type Outcome, plainAddress, quoted } from './handshake.ts'
 import { type Handle, hookAccept, peerOf, socketOf } from './node-internals.ts'
 import { SocketTransport } from './socket-transport.ts'
 import { Stages } from './stages.ts'
@@ -140,6 +141,10 @@ export class OpenListener implements Listener {
     return this.#certificates
   }
 
+  get revocations(): RevocationCheck | null {
+    return this.#certificates?.current.revocations ?? null
+  }
+
   async reloadCertificates(): Promise<void> {
     await this.#certificates?.reload()
   }
@@ -168,7 +173,8 @@ export class OpenListener implements Listener {
   #use(credentials: Credentials): void {
     const { handshakeTimeoutMs, handshakesMax } = this.#context
     this.#stages?.use(credentials)
-    this.#tls = { options: this.#options, limits: { handshakeTimeoutMs, handshakesMax }, credentials }
+    const limits = { handshakeTimeoutMs, handshakesMax }
+    this.#tls = { options: this.#options, limits, credentials: { ...credentials, revocations: undefined } }
   }
 
   #listen(): Promise<void> {
@@ -291,6 +297,12 @@ export class OpenListener implements Listener {
   }
 
   #opened(transport: Transport, origin: Origin): void {
+    const { certificate, remoteAddress } = origin
+    const problem = certificate && this.revocations?.problemOf(certificate)
+    if (problem) {
+      transport.destroy()
+      return this.#failed('tlsFailed', remoteAddress, `${problem}: subject ${quoted(certificate.commonName)}`)
+    }
     this.counters.handshaking--
     // Discard the connection if this listener has closed while a TLS child process was performing the handshake.
     if (this.#closed) transport.destroy()

@@ -1,13 +1,16 @@
+import { X509Certificate } from 'node:crypto'
 import type { Socket } from 'node:net'
-import { createServer, type Server, type TLSSocket } from 'node:tls'
+import { createServer, type PeerCertificate, type Server, type TLSSocket } from 'node:tls'
 import type { Clock } from '../../base/clock.ts'
 import { Fifo } from '../../base/fifo.ts'
 import { describeRejectedCertificate, describeTlsError } from '../../base/tls-failure.ts'
 import { tlsPolicy } from '../../base/tls-policy.ts'
 import type { Credentials } from './certificates.ts'
 import { describeCertificate } from './certificates.ts'
-import type { ListenerOptions, StageContext } from './contract.ts'
+import type { CertificateInfo, ListenerOptions, StageContext } from './contract.ts'
 import { fail, type Handshake, quoted } from './handshake.ts'
+import { parseCertificates } from './pem.ts'
+import { Issuers } from './revocations.ts'
 
 /**
  * Limits how many TLS handshakes start per event loop turn. Each handshake blocks this thread for a millisecond or
@@ -51,12 +54,15 @@ export class TlsStage {
    */
   readonly #ready = new Fifo<Handshake>()
   #turnScheduled = false
+  /** The CAs in `tls.ca`, or null if the listener has no CRL. */
+  #issuers: Issuers | null
 
   constructor(options: ListenerOptions, context: StageContext, credentials: Credentials, next: Next) {
     this.#clock = context.clock
     this.#handshakesMax = context.handshakesMax
     this.#requireClientCert = options.tls.requireClientCert
     this.#next = next
+    this.#issuers = options.tls.crl ? issuersOf(credentials) : null
     this.#server = createServer({
       ...secureOptions(credentials),
       ALPNProtocols: [options.type === 'wss' ? 'http/1.1' : 'mqtt'],
@@ -80,6 +86,7 @@ export class TlsStage {
   /** Uses new credentials for later handshakes. Open connections are not affected. */
   use(credentials: Credentials): void {
     this.#server.setSecureContext(secureOptions(credentials))
+    this.#issuers &&= issuersOf(credentials)
   }
 
   #pump(): void {
@@ -146,10 +153,15 @@ export class TlsStage {
     // Treat a client certificate that failed verification as if the client had sent none.
     const peer = socket.authorized ? socket.getPeerCertificate() : null
     // A resumed TLS session does not verify its certificate again, so check the expiry here.
-    if (peer !== null && Date.parse(peer.valid_to) > this.#clock.now())
-      handshake.certificate = describeCertificate(peer)
+    if (peer !== null && Date.parse(peer.valid_to) > this.#clock.now()) handshake.certificate = this.#describe(peer)
     else if (this.#requireClientCert) return fail(handshake, 'tlsFailed', describeMissingCertificate(socket))
     this.#next(handshake, socket)
+  }
+
+  #describe(peer: PeerCertificate): CertificateInfo {
+    const certificate = describeCertificate(peer)
+    if (this.#issuers === null) return certificate
+    return { ...certificate, issuance: this.#issuers.issuanceOf(new X509Certificate(peer.raw)) }
   }
 
   #onError(error: NodeJS.ErrnoException, socket: TLSSocket): void {
@@ -158,6 +170,10 @@ export class TlsStage {
     if (handshake !== undefined) fail(handshake, failure, describeTlsError(error))
     socket.destroy()
   }
+}
+
+function issuersOf({ ca }: Credentials): Issuers {
+  return new Issuers(ca === null ? [] : parseCertificates(ca))
 }
 
 /** Explains why a client has no verified certificate. */

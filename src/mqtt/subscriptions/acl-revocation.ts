@@ -1,8 +1,9 @@
 import type { Services } from '../services.ts'
 
-/** A connected client that can be checked against the current users and ACL. */
+/** A connected client that can be checked against the current users, ACL, bans and CRLs. */
 interface AclSubject {
   enforceAcl(): void
+  enforceExclusions(): void
 }
 
 /** Connections checked against a changed ACL per event loop turn, which takes about 1 ms. */
@@ -11,18 +12,22 @@ const SLICE = 64
 /**
  * Applies changed users and ACLs to open connections: disconnects revoked users and removes subscriptions that are no
  * longer allowed. Only locally evaluated rules are checked, so an unreachable authorization service never costs a
- * client its subscriptions.
+ * client its subscriptions. The same scan disconnects the clients that a new ban or CRL shuts out.
  */
 export class AclRevocation {
   readonly #connections: Iterable<AclSubject>
-  readonly #services: Services<'auth' | 'defer'>
+  readonly #services: Services<'auth' | 'defer' | 'exclusions'>
   #generation: number
+  #exclusionsGeneration: number
+  /** Whether the scan in progress also checks the ACL, which costs much more than bans and CRLs. */
+  #checksAcl = false
   #rest: Iterator<AclSubject> | null = null
 
-  constructor(connections: Iterable<AclSubject>, services: Services<'auth' | 'defer'>) {
+  constructor(connections: Iterable<AclSubject>, services: Services<'auth' | 'defer' | 'exclusions'>) {
     this.#connections = connections
     this.#services = services
     this.#generation = services.auth.generation
+    this.#exclusionsGeneration = services.exclusions.generation
   }
 
   /**
@@ -31,7 +36,11 @@ export class AclRevocation {
    */
   check(): void {
     const { generation } = this.#services.auth
-    if (generation === this.#generation || this.#rest !== null) return
+    const exclusionsGeneration = this.#services.exclusions.generation
+    if (this.#rest !== null) return
+    this.#checksAcl = generation !== this.#generation
+    if (!this.#checksAcl && exclusionsGeneration === this.#exclusionsGeneration) return
+    this.#exclusionsGeneration = exclusionsGeneration
     this.#generation = generation
     this.#rest = this.#connections[Symbol.iterator]()
     this.#step()
@@ -44,7 +53,8 @@ export class AclRevocation {
         this.#rest = null
         return this.check()
       }
-      next.value.enforceAcl()
+      next.value.enforceExclusions()
+      if (this.#checksAcl) next.value.enforceAcl()
     }
     this.#services.defer(() => this.#step())
   }

@@ -6,7 +6,7 @@ import type { Method } from '../services/method.ts'
 import { Refusal } from './call-status.ts'
 
 /** The request fields that identify what a call acts on. No other field is recorded. */
-const TARGET_FIELDS = ['clientId', 'filter', 'topic', 'node', 'range', 'level']
+const TARGET_FIELDS = ['clientId', 'filter', 'topic', 'node', 'range']
 
 export interface OperatorCall {
   method: Method

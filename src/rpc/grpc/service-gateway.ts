@@ -2,13 +2,16 @@ import { once } from 'node:events'
 import type { Http2Server, IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2'
 import { Server, type ServerUnaryCall, type ServerWritableStream, type sendUnaryData, status } from '@grpc/grpc-js'
 import { type ApiCaller, checkRole } from '../../base/api-access.ts'
+import type { AuditSink } from '../../base/audit.ts'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError, ERRORS } from '../../base/errors.ts'
 import { type Invocation, invokeStream, invokeUnary } from '../services/invoke.ts'
 import type { Handler, Method } from '../services/method.ts'
+import { describeCall, isAudited, type OperatorCall } from './call-audit.ts'
 import type { CallAuthenticator } from './call-authenticator.ts'
 import { detailsOf, REFUSED, RESPONSE_BYTES_MAX, Refusal, statusOf } from './call-status.ts'
 import { CONNECT } from './connect.ts'
+import { NODE_AUTH } from './node-proof.ts'
 import { openInjector, type StreamRouter } from './server.ts'
 
 export interface GatewayOptions {
@@ -38,6 +41,7 @@ type IncomingCall = ServerUnaryCall<Buffer, Buffer> | ServerWritableStream<Buffe
  * stream only after its headers were authenticated. An unauthenticated peer cannot make the node buffer a request.
  */
 export class ServiceGateway implements StreamRouter {
+  audit: AuditSink = () => {}
   readonly #options: GatewayOptions
   readonly #server: Server
   readonly #http2: Http2Server
@@ -107,6 +111,11 @@ export class ServiceGateway implements StreamRouter {
       caller = this.#options.callers.identify(stream.session!, headers)
       this.#admit(stream, headers, caller)
     } catch (error) {
+      const method = this.#methods.get(headers[':path']!)
+      if (method !== undefined && headers[NODE_AUTH.node] === undefined) {
+        const address = stream.session?.socket.remoteAddress ?? ''
+        this.#audit({ method, caller: caller ?? null, address, request: null }, error)
+      }
       refuse(stream, error)
     }
     return caller !== undefined
@@ -136,8 +145,29 @@ export class ServiceGateway implements StreamRouter {
   }
 
   async #unary(method: Method, handler: Handler, call: IncomingCall): Promise<Buffer> {
-    const { invocation, encode } = await this.#prepare(method, handler, call, new AbortController())
-    return encode(await invokeUnary(invocation))
+    const caller = callerOf(call)
+    const audited: OperatorCall | null = caller && {
+      method,
+      caller,
+      address: call.getPeer().replace(/:\d+$/, ''),
+      request: null,
+    }
+    try {
+      const { invocation, encode } = await this.#prepare(method, handler, call, new AbortController())
+      if (audited !== null) audited.request = invocation.request
+      this.#checkTenant(invocation)
+      const response = encode(await invokeUnary(invocation))
+      this.#audit(audited, null)
+      return response
+    } catch (error) {
+      this.#audit(audited, error)
+      throw error
+    }
+  }
+
+  /** Reports a call to the audit log. `call` is null if another node made it. */
+  #audit(call: OperatorCall | null, error: unknown): void {
+    if (call !== null && isAudited(call.method)) this.audit(describeCall(call, error))
   }
 
   async #stream(method: Method, handler: Handler, call: ServerWritableStream<Buffer, Buffer>): Promise<void> {
@@ -147,6 +177,7 @@ export class ServiceGateway implements StreamRouter {
     this.#streams.add(aborter)
     try {
       const { invocation, encode } = await this.#prepare(method, handler, call, aborter)
+      this.#checkTenant(invocation)
       for await (const response of invokeStream(invocation)) {
         // If the wait is aborted, the next iteration throws the reason.
         if (!call.write(encode(response))) await once(call, 'drain', { signal }).catch(() => {})
@@ -156,22 +187,28 @@ export class ServiceGateway implements StreamRouter {
     }
   }
 
-  /** Decodes the request and checks its tenant. grpc-js enforces the deadline, by cancelling the call. */
+  /** Decodes the request. grpc-js enforces the deadline, by cancelling the call. */
   async #prepare(method: Method, handler: Handler, call: IncomingCall, aborter: AbortController) {
     call.on('cancelled', () => aborter.abort())
     const codec = (await import('./message-codec.ts')).codecOf(method)
     const request = codec.decodeRequest(call.request)
-    const caller: ApiCaller | null = JSON.parse(Buffer.from(String(call.metadata.get(CALLER)[0]), 'hex').toString())
-    if (caller !== null && method.tenantField !== undefined) {
-      const tenant = (request as Record<string, string | null>)[method.tenantField]!
-      checkTenant(caller, method.tenantField, tenant)
-      if (tenant !== null) this.#options.validateTenant?.(tenant)
-    }
+    const caller = callerOf(call)
     const deadlineMs = Math.max(1, Number(call.getDeadline()) - Date.now())
     const { clock } = this.#options
     const invocation: Invocation = { method, handler, request, caller, deadlineMs, signal: aborter.signal, clock }
     return { invocation, encode: codec.encodeResponse }
   }
+
+  #checkTenant({ caller, method, request }: Invocation): void {
+    if (caller === null || method.tenantField === undefined) return
+    const tenant = (request as Record<string, string | null>)[method.tenantField]!
+    checkTenant(caller, method.tenantField, tenant)
+    if (tenant !== null) this.#options.validateTenant?.(tenant)
+  }
+}
+
+function callerOf(call: IncomingCall): ApiCaller | null {
+  return JSON.parse(Buffer.from(String(call.metadata.get(CALLER)[0]), 'hex').toString())
 }
 
 /** Throws NOT_AUTHORIZED unless the operator may call the method for at least one tenant. */

@@ -32,6 +32,8 @@ export interface MethodPolicy<Request = Record<string, unknown>> {
   tenantField?: keyof Request & string
   /** True if the call may be repeated on another instance when its outcome is unknown. */
   idempotent: boolean
+  /** Whether operators' calls are recorded in the audit log. By default, they are unless the method is idempotent. */
+  audited?: boolean
   /** The deadline if the caller sets none, in ms. Default: 3,000 for a unary method, and none for a stream. */
   deadlineMs?: number
 }

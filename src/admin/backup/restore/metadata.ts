@@ -1,4 +1,5 @@
 /** Restores settings, traffic rules, users, roles, API tokens and bans. */
+import { checkBanRecord } from '../../../auth/bans/records.ts'
 import {
   decodeRole,
   decodeToken,
@@ -38,7 +39,7 @@ const ROW_CHECKS = new Map<string, (row: RowRecord) => { value: Uint8Array }>([
   ['users', (row) => encodeUser(decodeUser(row))],
   ['roles', (row) => encodeRole(decodeRole(row))],
   ['tokens', (row) => encodeToken(decodeToken(row))],
-  ['bans', (row) => row],
+  ['bans', checkBanRecord],
 ])
 
 export async function restoreSettings(
