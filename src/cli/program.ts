@@ -2,6 +2,8 @@ import { Argument, Command, Option } from 'commander'
 import { exampleFile, jsonSchema, printConfig } from '../config/index.ts'
 import { version } from '../node/version.ts'
 import { addBackup, addRestore } from './backup/command.ts'
+import { addAudit } from './commands/audit.ts'
+import { addBans } from './commands/bans.ts'
 import { addBench } from './commands/bench-options.ts'
 import { check } from './commands/check.ts'
 import { addClients } from './commands/clients.ts'
@@ -76,6 +78,8 @@ export function createProgram(finish: (exitCode: number) => void): Command {
   addSettings(program, finish)
   addQuotas(program, finish)
   addTraffic(program, finish)
+  addBans(program, finish)
+  addAudit(program, finish)
   addUsers(program, finish)
   addRoles(program, finish)
   addTokens(program, finish)
