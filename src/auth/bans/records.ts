@@ -37,6 +37,8 @@ export interface Ban extends BanTarget {
   expiresMs: number | null
 }
 
+type RecordPut = RecordWrite & { value: Uint8Array }
+
 /** Returns the key of a ban. Equivalent spellings of a value have the same key. Throws INVALID_ARGUMENT. */
 export function banKey({ tenant, kind, value }: BanTarget): RecordKey {
   if (tenant !== null) validateTenant(tenant)
@@ -53,7 +55,7 @@ export function canonicalFingerprint(fingerprint: string): string {
 }
 
 /** Validates a ban and returns its write. Throws INVALID_ARGUMENT. */
-export function encodeBan(ban: Ban): RecordWrite & { value: Uint8Array } {
+export function encodeBan(ban: Ban): RecordPut {
   const { reason, createdMs, expiresMs } = ban
   const key = banKey(ban)
   if (typeof reason !== 'string' || [...reason].length > BAN_LIMITS.reasonCharsMax) {
@@ -78,10 +80,11 @@ export function decodeBan({ tenant, name, value }: Pick<StoredRecord, 'tenant' |
   }
 }
 
-/** Throws unless a record from elsewhere, such as a backup, is one that {@link encodeBan} could have written. */
-export function checkBanRecord(record: Pick<StoredRecord, 'tenant' | 'name' | 'value'>): void {
-  const { name } = encodeBan(decodeBan(record))
-  if (name !== record.name) throw invalid(`its name must be written as ${JSON.stringify(name)}`)
+/** Validates a record from elsewhere, such as a backup, and returns its write. Throws if the API could not create it. */
+export function checkBanRecord(record: Pick<StoredRecord, 'tenant' | 'name' | 'value'>): RecordPut {
+  const write = encodeBan(decodeBan(record))
+  if (write.name === record.name) return write
+  throw invalid(`its name must be written as ${JSON.stringify(write.name)}`)
 }
 
 export function isExpired({ expiresMs }: Pick<Ban, 'expiresMs'>, nowMs: number): boolean {
