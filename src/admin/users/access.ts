@@ -1,9 +1,9 @@
 import { type AclSubject, TopicTemplate } from '../../auth/acl-template.ts'
 import { TenantPolicies } from '../../auth/builtin/policy.ts'
 import { DEFAULT_ROLE, type RoleRule } from '../../auth/builtin/records.ts'
-import { filtersOverlap } from '../../auth/filter-subset.ts'
+import { filterCovers, filtersOverlap } from '../../auth/filter-subset.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { isShared, isValidTopicFilter, isValidTopicName, parseSharedFilter } from '../../base/topic.ts'
+import { hasWildcard, isShared, isValidTopicFilter, isValidTopicName, parseSharedFilter } from '../../base/topic.ts'
 import type { RecordReader } from '../../kv/records/index.ts'
 import type { RoleAdmin } from './role-admin.ts'
 import type { UserInfo } from './user-admin.ts'
@@ -35,6 +35,7 @@ export interface AccessResult {
 }
 
 const MATCHES_MAX = 100
+const FILTERED = 'The subscription is granted, but receives only the topics that the rules allow.'
 
 /** Tests what a user may do. The decision comes from the ACL that its connections use; the matches explain it. */
 export function testAccess(records: RecordReader, roles: RoleAdmin, user: UserInfo, query: AccessQuery): AccessResult {
@@ -52,22 +53,26 @@ export function testAccess(records: RecordReader, roles: RoleAdmin, user: UserIn
   const policy = new TenantPolicies(records, user.tenant).of(user.roles)
   const allowed = policy === null || policy.compile(subject).acl[action](topic)
   const matches: AccessMatch[] = []
+  /** Whether the first matching pattern allows every topic of the filter. */
+  let isWhole = false
   for (const name of user.roles.length === 0 ? [DEFAULT_ROLE] : user.roles) {
     for (const [index, rule] of (roles.find(user.tenant, name)?.rules ?? []).entries()) {
       if (rule.action !== 'both' && rule.action !== action) continue
       for (const pattern of rule.topics) {
-        if (matches.length === MATCHES_MAX || !overlaps(pattern, rule, subject, filter)) continue
+        const filled = fill(pattern, rule, subject)
+        if (matches.length === MATCHES_MAX || filled === null || !filtersOverlap(filled, filter)) continue
+        if (matches.length === 0) isWhole = rule.effect === 'allow' && filterCovers(filled, filter)
         matches.push({ role: name, rule: index + 1, effect: rule.effect, pattern })
       }
     }
   }
-  return { allowed, reason: reasonOf(allowed, matches), clientId, matches }
+  const isFiltered = allowed && policy !== null && hasWildcard(filter) && !isWhole
+  return { allowed, reason: isFiltered ? FILTERED : reasonOf(allowed, matches), clientId, matches }
 }
 
-function overlaps(pattern: string, { effect }: RoleRule, subject: AclSubject, filter: string): boolean {
+function fill(pattern: string, { effect }: RoleRule, subject: AclSubject): string | null {
   const template = TopicTemplate.parse(pattern)
-  const filled = typeof template === 'string' ? null : template.fill(subject, effect)
-  return filled !== null && filtersOverlap(filled, filter)
+  return typeof template === 'string' ? null : template.fill(subject, effect)
 }
 
 function reasonOf(allowed: boolean, matches: readonly AccessMatch[]): string {

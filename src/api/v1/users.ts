@@ -141,6 +141,7 @@ function bulkRoutes(users: UserAdmin): ApiRoute[] {
       query: {
         ...IMPORT_QUERY,
         format: { ...FORMAT, description: 'Default: detected from the content.' },
+        ignoreUnknown: { type: 'boolean', default: false, description: 'Skip unknown columns and fields.' },
         saltPosition: { type: 'string', enum: SALT_POSITIONS, description: "EMQX's salt_position." },
       },
       body: 'bytes',
@@ -149,11 +150,10 @@ function bulkRoutes(users: UserAdmin): ApiRoute[] {
       handle: async (request) => {
         const { params, query, body } = request
         const { readUpload } = await import('../../admin/users/files/upload.ts')
-        const inputs = await readUpload(
-          (body as Buffer | null) ?? Buffer.alloc(0),
-          params.tenant!,
-          query as ReadOptions,
-        )
+        const inputs = await readUpload((body as Buffer | null) ?? Buffer.alloc(0), params.tenant!, {
+          ...(query as ReadOptions),
+          ignoreUnknown: query.ignoreUnknown === 'true',
+        })
         return await users.import(params.tenant!, inputs, importOf(request))
       },
     },

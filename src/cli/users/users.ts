@@ -92,6 +92,7 @@ export function addUsers(program: Command, finish: (exitCode: number) => void): 
         .default('skip'),
     )
     .addOption(new Option('--salt-position <position>', "EMQX's salt_position, for its hashes").choices(SALT_POSITIONS))
+    .option('--ignore-unknown', 'skip unknown columns and fields instead of refusing the file')
     .option('--dry-run', 'validate and count, but change nothing')
   add('export', 'flockmq users export users.csv --tenant acme', async (flags: never, file) => {
     return await (await import('./export.ts')).exportUsers(file, flags)

@@ -98,6 +98,12 @@ test.each<[string, string | Buffer]>([
   ])
 })
 
+test('skips unknown columns and fields on request', async () => {
+  for (const file of ['site,name,notes\nx,a,y', '{"site":"x","name":"a","notes":"y"}']) {
+    expect(await read(file, { ignoreUnknown: true })).toEqual([{ name: 'a' }])
+  }
+})
+
 test("converts EMQX's salted digests", async () => {
   // The SHA-256 test vector for "abc", with "a" as the salt.
   const digest = 'ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad'

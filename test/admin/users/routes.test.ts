@@ -85,6 +85,13 @@ test('a user logs in with its role until it is disabled, also after an export an
   await closing
 })
 
+test('the access tester says when a subscription is filtered', async () => {
+  await cli('roles', 'set', 'default', 'deny both secret/#', 'allow both #', '--tenant', 'part')
+  await cli('users', 'add', 'part/u', '--no-password')
+  expect((await cli('users', 'test', 'part/u', 'subscribe', '+/a'))[1]).toContain('granted, but receives only')
+  expect((await cli('users', 'test', 'part/u', 'subscribe', 'a/+'))[1]).toContain('Rule 2 of role "default" allows #')
+})
+
 test('lists are paged', async () => {
   expect((await call('POST /tenants/paged/user-import', 'name\nc\na\nb\n')).json).toMatchObject({ created: 3 })
   const first = await call('GET /tenants/paged/users?limit=2')

@@ -29,20 +29,22 @@ export function formatCsv(users: readonly User[]): string {
 /** The columns of a CSV file, and the parser of its rows. A row is one line, because no field contains a line break. */
 export class CsvTable {
   readonly #delimiter: string
+  readonly #titles: readonly string[]
   /** The field of each column, or null if the column has no title. */
   readonly #columns: (Field | null)[]
 
-  private constructor(delimiter: string, titles: readonly string[]) {
-    const fields = fieldsOf(titles.filter(Boolean), 'column')
+  private constructor(delimiter: string, titles: readonly string[], ignoreUnknown: boolean) {
+    const fields = fieldsOf(titles.filter(Boolean), 'column', ignoreUnknown)
     this.#delimiter = delimiter
+    this.#titles = titles
     this.#columns = titles.map((title) => (title === '' ? null : fields.shift()!))
   }
 
   /** Returns the table whose header is this line, or null if the line has no column for the user name. */
-  static fromHeader(text: string): CsvTable | null {
+  static fromHeader(text: string, ignoreUnknown = false): CsvTable | null {
     for (const delimiter of DELIMITERS) {
       const titles = parseRows(text, delimiter)?.[0] ?? []
-      if (titles.some((title) => fieldOf(title) === 'name')) return new CsvTable(delimiter, titles)
+      if (titles.some((title) => fieldOf(title) === 'name')) return new CsvTable(delimiter, titles, ignoreUnknown)
     }
     return null
   }
@@ -58,7 +60,7 @@ export class CsvTable {
     if (cells === null) refuse('a quote is not closed, or a cell contains a line break')
     if (cells.every((cell) => cell === '')) return null
     const columns = this.#columns
-    if (columns.length > 1 && columns.every((field, index) => (fieldOf(cells[index] ?? '') ?? null) === field)) {
+    if (columns.length > 1 && this.#titles.every((title, index) => cells[index] === title)) {
       return null
     }
     const stray = cells.findIndex((cell, index) => cell !== '' && !columns[index])

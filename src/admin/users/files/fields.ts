@@ -19,7 +19,7 @@ const NAMES = {
   disabled: ['disabled'],
   clientId: ['clientid'],
   /** EMQX's flag for bypassing its ACL. It is accepted and has no effect, because roles decide here. */
-  superuser: ['issuperuser'],
+  ignored: ['issuperuser'],
 }
 export type Field = keyof typeof NAMES
 export type Fields = Partial<Record<Field, unknown>>
@@ -34,13 +34,18 @@ export function fieldOf(title: string): Field | undefined {
   return FIELDS.get(title.toLowerCase().replaceAll(/[\s_-]/g, ''))
 }
 
-/** Returns the field of each title. An unknown title is an error, because a misspelled `roles` would grant full access. */
-export function fieldsOf(titles: readonly string[], what: 'column' | 'field'): Field[] {
+/**
+ * Returns the field of each title. An unknown title is an error, because a misspelled `roles` would grant full access.
+ * With `ignoreUnknown`, it gets a field that has no effect.
+ */
+export function fieldsOf(titles: readonly string[], what: 'column' | 'field', ignoreUnknown = false): Field[] {
   const fields = titles.map((title) => {
+    const field = fieldOf(title) ?? (ignoreUnknown ? 'ignored' : undefined)
     const known = 'name, password, password_hash, salt, roles, disabled, client_id and tenant'
-    return fieldOf(title) ?? refuse(`unknown ${what} ${JSON.stringify(title.slice(0, 40))}: the ${what}s are ${known}`)
+    const advice = `the ${what}s are ${known}; skip others with --ignore-unknown`
+    return field ?? refuse(`unknown ${what} ${JSON.stringify(title.slice(0, 40))}: ${advice}`)
   })
-  const repeated = fields.find((field, index) => fields.indexOf(field) !== index)
+  const repeated = fields.find((field, index) => field !== 'ignored' && fields.indexOf(field) !== index)
   if (repeated !== undefined) refuse(`more than one ${what} gives "${repeated}"`)
   return fields
 }

@@ -10,6 +10,8 @@ export interface ReadOptions {
   /** Default: detected from the content. */
   format?: UserFormat | undefined
   saltPosition?: SaltPosition | undefined
+  /** Skips unknown columns and fields instead of refusing the file. */
+  ignoreUnknown?: boolean | undefined
 }
 
 /** A valid user, with its place in the file for messages, such as `Line 7`. */
@@ -50,12 +52,12 @@ export async function* readUsers(chunks: Chunks, options: ReadOptions = {}): Asy
     if (long) throw invalidLine(long.number, `it is longer than ${ROW_CHARS_MAX} characters`)
     if (format !== 'csv') {
       const read = format === 'jsonl' ? readJsonLine : readMosquittoLine
-      yield rowsOf(lines, ({ text }) => (isComment(text) ? null : read(text)), options)
+      yield rowsOf(lines, ({ text }) => (isComment(text) ? null : read(text, options)), options)
       continue
     }
     while (table === null && lines.length > 0) {
       const { number, text } = lines.shift()!
-      table = at(`Line ${number}`, () => CsvTable.fromHeader(text))
+      table = at(`Line ${number}`, () => CsvTable.fromHeader(text, options.ignoreUnknown))
       if (table === null && ++titleLines > TITLE_LINES_MAX) refuseHeader()
     }
     if (table === null) continue
@@ -117,8 +119,8 @@ function readMosquittoLine(text: string): Fields {
   return { tenant, name: user, passwordHash }
 }
 
-function readJsonLine(text: string): Fields {
-  return readObject(parseJson(text, 'expected one JSON object per line'))
+function readJsonLine(text: string, options: ReadOptions): Fields {
+  return readObject(parseJson(text, 'expected one JSON object per line'), options)
 }
 
 function* readArray(text: string, options: ReadOptions): Generator<UserRow[]> {
@@ -126,14 +128,16 @@ function* readArray(text: string, options: ReadOptions): Generator<UserRow[]> {
   for (let start = 0; start < items.length; start += ARRAY_BATCH) {
     yield items
       .slice(start, start + ARRAY_BATCH)
-      .map((item, index) => rowOf(`Item ${start + index + 1}`, () => readObject(item), options)!)
+      .map((item, index) => rowOf(`Item ${start + index + 1}`, () => readObject(item, options), options)!)
   }
 }
 
-function readObject(value: unknown): Fields {
+function readObject(value: unknown, { ignoreUnknown }: ReadOptions): Fields {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) refuse('expected a JSON object')
   const values = Object.values(value)
-  return Object.fromEntries(fieldsOf(Object.keys(value), 'field').map((field, index) => [field, values[index]]))
+  return Object.fromEntries(
+    fieldsOf(Object.keys(value), 'field', ignoreUnknown).map((field, index) => [field, values[index]]),
+  )
 }
 
 /** The parser's message is replaced, because it quotes the text, which may contain a password. */
