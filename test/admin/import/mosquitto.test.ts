@@ -60,6 +60,7 @@ describe('mosquitto.conf', () => {
     const conversion = fromMosquitto(`${MUTUAL_TLS}crlfile crl.pem\nuse_identity_as_username true`)
     const tls = { ca: '/old/ca.pem', crl: '/old/crl.pem', requireClientCert: true, userFromCert: 'cn' }
     expect(conversion.config.mqtt).toMatchObject({ listeners: { tcp: { enabled: false }, tls: { type: 'tls', tls } } })
+    expect(problemsOf(conversion)).toEqual([])
   })
 
   test.each([
