@@ -13,6 +13,7 @@ import { EventLoopDelay } from '../telemetry/event-loop-delay.ts'
 import { MetricReader } from '../telemetry/metric-reader.ts'
 import { Exposition } from '../telemetry/prometheus.ts'
 import { ApiAuthenticator, type ApiToken } from './auth.ts'
+import { addConsole } from './console.ts'
 import { docsPage, PAGE_POLICY } from './docs-page.ts'
 import { Downloads } from './downloads.ts'
 import { openApi } from './openapi.ts'
@@ -83,10 +84,11 @@ export async function startApi(options: ApiOptions): Promise<Api> {
   let configured = tokens
   const server = createServer(authenticator, tls?.credentials ?? null, log)
   addProbes(server, options, new Exposition(new MetricReader([delay, streams, ...options.metrics], log)))
-  if (options.probesOnly) server.all('/api/*', guarded('anybody'), refuseApi)
+  if (options.probesOnly) for (const path of ['/api/*', '/console/*']) server.all(path, guarded('anybody'), refuseApi)
   else {
     addRoutes(server, options.routes, { streams, downloads: new Downloads(log), audit: options.audit })
     addDocs(server, options.routes)
+    addConsole(server)
   }
   try {
     await server.listen({ host, port })
