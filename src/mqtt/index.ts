@@ -8,6 +8,7 @@ export type { OpenPage, OpenSession, OpenSessions, RedirectTarget, TenantPage } 
 export type { Redirector, RedirectRequest } from './lifecycle/redirector.ts'
 export type { ListenerOptions } from './listener/index.ts'
 export { TenantTraffic } from './metrics/tenant-metrics.ts'
+export { ACK_LATENCY_BOUNDS, type TrafficCounters } from './metrics/traffic-counters.ts'
 export {
   type Busy,
   type BusyClient,

@@ -3,7 +3,7 @@ import type { NodeId, TenantId } from '../../base/ids.ts'
 import type { LogLevel } from '../../base/logging.ts'
 import type { RedirectRequest } from '../../mqtt/index.ts'
 import type { NodeRpc } from '../../rpc/generated/node.ts'
-import type { BroadcastResult, LegacyAdapter, ServiceClient, ServiceHost } from '../../rpc/index.ts'
+import type { BroadcastResult, LegacyAdapter, ServiceCallOptions, ServiceClient, ServiceHost } from '../../rpc/index.ts'
 import { UnreachableError } from '../../rpc/services/transport.ts'
 import type { StatisticsReport } from '../../telemetry/node-stats.ts'
 import type { DrainAction, DrainStatus } from '../maintenance/drain.ts'
@@ -36,8 +36,8 @@ export class NodeClient {
     return this.#nodes.self
   }
 
-  async status(node: NodeId): Promise<NodeStatus> {
-    return statusFromProto(await this.#nodes.on(node).getStatus({}).catch(timeOutIfUnreachable))
+  async status(node: NodeId, options?: ServiceCallOptions): Promise<NodeStatus> {
+    return statusFromProto(await this.#nodes.on(node).getStatus({}, options).catch(timeOutIfUnreachable))
   }
 
   statistics(node: NodeId): Promise<StatisticsReport> {

@@ -16,6 +16,7 @@ const LEVELS: Schema = {
 }
 const DRAIN: Schema = {
   type: 'object',
+  required: ['node', 'id', 'draining', 'connections', 'leaders'],
   properties: {
     node: { type: 'string' },
     id: { type: 'string' },

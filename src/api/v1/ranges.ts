@@ -7,7 +7,8 @@ import { PAGE_MAX, type RangeCollector } from '../../admin/ranges/range-collecto
 import type { StoreInfo } from '../../admin/ranges/stores.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { STATEFUL_ROLES } from '../../cluster/roles.ts'
-import type { ApiRequest, ApiRoute, Schema } from '../index.ts'
+import type { ApiRequest, ApiRoute } from '../index.ts'
+import { BALANCER_RULE, BALANCERS, DECOMMISSION, RANGE_CHANGE, RANGE_EXPLANATION, RANGES, STORES } from './cluster-schemas.ts'
 import { gateRoutes } from './feature-gates.ts'
 
 /** The admin services that the HTTP API's range routes call. */
@@ -35,26 +36,6 @@ const operationSchema = {
   },
 } as const
 
-const storeSchema: Schema = {
-  type: 'object',
-  properties: {
-    node: { type: 'string' },
-    id: { type: 'string' },
-    zone: { type: ['string', 'null'] },
-    alive: { type: 'boolean' },
-    draining: { type: 'boolean' },
-    decommissioning: { type: 'boolean' },
-    full: { type: 'boolean', description: "True if the node's disk is almost full, so that it rejects writes." },
-    freeBytes: {
-      type: ['integer', 'null'],
-      description: "Free space on the node's disk in bytes, or null if not reported.",
-    },
-    sizeBytes: { type: 'integer', description: 'Approximate size in bytes of all range replicas on the node.' },
-    replicas: { type: 'integer', description: 'Number of range replicas on the node.' },
-    leaders: { type: 'integer', description: 'Number of ranges whose Raft leader is on the node.' },
-  },
-}
-
 /** Routes for ranges, stores, decommissioning, balancers and feature gates. */
 export function rangeRoutes({
   collector,
@@ -66,8 +47,8 @@ export function rangeRoutes({
   stores,
 }: RangeAdminServices): ApiRoute[] {
   const ranges = { tag: 'ranges', role: 'read' } as const
-  const nodes = { tag: 'cluster', path: '/decommission/:node' } as const
-  const balancers = { tag: 'balancers', role: 'admin' } as const
+  const nodes = { tag: 'cluster', path: '/decommission/:node', result: DECOMMISSION } as const
+  const balancers = { tag: 'balancers', role: 'admin', result: BALANCER_RULE } as const
   return [
     {
       ...ranges,
@@ -79,14 +60,15 @@ export function rangeRoutes({
         after: { type: 'string' },
         limit: limitSchema,
       },
+      result: RANGES,
       handle: ({ query }) => collector.list(pageQuery(query)),
     },
     {
       ...ranges,
-
       method: 'GET',
       path: '/ranges/:id',
       summary: "Show a range's leader, the lag of its replicas, and what the balancers will do next.",
+      result: RANGE_EXPLANATION,
       handle: ({ params }) => collector.explain(params.id!),
     },
     {
@@ -96,6 +78,7 @@ export function rangeRoutes({
       tag: 'ranges',
       summary: 'Run a manual operation on a range: `act` is split, transfer, move or merge.',
       body: operationSchema,
+      result: RANGE_CHANGE,
       handle: ({ params, body }) => rangeAdmin.act(params.id!, parseOperation(params.act!, body, names)),
     },
     {
@@ -103,7 +86,7 @@ export function rangeRoutes({
       method: 'GET',
       path: '/stores',
       summary: "List each node's store with its replica count, size and free disk space.",
-      result: { type: 'object', properties: { stores: { type: 'array', items: storeSchema } } },
+      result: STORES,
       handle: () => ({ stores: stores() }),
     },
     {
@@ -135,6 +118,7 @@ export function rangeRoutes({
       role: 'read',
       tag: 'balancers',
       summary: 'List the balancers that place ranges on nodes, with their planned actions and the rules in effect.',
+      result: BALANCERS,
       handle: () => balancerAdmin.list(),
     },
     {

@@ -1,5 +1,6 @@
 import type { Rebalance, RebalanceParameters } from '../../admin/rebalance/rebalance.ts'
 import type { ApiRoute } from '../index.ts'
+import { REBALANCE } from './cluster-schemas.ts'
 
 const PARAMETERS = {
   spreadPercent: {
@@ -12,7 +13,7 @@ const PARAMETERS = {
 
 /** HTTP API routes for rebalancing client connections between nodes. */
 export function rebalanceRoutes(rebalance: Rebalance): ApiRoute[] {
-  const place = { path: '/rebalance', tag: 'cluster' } as const
+  const place = { path: '/rebalance', tag: 'cluster', result: REBALANCE } as const
   return [
     {
       ...place,

@@ -107,6 +107,11 @@ export class Readiness implements MetricSource {
     return healthFrom(blocking.length === 0, [...blocking, ...impairing])
   }
 
+  /** Returns the ids of the live nodes that this node cannot connect to. */
+  failedLinks(): readonly string[] {
+    return this.#report().failedLinks
+  }
+
   tolerance(): FailureTolerance {
     return this.#availability().tolerance()
   }

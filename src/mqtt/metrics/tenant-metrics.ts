@@ -59,6 +59,11 @@ export class TenantTraffic implements MetricSource {
     return this.#byTenant
   }
 
+  /** Every set of counters that belongs to the node's totals. */
+  all(): TrafficCounters[] {
+    return [this.unknownTenant, this.#evicted, ...this.#byTenant.values()]
+  }
+
   /** Sums one counter over all tenants. */
   sum(counter: (traffic: TrafficCounters) => number): number {
     let sum = counter(this.unknownTenant) + counter(this.#evicted)

@@ -1,22 +1,8 @@
-import type { ApiRoute, Schema } from '../../api/index.ts'
+import type { ApiRoute } from '../../api/index.ts'
+import { MEMBER_STATUS, MEMBERS, SERVICES, STATUS } from '../../api/v1/cluster-schemas.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { ROLES, servicesOf } from '../../cluster/roles.ts'
 import type { ClusterNode } from '../cluster-node.ts'
-
-const member: Schema = {
-  type: 'object',
-  properties: {
-    name: { type: 'string' },
-    id: { type: 'string' },
-    state: { enum: ['alive', 'suspect', 'dead', 'left'] },
-    stopped: { type: 'boolean', description: 'the node was stopped cleanly and has not failed; its state is `dead`' },
-    since: { type: 'string', format: 'date-time' },
-    version: { type: 'string', description: 'FlockMQ version, as VERSION or VERSION+BUILD' },
-    zone: { type: ['string', 'null'] },
-    roles: { type: 'array', items: { type: 'string' } },
-    self: { type: 'boolean', description: 'true for the responding node' },
-  },
-}
 
 /** API routes for members and services. `status` returns the status of this node. */
 export function clusterRoutes(cluster: ClusterNode, status: () => object): ApiRoute[] {
@@ -27,22 +13,21 @@ export function clusterRoutes(cluster: ClusterNode, status: () => object): ApiRo
       ...common,
       path: '/status',
       summary: 'Show the listeners, cluster and health of the responding node.',
+      result: STATUS,
       handle: status,
     },
     {
       ...common,
       path: '/members',
       summary: 'List the cluster members as the responding node sees them.',
-      result: {
-        type: 'object',
-        properties: { cluster: { type: 'object' }, members: { type: 'array', items: member } },
-      },
+      result: MEMBERS,
       handle: () => memberList.list(),
     },
     {
       ...common,
       path: '/members/:id',
       summary: 'Show one member and the status that it reports.',
+      result: MEMBER_STATUS,
       handle: async ({ params }) => {
         const found = memberList.list().members.find(({ id }) => id === params.id)
         if (found === undefined) throw new BrokerError('NOT_FOUND', `There is no node "${params.id}"`)
@@ -53,6 +38,7 @@ export function clusterRoutes(cluster: ClusterNode, status: () => object): ApiRo
       ...common,
       path: '/services',
       summary: 'List the nodes that run each service of the broker.',
+      result: SERVICES,
       handle: () => {
         const names = servicesOf(ROLES)
         return { services: Object.fromEntries(names.map((name) => [name, registry.instances(name)])) }

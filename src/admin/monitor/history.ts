@@ -1,0 +1,62 @@
+import { ACK_LATENCY_BOUNDS } from '../../mqtt/index.ts'
+import type { Sample } from '../../rpc/generated/monitor.ts'
+import { SAMPLE_FIELDS, type SampleField } from '../../telemetry/history.ts'
+
+/** The cluster's traffic as columns of equal length, one entry per slot. */
+export interface MergedHistory extends Record<SampleField, number[]> {
+  slots: number[]
+  /** Quantiles of the acknowledgement latency in ms. Null for a slot in which no publish was acknowledged. */
+  latencyP50: (number | null)[]
+  latencyP99: (number | null)[]
+  drops: { reason: string; rates: number[] }[]
+}
+
+/**
+ * Adds up the samples of all nodes for the slots from `fromSlot` to `toSlot`. The newest slot is left out while a node
+ * has yet to sample it, because a partial sum would look like a drop in traffic.
+ */
+export function mergeHistories(nodes: readonly (readonly Sample[])[], fromSlot: number, toSlot: number): MergedHistory {
+  const bySlot = new Map<number, Sample[]>()
+  for (const sample of nodes.flat()) {
+    if (sample.slot < fromSlot || sample.slot > toSlot) continue
+    bySlot.set(sample.slot, [...(bySlot.get(sample.slot) ?? []), sample])
+  }
+  const slots = [...bySlot.keys()].sort((a, b) => a - b)
+  const newest = slots.at(-1) ?? 0
+  if (nodes.some((samples) => samples.at(-1)?.slot === newest - 1)) slots.pop()
+
+  const groups = slots.map((slot) => bySlot.get(slot)!)
+  const column = (value: (sample: Sample) => number) => groups.map((group) => rounded(sum(group.map(value))))
+  const columns = Object.fromEntries(SAMPLE_FIELDS.map((name) => [name, column((sample) => sample[name])]))
+  const histograms = groups.map((group) =>
+    Array.from({ length: ACK_LATENCY_BOUNDS.length + 1 }, (_, i) => sum(group.map(({ latency }) => latency[i] ?? 0))),
+  )
+  const reasons = new Set(groups.flat().flatMap(({ drops }) => Object.keys(drops)))
+  return {
+    slots,
+    ...(columns as Record<SampleField, number[]>),
+    latencyP50: histograms.map((buckets) => quantileMs(buckets, 0.5)),
+    latencyP99: histograms.map((buckets) => quantileMs(buckets, 0.99)),
+    drops: [...reasons].sort().map((reason) => ({ reason, rates: column(({ drops }) => drops[reason] ?? 0) })),
+  }
+}
+
+/** Interpolates linearly within a bucket, as Prometheus does. A value above all bounds counts as the last bound. */
+function quantileMs(buckets: readonly number[], quantile: number): number | null {
+  let rank = sum(buckets) * quantile
+  if (!(rank > 0)) return null
+  for (const [i, upper] of ACK_LATENCY_BOUNDS.entries()) {
+    const lower = ACK_LATENCY_BOUNDS[i - 1] ?? 0
+    if (rank <= buckets[i]!) return rounded((lower + ((upper - lower) * rank) / buckets[i]!) * 1_000)
+    rank -= buckets[i]!
+  }
+  return ACK_LATENCY_BOUNDS.at(-1)! * 1_000
+}
+
+function sum(values: readonly number[]): number {
+  return values.reduce((total, value) => total + value, 0)
+}
+
+function rounded(value: number): number {
+  return Math.round(value * 100) / 100
+}

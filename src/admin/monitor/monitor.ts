@@ -1,0 +1,126 @@
+import { type Clock, toWallMs } from '../../base/clock.ts'
+import { BrokerError } from '../../base/errors.ts'
+import type { NodeId, TenantId } from '../../base/ids.ts'
+import type { Member, MemberList } from '../../cluster/member-list.ts'
+import { shownState } from '../../cluster/underlay/index.ts'
+import type { BalancingProgress } from '../../kv/balance/index.ts'
+import type { FailureTolerance } from '../../kv/controller/availability.ts'
+import type { MonitorRpc, Vitals } from '../../rpc/generated/monitor.ts'
+import type { SilentNode } from '../../rpc/generated/node.ts'
+import type { ServiceClient } from '../../rpc/index.ts'
+import { SLOT_MS } from '../../telemetry/history.ts'
+import type { NodeNames } from '../node-names.ts'
+import type { NodeStatus } from '../node-service/status.ts'
+import type { StoreInfo } from '../ranges/stores.ts'
+import { type MergedHistory, mergeHistories } from './history.ts'
+import { type JudgedNode, type Verdict, verdictOf } from './verdict.ts'
+
+export interface MonitorOptions {
+  monitors: ServiceClient<MonitorRpc>
+  status(node: NodeId, deadlineMs: number): Promise<NodeStatus>
+  members(): MemberList
+  names: NodeNames
+  stores(): StoreInfo[]
+  /** Returns the size of the disk that holds a node's data directory, or null if it is not reported. */
+  diskBytes(node: NodeId): number | null
+  tolerance(): FailureTolerance
+  balancing(): BalancingProgress
+  clock: Clock
+}
+
+export interface NodeOverview extends JudgedNode, Pick<Member, 'address' | 'state' | 'since' | 'version' | 'zone'> {
+  roles: readonly string[]
+  self: boolean
+  /** Why the node did not respond, or null if it did. */
+  error: string | null
+  connections: number | null
+  /** Null if the node did not respond or runs a release that does not report them. */
+  vitals: Omit<Vitals, 'unreachable'> | null
+  store: (Pick<StoreInfo, 'full' | 'freeBytes' | 'sizeBytes' | 'replicas' | 'leaders'> & DiskSize) | null
+}
+
+interface DiskSize {
+  diskBytes: number | null
+}
+
+export interface ClusterOverview extends Verdict {
+  name: string
+  tolerance: FailureTolerance
+  balancing: BalancingProgress
+  nodes: NodeOverview[]
+}
+
+export interface ClusterHistory extends Omit<MergedHistory, 'slots'> {
+  intervalSeconds: number
+  /** The end of each interval, in ms since 1970. */
+  times: number[]
+  silent: SilentNode[]
+}
+
+/** A hung node delays the overview by at most this long. */
+const DEADLINE_MS = 1_500
+
+/** Collects the state and the traffic history of the whole cluster. */
+export class Monitor {
+  readonly #options: MonitorOptions
+
+  constructor(options: MonitorOptions) {
+    this.#options = options
+  }
+
+  async overview(): Promise<ClusterOverview> {
+    const { cluster, members } = this.#options.members()
+    const stores = new Map(this.#options.stores().map((store) => [store.id, store]))
+    const nodes = await Promise.all(
+      members.filter(({ state }) => state !== 'left').map((member) => this.#describe(member, stores.get(member.id))),
+    )
+    const tolerance = this.#options.tolerance()
+    const balancing = this.#options.balancing()
+    return { name: cluster.name, ...verdictOf(nodes, tolerance), tolerance, balancing, nodes }
+  }
+
+  /** Returns the last `seconds` of a tenant's traffic, or of all traffic. */
+  async history(tenant: TenantId | null, seconds: number): Promise<ClusterHistory> {
+    const { monitors, clock } = this.#options
+    const toSlot = Math.floor(clock.now() / SLOT_MS)
+    const fromSlot = Math.max(0, toSlot - Math.ceil((seconds * 1_000) / SLOT_MS) + 1)
+    const { answers, silent } = await monitors.all((node) => node.getHistory({ tenant: tenant ?? '', fromSlot }))
+    const samples = answers.map(({ answer }) => answer.samples)
+    const { slots, ...columns } = mergeHistories(samples, fromSlot, toSlot)
+    const times = slots.map((slot) => Math.round(toWallMs(clock, slot * SLOT_MS)))
+    return { intervalSeconds: SLOT_MS / 1_000, times, ...columns, silent }
+  }
+
+  async #describe(member: Member, store: StoreInfo | undefined): Promise<NodeOverview> {
+    const { monitors, names, diskBytes } = this.#options
+    const { id, address, state, since, version, zone, roles, self, stopped = false } = member
+    const [status, vitals] =
+      state === 'dead'
+        ? [`it is ${shownState(member)}`, '']
+        : await Promise.all([
+            this.#options.status(id, DEADLINE_MS).catch(messageOf),
+            monitors.on(id).getVitals({}, { deadlineMs: DEADLINE_MS }).catch(messageOf),
+          ])
+    const node: NodeOverview = {
+      ...{ id, name: names.of(id), address, state, stopped, since, version, zone, roles, self },
+      draining: store?.draining ?? false,
+      decommissioning: store?.decommissioning ?? false,
+      ...{ error: null, health: null, connections: null, unreachable: null, vitals: null, store: null },
+    }
+    if (store !== undefined) {
+      const { full, freeBytes, sizeBytes, replicas, leaders } = store
+      node.store = { full, freeBytes, diskBytes: diskBytes(id), sizeBytes, replicas, leaders }
+    }
+    if (typeof status === 'string') return { ...node, error: names.replaceIds(status) }
+    const { ready, reasons, draining = false } = status.health
+    const responding = { ...node, draining, health: { ready, reasons }, connections: status.connections }
+    if (typeof vitals === 'string') return responding
+    const { unreachable, ...usage } = vitals
+    return { ...responding, unreachable, vitals: usage }
+  }
+}
+
+function messageOf(error: unknown): string {
+  if (error instanceof BrokerError) return error.message
+  throw error
+}

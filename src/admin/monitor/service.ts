@@ -1,0 +1,51 @@
+import type { Clock } from '../../base/clock.ts'
+import type { Member } from '../../cluster/member-list.ts'
+import { checkTenant } from '../../mqtt/validation.ts'
+import * as rpc from '../../rpc/generated/monitor.ts'
+import type { ServiceDefinition } from '../../rpc/index.ts'
+import type { History } from '../../telemetry/history.ts'
+
+const BETWEEN_NODES = { access: 'node', idempotent: true } as const
+
+export const MONITOR_SERVICE: ServiceDefinition<rpc.MonitorRpc> = {
+  proto: rpc.MONITOR_PROTO,
+  role: null,
+  methods: { getVitals: BETWEEN_NODES, getHistory: BETWEEN_NODES },
+}
+
+export interface MonitorServerParts {
+  history: History
+  members(): readonly Member[]
+  /** Returns the ids of the live nodes to which this node's RPC links are down. */
+  failedLinks(): readonly string[]
+  clock: Clock
+}
+
+/** Serves flockmq.node.v1.Monitor. Every response covers only this node. */
+export class MonitorServer implements rpc.MonitorRpc {
+  readonly #parts: MonitorServerParts
+  readonly #startedMs: number
+
+  constructor(parts: MonitorServerParts) {
+    this.#parts = parts
+    this.#startedMs = parts.clock.monotonic()
+  }
+
+  async getVitals(): Promise<rpc.Vitals> {
+    const { history, members, failedLinks, clock } = this.#parts
+    const { received = 0, sent = 0 } = history.latest() ?? {}
+    const down = members().filter(({ state }) => state === 'suspect' || state === 'dead')
+    return {
+      uptimeSeconds: Math.floor((clock.monotonic() - this.#startedMs) / 1_000),
+      cpu: history.cpu,
+      memoryBytes: process.memoryUsage.rss(),
+      received,
+      sent,
+      unreachable: [...new Set([...down.map(({ id }) => id), ...failedLinks()])],
+    }
+  }
+
+  async getHistory({ tenant, fromSlot }: rpc.GetHistoryRequest): Promise<rpc.GetHistoryResponse> {
+    return { samples: this.#parts.history.read(tenant === '' ? null : checkTenant(tenant), fromSlot) }
+  }
+}

@@ -1,0 +1,85 @@
+import type { FailureTolerance } from '../../kv/controller/availability.ts'
+
+export const VERDICT_LEVELS = ['healthy', 'degraded', 'unavailable'] as const
+
+/** The health of the whole cluster. */
+export interface Verdict {
+  level: (typeof VERDICT_LEVELS)[number]
+  /** The most serious finding, in one sentence. */
+  sentence: string
+  /** Some nodes that are running cannot reach each other, or the responding node cannot reach a majority. */
+  partitioned: boolean
+}
+
+export interface JudgedNode {
+  id: string
+  name: string
+  stopped: boolean
+  draining: boolean
+  decommissioning: boolean
+  /** Null if the node did not respond. */
+  health: { ready: boolean; reasons: readonly { message: string }[] } | null
+  /** The ids of the nodes that this node cannot reach, or null if that is unknown. */
+  unreachable: readonly string[] | null
+}
+
+/** Maximum nodes that a sentence names. */
+const NAMED_MAX = 4
+
+/** Summarizes what the nodes report. `tolerance` is the view of the responding node. */
+export function verdictOf(nodes: readonly JudgedNode[], tolerance: FailureTolerance): Verdict {
+  const up = nodes.filter(({ health }) => health !== null)
+  const down = nodes.filter(({ health }) => health === null)
+  const failed = down.filter(({ stopped }) => !stopped)
+  const cut = brokenLinkOf(nodes)
+  const isMinority = failed.length > 0 && up.length <= failed.length
+  const lost = tolerance.rangesWithoutQuorum
+  const verdict = (level: Verdict['level'], sentence: string): Verdict => ({
+    level: lost > 0 ? 'unavailable' : level,
+    sentence: lost > 0 ? `${sentence}, and ${lost} ${lost === 1 ? 'range has' : 'ranges have'} no quorum.` : `${sentence}.`,
+    partitioned: cut !== null || isMinority,
+  })
+
+  if (cut !== null) return verdict('degraded', `The network is partitioned: ${cut}`)
+  if (isMinority) {
+    const verb = up.length === 1 ? 'is' : 'are'
+    return verdict('degraded', `${namesOf(up)} ${verb} cut off from ${namesOf(failed)} by a partition or by node failures`)
+  }
+  const count = `${up.length} of ${nodes.length} nodes ${up.length === 1 ? 'is' : 'are'} up`
+  if (failed.length > 0) return verdict('degraded', `${count}: ${subjectOf(failed)} unreachable`)
+  if (down.length > 0) return verdict('degraded', `${count}: ${subjectOf(down)} stopped`)
+
+  const leaving = up.filter(({ decommissioning }) => decommissioning)
+  const draining = up.filter((node) => node.draining && !node.decommissioning)
+  const troubled = up.find(
+    (node) => !node.draining && !node.decommissioning && (!node.health!.ready || node.health!.reasons.length > 0),
+  )
+  if (troubled !== undefined) {
+    const { ready, reasons } = troubled.health!
+    const cause = reasons[0] === undefined ? '' : `: ${reasons[0].message}`
+    return verdict('degraded', `${troubled.name} is ${ready ? 'degraded' : 'not ready'}${cause}`)
+  }
+  const all = nodes.length === 1 ? 'The node is up' : `All ${nodes.length} nodes are up`
+  if (leaving.length > 0) return verdict('degraded', `${all}, but ${subjectOf(leaving)} being decommissioned`)
+  if (draining.length > 0) return verdict('degraded', `${all}, but ${subjectOf(draining)} drained`)
+  return verdict('healthy', lost > 0 ? all : `${all} and all data is available`)
+}
+
+/** Describes a node that cannot reach nodes which respond to this request, and so are known to be running. */
+function brokenLinkOf(nodes: readonly JudgedNode[]): string | null {
+  for (const { name, unreachable } of nodes) {
+    const missed = nodes.filter(({ id, health }) => health !== null && unreachable?.includes(id))
+    if (missed.length > 0) return `${name} cannot reach ${namesOf(missed)}`
+  }
+  return null
+}
+
+function subjectOf(nodes: readonly JudgedNode[]): string {
+  return `${namesOf(nodes)} ${nodes.length === 1 ? 'is' : 'are'}`
+}
+
+function namesOf(nodes: readonly JudgedNode[]): string {
+  const names = nodes.slice(0, NAMED_MAX).map(({ name }) => name)
+  if (nodes.length > NAMED_MAX) names.push(`${nodes.length - NAMED_MAX} more`)
+  return names.length === 1 ? names[0]! : `${names.slice(0, -1).join(', ')} and ${names.at(-1)}`
+}

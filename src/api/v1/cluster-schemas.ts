@@ -1,0 +1,254 @@
+/** Response schemas of the routes for nodes, ranges and balancers. */
+import { VERDICT_LEVELS } from '../../admin/monitor/verdict.ts'
+import type { Schema } from '../index.ts'
+import { field, list, object, orNull, SILENT, TEXT } from './session-schemas.ts'
+
+const COUNT = field('integer')
+const FLAG = field('boolean')
+const TEXTS = list(TEXT)
+const number = (description: string): Schema => ({ type: 'number', description })
+const described = (schema: Schema, description: string): Schema => ({ ...schema, description })
+const nullable = (schema: Schema, description: string): Schema => ({
+  ...schema,
+  type: [schema.type, 'null'],
+  description,
+})
+/** An object whose `optional` fields may be absent, such as those that older releases do not report. */
+const partial = (required: Schema, optional: Schema): Schema => ({
+  ...object(required),
+  properties: { ...required, ...optional },
+})
+
+const STATE = { enum: ['alive', 'suspect', 'dead', 'left'] }
+const REASONS = list(object({ part: TEXT, message: TEXT }))
+const CLUSTER = { name: TEXT, id: orNull('string', 'null until the node has joined a cluster.') }
+const TOLERANCE = object({
+  nodeFailures: field('integer', 'How many more nodes may fail, whichever they are, before a range loses its quorum.'),
+  limitedBy: described(TEXTS, 'The ranges that are closest to losing their quorum, at most 10.'),
+  rangesWithoutQuorum: COUNT,
+})
+const BALANCING = object({
+  finished: field('boolean', 'The balancers have no range change in progress or planned.'),
+  pendingRanges: COUNT,
+  pending: described(TEXTS, 'Up to 10 ranges for which a change is in progress or planned.'),
+})
+
+export const STATUS = partial(
+  {
+    name: TEXT,
+    hostId: TEXT,
+    version: TEXT,
+    connections: COUNT,
+    tags: TEXTS,
+    cluster: partial({ ...CLUSTER, members: COUNT, alive: COUNT }, { stopped: COUNT }),
+    listeners: list(object({ name: TEXT, type: TEXT, address: TEXT })),
+    health: partial({ ready: FLAG, reasons: REASONS }, { degraded: FLAG, draining: FLAG }),
+  },
+  { tolerance: TOLERANCE, balancing: BALANCING },
+)
+
+const NODE = {
+  name: TEXT,
+  id: TEXT,
+  address: field('string', "The node's gossip address."),
+  state: STATE,
+  stopped: field('boolean', 'The node was stopped cleanly and has not failed. Its state is `dead`.'),
+  since: { type: 'string', format: 'date-time', description: 'When the node entered this state.' },
+  version: field('string', 'The FlockMQ version, as VERSION or VERSION+BUILD.'),
+  zone: orNull('string', 'The value of `node.zone`.'),
+  roles: TEXTS,
+  self: field('boolean', 'True for the responding node.'),
+}
+const MEMBER = { ...NODE, rpc: orNull('string', "The node's RPC address."), incarnation: COUNT }
+export const MEMBERS = object({ cluster: object(CLUSTER), members: list(object(MEMBER)) })
+export const MEMBER_STATUS = object({ ...MEMBER, status: STATUS })
+
+export const SERVICES = object({
+  services: {
+    type: 'object',
+    description: 'The instances of each service, by its name.',
+    additionalProperties: list(
+      object({
+        service: TEXT,
+        id: TEXT,
+        node: TEXT,
+        address: TEXT,
+        version: TEXT,
+        tags: TEXTS,
+        reference: orNull('string', 'The MQTT Server Reference for redirecting clients to this instance.'),
+        weight: number('The weight in load balancing.'),
+        draining: FLAG,
+        load: number('From 0 (idle) to 1 (full).'),
+      }),
+    ),
+  },
+})
+
+const STORE = {
+  full: field('boolean', "The node's disk is almost full, so that it rejects writes."),
+  freeBytes: orNull('integer', "Free space on the node's disk in bytes, or null if not reported."),
+  sizeBytes: field('integer', 'Approximate size in bytes of all range replicas on the node.'),
+  replicas: field('integer', 'Number of range replicas on the node.'),
+  leaders: field('integer', 'Number of ranges whose Raft leader is on the node.'),
+}
+export const STORES = object({
+  stores: list(
+    partial(
+      { node: TEXT, id: TEXT, zone: NODE.zone, alive: FLAG, draining: FLAG, decommissioning: FLAG, ...STORE },
+      { stopped: field('boolean', 'Present if the node was stopped cleanly.') },
+    ),
+  ),
+})
+
+export const OVERVIEW = object({
+  name: field('string', "The cluster's name."),
+  level: { enum: VERDICT_LEVELS, description: '`unavailable` means that a range has no quorum.' },
+  sentence: field('string', 'The most serious finding, for an operator to read.'),
+  partitioned: field('boolean', 'Running nodes cannot reach each other, or this node cannot reach a majority.'),
+  tolerance: TOLERANCE,
+  balancing: BALANCING,
+  nodes: list(
+    object({
+      ...NODE,
+      draining: FLAG,
+      decommissioning: FLAG,
+      error: orNull('string', 'Why the node did not respond, or null if it did.'),
+      health: nullable(object({ ready: FLAG, reasons: REASONS }), 'null if the node did not respond.'),
+      connections: orNull('integer', 'null if the node did not respond.'),
+      unreachable: nullable(TEXTS, 'The ids of the nodes that this node cannot reach, or null if unknown.'),
+      vitals: nullable(
+        object({
+          uptimeSeconds: COUNT,
+          cpu: number('CPU usage of the process. 1 is one core.'),
+          memoryBytes: field('integer', 'The resident set size of the process.'),
+          received: number('Messages received per second.'),
+          sent: number('Messages sent per second.'),
+        }),
+        'null if the node did not respond or runs an older release.',
+      ),
+      store: nullable(
+        object({ ...STORE, diskBytes: orNull('integer', 'The size of the disk, or null if not reported.') }),
+        'null if the node has not reported its store.',
+      ),
+    }),
+  ),
+})
+
+const column = (description: string) => described(list({ type: 'number' }), description)
+const latency = (quantile: string) =>
+  described(
+    list({ type: ['number', 'null'] }),
+    `The ${quantile} of the time from a PUBLISH to its PUBACK or PUBREC, in ms. null if there was none.`,
+  )
+export const HISTORY = object({
+  intervalSeconds: COUNT,
+  times: column('The end of each interval, in ms since 1970. Every series has one value for each of these times.'),
+  connections: column('Connected clients.'),
+  sessions: column('Persistent sessions.'),
+  retained: column('Retained messages.'),
+  queuedMessages: column('Messages in session queues.'),
+  queuedBytes: column('Bytes in session queues.'),
+  connects: column('Accepted CONNECTs per second.'),
+  received: column('Messages received per second.'),
+  sent: column('Messages sent per second.'),
+  bytesReceived: column('Bytes received per second.'),
+  bytesSent: column('Bytes sent per second.'),
+  latencyP50: latency('median'),
+  latencyP99: latency('99th percentile'),
+  drops: list(object({ reason: TEXT, rates: column('Messages dropped per second.') })),
+  silent: SILENT,
+})
+
+const UNREPORTED = "null if the replica's node did not respond."
+const RANGE = object({
+  id: TEXT,
+  service: TEXT,
+  start: orNull('string', 'The first key, in hexadecimal. null means unbounded.'),
+  end: orNull('string', 'The exclusive end key, in hexadecimal. null means unbounded.'),
+  epoch: object({ version: COUNT, confVersion: COUNT }),
+  term: COUNT,
+  leader: nullable(object({ node: TEXT, id: TEXT }), 'null if no leader is known.'),
+  joint: field('boolean', 'A change of the replica set is in progress.'),
+  sizeBytes: orNull('integer', 'null until the leader has reported it.'),
+  writeLoad: { type: ['number', 'null'], description: 'Writes per second.' },
+  queryLoad: { type: ['number', 'null'], description: 'Queries per second.' },
+  replicas: list(
+    object({
+      node: TEXT,
+      id: field('string', "The node's id."),
+      replica: field('integer', "The replica's id in its Raft group."),
+      kind: { enum: ['voter', 'learner'] },
+      role: { enum: ['leader', 'follower', 'learner', 'candidate', null], description: UNREPORTED },
+      commit: orNull('integer', UNREPORTED),
+      applied: orNull('integer', UNREPORTED),
+      lag: orNull('integer', 'Log entries behind the leader, or null if unknown.'),
+      logBytes: orNull('integer', UNREPORTED),
+      halted: orNull('string', 'Why the replica has halted, or null if it is running.'),
+      note: field('string', "`ok`, or a short description of the replica's problem."),
+    }),
+  ),
+})
+const QUERIED = list(
+  object({ name: TEXT, id: TEXT, state: STATE, error: orNull('string', 'Why the node did not respond.') }),
+)
+export const RANGES = object({
+  nodes: QUERIED,
+  ranges: list(RANGE),
+  next: orNull('string', 'Pass as `after` to get the next page. null on the last page.'),
+})
+export const RANGE_EXPLANATION = object({
+  range: RANGE,
+  nodes: QUERIED,
+  sentences: described(TEXTS, 'What the balancers will do next and why.'),
+})
+export const RANGE_CHANGE = object({
+  done: field('boolean', 'False if the operation continues in the background.'),
+  message: TEXT,
+})
+
+export const DECOMMISSION = object({
+  node: TEXT,
+  id: TEXT,
+  state: { enum: ['member', 'leaving', 'gone'] },
+  plan: nullable(
+    object({
+      store: TEXT,
+      refused: described(TEXTS, 'The reasons why the node cannot be decommissioned. Empty if it can.'),
+      restart: described(TEXTS, 'Dead nodes that must be restarted first.'),
+      warnings: described(TEXTS, 'How the failure tolerance will be lower afterwards.'),
+      replicas: COUNT,
+      leaders: COUNT,
+      done: FLAG,
+      remaining: list(object({ range: TEXT, role: { enum: ['voter', 'learner'] }, leads: FLAG, waits: TEXT })),
+    }),
+    'null once the node has been removed.',
+  ),
+})
+
+const SOURCE = { enum: ['default', 'configuration', 'set'] }
+export const BALANCER_RULE = object({
+  name: TEXT,
+  value: TEXT,
+  source: SOURCE,
+  otherwise: field('string', 'The value that applies when the rule is not set through the API.'),
+})
+export const BALANCERS = object({
+  balancers: list(object({ name: TEXT, enabled: FLAG, source: SOURCE })),
+  plan: list(object({ balancer: TEXT, range: TEXT, node: TEXT, id: TEXT, action: TEXT, reason: TEXT })),
+  rules: list(BALANCER_RULE),
+})
+
+export const REBALANCE = object({
+  nodes: list(
+    object({
+      name: TEXT,
+      id: TEXT,
+      connections: orNull('integer', 'null if the node did not respond.'),
+      moving: object({ left: COUNT, moved: COUNT }),
+      excess: field('integer', 'The number of connections that a rebalance moves off the node.'),
+      error: orNull('string', 'Why the node is excluded from the rebalance, or null if it takes part.'),
+    }),
+  ),
+  spreadPercent: { type: 'number' },
+  perSecond: { type: 'number' },
+})

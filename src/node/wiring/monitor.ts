@@ -1,0 +1,40 @@
+import { Monitor } from '../../admin/monitor/monitor.ts'
+import { MONITOR_SERVICE, MonitorServer } from '../../admin/monitor/service.ts'
+import type { ApiRoute } from '../../api/index.ts'
+import { monitorRoutes } from '../../api/v1/monitor.ts'
+import type { RangeAdminServices } from '../../api/v1/ranges.ts'
+import { History } from '../../telemetry/history.ts'
+import type { NodeParts } from './parts.ts'
+
+/** Starts recording the traffic history and serves the Monitor service. Returns the routes that show both. */
+export function startMonitor(parts: NodeParts, { stores }: RangeAdminServices): { routes: ApiRoute[]; stop(): void } {
+  const { cluster, ranges, services, plugins, clock } = parts
+  const { readiness, storeReports, balanceController } = ranges
+  const history = new History({
+    traffic: services.parts.traffic,
+    drops: plugins.events.drops,
+    storedByTenant: services.storedByTenant,
+    cpuMs: () => {
+      const { user, system } = process.cpuUsage()
+      return (user + system) / 1_000
+    },
+    clock,
+  })
+  history.start()
+  cluster.services.serve(
+    MONITOR_SERVICE,
+    new MonitorServer({ history, members: cluster.members, failedLinks: () => readiness.failedLinks(), clock }),
+  )
+  const monitor = new Monitor({
+    monitors: cluster.services.client(MONITOR_SERVICE),
+    status: (node, deadlineMs) => cluster.nodes.status(node, { deadlineMs }),
+    members: () => cluster.memberList.list(),
+    names: cluster.names,
+    stores,
+    diskBytes: (node) => storeReports.store(node)?.diskBytes || null,
+    tolerance: () => readiness.tolerance(),
+    balancing: () => balanceController.progress(),
+    clock,
+  })
+  return { routes: monitorRoutes(monitor), stop: () => history.stop() }
+}

@@ -1,0 +1,209 @@
+/**
+ * One hour of a node's traffic, in total and by tenant, for the charts of the console. The history is sampled from
+ * counters that exist anyway, so it adds no cost to a message.
+ */
+import type { Clock } from '../base/clock.ts'
+import { DROP_REASONS, type DropReason, OTHER_TENANTS } from '../events/index.ts'
+import type { InboxUsage } from '../inbox/index.ts'
+import { ACK_LATENCY_BOUNDS, type TenantTraffic, type TrafficCounters } from '../mqtt/index.ts'
+import type { RetainStats } from '../retain/index.ts'
+import type { Sample } from '../rpc/generated/monitor.ts'
+
+/** The sampling interval. Nodes sample at multiples of it on the cluster clock, so their samples can be added up. */
+export const SLOT_MS = 5_000
+export const SLOTS_KEPT = 720
+/** Maximum tenants with a history of their own. Each takes 110 kB. */
+export const HISTORY_TENANTS_MAX = 100
+
+const GAUGES = ['connections', 'sessions', 'retained', 'queuedMessages', 'queuedBytes'] as const
+const RATES = ['connects', 'received', 'sent', 'bytesReceived', 'bytesSent'] as const
+export const SAMPLE_FIELDS = [...GAUGES, ...RATES] as const
+export type SampleField = (typeof SAMPLE_FIELDS)[number]
+
+// A row holds the gauges, the plain counters, the latency buckets and the drop counters, in this order.
+const AT = Object.fromEntries(SAMPLE_FIELDS.map((name, i) => [name, i])) as Record<SampleField, number>
+const LATENCY_AT = SAMPLE_FIELDS.length
+const DROPS_AT = LATENCY_AT + ACK_LATENCY_BOUNDS.length + 1
+const WIDTH = DROPS_AT + DROP_REASONS.length
+
+export interface HistorySources {
+  traffic: Pick<TenantTraffic, 'tenants' | 'all'>
+  drops: { forEach(callback: (tenant: string, reason: DropReason, count: number) => void): void }
+  /** Returns the usage of each tenant in the ranges that this node leads. */
+  storedByTenant(): { sessions: ReadonlyMap<string, InboxUsage>; retained: ReadonlyMap<string, RetainStats> }
+  /** Returns the CPU time that the process has used, in ms. */
+  cpuMs(): number
+  clock: Clock
+}
+
+export class History {
+  /** CPU time per elapsed time in the latest sampling interval. */
+  cpu = 0
+  readonly #sources: HistorySources
+  readonly #total = new Series(new Float64Array(WIDTH))
+  /** Ordered by the time of the last read, oldest first. */
+  readonly #tenants = new Map<string, Series>()
+  #sampledMs = 0
+  #cpuMs = 0
+  #cancel = () => {}
+
+  constructor(sources: HistorySources) {
+    this.#sources = sources
+  }
+
+  start(): void {
+    this.#sampledMs = this.#sources.clock.monotonic()
+    this.#cpuMs = this.#sources.cpuMs()
+    this.#schedule()
+  }
+
+  stop(): void {
+    this.#cancel()
+  }
+
+  /**
+   * Returns the samples of a tenant, or of all tenants together. Reading a tenant that did not fit under the limit
+   * starts its history, in place of the one that was read least recently.
+   */
+  read(tenant: string | null, fromSlot: number): Sample[] {
+    if (tenant === null) return this.#total.read(fromSlot)
+    const isFull = this.#tenants.size >= HISTORY_TENANTS_MAX
+    const series = this.#tenants.get(tenant) ?? (isFull ? this.#replaceOldest(tenant) : null)
+    if (series === null) return []
+    this.#tenants.delete(tenant)
+    this.#tenants.set(tenant, series)
+    return series.read(fromSlot)
+  }
+
+  latest(): Sample | null {
+    return this.#total.read(this.#total.lastSlot)[0] ?? null
+  }
+
+  #replaceOldest(tenant: string): Series | null {
+    const row = this.#collect((name) => name === tenant).rows.get(tenant)
+    if (row === undefined) return null
+    this.#tenants.delete(this.#tenants.keys().next().value!)
+    return new Series(row)
+  }
+
+  #schedule(): void {
+    const { clock } = this.#sources
+    const leftMs = SLOT_MS - (clock.now() % SLOT_MS)
+    // A timer can fire just before the boundary on the cluster clock. The next one must not sample that slot again.
+    this.#cancel = clock.after(leftMs < SLOT_MS / 10 ? leftMs + SLOT_MS : leftMs, () => {
+      this.#sample()
+      this.#schedule()
+    })
+  }
+
+  #sample(): void {
+    const { clock, cpuMs } = this.#sources
+    const elapsedMs = Math.max(1, clock.monotonic() - this.#sampledMs)
+    const usedMs = cpuMs() - this.#cpuMs
+    this.#sampledMs += elapsedMs
+    this.#cpuMs += usedMs
+    this.cpu = usedMs / elapsedMs
+
+    const slot = Math.floor(clock.now() / SLOT_MS + 0.1)
+    const { total, rows } = this.#collect((tenant) => this.#track(tenant))
+    this.#total.append(slot, total, elapsedMs)
+    for (const [tenant, series] of this.#tenants) {
+      series.append(slot, rows.get(tenant) ?? new Float64Array(WIDTH), elapsedMs)
+    }
+  }
+
+  /** Starts a tenant's history if the limit allows it. Returns whether the tenant has one. */
+  #track(tenant: string): boolean {
+    if (this.#tenants.has(tenant)) return true
+    if (tenant === OTHER_TENANTS || this.#tenants.size >= HISTORY_TENANTS_MAX) return false
+    this.#tenants.set(tenant, new Series(new Float64Array(WIDTH)))
+    return true
+  }
+
+  /** Reads the current gauges and counters, in total and for the wanted tenants. */
+  #collect(isWanted: (tenant: string) => boolean): { total: Float64Array; rows: Map<string, Float64Array> } {
+    const { traffic, drops, storedByTenant } = this.#sources
+    const total = new Float64Array(WIDTH)
+    const rows = new Map<string, Float64Array>()
+    const rowOf = (tenant: string) => {
+      if (!rows.has(tenant) && isWanted(tenant)) rows.set(tenant, new Float64Array(WIDTH))
+      return rows.get(tenant)
+    }
+    const add = (tenant: string, index: number, value: number) => {
+      total[index]! += value
+      const row = rowOf(tenant)
+      if (row !== undefined) row[index]! += value
+    }
+    for (const counters of traffic.all()) addTraffic(total, counters)
+    for (const [tenant, counters] of traffic.tenants()) {
+      const row = rowOf(tenant)
+      if (row !== undefined) addTraffic(row, counters)
+    }
+    const { sessions, retained } = storedByTenant()
+    for (const [tenant, usage] of sessions) {
+      add(tenant, AT.sessions, usage.sessions)
+      add(tenant, AT.queuedMessages, usage.messages)
+      add(tenant, AT.queuedBytes, usage.bytes)
+    }
+    for (const [tenant, { topics }] of retained) add(tenant, AT.retained, topics)
+    drops.forEach((tenant, reason, count) => {
+      add(tenant, DROPS_AT + DROP_REASONS.indexOf(reason), count)
+    })
+    return { total, rows }
+  }
+}
+
+function addTraffic(row: Float64Array, counters: TrafficCounters): void {
+  row[AT.connections]! += counters.connections
+  row[AT.connects]! += counters.connects
+  row[AT.bytesReceived]! += counters.bytesRead
+  row[AT.bytesSent]! += counters.bytesWritten
+  for (const count of counters.received) row[AT.received]! += count
+  for (const count of counters.sent) row[AT.sent]! += count
+  const { counts } = counters.publishLatency
+  for (let i = 0; i < counts.length; i++) row[LATENCY_AT + i]! += counts[i]!
+}
+
+/** A ring buffer with one row per slot. It stores gauges as they are, and counters as rates per second. */
+class Series {
+  lastSlot = 0
+  readonly #rows = new Float32Array(SLOTS_KEPT * WIDTH)
+  #length = 0
+  #previous: Float64Array
+
+  /** @param initial the counters from which the first rates are computed */
+  constructor(initial: Float64Array) {
+    this.#previous = initial
+  }
+
+  append(slot: number, current: Float64Array, elapsedMs: number): void {
+    // A counter decreases when an idle tenant's metrics are evicted.
+    const row = current.map((value, i) =>
+      i < GAUGES.length ? value : (Math.max(0, value - this.#previous[i]!) * 1_000) / elapsedMs,
+    )
+    this.#previous = current
+    if (slot < this.lastSlot) this.#length = 0
+    // After a stall, the row is the average over all the slots that were missed.
+    const added = this.#length === 0 ? 1 : Math.min(SLOTS_KEPT, slot - this.lastSlot)
+    for (let i = 0; i < Math.max(1, added); i++) this.#rows.set(row, offsetOf(slot - i))
+    this.#length = Math.min(SLOTS_KEPT, this.#length + added)
+    this.lastSlot = slot
+  }
+
+  read(fromSlot: number): Sample[] {
+    const samples: Sample[] = []
+    for (let slot = Math.max(fromSlot, this.lastSlot - this.#length + 1); slot <= this.lastSlot; slot++) {
+      const row = this.#rows.subarray(offsetOf(slot), offsetOf(slot) + WIDTH)
+      const fields = {} as Record<SampleField, number>
+      for (const name of SAMPLE_FIELDS) fields[name] = row[AT[name]]!
+      const drops: Record<string, number> = {}
+      for (const [i, reason] of DROP_REASONS.entries()) if (row[DROPS_AT + i]! > 0) drops[reason] = row[DROPS_AT + i]!
+      samples.push(Object.assign(fields, { slot, latency: [...row.subarray(LATENCY_AT, DROPS_AT)], drops }))
+    }
+    return samples
+  }
+}
+
+function offsetOf(slot: number): number {
+  return (((slot % SLOTS_KEPT) + SLOTS_KEPT) % SLOTS_KEPT) * WIDTH
+}

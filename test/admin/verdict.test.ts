@@ -1,0 +1,26 @@
+import { expect, test } from 'vitest'
+import { type JudgedNode, verdictOf } from '../../src/admin/monitor/verdict.ts'
+
+type Change = Partial<JudgedNode>
+
+const UP = { stopped: false, draining: false, decommissioning: false, health: { ready: true, reasons: [] } }
+const DOWN: Change = { health: null, unreachable: null }
+const FULL: Change = { health: { ready: true, reasons: [{ message: 'Disk almost full' }] } }
+const CUT_OFF = 'n1 is cut off from n2 and n3 by a partition or by node failures, and 4 ranges have no quorum.'
+
+test.each<[Change[], number, string, boolean, string]>([
+  [[{}], 0, 'healthy', false, 'The node is up and all data is available.'],
+  [[{}, {}, {}], 0, 'healthy', false, 'All 3 nodes are up and all data is available.'],
+  [[{ unreachable: ['n3'] }, {}, DOWN], 0, 'degraded', false, '2 of 3 nodes are up: n3 is unreachable.'],
+  [[{}, {}, { ...DOWN, stopped: true }], 0, 'degraded', false, '2 of 3 nodes are up: n3 is stopped.'],
+  [[{}, DOWN, DOWN], 4, 'unavailable', true, CUT_OFF],
+  [[{}, { unreachable: ['n3'] }, {}], 0, 'degraded', true, 'The network is partitioned: n2 cannot reach n3.'],
+  [[{}, FULL, { draining: true }], 0, 'degraded', false, 'n2 is degraded: Disk almost full.'],
+  [[{}, { draining: true }], 0, 'degraded', false, 'All 2 nodes are up, but n2 is drained.'],
+  [[{}, { decommissioning: true }], 0, 'degraded', false, 'All 2 nodes are up, but n2 is being decommissioned.'],
+  [[{}, {}], 1, 'unavailable', false, 'All 2 nodes are up, and 1 range has no quorum.'],
+])('verdict %#', (changes, rangesWithoutQuorum, level, partitioned, sentence) => {
+  const nodes = changes.map((change, i) => ({ id: `n${i + 1}`, name: `n${i + 1}`, unreachable: [], ...UP, ...change }))
+  const tolerance = { nodeFailures: 0, limitedBy: [], rangesWithoutQuorum }
+  expect(verdictOf(nodes, tolerance)).toEqual({ level, partitioned, sentence })
+})
