@@ -1,0 +1,178 @@
+import type { VNode } from 'preact'
+import { useLayoutEffect, useRef, useState } from 'preact/hooks'
+import UPlot from 'uplot'
+import { formatClock, formatCompact } from '../format.ts'
+import { theme } from '../shell/theme.ts'
+import { useStore } from '../store.ts'
+import { Text } from './text.tsx'
+
+interface ChartSeries {
+  label: string
+  /** One value for each time. Null leaves a gap. */
+  values: readonly (number | null)[]
+}
+
+interface ChartProps {
+  /** The accessible name of the chart. */
+  label: string
+  /** Ascending times, in milliseconds since 1970. */
+  times: readonly number[]
+  series: readonly ChartSeries[]
+  /** Formats a value for the legend and the axis. */
+  format?: (value: number | null | undefined) => string
+  height?: number
+  /** Fits the axis to the values. By default it starts at zero, as suits counts and rates. */
+  fit?: boolean
+  /** Charts in the same group share their cursor. */
+  group?: string
+  /** Shown while there is no value. */
+  empty?: string
+}
+
+const COLOURS = 6
+/** Lines also differ in their dash pattern, so that colour is not the only signal. */
+const DASHES = [[], [6, 3], [2, 2], [8, 3, 2, 3], [4, 4]]
+const FONT = '11px system-ui, sans-serif'
+
+const colourOf = (index: number) => `var(--series-${(index % COLOURS) + 1})`
+const dashOf = (index: number) => DASHES[index % DASHES.length]!
+
+/** A line chart over time. Its legend shows the latest values, or those under the pointer. */
+export function Chart(props: ChartProps): VNode {
+  const { label, times, series, format = formatCompact, height = 170, fit, group, empty = 'No data yet' } = props
+  const box = useRef<HTMLDivElement>(null)
+  const plot = useRef<UPlot | null>(null)
+  const latest = useRef(props)
+  latest.current = props
+  const [cursor, setCursor] = useState<number | null>(null)
+  const shape = [useStore(theme), series.length, height, fit, group]
+
+  useLayoutEffect(() => {
+    const element = box.current!
+    const options = optionsOf(element, height, () => latest.current, setCursor)
+    const created = new UPlot(options, dataOf(latest.current), element)
+    plot.current = created
+    const observer = new ResizeObserver(() => {
+      if (element.clientWidth !== created.width) created.setSize({ width: element.clientWidth, height })
+    })
+    observer.observe(element)
+    return () => {
+      observer.disconnect()
+      created.destroy()
+    }
+  }, shape)
+  useLayoutEffect(() => {
+    const data = dataOf(props)
+    if (data.some((column, i) => column !== plot.current!.data[i])) plot.current!.setData(data)
+  })
+
+  const pointed = cursor === null ? undefined : times[cursor]
+  const index = pointed === undefined ? times.length - 1 : cursor!
+  const isEmpty = series.every(({ values }) => values.every((value) => value === null))
+  return (
+    <div class="chart">
+      <div class="chart-legend">
+        {series.map(({ label: name, values }, i) => (
+          <span key={name}>
+            <svg aria-hidden="true">
+              <path d="M0 4h18" style={{ stroke: colourOf(i) }} stroke-dasharray={dashOf(i).join(' ') || undefined} />
+            </svg>
+            <Text value={name} max={48} /> <strong>{format(values[index])}</strong>
+          </span>
+        ))}
+        {series.length === 0 && '\u00a0'}
+      </div>
+      <div class="chart-plot">
+        <div ref={box} role="img" aria-label={label} style={{ height: `${height}px` }} />
+        {pointed !== undefined && <div class="chart-time">{formatClock(pointed)}</div>}
+        {isEmpty && (
+          <div class="chart-empty">
+            <span>{empty}</span>
+          </div>
+        )}
+      </div>
+    </div>
+  )
+}
+
+function dataOf({ times, series }: ChartProps): UPlot.AlignedData {
+  return [times, ...series.map(({ values }) => values)] as unknown as UPlot.AlignedData
+}
+
+function optionsOf(
+  element: HTMLElement,
+  height: number,
+  props: () => ChartProps,
+  onCursor: (index: number | null) => void,
+): UPlot.Options {
+  const { series, fit = false, group } = props()
+  // A canvas cannot use CSS variables, so the browser resolves them on the element.
+  const resolve = (colour: string) => {
+    element.style.color = colour
+    return getComputedStyle(element).color
+  }
+  const axis = { stroke: resolve('var(--muted)'), font: FONT, ticks: { show: false } }
+  const grid = { stroke: resolve('var(--border)'), width: 1 }
+  const line = (_: ChartSeries, i: number): UPlot.Series => {
+    const stroke = resolve(colourOf(i))
+    const fill = i === 0 && !fit ? { fill: stroke.replace('rgb(', 'rgba(').replace(')', ', 0.1)') } : {}
+    const points = { show: false, size: 4, fill: stroke, filter: isolatedPoints }
+    return { stroke, width: 1.5, dash: dashOf(i).map((length) => length * devicePixelRatio), points, ...fill }
+  }
+  const valueLabels = (_: UPlot, splits: number[]) => {
+    const labels = splits.map((value) => (props().format ?? formatCompact)(value))
+    return labels.map((text, i) => (text === labels[i - 1] ? '' : text))
+  }
+  const range: UPlot.Range.Function = (_, min: number | null, max: number | null) => {
+    if (min === null || max === null) return [0, 1]
+    return fit ? UPlot.rangeNum(min, max, 0.1, true) : [Math.min(0, min), max > 0 ? max * 1.1 : 1]
+  }
+  return {
+    width: element.clientWidth,
+    height,
+    ms: 1,
+    padding: [8, 4, 0, 0],
+    legend: { show: false },
+    select: { show: false, left: 0, top: 0, width: 0, height: 0 },
+    cursor: {
+      y: false,
+      drag: { x: false, y: false },
+      points: { size: 7 },
+      ...(group !== undefined && { sync: { key: group } }),
+    },
+    scales: {
+      x: { range: (_, min, max) => (props().times.length > 1 ? [min, max] : aroundOf(props().times[0])) },
+      y: { range },
+    },
+    axes: [
+      { ...axis, grid: { show: false }, size: 24, gap: 6, space: 80, values: timeLabels },
+      { ...axis, grid, space: 32, values: valueLabels, size: (_, labels) => widthOf(labels) },
+    ],
+    series: [{}, ...series.map(line)],
+    hooks: { setCursor: [({ cursor }) => onCursor(cursor.idx ?? null)] },
+  }
+}
+
+/** Returns the minute that ends at the only time of a chart, or now if it has none. */
+function aroundOf(time = Date.now()): [number, number] {
+  return [time - 60_000, time]
+}
+
+function timeLabels(_: UPlot, splits: number[], _axis: number, _space: number, stepMs: number): string[] {
+  return splits.map((time) => {
+    if (stepMs < 1000 && time % 1000 !== 0) return ''
+    return formatClock(time).slice(0, stepMs < 60_000 ? 8 : 5)
+  })
+}
+
+function widthOf(labels: string[] | null): number {
+  return Math.max(48, ...(labels ?? []).map((text) => 10 + text.length * 6.5))
+}
+
+/** Returns the indexes of the values that have no neighbour, because a line cannot show them. */
+function isolatedPoints({ data }: UPlot, seriesIndex: number): number[] | null {
+  const values = data[seriesIndex] as (number | null)[]
+  const isMissing = (i: number) => (values[i] ?? null) === null
+  const found = values.flatMap((_, i) => (!isMissing(i) && isMissing(i - 1) && isMissing(i + 1) ? [i] : []))
+  return found.length === 0 ? null : found
+}
