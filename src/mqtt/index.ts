@@ -8,7 +8,6 @@ export type { OpenPage, OpenSession, OpenSessions, RedirectTarget, TenantPage } 
 export type { Redirector, RedirectRequest } from './lifecycle/redirector.ts'
 export type { ListenerOptions } from './listener/index.ts'
 export { TenantTraffic } from './metrics/tenant-metrics.ts'
-export { ACK_LATENCY_BOUNDS, type TrafficCounters } from './metrics/traffic-counters.ts'
 export {
   type Busy,
   type BusyClient,
@@ -18,6 +17,7 @@ export {
   bySlowness,
   topBy,
 } from './metrics/top-clients.ts'
+export { ACK_LATENCY_BOUNDS, type TrafficCounters } from './metrics/traffic-counters.ts'
 export { InternalSubscriber } from './routing/internal-subscriber.ts'
 export { firstRouteOf, LocalTable } from './routing/local-table.ts'
 export { Retainer } from './routing/retainer.ts'

@@ -35,6 +35,7 @@ import { type Services, startServices } from './services.ts'
 import { openAudit } from './wiring/audit.ts'
 import { clusterRoutes } from './wiring/cluster-routes.ts'
 import { openConnectors } from './wiring/connectors.ts'
+import { startMonitor } from './wiring/monitor.ts'
 import { serveNodeService } from './wiring/node-service.ts'
 import type { NodeParts } from './wiring/parts.ts'
 import { createRangeAdminServices } from './wiring/range-admin.ts'
@@ -170,12 +171,11 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   const { routes: maintenanceRoutes, logLevels } = serveNodeService({ ...parts, rangeAdmin, rebalance, status })
   const reloader = createReloader({ ...parts, context, connectors, logLevels, listening, api: () => starting })
   metrics.push(connectors.metrics)
-  const adminRoutes = [...rebalanceRoutes(rebalance), ...trafficRoutes, ...maintenanceRoutes, ...connectors.routes]
-  adminRoutes.push(...banRoutes(new BanAdmin(ranges.records, bans, clock)), ...audit.routes)
-  const routes = withNodeNamesInErrors(
-    [...clusterRoutes(cluster, status), ...nodeRoutes(parts, rangeAdmin), ...configRoutes(reloader), ...adminRoutes],
-    cluster.names,
-  )
+  const adminRoutes = [...configRoutes(reloader), ...rebalanceRoutes(rebalance), ...trafficRoutes, ...maintenanceRoutes]
+  adminRoutes.push(...connectors.routes, ...banRoutes(new BanAdmin(ranges.records, bans, clock)), ...audit.routes)
+  adminRoutes.push(...startMonitor(parts, rangeAdmin, stops))
+  const allRoutes = [...clusterRoutes(cluster, status), ...nodeRoutes(parts, rangeAdmin), ...adminRoutes]
+  const routes = withNodeNamesInErrors(allRoutes, cluster.names)
   const starting: Promise<Api> = startHttp(
     parts,
     { version: context.version, health, routes, audit: audit.record, metrics, clientsLog },

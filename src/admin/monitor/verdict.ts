@@ -36,14 +36,18 @@ export function verdictOf(nodes: readonly JudgedNode[], tolerance: FailureTolera
   const lost = tolerance.rangesWithoutQuorum
   const verdict = (level: Verdict['level'], sentence: string): Verdict => ({
     level: lost > 0 ? 'unavailable' : level,
-    sentence: lost > 0 ? `${sentence}, and ${lost} ${lost === 1 ? 'range has' : 'ranges have'} no quorum.` : `${sentence}.`,
+    sentence:
+      lost > 0 ? `${sentence}, and ${lost} ${lost === 1 ? 'range has' : 'ranges have'} no quorum.` : `${sentence}.`,
     partitioned: cut !== null || isMinority,
   })
 
   if (cut !== null) return verdict('degraded', `The network is partitioned: ${cut}`)
   if (isMinority) {
     const verb = up.length === 1 ? 'is' : 'are'
-    return verdict('degraded', `${namesOf(up)} ${verb} cut off from ${namesOf(failed)} by a partition or by node failures`)
+    return verdict(
+      'degraded',
+      `${namesOf(up)} ${verb} cut off from ${namesOf(failed)} by a partition or by node failures`,
+    )
   }
   const count = `${up.length} of ${nodes.length} nodes ${up.length === 1 ? 'is' : 'are'} up`
   if (failed.length > 0) return verdict('degraded', `${count}: ${subjectOf(failed)} unreachable`)

@@ -8,7 +8,15 @@ import type { StoreInfo } from '../../admin/ranges/stores.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { STATEFUL_ROLES } from '../../cluster/roles.ts'
 import type { ApiRequest, ApiRoute } from '../index.ts'
-import { BALANCER_RULE, BALANCERS, DECOMMISSION, RANGE_CHANGE, RANGE_EXPLANATION, RANGES, STORES } from './cluster-schemas.ts'
+import {
+  BALANCER_RULE,
+  BALANCERS,
+  DECOMMISSION,
+  RANGE_CHANGE,
+  RANGE_EXPLANATION,
+  RANGES,
+  STORES,
+} from './cluster-schemas.ts'
 import { gateRoutes } from './feature-gates.ts'
 
 /** The admin services that the HTTP API's range routes call. */

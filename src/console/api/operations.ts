@@ -1,6 +1,25 @@
 // Generated from the route schemas: npx vitest run test/console/api-types.test.ts -u
 
 export interface Operations {
+  'GET /audit': {
+    input: { query?: { after?: string | undefined; limit?: number | undefined } }
+    result: {
+      entries: {
+        timeMs: number
+        node: string
+        caller: string | null
+        callerTenant: string | null
+        address: string
+        protocol: 'http' | 'grpc'
+        operation: string
+        tenant: string | null
+        target: Record<string, string>
+        outcome: 'ok' | 'refused' | 'failed'
+        error: string | null
+      }[]
+      next: string | null
+    }
+  }
   'GET /backup': {
     input: Record<string, never>
     result: Blob
@@ -11,15 +30,64 @@ export interface Operations {
   }
   'GET /balancers': {
     input: Record<string, never>
-    result: Record<string, unknown>
+    result: {
+      balancers: { name: string; enabled: boolean; source: 'default' | 'configuration' | 'set' }[]
+      plan: { balancer: string; range: string; node: string; id: string; action: string; reason: string }[]
+      rules: { name: string; value: string; source: 'default' | 'configuration' | 'set'; otherwise: string }[]
+    }
   }
   'PUT /balancers/rules/{name}': {
     input: { params: { name: string }; body: { value: string | number | boolean } }
-    result: Record<string, unknown>
+    result: { name: string; value: string; source: 'default' | 'configuration' | 'set'; otherwise: string }
   }
   'DELETE /balancers/rules/{name}': {
     input: { params: { name: string } }
-    result: Record<string, unknown>
+    result: { name: string; value: string; source: 'default' | 'configuration' | 'set'; otherwise: string }
+  }
+  'GET /bans': {
+    input: {
+      query?: {
+        kind?: 'client' | 'user' | 'address' | 'certificate' | undefined
+        after?: string | undefined
+        limit?: number | undefined
+      }
+    }
+    result: {
+      bans: {
+        tenant: string | null
+        kind: 'client' | 'user' | 'address' | 'certificate'
+        value: string
+        reason: string
+        createdMs: number
+        expiresMs: number | null
+      }[]
+      next: string | null
+    }
+  }
+  'PUT /bans/{kind}/{value}': {
+    input: {
+      params: { kind: string; value: string }
+      body?: { reason?: string | undefined; seconds?: number | null | undefined }
+    }
+    result: {
+      tenant: string | null
+      kind: 'client' | 'user' | 'address' | 'certificate'
+      value: string
+      reason: string
+      createdMs: number
+      expiresMs: number | null
+    }
+  }
+  'DELETE /bans/{kind}/{value}': {
+    input: { params: { kind: string; value: string } }
+    result: {
+      tenant: string | null
+      kind: 'client' | 'user' | 'address' | 'certificate'
+      value: string
+      reason: string
+      createdMs: number
+      expiresMs: number | null
+    }
   }
   'GET /config': {
     input: Record<string, never>
@@ -81,46 +149,88 @@ export interface Operations {
   }
   'GET /decommission/{node}': {
     input: { params: { node: string } }
-    result: Record<string, unknown>
+    result: {
+      node: string
+      id: string
+      state: 'member' | 'leaving' | 'gone'
+      plan: {
+        store: string
+        refused: string[]
+        restart: string[]
+        warnings: string[]
+        replicas: number
+        leaders: number
+        done: boolean
+        remaining: { range: string; role: 'voter' | 'learner'; leads: boolean; waits: string }[]
+      } | null
+    }
   }
   'POST /decommission/{node}': {
     input: { params: { node: string }; body?: { yes?: boolean | undefined } }
-    result: Record<string, unknown>
+    result: {
+      node: string
+      id: string
+      state: 'member' | 'leaving' | 'gone'
+      plan: {
+        store: string
+        refused: string[]
+        restart: string[]
+        warnings: string[]
+        replicas: number
+        leaders: number
+        done: boolean
+        remaining: { range: string; role: 'voter' | 'learner'; leads: boolean; waits: string }[]
+      } | null
+    }
   }
   'DELETE /decommission/{node}': {
     input: { params: { node: string } }
-    result: Record<string, unknown>
+    result: {
+      node: string
+      id: string
+      state: 'member' | 'leaving' | 'gone'
+      plan: {
+        store: string
+        refused: string[]
+        restart: string[]
+        warnings: string[]
+        replicas: number
+        leaders: number
+        done: boolean
+        remaining: { range: string; role: 'voter' | 'learner'; leads: boolean; waits: string }[]
+      } | null
+    }
   }
   'GET /drain/{node}': {
     input: { params: { node: string } }
     result: {
-      node?: string
-      id?: string
-      draining?: boolean
-      connections?: number
-      leaders?: number
+      node: string
+      id: string
+      draining: boolean
+      connections: number
+      leaders: number
       quorumAtRisk?: string[]
     }
   }
   'POST /drain/{node}': {
     input: { params: { node: string }; body?: { perSecond?: number | undefined } }
     result: {
-      node?: string
-      id?: string
-      draining?: boolean
-      connections?: number
-      leaders?: number
+      node: string
+      id: string
+      draining: boolean
+      connections: number
+      leaders: number
       quorumAtRisk?: string[]
     }
   }
   'DELETE /drain/{node}': {
     input: { params: { node: string } }
     result: {
-      node?: string
-      id?: string
-      draining?: boolean
-      connections?: number
-      leaders?: number
+      node: string
+      id: string
+      draining: boolean
+      connections: number
+      leaders: number
       quorumAtRisk?: string[]
     }
   }
@@ -135,6 +245,27 @@ export interface Operations {
   'DELETE /gates/hold': {
     input: Record<string, never>
     result: { held?: boolean }
+  }
+  'GET /history': {
+    input: { query?: { seconds?: number | undefined } }
+    result: {
+      intervalSeconds: number
+      times: number[]
+      connections: number[]
+      sessions: number[]
+      retained: number[]
+      queuedMessages: number[]
+      queuedBytes: number[]
+      connects: number[]
+      received: number[]
+      sent: number[]
+      bytesReceived: number[]
+      bytesSent: number[]
+      latencyP50: (number | null)[]
+      latencyP99: (number | null)[]
+      drops: { reason: string; rates: number[] }[]
+      silent: { node: string; error: string }[]
+    }
   }
   'GET /log-level': {
     input: Record<string, never>
@@ -161,23 +292,89 @@ export interface Operations {
   'GET /members': {
     input: Record<string, never>
     result: {
-      cluster?: Record<string, unknown>
-      members?: {
-        name?: string
-        id?: string
-        state?: 'alive' | 'suspect' | 'dead' | 'left'
-        stopped?: boolean
-        since?: string
-        version?: string
-        zone?: string | null
-        roles?: string[]
-        self?: boolean
+      cluster: { name: string; id: string | null }
+      members: {
+        name: string
+        id: string
+        address: string
+        state: 'alive' | 'suspect' | 'dead' | 'left'
+        stopped: boolean
+        since: string
+        version: string
+        zone: string | null
+        roles: string[]
+        self: boolean
+        rpc: string | null
+        incarnation: number
       }[]
     }
   }
   'GET /members/{id}': {
     input: { params: { id: string } }
-    result: Record<string, unknown>
+    result: {
+      name: string
+      id: string
+      address: string
+      state: 'alive' | 'suspect' | 'dead' | 'left'
+      stopped: boolean
+      since: string
+      version: string
+      zone: string | null
+      roles: string[]
+      self: boolean
+      rpc: string | null
+      incarnation: number
+      status: {
+        name: string
+        hostId: string
+        version: string
+        connections: number
+        tags: string[]
+        cluster: { name: string; id: string | null; members: number; alive: number; stopped?: number }
+        listeners: { name: string; type: string; address: string }[]
+        health: { ready: boolean; reasons: { part: string; message: string }[]; degraded?: boolean; draining?: boolean }
+        tolerance?: { nodeFailures: number; limitedBy: string[]; rangesWithoutQuorum: number }
+        balancing?: { finished: boolean; pendingRanges: number; pending: string[] }
+      }
+    }
+  }
+  'GET /overview': {
+    input: Record<string, never>
+    result: {
+      name: string
+      level: 'healthy' | 'degraded' | 'unavailable'
+      sentence: string
+      partitioned: boolean
+      tolerance: { nodeFailures: number; limitedBy: string[]; rangesWithoutQuorum: number }
+      balancing: { finished: boolean; pendingRanges: number; pending: string[] }
+      nodes: {
+        name: string
+        id: string
+        address: string
+        state: 'alive' | 'suspect' | 'dead' | 'left'
+        stopped: boolean
+        since: string
+        version: string
+        zone: string | null
+        roles: string[]
+        self: boolean
+        draining: boolean
+        decommissioning: boolean
+        error: string | null
+        health: { ready: boolean; reasons: { part: string; message: string }[] } | null
+        connections: number | null
+        unreachable: string[] | null
+        vitals: { uptimeSeconds: number; cpu: number; memoryBytes: number; received: number; sent: number } | null
+        store: {
+          full: boolean
+          freeBytes: number | null
+          sizeBytes: number
+          replicas: number
+          leaders: number
+          diskBytes: number | null
+        } | null
+      }[]
+    }
   }
   'GET /ranges': {
     input: {
@@ -187,30 +384,121 @@ export interface Operations {
         limit?: number | undefined
       }
     }
-    result: Record<string, unknown>
+    result: {
+      nodes: { name: string; id: string; state: 'alive' | 'suspect' | 'dead' | 'left'; error: string | null }[]
+      ranges: {
+        id: string
+        service: string
+        start: string | null
+        end: string | null
+        epoch: { version: number; confVersion: number }
+        term: number
+        leader: { node: string; id: string } | null
+        joint: boolean
+        sizeBytes: number | null
+        writeLoad: number | null
+        queryLoad: number | null
+        replicas: {
+          node: string
+          id: string
+          replica: number
+          kind: 'voter' | 'learner'
+          role: 'leader' | 'follower' | 'learner' | 'candidate' | null
+          commit: number | null
+          applied: number | null
+          lag: number | null
+          logBytes: number | null
+          halted: string | null
+          note: string
+        }[]
+      }[]
+      next: string | null
+    }
   }
   'GET /ranges/{id}': {
     input: { params: { id: string } }
-    result: Record<string, unknown>
+    result: {
+      range: {
+        id: string
+        service: string
+        start: string | null
+        end: string | null
+        epoch: { version: number; confVersion: number }
+        term: number
+        leader: { node: string; id: string } | null
+        joint: boolean
+        sizeBytes: number | null
+        writeLoad: number | null
+        queryLoad: number | null
+        replicas: {
+          node: string
+          id: string
+          replica: number
+          kind: 'voter' | 'learner'
+          role: 'leader' | 'follower' | 'learner' | 'candidate' | null
+          commit: number | null
+          applied: number | null
+          lag: number | null
+          logBytes: number | null
+          halted: string | null
+          note: string
+        }[]
+      }
+      nodes: { name: string; id: string; state: 'alive' | 'suspect' | 'dead' | 'left'; error: string | null }[]
+      sentences: string[]
+    }
   }
   'POST /ranges/{id}/{act}': {
     input: {
       params: { id: string; act: string }
       body?: { at?: string | undefined; from?: string | undefined; to?: string | undefined }
     }
-    result: Record<string, unknown>
+    result: { done: boolean; message: string }
   }
   'GET /rebalance': {
     input: { query?: { spreadPercent?: number | undefined; perSecond?: number | undefined } }
-    result: Record<string, unknown>
+    result: {
+      nodes: {
+        name: string
+        id: string
+        connections: number | null
+        moving: { left: number; moved: number }
+        excess: number
+        error: string | null
+      }[]
+      spreadPercent: number
+      perSecond: number
+    }
   }
   'POST /rebalance': {
     input: { body?: { spreadPercent?: number | undefined; perSecond?: number | undefined } }
-    result: Record<string, unknown>
+    result: {
+      nodes: {
+        name: string
+        id: string
+        connections: number | null
+        moving: { left: number; moved: number }
+        excess: number
+        error: string | null
+      }[]
+      spreadPercent: number
+      perSecond: number
+    }
   }
   'DELETE /rebalance': {
     input: Record<string, never>
-    result: Record<string, unknown>
+    result: {
+      nodes: {
+        name: string
+        id: string
+        connections: number | null
+        moving: { left: number; moved: number }
+        excess: number
+        error: string | null
+      }[]
+      spreadPercent: number
+      perSecond: number
+    }
   }
   'POST /restore/{backup}': {
     input: {
@@ -289,7 +577,23 @@ export interface Operations {
   }
   'GET /services': {
     input: Record<string, never>
-    result: Record<string, unknown>
+    result: {
+      services: Record<
+        string,
+        {
+          service: string
+          id: string
+          node: string
+          address: string
+          version: string
+          tags: string[]
+          reference: string | null
+          weight: number
+          draining: boolean
+          load: number
+        }[]
+      >
+    }
   }
   'GET /settings': {
     input: Record<string, never>
@@ -305,23 +609,35 @@ export interface Operations {
   }
   'GET /status': {
     input: Record<string, never>
-    result: Record<string, unknown>
+    result: {
+      name: string
+      hostId: string
+      version: string
+      connections: number
+      tags: string[]
+      cluster: { name: string; id: string | null; members: number; alive: number; stopped?: number }
+      listeners: { name: string; type: string; address: string }[]
+      health: { ready: boolean; reasons: { part: string; message: string }[]; degraded?: boolean; draining?: boolean }
+      tolerance?: { nodeFailures: number; limitedBy: string[]; rangesWithoutQuorum: number }
+      balancing?: { finished: boolean; pendingRanges: number; pending: string[] }
+    }
   }
   'GET /stores': {
     input: Record<string, never>
     result: {
-      stores?: {
-        node?: string
-        id?: string
-        zone?: string | null
-        alive?: boolean
-        draining?: boolean
-        decommissioning?: boolean
-        full?: boolean
-        freeBytes?: number | null
-        sizeBytes?: number
-        replicas?: number
-        leaders?: number
+      stores: {
+        node: string
+        id: string
+        zone: string | null
+        alive: boolean
+        draining: boolean
+        decommissioning: boolean
+        full: boolean
+        freeBytes: number | null
+        sizeBytes: number
+        replicas: number
+        leaders: number
+        stopped?: boolean
       }[]
     }
   }
@@ -333,6 +649,25 @@ export interface Operations {
       silent: { node: string; error: string }[]
     }
   }
+  'GET /tenants/{tenant}/audit': {
+    input: { params: { tenant: string }; query?: { after?: string | undefined; limit?: number | undefined } }
+    result: {
+      entries: {
+        timeMs: number
+        node: string
+        caller: string | null
+        callerTenant: string | null
+        address: string
+        protocol: 'http' | 'grpc'
+        operation: string
+        tenant: string | null
+        target: Record<string, string>
+        outcome: 'ok' | 'refused' | 'failed'
+        error: string | null
+      }[]
+      next: string | null
+    }
+  }
   'GET /tenants/{tenant}/backup': {
     input: { params: { tenant: string } }
     result: Blob
@@ -340,6 +675,52 @@ export interface Operations {
   'GET /tenants/{tenant}/backup/pages': {
     input: { params: { tenant: string }; query?: { after?: string | undefined } }
     result: Blob
+  }
+  'GET /tenants/{tenant}/bans': {
+    input: {
+      params: { tenant: string }
+      query?: {
+        kind?: 'client' | 'user' | 'address' | 'certificate' | undefined
+        after?: string | undefined
+        limit?: number | undefined
+      }
+    }
+    result: {
+      bans: {
+        tenant: string | null
+        kind: 'client' | 'user' | 'address' | 'certificate'
+        value: string
+        reason: string
+        createdMs: number
+        expiresMs: number | null
+      }[]
+      next: string | null
+    }
+  }
+  'PUT /tenants/{tenant}/bans/{kind}/{value}': {
+    input: {
+      params: { tenant: string; kind: string; value: string }
+      body?: { reason?: string | undefined; seconds?: number | null | undefined }
+    }
+    result: {
+      tenant: string | null
+      kind: 'client' | 'user' | 'address' | 'certificate'
+      value: string
+      reason: string
+      createdMs: number
+      expiresMs: number | null
+    }
+  }
+  'DELETE /tenants/{tenant}/bans/{kind}/{value}': {
+    input: { params: { tenant: string; kind: string; value: string } }
+    result: {
+      tenant: string | null
+      kind: 'client' | 'user' | 'address' | 'certificate'
+      value: string
+      reason: string
+      createdMs: number
+      expiresMs: number | null
+    }
   }
   'GET /tenants/{tenant}/connectors': {
     input: { params: { tenant: string } }
@@ -685,6 +1066,27 @@ export interface Operations {
         | { kind: 'connector'; filter: string; qos: number; connector: string; partition: number }
       )[]
       more: number
+      silent: { node: string; error: string }[]
+    }
+  }
+  'GET /tenants/{tenant}/history': {
+    input: { params: { tenant: string }; query?: { seconds?: number | undefined } }
+    result: {
+      intervalSeconds: number
+      times: number[]
+      connections: number[]
+      sessions: number[]
+      retained: number[]
+      queuedMessages: number[]
+      queuedBytes: number[]
+      connects: number[]
+      received: number[]
+      sent: number[]
+      bytesReceived: number[]
+      bytesSent: number[]
+      latencyP50: (number | null)[]
+      latencyP99: (number | null)[]
+      drops: { reason: string; rates: number[] }[]
       silent: { node: string; error: string }[]
     }
   }
@@ -1084,6 +1486,7 @@ export interface Operations {
         onConflict?: 'skip' | 'update' | undefined
         dryRun?: boolean | undefined
         format?: 'csv' | 'jsonl' | 'mosquitto' | undefined
+        ignoreUnknown?: boolean | undefined
         saltPosition?: 'prefix' | 'suffix' | undefined
       }
       body: Blob
@@ -1251,11 +1654,15 @@ export const ROLES = ['read', 'publish', 'operate', 'admin'] as const
 
 /** The role that each operation needs, and whether a token that is restricted to a tenant may call it. */
 export const ACCESS = {
+  'GET /audit': ['admin', 'cluster'],
   'GET /backup': ['admin', 'cluster'],
   'GET /backup/pages': ['admin', 'cluster'],
   'GET /balancers': ['read', 'cluster'],
   'PUT /balancers/rules/{name}': ['admin', 'cluster'],
   'DELETE /balancers/rules/{name}': ['admin', 'cluster'],
+  'GET /bans': ['read', 'cluster'],
+  'PUT /bans/{kind}/{value}': ['operate', 'cluster'],
+  'DELETE /bans/{kind}/{value}': ['operate', 'cluster'],
   'GET /config': ['admin', 'cluster'],
   'POST /config/reload': ['admin', 'cluster'],
   'GET /connectors': ['read', 'cluster'],
@@ -1268,10 +1675,12 @@ export const ACCESS = {
   'GET /gates': ['read', 'cluster'],
   'PUT /gates/hold': ['admin', 'cluster'],
   'DELETE /gates/hold': ['admin', 'cluster'],
+  'GET /history': ['read', 'cluster'],
   'GET /log-level': ['read', 'cluster'],
   'PUT /log-level': ['operate', 'cluster'],
   'GET /members': ['read', 'cluster'],
   'GET /members/{id}': ['read', 'cluster'],
+  'GET /overview': ['read', 'cluster'],
   'GET /ranges': ['read', 'cluster'],
   'GET /ranges/{id}': ['read', 'cluster'],
   'POST /ranges/{id}/{act}': ['admin', 'cluster'],
@@ -1286,8 +1695,12 @@ export const ACCESS = {
   'GET /status': ['read', 'cluster'],
   'GET /stores': ['read', 'cluster'],
   'GET /tenants': ['read', 'cluster'],
+  'GET /tenants/{tenant}/audit': ['admin', 'tenant'],
   'GET /tenants/{tenant}/backup': ['admin', 'tenant'],
   'GET /tenants/{tenant}/backup/pages': ['admin', 'tenant'],
+  'GET /tenants/{tenant}/bans': ['read', 'tenant'],
+  'PUT /tenants/{tenant}/bans/{kind}/{value}': ['operate', 'tenant'],
+  'DELETE /tenants/{tenant}/bans/{kind}/{value}': ['operate', 'tenant'],
   'GET /tenants/{tenant}/connectors': ['read', 'tenant'],
   'POST /tenants/{tenant}/connectors': ['admin', 'cluster'],
   'GET /tenants/{tenant}/connectors/{name}': ['read', 'tenant'],
@@ -1297,6 +1710,7 @@ export const ACCESS = {
   'POST /tenants/{tenant}/connectors/{name}/resume': ['operate', 'cluster'],
   'POST /tenants/{tenant}/connectors/{name}/test': ['admin', 'cluster'],
   'GET /tenants/{tenant}/explain': ['read', 'tenant'],
+  'GET /tenants/{tenant}/history': ['read', 'tenant'],
   'GET /tenants/{tenant}/messages': ['publish', 'tenant'],
   'POST /tenants/{tenant}/publish': ['publish', 'tenant'],
   'POST /tenants/{tenant}/publish/batch': ['publish', 'tenant'],

@@ -7,7 +7,11 @@ import { History } from '../../telemetry/history.ts'
 import type { NodeParts } from './parts.ts'
 
 /** Starts recording the traffic history and serves the Monitor service. Returns the routes that show both. */
-export function startMonitor(parts: NodeParts, { stores }: RangeAdminServices): { routes: ApiRoute[]; stop(): void } {
+export function startMonitor(
+  parts: NodeParts,
+  { stores }: RangeAdminServices,
+  stops: (() => Promise<void>)[],
+): ApiRoute[] {
   const { cluster, ranges, services, plugins, clock } = parts
   const { readiness, storeReports, balanceController } = ranges
   const history = new History({
@@ -21,6 +25,7 @@ export function startMonitor(parts: NodeParts, { stores }: RangeAdminServices): 
     clock,
   })
   history.start()
+  stops.push(async () => history.stop())
   cluster.services.serve(
     MONITOR_SERVICE,
     new MonitorServer({ history, members: cluster.members, failedLinks: () => readiness.failedLinks(), clock }),
@@ -36,5 +41,5 @@ export function startMonitor(parts: NodeParts, { stores }: RangeAdminServices): 
     balancing: () => balanceController.progress(),
     clock,
   })
-  return { routes: monitorRoutes(monitor), stop: () => history.stop() }
+  return monitorRoutes(monitor)
 }

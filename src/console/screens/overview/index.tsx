@@ -1,6 +1,176 @@
 import type { VNode } from 'preact'
-import { Page } from '../../ui/index.ts'
+import { caller, usePoll } from '../../api/index.ts'
+import { formatBytes, formatCount, formatDuration, formatRate } from '../../format.ts'
+import { href, useQueryParam } from '../../router.ts'
+import { Chart } from '../../ui/chart.tsx'
+import { Card, Loaded, Page, Segmented, Select, SilentNodes, Stat, Text } from '../../ui/index.ts'
+import { HealthBanner } from '../cluster/health.tsx'
+import { type History, HOUR_SECONDS, lastSeconds, useHistory } from './history.ts'
 
+const SPANS: Readonly<Record<string, number>> = { '5m': 300, '15m': 900, '1h': HOUR_SECONDS }
+const SPAN_OPTIONS = [
+  ['5m', '5 min'],
+  ['15m', '15 min'],
+  ['1h', '1 hour'],
+] as const
+
+/** The cluster's health and traffic. A token that is restricted to a tenant sees only that tenant's traffic. */
 export function OverviewScreen(): VNode {
-  return <Page title="Overview" />
+  const ownTenant = caller.value?.tenant ?? null
+  const [chosen, setChosen] = useQueryParam('of')
+  const [span, setSpan] = useQueryParam('span', '1h')
+  const tenant = ownTenant ?? (chosen || null)
+  const overview = usePoll('GET /overview', ownTenant === null ? {} : null, { everyMs: 2000 })
+  const tenants = usePoll('GET /tenants', ownTenant === null ? {} : null, { everyMs: 30_000 })
+  const history = useHistory(tenant)
+  const names = new Set([...(tenants.data?.tenants ?? []).map((each) => each.tenant), ...(chosen ? [chosen] : [])])
+  const actions = (
+    <>
+      {ownTenant === null && (
+        <Select
+          label="Traffic of"
+          hideLabel
+          value={chosen}
+          onChange={setChosen}
+          options={[['', 'All tenants'], ...names]}
+        />
+      )}
+      <Segmented label="Time span" value={span} onChange={setSpan} options={SPAN_OPTIONS} />
+    </>
+  )
+  const description = (
+    <>
+      {ownTenant === null ? 'Health and traffic of the cluster ' : 'Traffic of the tenant '}
+      <Text value={ownTenant ?? overview.data?.name ?? ''} />
+    </>
+  )
+  return (
+    <Page title="Overview" description={description} actions={actions}>
+      {ownTenant === null && (
+        <Loaded resource={overview}>
+          {(data) => <HealthBanner overview={data} isStale={overview.error !== null} withNodes />}
+        </Loaded>
+      )}
+      <Loaded resource={overview.error !== null && history.data ? { ...history, error: null } : history}>
+        {(data) => <Traffic history={lastSeconds(data, SPANS[span] ?? HOUR_SECONDS)} tenant={tenant} />}
+      </Loaded>
+    </Page>
+  )
+}
+
+function Traffic({ history, tenant }: { history: History; tenant: string | null }): VNode {
+  const { times, drops, intervalSeconds } = history
+  const now = (column: readonly (number | null)[]) => column.at(-1)
+  const dropped = drops.flatMap(({ rates }) => rates).reduce((sum, rate) => sum + rate * intervalSeconds, 0)
+  const dropRate = times.length === 0 ? null : drops.reduce((sum, { rates }) => sum + rates.at(-1)!, 0)
+  const waiting = tenant === null ? 'The first sample arrives within 5 seconds' : 'No traffic yet. Connect a client.'
+  const orWaiting = (text: string) => (times.length === 0 ? waiting : text)
+  const shared = { times, group: 'overview', empty: waiting }
+  const link = (screen: string, text: string) => <a href={href([screen], tenant === null ? {} : { tenant })}>{text}</a>
+  return (
+    <>
+      <SilentNodes nodes={history.silent} />
+      <div class="stats">
+        <Stat
+          label="Connections"
+          value={formatCount(now(history.connections))}
+          hint={`${formatCount(now(history.sessions))} persistent sessions`}
+        />
+        <Stat
+          label="Messages in"
+          value={formatRate(now(history.received))}
+          hint={`${formatCount(now(history.retained))} retained`}
+        />
+        <Stat
+          label="Messages out"
+          value={formatRate(now(history.sent))}
+          hint={formatByteRate(now(history.bytesSent))}
+        />
+        <Stat
+          label="Latency, p99"
+          value={formatDuration(now(history.latencyP99))}
+          hint={`median ${formatDuration(now(history.latencyP50))}`}
+        />
+        <Stat
+          label="Backlog"
+          value={formatCount(now(history.queuedMessages))}
+          hint={`${formatBytes(now(history.queuedBytes))} queued`}
+        />
+        <Stat
+          label="Dropped"
+          value={formatRate(dropRate)}
+          tone={dropRate ? 'warn' : 'neutral'}
+          hint={`${formatCount(dropped)} in this span`}
+        />
+      </div>
+      <div class="overview-charts">
+        <Card title="Messages">
+          <Chart
+            {...shared}
+            label="Messages per second"
+            format={formatRate}
+            series={[
+              { label: 'In', values: history.received },
+              { label: 'Out', values: history.sent },
+            ]}
+          />
+        </Card>
+        <Card title="Connections" actions={link('clients', 'Clients')}>
+          <Chart
+            {...shared}
+            label="Connected clients and persistent sessions"
+            format={formatCount}
+            series={[
+              { label: 'Connected', values: history.connections },
+              { label: 'Persistent sessions', values: history.sessions },
+            ]}
+          />
+        </Card>
+        <Card title="Acknowledgement latency">
+          <Chart
+            {...shared}
+            label="Time from a publish to its acknowledgement"
+            format={formatDuration}
+            empty={orWaiting('No QoS 1 or 2 publishes in this span')}
+            series={[
+              { label: 'Median', values: history.latencyP50 },
+              { label: 'p99', values: history.latencyP99 },
+            ]}
+          />
+        </Card>
+        <Card title="Backlog">
+          <Chart
+            {...shared}
+            label="Messages in session queues"
+            format={formatCount}
+            series={[{ label: 'Queued messages', values: history.queuedMessages }]}
+          />
+        </Card>
+        <Card title="Drops by reason" actions={link('events', 'Events')}>
+          <Chart
+            {...shared}
+            label="Dropped messages per second"
+            format={formatRate}
+            empty={orWaiting('No message was dropped in this span')}
+            series={drops.map(({ reason, rates }) => ({ label: reason, values: rates }))}
+          />
+        </Card>
+        <Card title="Network">
+          <Chart
+            {...shared}
+            label="Bytes per second from and to clients"
+            format={formatByteRate}
+            series={[
+              { label: 'In', values: history.bytesReceived },
+              { label: 'Out', values: history.bytesSent },
+            ]}
+          />
+        </Card>
+      </div>
+    </>
+  )
+}
+
+function formatByteRate(bytes: number | null | undefined): string {
+  return typeof bytes === 'number' ? `${formatBytes(bytes)}/s` : formatBytes(bytes)
 }

@@ -1,0 +1,94 @@
+import type { VNode } from 'preact'
+import type { Result } from '../../api/index.ts'
+import { plural } from '../../format.ts'
+import { href } from '../../router.ts'
+import { Badge, Icon, Text, type Tone } from '../../ui/index.ts'
+
+export type Overview = Result<'GET /overview'>
+export type ClusterNode = Overview['nodes'][number]
+
+const LEVELS = {
+  healthy: ['ok', 'Healthy'],
+  degraded: ['warn', 'Degraded'],
+  unavailable: ['bad', 'Data unavailable'],
+} as const
+/** Maximum nodes in the banner. Those with a problem come first. */
+const CHIPS_MAX = 12
+
+export function stateOf(node: ClusterNode): [Tone, string] {
+  if (node.stopped) return ['warn', 'Stopped']
+  if (node.health === null) return ['bad', 'Unreachable']
+  if (node.decommissioning) return ['warn', 'Decommissioning']
+  if (node.draining) return ['warn', 'Draining']
+  if (node.store?.full) return ['bad', 'Disk full']
+  if (!node.health.ready) return ['bad', 'Not ready']
+  if (node.state === 'suspect') return ['warn', 'Suspect']
+  return node.health.reasons.length > 0 ? ['warn', 'Degraded'] : ['ok', 'Up']
+}
+
+export function NodeState({ node }: { node: ClusterNode }): VNode {
+  const [tone, text] = stateOf(node)
+  return <Badge tone={tone}>{text}</Badge>
+}
+
+export function NodeLink({ id, name }: { id: string; name: string }): VNode {
+  return (
+    <a href={href(['cluster', 'nodes', id])}>
+      <Text value={name} />
+    </a>
+  )
+}
+
+/** The cluster's health in one sentence, and how many node failures it tolerates. */
+export function HealthBanner(props: { overview: Overview; isStale: boolean; withNodes?: boolean }): VNode {
+  const { level, partitioned, sentence, tolerance, nodes } = props.overview
+  const [tone, title] = props.isStale
+    ? (['neutral', 'Last known state'] as const)
+    : partitioned
+      ? (['bad', 'Partitioned'] as const)
+      : LEVELS[level]
+  const isUp = (node: ClusterNode) => Number(stateOf(node)[0] === 'ok')
+  const chips = nodes.length > CHIPS_MAX ? nodes.toSorted((a, b) => isUp(a) - isUp(b)).slice(0, CHIPS_MAX) : nodes
+  return (
+    <section class={`cluster-health tone-${tone}`} aria-label="Cluster health">
+      <Icon name={tone === 'neutral' ? 'info' : tone} />
+      <div class="cluster-health-text" role="status">
+        <h2>{title}</h2>
+        <p>
+          <Text value={sentence} max={1000} />
+        </p>
+      </div>
+      {props.withNodes && (
+        <div class="row cluster-health-nodes">
+          {chips.map((node) => {
+            const [nodeTone, state] = stateOf(node)
+            return (
+              <a key={node.id} href={href(['cluster', 'nodes', node.id])}>
+                <Badge tone={nodeTone}>
+                  <Text value={nodeTone === 'ok' ? node.name : `${node.name}: ${state.toLowerCase()}`} />
+                </Badge>
+              </a>
+            )
+          })}
+          {chips.length < nodes.length && <a href={href(['cluster'])}>{nodes.length - chips.length} more</a>}
+        </div>
+      )}
+      <div class="cluster-health-tolerance">
+        <strong>
+          {tolerance.nodeFailures === 0
+            ? 'Tolerates no node failure'
+            : `Tolerates ${plural(tolerance.nodeFailures, 'node failure')}`}
+        </strong>
+        <small>{toleranceHintOf(props.overview)}</small>
+      </div>
+    </section>
+  )
+}
+
+function toleranceHintOf({ tolerance, nodes, balancing }: Overview): string {
+  if (tolerance.rangesWithoutQuorum > 0) return 'Restore the missing nodes to regain quorum'
+  if (tolerance.nodeFailures > 0) return 'before a range loses its quorum'
+  if (nodes.some(({ health }) => health === null)) return 'Restore the missing node before you stop another'
+  if (nodes.length < 3) return 'Three nodes tolerate one failure'
+  return balancing.finished ? `Limited by ${tolerance.limitedBy[0]}` : 'Replicas are still being added'
+}

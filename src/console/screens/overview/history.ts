@@ -1,0 +1,60 @@
+import { useRef } from 'preact/hooks'
+import { call, type Resource, type Result, useLoad } from '../../api/index.ts'
+
+export type History = Result<'GET /history'>
+
+export const HOUR_SECONDS = 3600
+/** Each poll also reads this much of what it already has, because a node may have sampled late. */
+const OVERLAP_SECONDS = 10
+
+/**
+ * Polls the last hour of a tenant's traffic, or of all traffic. After the first response it requests only the new
+ * samples. The page therefore keeps what a node contributed before it failed, although the node's own history is lost.
+ */
+export function useHistory(tenant: string | null): Resource<History> {
+  const known = useRef<{ tenant: string | null; history: History; loadedAt: number } | null>(null)
+  return useLoad(
+    `history ${tenant ?? '*'}`,
+    async (signal) => {
+      const old = known.current?.tenant === tenant ? known.current : null
+      const loadedAt = Date.now()
+      const missing = old === null ? HOUR_SECONDS : Math.ceil((loadedAt - old.loadedAt) / 1000) + OVERLAP_SECONDS
+      const query = { seconds: Math.max(OVERLAP_SECONDS, Math.min(HOUR_SECONDS, missing)) }
+      const fresh = await (tenant === null
+        ? call('GET /history', { query }, signal)
+        : call('GET /tenants/{tenant}/history', { params: { tenant }, query }, signal))
+      const history = lastSeconds(old === null ? fresh : append(old.history, fresh), HOUR_SECONDS)
+      known.current = { tenant, history, loadedAt }
+      return history
+    },
+    { everyMs: 2500 },
+  )
+}
+
+export function lastSeconds(history: History, seconds: number): History {
+  const fromMs = (history.times.at(-1) ?? 0) - seconds * 1000
+  const first = history.times.findIndex((time) => time > fromMs)
+  const cut = combine(history, history, (column) => column.slice(Math.max(0, first)))
+  return { ...cut, drops: cut.drops.filter(({ rates }) => rates.some((rate) => rate > 0)) }
+}
+
+function append(old: History, fresh: History): History {
+  const fromMs = (fresh.times[0] ?? Number.POSITIVE_INFINITY) - fresh.intervalSeconds * 500
+  const kept = old.times.filter((time) => time < fromMs).length
+  return combine(old, fresh, (before, after) => [...before.slice(0, kept), ...after])
+}
+
+/** Builds each column from the same column of two histories. */
+function combine(a: History, b: History, join: <Value>(a: Value[], b: Value[]) => Value[]): History {
+  const { intervalSeconds, silent, drops, ...columns } = b
+  const names = Object.keys(columns) as (keyof typeof columns)[]
+  const ratesOf = (history: History, reason: string) =>
+    history.drops.find((each) => each.reason === reason)?.rates ?? history.times.map(() => 0)
+  const reasons = [...new Set([...a.drops, ...drops].map(({ reason }) => reason))].sort()
+  return {
+    ...(Object.fromEntries(names.map((name) => [name, join(a[name], b[name])])) as typeof columns),
+    drops: reasons.map((reason) => ({ reason, rates: join(ratesOf(a, reason), ratesOf(b, reason)) })),
+    intervalSeconds,
+    silent,
+  }
+}
