@@ -1,3 +1,4 @@
+import { X509Certificate } from 'node:crypto'
 import { execFileSync } from 'node:child_process'
 import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { connect, type NetConnectOpts, type Socket } from 'node:net'
@@ -188,6 +189,16 @@ export class Authority {
     openssl(['x509', '-req', '-in', request, ...signer, '-out', cert, '-days', String(days), '-extfile', extensions])
     if (chain) appendFileSync(cert, readFileSync(this.ca.cert))
     return { cert, key }
+  }
+
+  /** Replaces this CA's revocation list, which is valid for one hour, and returns its path. */
+  revoke(revoked: readonly Pem[]): string {
+    const [index, config, crl] = ['index', 'ca.cnf', 'crl.pem'].map((name) => join(this.directory, name))
+    const serials = revoked.map(({ cert }) => new X509Certificate(readFileSync(cert)).serialNumber)
+    writeFileSync(index!, serials.map((serial) => `R\t400101000000Z\t200101000000Z\t${serial}\tunknown\t/CN=x\n`).join(''))
+    writeFileSync(config!, `[ca]\ndefault_ca=own\n[own]\ndatabase=${index}\ndefault_md=sha256\n`)
+    openssl(['ca', '-gencrl', '-config', config!, '-cert', this.ca.cert, '-keyfile', this.ca.key, '-crlhours', '1', '-out', crl!])
+    return crl!
   }
 
   remove(): void {

@@ -85,6 +85,19 @@ function isRunning(pid: number): boolean {
   }
 }
 
+test('a CRL applies to the clients of a TLS process', async () => {
+  const { listener, seen, offload, fillUp, join } = await start({ listener: { tls: { ...MUTUAL, crl: authority.revoke([]) } } })
+  await fillUp()
+  const { node } = await join(DEVICE)
+  expect(offload.processes[0]!.connections).toBe(1)
+  authority.revoke([device])
+  await listener.reloadCertificates()
+  expect(listener.revocations!.problemOf(node.info.certificate!)).toContain('is revoked')
+  const refused = secure(listener, DEVICE)
+  await until(() => refused.closed && listener.counters.open === 1)
+  expect([seen.length, listener.counters.tlsFailed, listener.counters.handshaking]).toEqual([1, 1, 0])
+})
+
 test('in a burst of TLS clients, the main thread does only the first twenty handshakes', async () => {
   const { listener, seen, offload, context } = await start()
   const given = vi.spyOn(Server.prototype, 'emit')
