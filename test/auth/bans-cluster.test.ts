@@ -23,7 +23,12 @@ const crl = authority.revoke([])
 let nodes: TestBroker[] = []
 
 beforeAll(async () => {
-  const tokens = ['api.token=root-secret', 'api.tokens.ci.token=ci-secret', 'api.tokens.ci.role=admin', 'api.tokens.ci.tenant=acme']
+  const tokens = [
+    'api.token=root-secret',
+    'api.tokens.ci.token=ci-secret',
+    'api.tokens.ci.role=admin',
+    'api.tokens.ci.tenant=acme',
+  ]
   const listener = (name: string, fields: Record<string, string>) =>
     Object.entries({ port: '0', ...fields }).map(([key, value]) => `mqtt.listeners.${name}.${key}=${value}`)
   const tls = { 'tls.cert': server.cert, 'tls.key': server.key, 'tls.ca': authority.ca.cert, 'tls.crl': crl }
@@ -59,7 +64,11 @@ async function connackOf(port: number, fields: wire.ConnectFields, prefix = ''):
   return reasonCode
 }
 
-const filesOf = ({ cert, key }: Pem) => ({ ca: readFileSync(authority.ca.cert), cert: readFileSync(cert), key: readFileSync(key) })
+const filesOf = ({ cert, key }: Pem) => ({
+  ca: readFileSync(authority.ca.cert),
+  cert: readFileSync(cert),
+  key: readFileSync(key),
+})
 
 function overTls(pem: Pem, options: ConnectionOptions = {}) {
   const socket = connectTls({ host: '127.0.0.1', port: portOf('tls'), ...filesOf(pem), ...options })
@@ -73,7 +82,9 @@ test("a tenant's ban disconnects its clients on all nodes without their wills, a
   await watcher.subscribe('#', 1)
   const bystander = await rawConnect(nodes[1]!.port, { clientId: 'c0', username: 'other/eve' })
   const will = { topic: 'will', payload: 'last words', qos: 1 }
-  const banned = await Promise.all(nodes.map(({ port }, i) => rawConnect(port, { clientId: `c${i}`, username: 'acme/eve', will })))
+  const banned = await Promise.all(
+    nodes.map(({ port }, i) => rawConnect(port, { clientId: `c${i}`, username: 'acme/eve', will })),
+  )
   expect((await call('PUT', '/tenants/acme/bans/user/eve', { token: 'ci-secret' })).status).toBe(200)
   for (const client of banned) await client.expectError(0x87)
   expect(await connackOf(nodes[1]!.port, { username: 'acme/eve' })).toBe(0x8a)
@@ -81,13 +92,15 @@ test("a tenant's ban disconnects its clients on all nodes without their wills, a
   await bystander.expectSilence()
   await call('DELETE', '/tenants/acme/bans/user/eve')
   // A client's CONNACK follows the will of its previous connection, so a will would arrive before the ping response.
-  for (const clientId of ['c0', 'c1']) expect(await connackOf(nodes[0]!.port, { clientId, username: 'acme/eve' })).toBe(0)
+  for (const clientId of ['c0', 'c1'])
+    expect(await connackOf(nodes[0]!.port, { clientId, username: 'acme/eve' })).toBe(0)
   await watcher.expectSilence()
   for (const client of [watcher, bystander]) client.drop()
 })
 
 test('an address ban applies to the address in a PROXY header, and returns with a restore', async () => {
-  const from = (family: string, source: string, target: string) => connackOf(portOf('proxy'), {}, `PROXY ${family} ${source} ${target} 1000 1883\r\n`)
+  const from = (family: string, source: string, target: string) =>
+    connackOf(portOf('proxy'), {}, `PROXY ${family} ${source} ${target} 1000 1883\r\n`)
   const path = '/bans/address/203.0.113.0%2F24'
   expect((await call('PUT', path, { token: 'ci-secret' })).status).toBe(403)
   await call('PUT', path, { body: { reason: 'scanner', seconds: 3_600 } })
@@ -120,7 +133,12 @@ test('a certificate ban disconnects and refuses its holder', async () => {
 })
 
 test('a reloaded CRL disconnects revoked clients over TLS and WSS, and their TLS sessions do not help them', async () => {
-  const overWss = () => connectAsync(`wss://${addressOf('wss')}/mqtt`, { ...filesOf(stolen), protocolVersion: 5, reconnectPeriod: 0 }, false)
+  const overWss = () =>
+    connectAsync(
+      `wss://${addressOf('wss')}/mqtt`,
+      { ...filesOf(stolen), protocolVersion: 5, reconnectPeriod: 0 },
+      false,
+    )
   const [revoked, kept] = [overTls(stolen), overTls(other)]
   const [session] = await once(revoked.socket, 'session')
   for (const { client } of [revoked, kept]) await client.expect('connack', { reasonCode: 0 })
@@ -147,7 +165,9 @@ function callGrpc(method: string, token: string, request: Buffer): Promise<void>
   metadata.set('authorization', `Bearer ${token}`)
   const same = (bytes: Buffer) => bytes
   return new Promise((resolve) => {
-    client.makeUnaryRequest(`/flockmq.mqtt.v1.Mqtt/${method}`, same, same, request, metadata, () => resolve(client.close()))
+    client.makeUnaryRequest(`/flockmq.mqtt.v1.Mqtt/${method}`, same, same, request, metadata, () =>
+      resolve(client.close()),
+    )
   })
 }
 
@@ -162,10 +182,16 @@ test('the audit log has changes, refusals and downloads over HTTP and gRPC, but 
   await callGrpc('DisconnectClient', 'ci-secret', request('other'))
   await callGrpc('DisconnectClient', 'wrong-secret', request('acme'))
 
-  const read = async (path: string, token: string) => ((await (await call('GET', path, { token })).json()) as AuditPage).entries
+  const read = async (path: string, token: string) =>
+    ((await (await call('GET', path, { token })).json()) as AuditPage).entries
   const all = await read('/audit', 'root-secret')
   expect(JSON.stringify(all)).not.toContain('secret')
-  const disconnect = { protocol: 'grpc', operation: 'flockmq.mqtt.v1.Mqtt/DisconnectClient', outcome: 'refused', address: '127.0.0.1' }
+  const disconnect = {
+    protocol: 'grpc',
+    operation: 'flockmq.mqtt.v1.Mqtt/DisconnectClient',
+    outcome: 'refused',
+    address: '127.0.0.1',
+  }
   const expected = [
     { ...disconnect, caller: null, error: 'UNAUTHENTICATED' },
     { ...disconnect, caller: 'ci', tenant: 'other', target: { clientId: 'c' } },

@@ -16,7 +16,8 @@ function setUp() {
   const identity = { tenant: 'acme', user: 'alice' }
   const match = (fields: Partial<BanSubject> = {}) =>
     bans.match({ clientId: 'c', address: '192.0.2.1', fingerprint: null, identity, ...fields })
-  const ban = (kind: BanKind, value: string, seconds?: number) => admin.set({ tenant: 'acme', kind, value }, { seconds })
+  const ban = (kind: BanKind, value: string, seconds?: number) =>
+    admin.set({ tenant: 'acme', kind, value }, { seconds })
   return { records, clock, bans, admin, match, ban }
 }
 
@@ -84,7 +85,9 @@ test('an expired ban has no effect, is not listed, and is deleted by the next ba
   const rest = admin.list({ tenant: 'acme', limit: 2, after: first.next! })
   expect([first, rest].map(({ bans }) => bans.map(({ value }) => value))).toEqual([['a', 'd'], ['e']])
   expect(admin.list({ tenant: 'acme', kind: 'user', limit: 9 }).bans).toHaveLength(1)
-  await expect(admin.remove({ tenant: 'acme', kind: 'client', value: 'c' })).rejects.toMatchObject({ code: 'NOT_FOUND' })
+  await expect(admin.remove({ tenant: 'acme', kind: 'client', value: 'c' })).rejects.toMatchObject({
+    code: 'NOT_FOUND',
+  })
   await ban('client', 'f')
   expect(records.count('bans')).toBe(4)
 })
@@ -110,7 +113,9 @@ test('without a replica, a login waits for it and is then refused as unavailable
   clock.advance(4_000)
   await timedOut
   expect(admit()).toBe(0x88)
-  await records.write([encodeBan({ tenant: 'acme', kind: 'client', value: 'c', reason: '', createdMs: 0, expiresMs: null })])
+  await records.write([
+    encodeBan({ tenant: 'acme', kind: 'client', value: 'c', reason: '', createdMs: 0, expiresMs: null }),
+  ])
   const { generation } = exclusions
   const arrived = exclusions.loading()
   records.setLoaded(true)

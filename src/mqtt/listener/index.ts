@@ -20,6 +20,7 @@
  *   reason, `X-Forwarded-For` is read only from `trustedProxies`.
  * - A client certificate that does not verify counts as absent. If changed certificate files are unusable, the old ones
  *   stay in use.
+ * - A certificate that the listener's CRL rules out ends the connection, wherever its handshake ran (`revocations.ts`).
  * - A unix socket file is removed only if no process listens on it.
  */
 

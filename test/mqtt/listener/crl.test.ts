@@ -58,7 +58,10 @@ test('a client needs a CRL from its own CA that revokes neither it nor a CA abov
 test('a CRL that is past its next update stays in use, with a warning', async () => {
   const logger = recordingLogger()
   const clock = { ...systemClock, now: () => Date.now() + 90 * 60_000 }
-  const { listener } = await open({ type: 'tls', tls: { ...NO_TLS, ...server, ca, crl: root.revoke([]) } }, { logger, clock })
+  const { listener } = await open(
+    { type: 'tls', tls: { ...NO_TLS, ...server, ca, crl: root.revoke([]) } },
+    { logger, clock },
+  )
   expect(logger.lines).toMatchObject([{ level: 'warn', fields: { nextUpdate: expect.any(String) } }])
   expect(listener.revocations).not.toBeNull()
 })

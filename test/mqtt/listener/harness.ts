@@ -1,5 +1,5 @@
-import { X509Certificate } from 'node:crypto'
 import { execFileSync } from 'node:child_process'
+import { X509Certificate } from 'node:crypto'
 import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { connect, type NetConnectOpts, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
@@ -195,9 +195,25 @@ export class Authority {
   revoke(revoked: readonly Pem[]): string {
     const [index, config, crl] = ['index', 'ca.cnf', 'crl.pem'].map((name) => join(this.directory, name))
     const serials = revoked.map(({ cert }) => new X509Certificate(readFileSync(cert)).serialNumber)
-    writeFileSync(index!, serials.map((serial) => `R\t400101000000Z\t200101000000Z\t${serial}\tunknown\t/CN=x\n`).join(''))
+    writeFileSync(
+      index!,
+      serials.map((serial) => `R\t400101000000Z\t200101000000Z\t${serial}\tunknown\t/CN=x\n`).join(''),
+    )
     writeFileSync(config!, `[ca]\ndefault_ca=own\n[own]\ndatabase=${index}\ndefault_md=sha256\n`)
-    openssl(['ca', '-gencrl', '-config', config!, '-cert', this.ca.cert, '-keyfile', this.ca.key, '-crlhours', '1', '-out', crl!])
+    openssl([
+      'ca',
+      '-gencrl',
+      '-config',
+      config!,
+      '-cert',
+      this.ca.cert,
+      '-keyfile',
+      this.ca.key,
+      '-crlhours',
+      '1',
+      '-out',
+      crl!,
+    ])
     return crl!
   }
 

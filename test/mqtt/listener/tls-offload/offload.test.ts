@@ -86,7 +86,9 @@ function isRunning(pid: number): boolean {
 }
 
 test('a CRL applies to the clients of a TLS process', async () => {
-  const { listener, seen, offload, fillUp, join } = await start({ listener: { tls: { ...MUTUAL, crl: authority.revoke([]) } } })
+  const { listener, seen, offload, fillUp, join } = await start({
+    listener: { tls: { ...MUTUAL, crl: authority.revoke([]) } },
+  })
   await fillUp()
   const { node } = await join(DEVICE)
   expect(offload.processes[0]!.connections).toBe(1)
