@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { BuiltinAuth } from '../../src/auth/builtin/auth.ts'
 import { encodeRole, encodeUser, type User } from '../../src/auth/builtin/records.ts'
 import { hashPasswordForMosquitto } from '../../src/auth/password.ts'
-import type { RecordStore } from '../../src/kv/records/index.ts'
+import type { RecordStore } from '../../src/kv/client/record-store.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 
 const WAIT = { timeout: 20_000, interval: 20 }

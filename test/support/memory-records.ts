@@ -1,11 +1,11 @@
 import { BrokerError } from '../../src/base/errors.ts'
+import type { RecordStore } from '../../src/kv/client/record-store.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import type { Reader } from '../../src/kv/range/coprocessor.ts'
 import { applyRecordCommand } from '../../src/kv/records/apply.ts'
 import type {
   RecordAppend,
   RecordCommand,
-  RecordStore,
   RecordWrite,
   RecordWriteOptions,
   RecordWriteResult,

@@ -2,7 +2,8 @@ import type { AuditedCall } from '../../base/audit.ts'
 import { type Clock, toWallMs } from '../../base/clock.ts'
 import type { Logger } from '../../base/logging.ts'
 import { TokenBucket } from '../../base/token-bucket.ts'
-import { RECORD_LIMITS, type RecordAppend, type RecordStore, recordBytes } from '../../kv/records/index.ts'
+import type { RecordStore } from '../../kv/client/record-store.ts'
+import { RECORD_LIMITS, type RecordAppend, recordBytes } from '../../kv/records/index.ts'
 import { entryOf, logsOf, OPERATORS_LOG, OTHERS_LOG } from './entries.ts'
 
 export const AUDIT_LIMITS = {

@@ -12,7 +12,8 @@ import {
 } from '../../auth/bans/records.ts'
 import { type Clock, wallClock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { RECORD_LIMITS, type RecordStore } from '../../kv/records/index.ts'
+import type { RecordStore } from '../../kv/client/record-store.ts'
+import { RECORD_LIMITS } from '../../kv/records/index.ts'
 
 export interface BanPage {
   bans: Ban[]

@@ -1,6 +1,6 @@
 import { DEFAULT_ROLE, decodeRole, encodeRole, type Role, validateName } from '../../auth/builtin/records.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { RecordStore } from '../../kv/records/index.ts'
+import type { RecordStore } from '../../kv/client/record-store.ts'
 import { type NameQuery, scanOf } from './paging.ts'
 
 export interface RoleInfo extends Role {

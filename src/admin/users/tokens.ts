@@ -11,7 +11,8 @@ import {
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
-import type { RecordPosition, RecordStore } from '../../kv/records/index.ts'
+import type { RecordStore } from '../../kv/client/record-store.ts'
+import type { RecordPosition } from '../../kv/records/index.ts'
 
 export type TokenInfo = Omit<Token, 'secretHash'>
 

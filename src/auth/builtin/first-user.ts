@@ -5,7 +5,8 @@
 import type { Clock } from '../../base/clock.ts'
 import { errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
-import type { RecordKey, RecordStore, RecordWrite } from '../../kv/records/index.ts'
+import type { RecordStore } from '../../kv/client/record-store.ts'
+import type { RecordKey, RecordWrite } from '../../kv/records/index.ts'
 import { splitUserName } from '../identity.ts'
 import { encodeUser } from './records.ts'
 

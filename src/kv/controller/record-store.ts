@@ -1,5 +1,6 @@
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
+import type { RecordStore } from '../client/record-store.ts'
 import type { MetaObserver } from '../meta/index.ts'
 import {
   type RecordAppend,
@@ -8,7 +9,6 @@ import {
   type RecordListener,
   type RecordPage,
   type RecordScan,
-  type RecordStore,
   type RecordTable,
   type RecordWrite,
   type RecordWriteOptions,

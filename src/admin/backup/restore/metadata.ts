@@ -9,15 +9,10 @@ import {
   encodeUser,
 } from '../../../auth/builtin/records.ts'
 import { BrokerError, errorMessage } from '../../../base/errors.ts'
+import type { RecordStore } from '../../../kv/client/record-store.ts'
 import type { MetaRanges } from '../../../kv/controller/bootstrap.ts'
 import type { MetaObserver } from '../../../kv/meta/index.ts'
-import {
-  RECORD_LIMITS,
-  type RecordStore,
-  type RecordTable,
-  type RecordWrite,
-  recordBytes,
-} from '../../../kv/records/index.ts'
+import { RECORD_LIMITS, type RecordTable, type RecordWrite, recordBytes } from '../../../kv/records/index.ts'
 import { decodeSettings } from '../../tenants/records.ts'
 import { decodeRule } from '../../traffic-rules/records.ts'
 import type { RowRecord, SettingRecord } from '../format/index.ts'
