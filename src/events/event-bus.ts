@@ -7,6 +7,7 @@ import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import type { BrokerEvent, EventPlugin } from '../plugin/contract.ts'
 import { type DropReason, EVENTS, type EventDetail, type EventType, isEventType } from './catalogue.ts'
 import { DropCounters } from './drop-counters.ts'
+import { QueueDrops } from './queue-drops.ts'
 
 export interface EventBusOptions {
   clock: Clock
@@ -32,6 +33,7 @@ const DROP_REASON_CODES: { readonly [Reason in DropReason]?: number } = {
  */
 export class EventBus implements MetricSource {
   readonly drops: DropCounters
+  readonly queueDrops = new QueueDrops()
   /** True if any per-message event has a listener. Hot paths check only this field. */
   messages = false
   readonly #clock: Clock
@@ -99,6 +101,7 @@ export class EventBus implements MetricSource {
    */
   drop(reason: DropReason, tenant: TenantId, clientId: string, topic: string, qos: QoS, count = 1): void {
     this.drops.add(tenant, reason, count)
+    if (reason === 'queue-full') this.queueDrops.add(tenant, clientId, count)
     if (this.#byType.get('message.dropped')!.length === 0) return
     this.report('message.dropped', tenant, clientId, DROP_REASON_CODES[reason] ?? 0, { reason, topic, qos, count })
   }

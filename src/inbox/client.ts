@@ -7,6 +7,7 @@ import {
   type GroupQueue,
   INBOX_PROTO,
   type InboxRpc,
+  type PeekMessagesResponse,
   type Session,
   type Subscription,
 } from '../rpc/generated/inbox.ts'
@@ -64,6 +65,15 @@ export class InboxClient {
     const { after = '', limit, prefix = '', detached: offlineOnly = false } = page
     const { sessions, next } = await this.#inbox.listSessions({ tenant, after, limit, prefix, offlineOnly })
     return { heads: sessions.map((session) => headOf(tenant, session)), next: next as InboxId | null }
+  }
+
+  /** Returns a page of a session's queue, oldest first, or null if there is no such session. */
+  async peek(
+    { tenant, inbox: clientId }: InboxKey,
+    page: { after: number; limit: number },
+  ): Promise<PeekMessagesResponse | null> {
+    if (!isSessionName(clientId)) return null
+    return await this.#inbox.peekMessages({ tenant, clientId, ...page }).catch(nullIfNotFound)
   }
 
   /** Deletes a session without publishing its will. Resolves to false if there was none. */

@@ -14,6 +14,10 @@ export const DIAGNOSTICS_SERVICE: ServiceDefinition<DiagnosticsRpc> = {
     endTrace: BETWEEN_NODES,
     listTraces: BETWEEN_NODES,
     listStoredTenants: BETWEEN_NODES,
+    searchClients: BETWEEN_NODES,
+    describeClients: BETWEEN_NODES,
+    listQueueDrops: BETWEEN_NODES,
+    listRecentEvents: BETWEEN_NODES,
   },
 }
 

@@ -1,17 +1,26 @@
 import type { NodeId } from '../../base/ids.ts'
 import { sortsAfter, TopKStrings } from '../../base/top-k.ts'
+import type { QueueDrops } from '../../events/queue-drops.ts'
 import type { InboxUsage } from '../../inbox/index.ts'
+import { toClient } from '../../mqtt/conversions.ts'
+import type { OpenSessions } from '../../mqtt/index.ts'
+import { firstPage, PAGE_MAX } from '../../mqtt/paging.ts'
 import { checkFilter, checkLimit, checkPage, checkString, checkTenant } from '../../mqtt/validation.ts'
 import type { RetainStats } from '../../retain/index.ts'
 import type * as rpc from '../../rpc/generated/diagnostics.ts'
 import { invalidField } from '../../rpc/services/validate.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import type { LocalTraces } from '../sessions/local-traces.ts'
+import type { RecentEvents } from '../sessions/recent-events.ts'
 import { toTraceEvent } from './trace-events.ts'
 
 export interface DiagnosticsParts {
   self: NodeId
   traces: LocalTraces
+  recentEvents: RecentEvents
+  /** The connected clients of this node, or null if it serves no MQTT clients. */
+  sessions: OpenSessions | null
+  queueDrops: QueueDrops
   /** Returns the usage of each tenant in the ranges that this node leads. */
   storedByTenant(): { sessions: ReadonlyMap<string, InboxUsage>; retained: ReadonlyMap<string, RetainStats> }
   settings: Pick<SettingsSource, 'named'>
@@ -44,6 +53,39 @@ export class DiagnosticsServer implements rpc.DiagnosticsRpc {
 
   async listTraces({ tenant }: rpc.ListTracesRequest): Promise<rpc.ListTracesResponse> {
     return { traces: this.#parts.traces.list(checkTenant(tenant)) }
+  }
+
+  async searchClients(request: rpc.SearchClientsRequest): Promise<rpc.SearchClientsResponse> {
+    const { sessions } = this.#parts
+    if (sessions === null) return { matches: [], until: null }
+    const query = { ...request, ...checkPage(request) }
+    const { found, until } = await sessions.search(checkTenant(request.tenant), query)
+    const page = firstPage(found, query.limit, ({ session }) => session.client + session.user)
+    const matches = page.map(({ session, score }) => ({ client: toClient(session), score }))
+    return { matches, until: page.length < found.length ? page.at(-1)!.session.client : until }
+  }
+
+  async describeClients(request: rpc.DescribeClientsRequest): Promise<rpc.DescribeClientsResponse> {
+    const { sessions, queueDrops } = this.#parts
+    const { clientIds, withConnections } = request
+    const tenant = checkTenant(request.tenant)
+    if (clientIds.length > PAGE_MAX) throw invalidField('client_ids', `at most ${PAGE_MAX} client ids`)
+    const open = withConnections ? clientIds.flatMap((clientId) => sessions?.find(tenant, clientId) ?? []) : []
+    const counts = queueDrops.of(tenant)
+    const drops = clientIds.filter((id) => counts.has(id)).map((id) => ({ clientId: id, count: counts.get(id)! }))
+    return { clients: open.map((session) => toClient(session)), drops }
+  }
+
+  async listQueueDrops({ tenant }: rpc.ListQueueDropsRequest): Promise<rpc.ListQueueDropsResponse> {
+    const highest = [...this.#parts.queueDrops.of(checkTenant(tenant))].sort((a, b) => b[1] - a[1]).slice(0, PAGE_MAX)
+    return { drops: highest.map(([clientId, count]) => ({ clientId, count })) }
+  }
+
+  async listRecentEvents({ before, ...query }: rpc.ListRecentEventsRequest): Promise<rpc.ListRecentEventsResponse> {
+    const { recentEvents, self } = this.#parts
+    if (query.tenant !== null) checkTenant(query.tenant)
+    const { events, more } = recentEvents.read({ ...query, limit: checkLimit(query.limit) }, before[self] ?? Infinity)
+    return { events: events.map(({ tenant, ...event }) => ({ tenant, event: toTraceEvent(event) })), more }
   }
 
   async listStoredTenants(request: rpc.ListStoredTenantsRequest): Promise<rpc.ListStoredTenantsResponse> {

@@ -4,13 +4,15 @@ import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { InboxClient, InboxKey } from '../../inbox/index.ts'
 import { type MqttServiceClient, noResponseSuffix, type OpenPage, type RedirectTarget } from '../../mqtt/index.ts'
 import type { UnreachableNode } from '../../rpc/index.ts'
+import type { MessageOutput } from '../messages/dto.ts'
+import { showStoredMessage } from '../messages/proto.ts'
 import type { NodeNames } from '../node-names.ts'
 import { type CollectedSession, mergePages, type SessionInfo, type SessionList, sessionOf } from './views.ts'
 
 export interface SessionAdminOptions {
   mqtt: MqttServiceClient
   names: NodeNames
-  inbox: Pick<InboxClient, 'head' | 'list' | 'remove' | 'expire'>
+  inbox: Pick<InboxClient, 'head' | 'list' | 'peek' | 'remove' | 'expire'>
   clock: Clock
 }
 
@@ -74,6 +76,24 @@ export class SessionAdmin {
     else known.head = await inbox.head(keyOf(tenant, client))
     if (known.open === null && known.head === null) throw sessionNotFound(client, silent)
     return sessionOf(known, (id) => names.of(id), this.#options.clock)
+  }
+
+  /** Returns a page of a persistent session's queue. Without `payload`, payloads and properties are omitted. */
+  async queued(
+    tenant: TenantId,
+    client: string,
+    page: { after: number; limit: number },
+    payload: boolean,
+  ): Promise<{ messages: { sequence: number; message: MessageOutput | null }[]; next: string | null }> {
+    const found = await this.#options.inbox.peek(keyOf(tenant, client), page)
+    if (found === null) throw new BrokerError('NOT_FOUND', `Client "${client}" has no persistent session`)
+    const messages = found.messages.map(({ sequence, stored }) => {
+      if (stored === null) return { sequence, message: null }
+      const message = showStoredMessage(stored, payload)
+      const { topic, qos, retain, bytes, time } = message
+      return { sequence, message: payload ? message : { topic, qos, retain, bytes, time } }
+    })
+    return { messages, next: found.next === null ? null : String(found.next) }
   }
 
   /** Disconnects a client. With `remove`, also deletes its persistent session. */

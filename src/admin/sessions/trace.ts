@@ -80,7 +80,8 @@ export class Trace implements EventPlugin {
   }
 }
 
-function bytesOf({ clientId, detail }: Pick<BrokerEvent, 'clientId' | 'detail'>): number {
+/** Estimates the memory that an event takes. */
+export function bytesOf({ clientId, detail }: Pick<BrokerEvent, 'clientId' | 'detail'>): number {
   let bytes = EVENT_BYTES + clientId.length
   for (const value of Object.values(detail)) bytes += typeof value === 'string' ? value.length : 8
   return bytes

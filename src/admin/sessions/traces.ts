@@ -127,11 +127,11 @@ export class Traces {
 /** A trace's read position: the sequence number of the last event read from each node, by node id. */
 type Cursor = Record<string, number>
 
-function writeCursor(cursor: Cursor): string {
+export function writeCursor(cursor: Cursor): string {
   return Buffer.from(JSON.stringify(cursor)).toString('base64url')
 }
 
-function readCursor(text: string): Cursor {
+export function readCursor(text: string): Cursor {
   if (text === '') return {}
   try {
     const cursor: unknown = JSON.parse(Buffer.from(text, 'base64url').toString())

@@ -9,6 +9,7 @@ import type { TenantId } from '../../base/ids.ts'
 import { isValidTopicFilter, isValidTopicName } from '../../base/topic.ts'
 import { PAGE_MAX } from '../../mqtt/paging.ts'
 import type { ApiRequest, ApiRoute, EventSink, Schema } from '../index.ts'
+import { TOP_CLIENTS, TRACE_ENDED, TRACE_PAGE, TRACE_STARTED, TRACE_STREAM, TRACES } from './diagnostic-schemas.ts'
 import { EXPLANATION } from './session-schemas.ts'
 import { invalid, PAGE, pageOf, tenantOf } from './sessions.ts'
 
@@ -68,6 +69,7 @@ export function diagnosticRoutes(parts: {
       role: 'operate',
       tag,
       summary: 'List the diagnostic traces of a tenant.',
+      result: TRACES,
       handle: ({ params }) => traces.list(tenantOf(params)),
     },
     {
@@ -77,6 +79,7 @@ export function diagnosticRoutes(parts: {
       tag,
       body: TRACE,
       summary: 'Start a time-limited trace of a client, topic or address on all nodes.',
+      result: TRACE_STARTED,
       handle: ({ params, body }) => traces.begin(tenantOf(params), ...traceOf(body)),
     },
     {
@@ -86,6 +89,7 @@ export function diagnosticRoutes(parts: {
       tag,
       query: PAGE,
       summary: "Return a page of a trace's events. `next` is null once the trace has ended and all events were read.",
+      result: TRACE_PAGE,
       handle: ({ params, query }) => traces.read(tenantOf(params), params.id!, pageOf(query)),
     },
     {
@@ -95,6 +99,7 @@ export function diagnosticRoutes(parts: {
       tag,
       summary:
         'Stream the events of a diagnostic trace. An event of type `silent` lists the nodes that do not respond.',
+      result: TRACE_STREAM,
       stream: ({ params }, sink) => streamTrace(traces, tenantOf(params), params.id!, sink, clock),
     },
     {
@@ -103,6 +108,7 @@ export function diagnosticRoutes(parts: {
       role: 'operate',
       tag,
       summary: 'Stop a trace and discard its events.',
+      result: TRACE_ENDED,
       handle: ({ params }) => traces.end(tenantOf(params), params.id!),
     },
     {
@@ -112,6 +118,7 @@ export function diagnosticRoutes(parts: {
       tag: 'sessions',
       query: TOP,
       summary: "Sample a tenant's clients for one second and list the busiest and the slowest.",
+      result: TOP_CLIENTS,
       handle: ({ params, query }) => top.sample(tenantOf(params), limitOf(query)),
     },
     {
@@ -122,6 +129,7 @@ export function diagnosticRoutes(parts: {
       query: TOP,
       summary:
         'Sample traffic for one second, and list the busiest clients, the slowest clients and the busiest tenants.',
+      result: TOP_CLIENTS,
       handle: ({ query }) => top.sample(null, limitOf(query)),
     },
   ]

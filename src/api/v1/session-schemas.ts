@@ -14,7 +14,7 @@ export const list = (items: Schema): Schema => ({ type: 'array', items })
 
 export const TEXT = field('string')
 const COUNT = field('integer')
-const NEXT = orNull('string', 'Pass as `after` to get the next page. null on the last page.')
+export const NEXT = orNull('string', 'Pass as `after` to get the next page. null on the last page.')
 export const SILENT = {
   ...list(object({ node: TEXT, error: TEXT })),
   description: 'Nodes that did not respond. Their data is missing from the result.',
@@ -90,6 +90,20 @@ export const SUBSCRIPTION = object({
 })
 export const SUBSCRIPTIONS = object({ subscriptions: list(SUBSCRIPTION), next: NEXT })
 export const UNSUBSCRIBED = object({ filter: TEXT })
+
+/** The fields of an event, in traces and in the list of recent events. */
+export const EVENT_FIELDS = {
+  time: field('string', 'When the event occurred, in ISO 8601.'),
+  node: field('string', 'The node that recorded the event.'),
+  type: field('string', 'The event type, such as `client.disconnected`.'),
+  clientId: TEXT,
+  reasonCode: field('integer', 'The MQTT reason code, or 0.'),
+  detail: {
+    type: 'object',
+    additionalProperties: { type: ['string', 'number', 'boolean'] },
+    description: 'The fields that depend on the event type.',
+  },
+}
 
 const QUEUE = {
   ...QUEUED,

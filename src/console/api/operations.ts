@@ -234,6 +234,57 @@ export interface Operations {
       quorumAtRisk?: string[]
     }
   }
+  'GET /events': {
+    input: {
+      query?: {
+        after?: string | undefined
+        limit?: number | undefined
+        client?: string | undefined
+        type?:
+          | 'client.authenticated-again'
+          | 'client.banned'
+          | 'client.connected'
+          | 'client.disconnected'
+          | 'client.refused'
+          | 'client.slow'
+          | 'deliver.failed'
+          | 'deliver.refused'
+          | 'plugin.failed'
+          | 'publish.denied'
+          | 'publish.failed'
+          | 'retain.failed'
+          | 'route.failed'
+          | 'session.stopped'
+          | 'settings.changed'
+          | 'subscribe.acknowledged'
+          | 'subscribe.denied'
+          | 'subscribe.failed'
+          | 'tenant.quota'
+          | 'unsubscribe.acknowledged'
+          | 'will.failed'
+          | 'will.published'
+          | undefined
+        search?: string | undefined
+        problems?: boolean | undefined
+      }
+    }
+    result: {
+      events: {
+        id: string
+        time: string
+        node: string
+        type: string
+        clientId: string
+        reasonCode: number
+        detail: Record<string, string | number | boolean>
+        tenant: string
+        description: string
+        problem: boolean
+      }[]
+      next: string | null
+      silent: { node: string; error: string }[]
+    }
+  }
   'GET /gates': {
     input: Record<string, never>
     result: { held?: boolean; gates?: { feature?: string; open?: boolean; lacking?: string[] }[] }
@@ -722,6 +773,51 @@ export interface Operations {
       expiresMs: number | null
     }
   }
+  'GET /tenants/{tenant}/clients': {
+    input: {
+      params: { tenant: string }
+      query?: {
+        after?: string | undefined
+        limit?: number | undefined
+        search?: string | undefined
+        client?: string | undefined
+        user?: string | undefined
+        state?: 'online' | 'offline' | undefined
+        node?: string | undefined
+        protocol?: '3.1' | '3.1.1' | '5.0' | undefined
+        persistent?: boolean | undefined
+        sort?: 'client' | 'backlog' | 'rate' | 'drops' | undefined
+      }
+    }
+    result: {
+      sessions: {
+        client: string
+        state: 'online' | 'offline'
+        node: string | null
+        user: string
+        address: string
+        protocol: '3.1' | '3.1.1' | '5.0'
+        connectedAt: string | null
+        disconnectedAt: string | null
+        persistent: boolean
+        keepAliveSeconds: number | null
+        expirySeconds: number
+        subscriptions: number
+        queuedMessages: number | null
+        queuedBytes: number | null
+        inFlight: number | null
+        bytesIn: number | null
+        bytesOut: number | null
+        lost: number | null
+        dropped: number
+        bytesPerSecond: number | null
+      }[]
+      next: string | null
+      complete: boolean
+      time: string
+      silent: { node: string; error: string }[]
+    }
+  }
   'GET /tenants/{tenant}/connectors': {
     input: { params: { tenant: string } }
     result: {
@@ -1031,6 +1127,58 @@ export interface Operations {
       }
     }
     result: { ok: boolean; node: string; error: string | null }
+  }
+  'GET /tenants/{tenant}/events': {
+    input: {
+      params: { tenant: string }
+      query?: {
+        after?: string | undefined
+        limit?: number | undefined
+        client?: string | undefined
+        type?:
+          | 'client.authenticated-again'
+          | 'client.banned'
+          | 'client.connected'
+          | 'client.disconnected'
+          | 'client.refused'
+          | 'client.slow'
+          | 'deliver.failed'
+          | 'deliver.refused'
+          | 'plugin.failed'
+          | 'publish.denied'
+          | 'publish.failed'
+          | 'retain.failed'
+          | 'route.failed'
+          | 'session.stopped'
+          | 'settings.changed'
+          | 'subscribe.acknowledged'
+          | 'subscribe.denied'
+          | 'subscribe.failed'
+          | 'tenant.quota'
+          | 'unsubscribe.acknowledged'
+          | 'will.failed'
+          | 'will.published'
+          | undefined
+        search?: string | undefined
+        problems?: boolean | undefined
+      }
+    }
+    result: {
+      events: {
+        id: string
+        time: string
+        node: string
+        type: string
+        clientId: string
+        reasonCode: number
+        detail: Record<string, string | number | boolean>
+        tenant: string
+        description: string
+        problem: boolean
+      }[]
+      next: string | null
+      silent: { node: string; error: string }[]
+    }
   }
   'GET /tenants/{tenant}/explain': {
     input: { params: { tenant: string }; query: { topic: string } }
@@ -1343,6 +1491,35 @@ export interface Operations {
     }
     result: { client: string; disconnected: boolean; removed: boolean }
   }
+  'GET /tenants/{tenant}/sessions/{client}/messages': {
+    input: {
+      params: { tenant: string; client: string }
+      query?: { after?: string | undefined; limit?: number | undefined; payload?: boolean | undefined }
+    }
+    result: {
+      messages: {
+        sequence: number
+        message: {
+          topic: string
+          payload?: string
+          payloadBase64?: string
+          qos: 0 | 1 | 2
+          retain: boolean
+          expirySeconds?: number
+          payloadFormatIndicator?: 0 | 1
+          contentType?: string
+          responseTopic?: string
+          correlationData?: string
+          clientId?: string
+          correlationDataBase64?: string
+          userProperties?: Record<string, string | string[]>
+          bytes: number
+          time: string
+        } | null
+      }[]
+      next: string | null
+    }
+  }
   'GET /tenants/{tenant}/sessions/{client}/subscriptions': {
     input: {
       params: { tenant: string; client: string }
@@ -1425,11 +1602,36 @@ export interface Operations {
   }
   'GET /tenants/{tenant}/top': {
     input: { params: { tenant: string }; query?: { limit?: number | undefined } }
-    result: Record<string, unknown>
+    result: {
+      seconds: number
+      clients: {
+        node: string
+        tenant: string
+        client: string
+        waitingBytes: number
+        bytesIn: number
+        bytesOut: number
+        lost: number
+      }[]
+      slow: {
+        node: string
+        tenant: string
+        client: string
+        waitingBytes: number
+        bytesIn: number
+        bytesOut: number
+        lost: number
+      }[]
+      tenants: { tenant: string; connections: number; messagesIn: number; messagesOut: number }[]
+      silent: { node: string; error: string }[]
+    }
   }
   'GET /tenants/{tenant}/traces': {
     input: { params: { tenant: string } }
-    result: Record<string, unknown>
+    result: {
+      traces: { id: string; until: string; client: string | null; topic: string | null; address: string | null }[]
+      silent: { node: string; error: string }[]
+    }
   }
   'POST /tenants/{tenant}/traces': {
     input: {
@@ -1441,22 +1643,57 @@ export interface Operations {
         seconds?: number | undefined
       }
     }
-    result: Record<string, unknown>
+    result: {
+      id: string
+      until: string
+      client: string | null
+      topic: string | null
+      address: string | null
+      silent: { node: string; error: string }[]
+    }
   }
   'GET /tenants/{tenant}/traces/{id}': {
     input: {
       params: { tenant: string; id: string }
       query?: { after?: string | undefined; limit?: number | undefined }
     }
-    result: Record<string, unknown>
+    result: {
+      id: string
+      until: string
+      client: string | null
+      topic: string | null
+      address: string | null
+      events: {
+        time: string
+        node: string
+        type: string
+        clientId: string
+        reasonCode: number
+        detail: Record<string, string | number | boolean>
+      }[]
+      lost: number
+      next: string | null
+      silent: { node: string; error: string }[]
+    }
   }
   'DELETE /tenants/{tenant}/traces/{id}': {
     input: { params: { tenant: string; id: string } }
-    result: Record<string, unknown>
+    result: { id: string; silent: { node: string; error: string }[] }
   }
   'GET /tenants/{tenant}/traces/{id}/events': {
     input: { params: { tenant: string; id: string } }
-    result: Record<string, unknown>
+    result: {
+      event: {
+        time: string
+        node: string
+        type: string
+        clientId: string
+        reasonCode: number
+        detail: Record<string, string | number | boolean>
+      }
+      lost: { count: number }
+      silent: { nodes: { node: string; error: string }[] }
+    }
   }
   'POST /tenants/{tenant}/user-batch': {
     input: {
@@ -1617,7 +1854,29 @@ export interface Operations {
   }
   'GET /top': {
     input: { query?: { limit?: number | undefined } }
-    result: Record<string, unknown>
+    result: {
+      seconds: number
+      clients: {
+        node: string
+        tenant: string
+        client: string
+        waitingBytes: number
+        bytesIn: number
+        bytesOut: number
+        lost: number
+      }[]
+      slow: {
+        node: string
+        tenant: string
+        client: string
+        waitingBytes: number
+        bytesIn: number
+        bytesOut: number
+        lost: number
+      }[]
+      tenants: { tenant: string; connections: number; messagesIn: number; messagesOut: number }[]
+      silent: { node: string; error: string }[]
+    }
   }
   'GET /traffic': {
     input: Record<string, never>
@@ -1672,6 +1931,7 @@ export const ACCESS = {
   'GET /drain/{node}': ['read', 'cluster'],
   'POST /drain/{node}': ['operate', 'cluster'],
   'DELETE /drain/{node}': ['operate', 'cluster'],
+  'GET /events': ['read', 'cluster'],
   'GET /gates': ['read', 'cluster'],
   'PUT /gates/hold': ['admin', 'cluster'],
   'DELETE /gates/hold': ['admin', 'cluster'],
@@ -1701,6 +1961,7 @@ export const ACCESS = {
   'GET /tenants/{tenant}/bans': ['read', 'tenant'],
   'PUT /tenants/{tenant}/bans/{kind}/{value}': ['operate', 'tenant'],
   'DELETE /tenants/{tenant}/bans/{kind}/{value}': ['operate', 'tenant'],
+  'GET /tenants/{tenant}/clients': ['read', 'tenant'],
   'GET /tenants/{tenant}/connectors': ['read', 'tenant'],
   'POST /tenants/{tenant}/connectors': ['admin', 'cluster'],
   'GET /tenants/{tenant}/connectors/{name}': ['read', 'tenant'],
@@ -1709,6 +1970,7 @@ export const ACCESS = {
   'POST /tenants/{tenant}/connectors/{name}/pause': ['operate', 'cluster'],
   'POST /tenants/{tenant}/connectors/{name}/resume': ['operate', 'cluster'],
   'POST /tenants/{tenant}/connectors/{name}/test': ['admin', 'cluster'],
+  'GET /tenants/{tenant}/events': ['read', 'tenant'],
   'GET /tenants/{tenant}/explain': ['read', 'tenant'],
   'GET /tenants/{tenant}/history': ['read', 'tenant'],
   'GET /tenants/{tenant}/messages': ['publish', 'tenant'],
@@ -1729,6 +1991,7 @@ export const ACCESS = {
   'POST /tenants/{tenant}/sessions/expire': ['operate', 'tenant'],
   'GET /tenants/{tenant}/sessions/{client}': ['read', 'tenant'],
   'DELETE /tenants/{tenant}/sessions/{client}': ['operate', 'tenant'],
+  'GET /tenants/{tenant}/sessions/{client}/messages': ['read', 'tenant'],
   'GET /tenants/{tenant}/sessions/{client}/subscriptions': ['read', 'tenant'],
   'POST /tenants/{tenant}/sessions/{client}/subscriptions': ['operate', 'tenant'],
   'DELETE /tenants/{tenant}/sessions/{client}/subscriptions': ['operate', 'tenant'],

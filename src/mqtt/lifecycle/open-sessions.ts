@@ -1,11 +1,14 @@
 import type { TenantId } from '../../base/ids.ts'
 import { sortsAfter, TopKStrings } from '../../base/top-k.ts'
+import type { SearchClientsRequest } from '../../rpc/generated/diagnostics.ts'
 import type * as proto from '../../rpc/generated/mqtt.ts'
 import { REASON } from '../codec/index.ts'
 import { type Busy, type BusyQuery, findBusy } from '../metrics/top-clients.ts'
+import { SAMPLE_MS } from '../service.ts'
 import type { Services } from '../services.ts'
 import type { AdminSubscription } from '../session/subscriptions.ts'
 import type { Subscribed } from '../subscriptions/subscriptions.ts'
+import { clientMatcher, type Ranked, Ranking } from './client-search.ts'
 import type { LocalClients } from './local-clients.ts'
 import type { SessionDriver } from './session-driver.ts'
 
@@ -29,6 +32,8 @@ export type RedirectTarget = proto.Redirect
 
 /** Client ids scanned per event loop turn, which takes about 1 ms. */
 const SLICE = 8_192
+/** Connections that a search examines per event loop turn. */
+const SEARCH_SLICE = 2_048
 
 /**
  * Lets operators list and manage the sessions that are open on this node. There is no sorted index, because it would
@@ -92,6 +97,60 @@ export class OpenSessions {
     const { texts, more } = first.finish()
     const sessions = texts.map((client) => this.find(tenant, client)).filter((session) => session !== null)
     return { sessions, until: more ? texts.at(-1)! : null }
+  }
+
+  /** Returns the matching sessions: a page in the order of their ids, or those with the highest scores. */
+  async search(
+    tenant: TenantId,
+    { filter, order, after, limit }: Omit<SearchClientsRequest, 'tenant'>,
+  ): Promise<{ found: { session: OpenSession; score: number }[]; until: string | null }> {
+    const matches = clientMatcher(filter)
+    const scan = (visit: (client: string, driver: SessionDriver) => void) =>
+      this.#inSlices(this.#clients.clients(tenant), (client) => {
+        const driver = this.#open(tenant, client)
+        if (driver === null) return
+        const { session, socket, version: protocol, persistent } = driver
+        const { user } = session.identity!
+        if (matches({ client, user, address: socket.remoteAddress, protocol, persistent })) visit(client, driver)
+      })
+    const describe = (ranked: readonly Ranked[]) =>
+      ranked.flatMap(({ client, score }) => {
+        const session = this.find(tenant, client)
+        return session === null ? [] : [{ session, score }]
+      })
+    const ranking = new Ranking<Ranked>(limit)
+    if (order === 'CLIENT_ORDER_BACKLOG') {
+      await scan((client, { persistent, sender }) => {
+        if (!persistent) ranking.add({ client, score: sender!.outbound.queuedMessages })
+      })
+    } else if (order === 'CLIENT_ORDER_DROPS') {
+      await scan((client, driver) => ranking.add({ client, score: driver.lostMessages }))
+    } else if (order === 'CLIENT_ORDER_RATE') {
+      const { clock } = this.#services
+      const samples: { client: string; driver: SessionDriver; bytes: number }[] = []
+      const beganMs = clock.monotonic()
+      await scan((client, driver) => samples.push({ client, driver, bytes: driver.readBytes + driver.writtenBytes }))
+      await new Promise<void>((resolve) => clock.after(SAMPLE_MS, resolve))
+      const seconds = (clock.monotonic() - beganMs) / 1_000
+      await this.#inSlices(samples, ({ client, driver, bytes }) => {
+        ranking.add({ client, score: (driver.readBytes + driver.writtenBytes - bytes) / seconds })
+      })
+    } else {
+      const first = new TopKStrings(limit)
+      const isNext = sortsAfter(after)
+      await scan((client) => isNext(client) && first.add(client))
+      const { texts, more } = first.finish()
+      return { found: describe(texts.map((client) => ({ client, score: 0 }))), until: more ? texts.at(-1)! : null }
+    }
+    return { found: describe(ranking.finish()), until: null }
+  }
+
+  async #inSlices<Item>(items: Iterable<Item>, visit: (item: Item) => void): Promise<void> {
+    let seen = 0
+    for (const item of items) {
+      visit(item)
+      if (++seen % SEARCH_SLICE === 0) await new Promise<void>((resolve) => this.#services.defer(resolve))
+    }
   }
 
   /** Describes a client's open session. Returns null if the client is not connected to this node. */

@@ -6,15 +6,20 @@ import {
 import { serveLegacyDiagnostics } from '../../admin/diagnostics-service/legacy.ts'
 import { DiagnosticsServer } from '../../admin/diagnostics-service/server.ts'
 import type { ApiPublisher } from '../../admin/messages/publisher.ts'
+import { EventHistory } from '../../admin/sessions/event-history.ts'
 import { Explain } from '../../admin/sessions/explain.ts'
 import { LocalTraces } from '../../admin/sessions/local-traces.ts'
+import { RecentEvents } from '../../admin/sessions/recent-events.ts'
+import { SessionSearch } from '../../admin/sessions/search.ts'
 import { SessionAdmin } from '../../admin/sessions/sessions.ts'
 import { SessionSubscriptions } from '../../admin/sessions/subscriptions.ts'
 import { TenantLister } from '../../admin/sessions/tenant-list.ts'
 import { TopClients } from '../../admin/sessions/top.ts'
 import { Traces } from '../../admin/sessions/traces.ts'
 import type { ApiRoute } from '../../api/index.ts'
+import { clientSearchRoutes } from '../../api/v1/clients.ts'
 import { diagnosticRoutes } from '../../api/v1/diagnostics.ts'
+import { eventRoutes } from '../../api/v1/events.ts'
 import { clientRoutes, tenantsRoute } from '../../api/v1/sessions.ts'
 import { systemRandom } from '../../base/clock.ts'
 import { MQTT_SERVICE, type MqttServiceClient, MqttServiceServer, serveLegacyMqtt } from '../../mqtt/index.ts'
@@ -50,6 +55,8 @@ export function sessionRoutes(parts: SessionParts): ApiRoute[] {
   return [
     tenantsRoute(tenants),
     ...clientRoutes(sessions, subscriptions),
+    ...clientSearchRoutes(new SessionSearch({ sessions, nodes, inbox, names, clock }), sessions),
+    ...eventRoutes(new EventHistory(nodes, clock)),
     ...diagnosticRoutes({ explain, traces, top, clock }),
   ]
 }
@@ -64,9 +71,22 @@ function serveMqtt({ cluster, mqtt, mqttClient, publisher }: SessionParts, subsc
 function startDiagnostics({ cluster, mqtt, services, plugins, clock }: NodeParts): DiagnosticsClient {
   const { settings, events } = plugins
   const self = cluster.underlay.self.id
-  const traces = new LocalTraces({ sessions: mqtt?.sessions ?? null, events, clock })
+  const sessions = mqtt?.sessions ?? null
+  const traces = new LocalTraces({ sessions, events, clock })
+  const recentEvents = new RecentEvents(events, clock)
   const storedByTenant = () => services.storedByTenant()
-  cluster.services.serve(DIAGNOSTICS_SERVICE, new DiagnosticsServer({ self, traces, storedByTenant, settings }))
+  cluster.services.serve(
+    DIAGNOSTICS_SERVICE,
+    new DiagnosticsServer({
+      self,
+      traces,
+      recentEvents,
+      sessions,
+      queueDrops: events.queueDrops,
+      storedByTenant,
+      settings,
+    }),
+  )
   const client = diagnosticsClient(cluster.services, cluster.control)
   serveLegacyDiagnostics(cluster.control, client.on(self))
   return client

@@ -1,6 +1,7 @@
 // Generated from proto/flockmq/node/v1/diagnostics.proto by `npm run proto`. Do not edit.
 
 import type { CallContext, ProtoService } from '../services/contract.ts'
+import type { Client } from './mqtt.ts'
 
 /**
  * Gives access to the client traces and the tenants stored on one node. Every node serves it, because any node may emit
@@ -17,6 +18,14 @@ export interface DiagnosticsRpc {
   listTraces(request: ListTracesRequest, call: CallContext): Promise<ListTracesResponse>
   /** Lists the tenants that have their own settings, or have data in the ranges that this node leads. */
   listStoredTenants(request: ListStoredTenantsRequest, call: CallContext): Promise<ListStoredTenantsResponse>
+  /** Filters and ranks a tenant's clients on this node. */
+  searchClients(request: SearchClientsRequest, call: CallContext): Promise<SearchClientsResponse>
+  /** Returns what this node knows of the given clients. */
+  describeClients(request: DescribeClientsRequest, call: CallContext): Promise<DescribeClientsResponse>
+  /** Lists up to 1,000 sessions for which this node dropped the most messages because their queues were full. */
+  listQueueDrops(request: ListQueueDropsRequest, call: CallContext): Promise<ListQueueDropsResponse>
+  /** Returns the latest events of this node. */
+  listRecentEvents(request: ListRecentEventsRequest, call: CallContext): Promise<ListRecentEventsResponse>
 }
 
 export const DIAGNOSTICS_PROTO: ProtoService<DiagnosticsRpc> = {
@@ -28,6 +37,10 @@ export const DIAGNOSTICS_PROTO: ProtoService<DiagnosticsRpc> = {
     endTrace: 'unary',
     listTraces: 'unary',
     listStoredTenants: 'unary',
+    searchClients: 'unary',
+    describeClients: 'unary',
+    listQueueDrops: 'unary',
+    listRecentEvents: 'unary',
   },
 }
 
@@ -136,4 +149,101 @@ export interface StoredTenant {
   retained: number
   /** Whether the tenant has its own settings. */
   configured: boolean
+}
+
+/** Selects clients. A client must match every field that is present. */
+export interface ClientFilter {
+  /** Text that the client id, user name or address contains, in any case. */
+  text: string
+  /** The exact user name. */
+  user: string | null
+  /** The protocol level: 3, 4 or 5. */
+  protocol: number | null
+  persistent: boolean | null
+}
+
+/** The order of a search. Every order but the first returns only the highest scores above 0. */
+export type ClientOrder =
+  | 'CLIENT_ORDER_UNSPECIFIED'
+  | 'CLIENT_ORDER_BACKLOG'
+  | 'CLIENT_ORDER_RATE'
+  | 'CLIENT_ORDER_DROPS'
+
+export interface SearchClientsRequest {
+  tenant: string
+  filter: ClientFilter
+  order: ClientOrder
+  /** In the order of client ids, returns only those that sort after this one. */
+  after: string
+  /** The page size, at most 1,000. The default is 100. A page also ends at about 1 MiB. */
+  limit: number
+}
+
+export interface SearchClientsResponse {
+  matches: readonly ClientMatch[]
+  /** The last client id on this page. Present only if more pages follow in the order of client ids. */
+  until: string | null
+}
+
+export interface ClientMatch {
+  client: Client
+  /** The value that the client was ranked by. */
+  score: number
+}
+
+export interface DescribeClientsRequest {
+  tenant: string
+  /** At most 1,000 client ids. */
+  clientIds: readonly string[]
+  /** If false, the response has only the drop counts. */
+  withConnections: boolean
+}
+
+export interface DescribeClientsResponse {
+  /** The requested clients that are connected to this node. */
+  clients: readonly Client[]
+  drops: readonly QueueDropCount[]
+}
+
+/** The number of messages that this node has dropped since its start because a session's queue was full. */
+export interface QueueDropCount {
+  clientId: string
+  count: number
+}
+
+export interface ListQueueDropsRequest {
+  tenant: string
+}
+
+export interface ListQueueDropsResponse {
+  drops: readonly QueueDropCount[]
+}
+
+/** Selects events. An event must match every field that is present. */
+export interface ListRecentEventsRequest {
+  tenant: string | null
+  clientId: string | null
+  /** The event type, such as client.disconnected. */
+  type: string | null
+  /** Text that the client id or a detail contains, in any case. */
+  text: string
+  /** Selects only failures, refusals, and disconnects that the client did not request. */
+  problemsOnly: boolean
+  /** Selects the events with a lower sequence number than this, by node id. */
+  before: Readonly<Record<string, number>>
+  /** The maximum number of events, at most 1,000. The default is 100. */
+  limit: number
+}
+
+export interface ListRecentEventsResponse {
+  /** The events, newest first. */
+  events: readonly TenantEvent[]
+  /** True if older events match. */
+  more: boolean
+}
+
+export interface TenantEvent {
+  /** Empty if the client did not authenticate. */
+  tenant: string
+  event: TraceEvent
 }

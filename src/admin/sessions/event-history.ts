@@ -1,0 +1,62 @@
+import { type Clock, toWallMs } from '../../base/clock.ts'
+import { EVENTS } from '../../events/index.ts'
+import type { ListRecentEventsRequest } from '../../rpc/generated/diagnostics.ts'
+import type { UnreachableNode } from '../../rpc/index.ts'
+import type { DiagnosticsClient } from '../diagnostics-service/client.ts'
+import { fromTraceEvent } from '../diagnostics-service/trace-events.ts'
+import { isProblem, tenantOfEvent } from './recent-events.ts'
+import { readCursor, type TraceEventOutput, writeCursor } from './traces.ts'
+
+interface HistoryEvent extends TraceEventOutput {
+  id: string
+  tenant: string
+  description: string
+  problem: boolean
+}
+
+export interface HistoryPage {
+  events: HistoryEvent[]
+  next: string | null
+  silent: UnreachableNode[]
+}
+
+/** Merges the recent events of all nodes. */
+export class EventHistory {
+  readonly #nodes: DiagnosticsClient
+  readonly #clock: Clock
+
+  constructor(nodes: DiagnosticsClient, clock: Clock) {
+    this.#nodes = nodes
+    this.#clock = clock
+  }
+
+  /** Returns a page of events, newest first. The cursor holds each node's position. */
+  async list({ after, ...query }: Omit<ListRecentEventsRequest, 'before'> & { after: string }): Promise<HistoryPage> {
+    const before = readCursor(after)
+    const { answers, silent } = await this.#nodes.all((stub) => stub.listRecentEvents({ ...query, before }))
+    const merged = answers.flatMap(({ node, answer: { events, more } }) => {
+      // Events that a node records from now on must not appear on a later page.
+      before[node.id] ??= (events[0]?.event.sequence ?? -1) + 1
+      return events.map(({ tenant, event }, index) => {
+        return { node, tenant, event: fromTraceEvent(event), isCut: more && index === events.length - 1 }
+      })
+    })
+    merged.sort((a, b) => b.event.timeMs - a.event.timeMs)
+    // The page ends with the first incomplete response, because that node's next event may be newer than the rest.
+    const cut = merged.findIndex(({ isCut }) => isCut)
+    const page = merged.slice(0, cut === -1 ? query.limit : Math.min(query.limit, cut + 1))
+    const events = page.map(({ node, tenant, event: { sequence, timeMs, ...event } }): HistoryEvent => {
+      before[node.id] = Math.min(before[node.id]!, sequence)
+      return {
+        id: `${node.id}-${sequence}`,
+        time: new Date(toWallMs(this.#clock, timeMs)).toISOString(),
+        node: node.name,
+        tenant: tenantOfEvent({ tenant, detail: event.detail }),
+        description: EVENTS[event.type]?.sentence ?? event.type,
+        problem: isProblem(event),
+        ...event,
+      }
+    })
+    return { events, next: cut !== -1 || page.length < merged.length ? writeCursor(before) : null, silent }
+  }
+}

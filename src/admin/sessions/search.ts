@@ -1,0 +1,328 @@
+import { type Clock, toWallMs } from '../../base/clock.ts'
+import { BrokerError } from '../../base/errors.ts'
+import { chooseOwnerToEvict } from '../../base/fair-eviction.ts'
+import type { InboxId, TenantId } from '../../base/ids.ts'
+import type { InboxClient, InboxHead } from '../../inbox/index.ts'
+import { fromClient } from '../../mqtt/conversions.ts'
+import { byScore, clientMatcher, type Ranked, Ranking, SAMPLE_MS } from '../../mqtt/index.ts'
+import { firstPage, PAGE_MAX } from '../../mqtt/paging.ts'
+import type { ClientFilter, ClientOrder } from '../../rpc/generated/diagnostics.ts'
+import type { BroadcastResult, UnreachableNode } from '../../rpc/index.ts'
+import type { DiagnosticsClient } from '../diagnostics-service/client.ts'
+import type { NodeNames } from '../node-names.ts'
+import { keyOf, type SessionAdmin } from './sessions.ts'
+import { type CollectedSession, mergePages, type SessionInfo, sessionOf } from './views.ts'
+
+export interface SessionSearchOptions {
+  sessions: Pick<SessionAdmin, 'list'>
+  nodes: DiagnosticsClient
+  inbox: Pick<InboxClient, 'head' | 'list'>
+  names: NodeNames
+  clock: Clock
+}
+
+export const SEARCH_ORDERS = ['client', 'backlog', 'rate', 'drops'] as const
+
+export interface SearchQuery {
+  filter: ClientFilter
+  /** Selects the session with exactly this client id. */
+  client: string | null
+  state: 'online' | 'offline' | null
+  node: string | null
+  sort: (typeof SEARCH_ORDERS)[number]
+  after: string
+  limit: number
+}
+
+interface FoundSession extends SessionInfo {
+  /** Messages dropped on the current connection, plus those that did not fit into the stored queue. */
+  dropped: number
+  /** Measured only for the order `rate`. */
+  bytesPerSecond: number | null
+}
+
+interface Found {
+  sessions: FoundSession[]
+  next: string | null
+  /** False if a ranking covers only part of the sessions, because its scan reached a limit. */
+  complete: boolean
+}
+
+export interface SearchResult extends Found {
+  /** When the search began, in ISO 8601. */
+  time: string
+  silent: UnreachableNode[]
+}
+
+/** A scan of the stored sessions ends at either limit. */
+const SCAN_SESSIONS_MAX = 250_000
+const SCAN_MS_MAX = 8_000
+/** Maximum searches with a scan that this node runs at a time, in total and for one tenant. */
+const SCANS_MAX = 8
+const TENANT_SCANS_MAX = 4
+/** A result is reused for this multiple of the time that its scan took, so that polling keeps a node mostly idle. */
+const REUSE_FACTOR = 5
+/** The result of a shorter scan is not reused. */
+const REUSE_SCAN_MS_MIN = 250
+const REUSED_MAX = 16
+const HEAD_MS = 1_000
+const NODE_DEADLINE_MS = SAMPLE_MS + 4_000
+
+const ORDERS: Record<SearchQuery['sort'], ClientOrder> = {
+  client: 'CLIENT_ORDER_UNSPECIFIED',
+  backlog: 'CLIENT_ORDER_BACKLOG',
+  rate: 'CLIENT_ORDER_RATE',
+  drops: 'CLIENT_ORDER_DROPS',
+}
+
+/**
+ * Searches and ranks the sessions of a tenant across the cluster. There is no index, because it would slow down every
+ * CONNECT and message. Instead, each node scans its connections and this node scans the stored sessions, in slices.
+ */
+export class SessionSearch {
+  readonly #options: SessionSearchOptions
+  readonly #running = new Map<string, { tenant: TenantId; result: Promise<SearchResult> }>()
+  readonly #finished = new Map<string, { tenant: TenantId; result: SearchResult; untilMs: number }>()
+
+  constructor(options: SessionSearchOptions) {
+    this.#options = options
+  }
+
+  /** Identical searches share one scan. Throws OVERLOADED if too many different ones are running. */
+  async search(tenant: TenantId, query: SearchQuery): Promise<SearchResult> {
+    const search = new Search(this.#options, tenant, query)
+    if (!search.scans) return await search.run()
+    const key = JSON.stringify([tenant, query])
+    const nowMs = this.#options.clock.monotonic()
+    for (const [other, { untilMs }] of this.#finished) if (untilMs <= nowMs) this.#finished.delete(other)
+    const known = this.#finished.get(key) ?? this.#running.get(key)
+    if (known !== undefined) return await known.result
+    const own = [...this.#running.values()].filter((each) => each.tenant === tenant).length
+    if (this.#running.size >= SCANS_MAX || own >= TENANT_SCANS_MAX) {
+      throw new BrokerError('OVERLOADED', 'Cannot search sessions: too many searches are running; retry in a moment')
+    }
+    const running = { tenant, result: search.run() }
+    this.#running.set(key, running)
+    const result = await running.result.finally(() => this.#running.delete(key))
+    if (search.scanMs >= REUSE_SCAN_MS_MIN) this.#keep(key, tenant, result, search.scanMs * REUSE_FACTOR)
+    return result
+  }
+
+  #keep(key: string, tenant: TenantId, result: SearchResult, forMs: number): void {
+    if (this.#finished.size >= REUSED_MAX) {
+      const owners = [...this.#finished.values()].map((each) => each.tenant)
+      const victim = chooseOwnerToEvict(owners, tenant) ?? tenant
+      const oldest = [...this.#finished].find(([, each]) => each.tenant === victim)
+      if (oldest === undefined) return
+      this.#finished.delete(oldest[0])
+    }
+    this.#finished.set(key, { tenant, result, untilMs: this.#options.clock.monotonic() + forMs })
+  }
+}
+
+/** The state of one search. */
+class Search {
+  /** The time spent scanning stored sessions, in ms. */
+  scanMs = 0
+  readonly #options: SessionSearchOptions
+  readonly #tenant: TenantId
+  readonly #query: SearchQuery
+  readonly #matches: ReturnType<typeof clientMatcher>
+  readonly #nodeId: ReturnType<NodeNames['find']> | null
+  readonly #silent = new Map<string, UnreachableNode>()
+
+  constructor(options: SessionSearchOptions, tenant: TenantId, query: SearchQuery) {
+    this.#options = options
+    this.#tenant = tenant
+    this.#query = query
+    this.#matches = clientMatcher(query.filter)
+    this.#nodeId = query.node === null ? null : options.names.find(query.node)
+  }
+
+  /** Whether the search must look at sessions that it does not return. */
+  get scans(): boolean {
+    const { client, sort, filter } = this.#query
+    return client === null && (sort !== 'client' || Object.values(filter).some((each) => each !== null && each !== ''))
+  }
+
+  async run(): Promise<SearchResult> {
+    const { clock } = this.#options
+    const time = new Date(toWallMs(clock, clock.now())).toISOString()
+    const found = await this.#find()
+    return { ...found, time, silent: [...this.#silent.values()] }
+  }
+
+  async #find(): Promise<Found> {
+    const { client, sort } = this.#query
+    if (client !== null) return { sessions: await this.#describe([{ client }]), next: null, complete: true }
+    if (!this.scans) return await this.#list()
+    return await (sort === 'client' ? this.#filter() : this.#rank())
+  }
+
+  /** Returns a page of the plain listing, which nodes of every release serve. */
+  async #list(): Promise<Found> {
+    const { state, node, after, limit } = this.#query
+    const page = await this.#options.sessions.list(this.#tenant, { state, node, after, limit, prefix: '' })
+    const listed = firstPage(page.sessions, limit, ({ client }) => client)
+    const { queueDrops } = await this.#lookUp(listed, false)
+    // Only the listing's unreachable nodes are reported. A node of an older release lacks only the queue drop counts.
+    this.#silent.clear()
+    for (const each of page.silent) this.#silent.set(each.node, each)
+    const next = listed.length < page.sessions.length ? listed.at(-1)!.client : page.next
+    return { sessions: listed.map((session) => withDrops(session, queueDrops)), next, complete: true }
+  }
+
+  async #filter(): Promise<Found> {
+    const { state, after, limit } = this.#query
+    const heads: InboxHead[] = []
+    const collect = (head: InboxHead) => heads.push(head) < limit
+    const needsStored = state !== 'online' && this.#nodeId === null
+    const [pages, until] = await Promise.all([this.#searchNodes(), needsStored ? this.#scan(after, collect) : null])
+    const open = pages.map(({ node, answer }) => {
+      const sessions = answer.matches.map(({ client }) => fromClient(client))
+      return { node: node.name, page: { sessions, until: answer.until } }
+    })
+    const { known, next } = mergePages({ open, stored: { heads, next: until } }, limit)
+    const page = firstPage(known, limit, ({ client }) => client)
+    const sessions = await this.#describe(page)
+    return { sessions, next: page.length < known.length ? page.at(-1)!.client : next, complete: true }
+  }
+
+  /** Returns the sessions with the highest backlog, rate or drops. Sessions with a value of 0 are left out. */
+  async #rank(): Promise<Found> {
+    const { sort, limit } = this.#query
+    const stored = new Ranking<Ranked & { head: InboxHead }>(limit)
+    const collect = (head: InboxHead) => {
+      stored.add({ client: head.inbox, score: head.queuedMessages, head })
+      return true
+    }
+    const [pages, until, overflowing] = await Promise.all([
+      this.#searchNodes(),
+      sort === 'backlog' ? this.#scan('', collect) : null,
+      sort === 'drops' ? this.#overflowing() : [],
+    ])
+    const connected = pages.flatMap(({ answer }) =>
+      answer.matches.map(({ client, score }) => ({ client: client.clientId, score })),
+    )
+    const candidates = new Map<string, Ranked>()
+    for (const each of [...connected, ...stored.finish()]) candidates.set(each.client, each)
+    const best = firstPage([...candidates.values()].sort(byScore), limit, ({ client }) => client)
+    const found = new Map([...overflowing, ...(await this.#describe(best))].map((each) => [each.client, each]))
+    const ranking = new Ranking<Ranked & { session: FoundSession }>(limit)
+    for (const [client, session] of found) {
+      if (sort === 'rate') session.bytesPerSecond = candidates.get(client)!.score
+      const score = sort === 'drops' ? session.dropped : (session.bytesPerSecond ?? session.queuedMessages ?? 0)
+      ranking.add({ client, score, session })
+    }
+    return { sessions: ranking.finish().map(({ session }) => session), next: null, complete: until === null }
+  }
+
+  /** Returns the matching sessions among those whose stored queues dropped the most messages. */
+  async #overflowing(): Promise<FoundSession[]> {
+    const { limit } = this.#query
+    const answers = this.#answersOf(
+      await this.#options.nodes.all((stub) => stub.listQueueDrops({ tenant: this.#tenant })),
+    )
+    const sums = sumByClient(answers.flatMap(({ answer }) => answer.drops))
+    const candidates = [...sums].map(([client, score]) => ({ client, score })).sort(byScore)
+    const found: FoundSession[] = []
+    for (let from = 0; from < Math.min(candidates.length, PAGE_MAX) && found.length < limit; from += limit) {
+      found.push(...(await this.#describe(candidates.slice(from, from + limit))))
+    }
+    return found
+  }
+
+  async #searchNodes() {
+    const { filter, state, sort, after, limit } = this.#query
+    if (state === 'offline') return []
+    const request = { tenant: this.#tenant, filter, order: ORDERS[sort], after, limit }
+    const options = { only: this.#nodeId, deadlineMs: NODE_DEADLINE_MS }
+    return this.#answersOf(await this.#options.nodes.all((stub) => stub.searchClients(request), options))
+  }
+
+  /**
+   * Visits the matching stored sessions in the order of their ids, until `visit` returns false or the scan reaches a
+   * limit. Returns the last id that it checked, or null if it reached the end.
+   */
+  async #scan(start: string, visit: (head: InboxHead) => boolean): Promise<string | null> {
+    const { inbox, clock } = this.#options
+    if (this.#query.filter.persistent === false) return null
+    const beganMs = clock.monotonic()
+    let after = start as InboxId | null
+    for (let scanned = 0; after !== null && scanned < SCAN_SESSIONS_MAX && this.scanMs < SCAN_MS_MAX; ) {
+      const { heads, next } = await inbox.list(this.#tenant, { after, limit: PAGE_MAX })
+      this.scanMs = clock.monotonic() - beganMs
+      for (const head of heads) if (this.#accepts(head) && !visit(head)) return head.inbox
+      scanned += heads.length
+      after = next
+      // A local range responds without I/O, so the scan must yield to the event loop itself.
+      if (after !== null) await new Promise<void>((resolve) => clock.after(0, resolve))
+    }
+    return after
+  }
+
+  #accepts({ inbox: client, user, address, protocol, node }: InboxHead): boolean {
+    return this.#isPlaced(node) && this.#matches({ client, user, address, protocol, persistent: true })
+  }
+
+  /** Tests the filters `state` and `node`. `node` is null for an offline session. */
+  #isPlaced(node: string | null): boolean {
+    const { state } = this.#query
+    return (state === null || (state === 'online') === (node !== null)) && (this.#nodeId ?? node) === node
+  }
+
+  /** Returns the current state of some sessions, without those that are gone or do not match the query. */
+  async #describe(clients: readonly { client: string; head?: InboxHead | null }[]): Promise<FoundSession[]> {
+    const { inbox, names, clock } = this.#options
+    const { connections, queueDrops } = await this.#lookUp(clients, true)
+    const sessions = await Promise.all(
+      clients.map(async ({ client, head = null }) => {
+        const { open = null, node = null } = connections.get(client) ?? {}
+        const known: CollectedSession = { client, open, node: node?.name ?? null, head }
+        const key = keyOf(this.#tenant, client)
+        if (open === null) known.head ??= await inbox.head(key)
+        // If the session's range has no quorum, only the queue size of a connected client remains unknown.
+        else if (open.persistent) known.head ??= await inbox.head(key, HEAD_MS).catch(() => null)
+        const matches =
+          open === null
+            ? known.head !== null && this.#accepts(known.head)
+            : this.#isPlaced(node!.id) && this.#matches(open)
+        return matches ? [sessionOf(known, (id) => names.of(id), clock)] : []
+      }),
+    )
+    return sessions.flat().map((session) => withDrops(session, queueDrops))
+  }
+
+  async #lookUp(clients: readonly { client: string }[], withConnections: boolean) {
+    const request = { tenant: this.#tenant, clientIds: clients.map(({ client }) => client), withConnections }
+    const answers =
+      clients.length === 0
+        ? []
+        : this.#answersOf(await this.#options.nodes.all((stub) => stub.describeClients(request)))
+    // Two nodes may both report a client that is moving between them. The newer connection is added last and wins.
+    const reported = answers
+      .flatMap(({ node, answer }) => answer.clients.map((client) => ({ node, open: fromClient(client) })))
+      .sort((a, b) => a.open.connectedAtMs - b.open.connectedAtMs)
+    return {
+      connections: new Map(reported.map((each) => [each.open.client, each])),
+      queueDrops: sumByClient(answers.flatMap(({ answer }) => answer.drops)),
+    }
+  }
+
+  #answersOf<Response>({ answers, silent }: BroadcastResult<Response>): BroadcastResult<Response>['answers'] {
+    for (const each of silent) this.#silent.set(each.node, each)
+    return answers
+  }
+}
+
+function sumByClient(drops: readonly { clientId: string; count: number }[]): Map<string, number> {
+  const sums = new Map<string, number>()
+  for (const { clientId, count } of drops) sums.set(clientId, (sums.get(clientId) ?? 0) + count)
+  return sums
+}
+
+/** The queue of a clean session is part of its connection, so `lost` already includes its overflow. */
+function withDrops(session: SessionInfo, queueDrops: ReadonlyMap<string, number>): FoundSession {
+  const overflow = session.persistent ? (queueDrops.get(session.client) ?? 0) : 0
+  return { ...session, dropped: (session.lost ?? 0) + overflow, bytesPerSecond: null }
+}
