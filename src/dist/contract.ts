@@ -83,6 +83,8 @@ export interface GroupQueues {
    * the calls.
    */
   watch(group: SharedGroup, listener: (incarnation: number | null) => void): () => void
+  /** Lists the tenant's shared subscriptions that have a stored queue. */
+  list(tenant: TenantId): SharedGroup[]
 }
 
 export interface Route {

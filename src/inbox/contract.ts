@@ -135,8 +135,11 @@ export interface Inbox {
    * Whether a client is connected to the session or, for a shared group's queue, whether any group member is connected.
    */
   isOnline(key: InboxKey, incarnation: number): Promise<boolean>
-  /** Returns the size of a session's or shared group's queue, or null if the queue does not exist. */
-  queued(key: InboxKey, msMax?: number): Promise<{ messages: number; bytes: number } | null>
+  /**
+   * Returns the size of a session's or shared group's queue, or null if the queue does not exist. With `membersMax`, it
+   * also lists up to that many of a group's persistent members.
+   */
+  queued(key: InboxKey, msMax?: number, membersMax?: number): Promise<QueueSize | null>
   /**
    * Reads a page of a session's queue without changing it. `next` is the `after` value for the next page, or null if
    * this page reached the end of the queue. The page exceeds `bytesMax` by at most one entry.
@@ -528,6 +531,21 @@ export interface PublishNumber {
 
 export interface GroupKey extends SharedFilter {
   tenant: TenantId
+}
+
+export interface QueueSize {
+  messages: number
+  bytes: number
+  /** Absent unless requested, and if the range's leader runs a release that cannot list members. */
+  members?: PersistentMembers
+}
+
+/** The members of a shared group that have persistent sessions. */
+export interface PersistentMembers {
+  total: number
+  online: number
+  /** The first few members. `node` is the id of the node that one is connected to, or null if it is offline. */
+  listed: { client: string; node: string | null; inFlight: number }[]
 }
 
 export interface GroupJoined {

@@ -28,6 +28,7 @@ import type {
   InboxUsageByTenant,
   Insert,
   PublishNumber,
+  QueueSize,
   SessionHandle,
   SubscribeOutcome,
   Will,
@@ -458,10 +459,11 @@ export class InboxStoreClient implements Inbox {
     return response !== null && typeof response === 'object' && 'nodes' in response
   }
 
-  async queued(key: InboxKey, msMax?: number): Promise<{ messages: number; bytes: number } | null> {
+  async queued(key: InboxKey, msMax?: number, membersMax?: number): Promise<QueueSize | null> {
     const start = startOf(key)
     const options = msMax === undefined ? {} : { deadlineMs: msMax }
-    const response = await this.#ranges.query(start, { type: 'queue', key: start }, options)
+    const members = membersMax === undefined ? {} : { membersMax }
+    const response = await this.#ranges.query(start, { type: 'queue', key: start, ...members }, options)
     return response as Extract<InboxQueryResult, { type: 'queue' }> | null
   }
 

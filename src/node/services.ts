@@ -37,6 +37,7 @@ import {
   createRetain,
   type Retain,
   type RetainExporter,
+  type RetainedTree,
   type RetainRestorer,
   type RetainStats,
 } from '../retain/index.ts'
@@ -105,7 +106,7 @@ export interface Services extends MetricSource {
   parts: Pick<MqttParts, 'router' | 'table' | 'inbox' | 'retain' | 'routes' | 'hlc' | 'clients' | 'traffic'> & {
     dist: DistService
     inbox: { readonly exporter: InboxExporter; readonly restorer: InboxRestorer }
-    retain: { readonly exporter: RetainExporter; readonly restorer: RetainRestorer }
+    retain: { readonly exporter: RetainExporter; readonly restorer: RetainRestorer; readonly tree: RetainedTree }
   }
   health(): Health
   stop(): Promise<void>

@@ -10,6 +10,7 @@ import { commandBytes, type RetainCommand } from './store/codec.ts'
 import { type RetainCoprocessor, retainCoprocessor } from './store/coprocessor.ts'
 import type { UsageUpdate } from './store/usage-index.ts'
 import { RetainStoreClient } from './store-client.ts'
+import { RetainedTree } from './tree.ts'
 
 export { createRetainClient, RETAIN_SERVICE, type RetainClient } from './client.ts'
 export type * from './contract.ts'
@@ -20,6 +21,7 @@ export type { RetainRestorer } from './restore.ts'
 export { PAGE_MESSAGES_MAX, RetainServer } from './server.ts'
 export { type RetainCoprocessor, retainCoprocessor } from './store/coprocessor.ts'
 export { verifyRetain } from './store/verify.ts'
+export type { RetainedLevels, RetainedTree } from './tree.ts'
 
 export interface RetainOptions {
   /**
@@ -39,12 +41,13 @@ export interface RetainOptions {
 /** Creates the `retain` service of one node: its ranges and its client. */
 export function createRetain(
   options: RetainOptions,
-): Retain & { readonly exporter: RetainExporter; readonly restorer: RetainRestorer } {
+): Retain & { readonly exporter: RetainExporter; readonly restorer: RetainRestorer; readonly tree: RetainedTree } {
   const { serve, clock, others } = options
   const observer = new RetainObserver()
   const ranges = serve(retainCoprocessor, observer, { commandBytes })
   return Object.assign(new RetainStoreClient(ranges, observer, clock, others), {
     exporter: new RetainExporter(ranges),
     restorer: new RetainRestorer(ranges),
+    tree: new RetainedTree(ranges),
   })
 }

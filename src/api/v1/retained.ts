@@ -45,7 +45,7 @@ export function retainedRoutes(retained: RetainedAdmin, bodyBytesMax: number): A
       summary: 'Delete one page of the retained messages that match a filter.',
       query: { ...PAGE, filter: { type: 'string', description: 'Topic filter.' } },
       needs: ['filter'],
-      result: { type: 'object', properties: { cleared: CLEARED, next: NEXT } },
+      result: { type: 'object', required: ['cleared', 'next'], properties: { cleared: CLEARED, next: NEXT } },
       handle: (request) => {
         if (request.query.filter !== undefined) return retained.clearMatching(tenantOf(request), pageOf(request))
         throw new BrokerError(
@@ -105,8 +105,9 @@ export function retainedRoutes(retained: RetainedAdmin, bodyBytesMax: number): A
   ]
 }
 
-const RETAINED_MESSAGE = {
+export const RETAINED_MESSAGE = {
   type: 'object',
+  required: ['topic', 'bytes', 'qos', 'retain', 'time'],
   properties: {
     ...MESSAGE.properties,
     bytes: { type: 'integer', description: 'Payload size in bytes.' },
@@ -124,7 +125,7 @@ function pageOf({ query }: ApiRequest): RetainedQuery {
   return { filter, after, limit: Number(limit) }
 }
 
-function withPayload({ query, caller }: ApiRequest): boolean {
+export function withPayload({ query, caller }: ApiRequest): boolean {
   if (!isTrue(query.payload)) return false
   if (caller.role !== 'read') return true
   throw new BrokerError(

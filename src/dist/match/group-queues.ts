@@ -22,6 +22,16 @@ export class GroupQueueIndex implements GroupQueues {
     }
   }
 
+  list(tenant: TenantId): SharedGroup[] {
+    const prefix = `${tenant}\0`
+    const names = [...this.#incarnations.keys()].filter((name) => name.startsWith(prefix))
+    return names.map((name) => {
+      const cut = name.indexOf('/', prefix.length)
+      const ordered = name[prefix.length] === 'o'
+      return { tenant, ordered, group: name.slice(prefix.length + 1, cut), filter: name.slice(cut + 1) }
+    })
+  }
+
   /**
    * Records that a subscription route to a shared group's stored queue was added or removed. Routes with other targets
    * are ignored.

@@ -13,6 +13,7 @@ import type {
   InboxUsage,
   InsertResult,
   PublishNumber,
+  QueueSize,
   SubscribeOutcome,
   Will,
   WillOwner,
@@ -356,7 +357,8 @@ export type Query =
   /** Lists the sessions in [from, to), up to the end of the range. */
   | { type: 'list'; from: Uint8Array; to: Uint8Array; limit: number; detached?: boolean }
   | { type: 'filters'; key: Uint8Array }
-  | { type: 'queue'; key: Uint8Array }
+  /** `membersMax` also requests a shared group's persistent members. Earlier releases ignore it. */
+  | { type: 'queue'; key: Uint8Array; membersMax?: number }
   /** Reads the state of a connector's queue. */
   | { type: 'backlog'; key: Uint8Array }
   | ExportQuery
@@ -392,7 +394,7 @@ export type InboxQueryResult =
    */
   | { type: 'list'; heads: InboxHead[]; next: Uint8Array | null; last: InboxId | null }
   | { type: 'filters'; subscriptions: InboxSubscription[] }
-  | { type: 'queue'; messages: number; bytes: number }
+  | (QueueSize & { type: 'queue' })
   | (ConnectorBacklog & { type: 'backlog' })
   | ExportResult
   | { type: 'preview-restore'; outcomes: RestoreOutcome[] }

@@ -7,7 +7,7 @@ import { compareBytes, earlierEnd, laterStart, within } from '../../kv/engine/by
 import type { Scan } from '../../kv/engine/engine.ts'
 import { readFirst, rowsOf } from '../../kv/engine/scan.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
-import type { InboxHead, InboxSubscription } from '../contract.ts'
+import type { InboxHead, InboxSubscription, PersistentMembers } from '../contract.ts'
 import type { InboxQueryResult, InboxRef, Location, Query } from './command.ts'
 import { exportPage, exportScan } from './export.ts'
 import { assignedPrefix } from './group-entries.ts'
@@ -30,6 +30,7 @@ import {
   after,
   isConnectorStart,
   isGroupStart,
+  isTransientMember,
   KIND_CONNECTOR,
   KIND_GROUP,
   KIND_NUMBERS,
@@ -84,7 +85,10 @@ export function query(request: Query, reader: Reader, context: QueryContext): In
       return { type: 'filters', subscriptions: readFilters(request.key, reader) }
     case 'queue': {
       const queueState = readQueueState(reader, request.key)
-      return queueState === null ? null : { type: 'queue', messages: queueState.messages, bytes: queueState.bytes }
+      if (queueState === null) return null
+      const size = { type: 'queue', messages: queueState.messages, bytes: queueState.bytes } as const
+      const { key, membersMax } = request
+      return membersMax === undefined ? size : { ...size, members: readMembers(key, reader, membersMax) }
     }
     case 'backlog':
       return readBacklog(request.key, reader, context.nowMs)
@@ -93,6 +97,15 @@ export function query(request: Query, reader: Reader, context: QueryContext): In
     case 'export':
       return exportPage(request, reader, context)
   }
+}
+
+function readMembers(key: Uint8Array, reader: Reader, listedMax: number): PersistentMembers {
+  const stored = reader.get(withKind(key, KIND_GROUP))
+  const members = stored === undefined ? [] : decodeGroup(stored).members.filter((each) => !isTransientMember(each))
+  const listed = members.slice(0, listedMax).map(({ inbox, connection, node, assigned }) => {
+    return { client: inbox, node: connection === '' ? null : node, inFlight: assigned }
+  })
+  return { total: members.length, online: members.filter(({ connection }) => connection !== '').length, listed }
 }
 
 function readBacklog(key: Uint8Array, reader: Reader, nowMs: number): InboxQueryResult {

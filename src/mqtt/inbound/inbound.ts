@@ -240,6 +240,7 @@ export class Inbound implements PublishHandler, PublishOrder {
           this.endRun()
           this.#beginRun(slot, fanout)
         }
+        this.#services.router.tap?.observe(this.#client.tenant, slot.entry.topic, this)
         return
       }
     }
@@ -251,8 +252,15 @@ export class Inbound implements PublishHandler, PublishOrder {
     if (!fanout.transientOnly) {
       return this.#services.router.publish(this.#client.tenant, publication, slot.entry, null, done, this.#link)
     }
+    this.#services.router.tap?.observe(this.#client.tenant, slot.entry.topic, publication)
     this.#services.router.deliverTransient(publication, fanout)
     if (done !== ignore) done(null, fanout.targets.length + fanout.remotes.length)
+  }
+
+  /** Loads the packet that was just added to the batch of QoS 0 packets, for the router's tap. */
+  loadPublication(): Publication {
+    this.#fill(this.#runSlot!)
+    return publication
   }
 
   #beginRun(slot: TopicSlot, fanout: Fanout): void {
@@ -322,6 +330,7 @@ export class Inbound implements PublishHandler, PublishOrder {
     const fanout = router.fanout(slot.entry)
     if (fanout.wide) this.#link.yieldIfExhausted()
     if (fanout.localOnly && !view.retain) {
+      router.tap?.observe(this.#client.tenant, slot.entry.topic, publication)
       deliverLocal(publication, fanout)
       this.#client.traffic.publishLatency.observe(0)
       this.#acks.ready(type, packetId, fanout.empty ? REASON.NO_MATCHING_SUBSCRIBERS : 0)

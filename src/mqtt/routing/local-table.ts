@@ -140,6 +140,11 @@ export class LocalTable {
     return this.#tenants.get(tenant)?.groups.get(groupKey(group, filter, ordered))
   }
 
+  /** Lists the tenant's shared subscriptions that have members on this node. */
+  groups(tenant: TenantId): SharedGroup[] {
+    return Array.from(this.#tenants.get(tenant)?.groups.keys() ?? [], (key) => nameOfGroup(tenant, key))
+  }
+
   /** Returns the options of one subscription, shared or not. */
   optionsOf(tenant: TenantId, filter: string, client: Subscriber): SubscriptionOptions | undefined {
     const shared = parseSharedFilter(filter)

@@ -28,7 +28,12 @@ export class Template {
 const NO_BUFFER = Buffer.alloc(0)
 const out = new PublishOut()
 
-export class Publication {
+/** Provides the message being routed on demand, so that a caller that skips most messages pays nothing for those. */
+export interface PublicationSource {
+  loadPublication(): Publication
+}
+
+export class Publication implements PublicationSource {
   topic = ''
   topicBuffer: Uint8Array = NO_BUFFER
   topicStart = 0
@@ -126,6 +131,10 @@ export class Publication {
       publisher: this.publisher,
     }
     return this.#message
+  }
+
+  loadPublication(): Publication {
+    return this
   }
 
   get payloadBytes(): number {

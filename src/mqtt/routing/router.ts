@@ -28,7 +28,7 @@ import { deliverLocal } from './deliver.ts'
 import { Fanout } from './fanout.ts'
 import { fanoutExcess, queueExcess } from './fanout-limits.ts'
 import type { LocalTable } from './local-table.ts'
-import { Publication } from './publication.ts'
+import { Publication, type PublicationSource } from './publication.ts'
 import { PublishCompletion, type Published, type Source } from './publish-completion.ts'
 import type { DeliveryReceipts, OtherNodes } from './remote-route.ts'
 import { Retainer } from './retainer.ts'
@@ -80,7 +80,14 @@ export interface RouterParts {
  */
 export type DedupKey = (Dedup & { repeated: boolean }) | null
 
+/** Observes each message once, on the node where it is published. `source` is valid only during the call. */
+export interface MessageTap {
+  observe(tenant: TenantId, topic: string, source: PublicationSource): void
+}
+
 export class Router {
+  /** Set only while an operator watches topics. A caller that bypasses {@link publish} must call the tap itself. */
+  tap: MessageTap | null = null
   readonly #parts: RouterParts
   readonly #topics: TopicCache
   readonly #stored = new Publication()
@@ -290,6 +297,7 @@ export class Router {
       return waiter.close()
     }
     if (!(dedup?.repeated ?? false)) {
+      this.tap?.observe(tenant, publication.topic, publication)
       deliverLocal(publication, fanout)
       this.#sendToNodes(publication, fanout, waiter)
       for (const route of entry.plugins) this.#toSubBroker(tenant, publication.message(), route, waiter)

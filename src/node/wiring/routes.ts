@@ -7,6 +7,7 @@ import { messageRoutes } from './messages.ts'
 import type { NodeParts } from './parts.ts'
 import { sessionRoutes } from './sessions.ts'
 import { tenantRoutes } from './tenants.ts'
+import { wireTopics } from './topics.ts'
 import { wireUsers } from './users.ts'
 
 /** Builds the `/api/v1` routes for ranges, messages, tenants and sessions. */
@@ -31,6 +32,7 @@ export function nodeRoutes(parts: NodeParts, rangeAdmin: RangeAdminServices): Ap
       roles: config.node.roles,
       cluster,
     }),
+    ...wireTopics(parts),
     ...tenantRoutes(parts),
     ...wireUsers(parts),
     ...sessionRoutes({ ...parts, mqttClient, publisher }),

@@ -21,6 +21,7 @@ import {
   type SetCommand,
 } from './codec.ts'
 import { type ExportQuery, type ExportResult, exportPage, exportScan } from './export.ts'
+import { LevelMatcher } from './levels.ts'
 import { TopicMatcher } from './matcher.ts'
 import {
   afterSubtree,
@@ -44,7 +45,16 @@ import { needsRebuild, readUsage, type Usage, UsageIndex, type UsageUpdate } fro
 
 export type RetainQuery =
   | { type: 'get'; key: Uint8Array }
-  | { type: 'match'; tenant: TenantId; filter: string; from: Uint8Array; messagesMax: number; bytesMax: number }
+  | {
+      type: 'match'
+      tenant: TenantId
+      filter: string
+      from: Uint8Array
+      messagesMax: number
+      bytesMax: number
+      /** Skips subtrees as {@link LevelMatcher} describes. Earlier releases ignore this field. */
+      levels?: true
+    }
   | { type: 'usage'; tenant: TenantId }
   /** Identifies the messages of these topics. The result stops at the first key of another range. */
   | { type: 'digests'; keys: readonly Uint8Array[] }
@@ -329,7 +339,8 @@ function match(
   reader: Reader,
   context: QueryContext,
 ): RetainQueryResult {
-  const matcher = new TopicMatcher(request.tenant, request.filter)
+  const levels = request.levels ? new LevelMatcher(request.tenant, request.filter) : null
+  const matcher = levels ?? new TopicMatcher(request.tenant, request.filter)
   const from = laterStart(laterStart(request.from, matcher.start), context.boundary.start)!
   const end = earlierEnd(matcher.end, context.boundary.end)!
   const messages: Message[] = []
@@ -358,6 +369,12 @@ function match(
           messages.push(readSlotMessage(key, cursor.value))
           cost += MESSAGE_COST
           if (messages.length >= messagesMax) return page(keyAfter(key))
+          const sibling = levels?.afterChild(key) ?? null
+          if (sibling !== null) {
+            found = cursor.seek(sibling)
+            cost += SEEK_COST
+            continue
+          }
         }
         found = cursor.next()
         cost++

@@ -65,6 +65,13 @@ export function topicOf(key: Uint8Array): string {
   return unescaped(bytes.toString('utf8', tenantLength(bytes), bytes.length - 1).replaceAll('\x01', '/'))
 }
 
+/** Returns the name of the topic level that begins at offset `at` of a key, which may be truncated or an index key. */
+export function levelNameAt(key: Uint8Array, at: number): string {
+  let end = at
+  while (end < key.length && key[end]! > LEVEL_END) end++
+  return unescaped(asBuffer(key).toString('utf8', at, end))
+}
+
 export function tenantOf(key: Uint8Array): TenantId {
   return unescaped(asBuffer(key).toString('utf8', 0, tenantLength(key) - 1)) as TenantId
 }

@@ -1,0 +1,167 @@
+/**
+ * Counts one tenant's messages by topic, in a tree of topic levels.
+ *
+ * Hot path while the tenant is watched: a message costs one Map lookup and an increment. Totals and rates are computed
+ * once per second, and only a few payloads are copied (bench: `console`).
+ */
+import { compareUtf8, TopKStrings } from '../../base/top-k.ts'
+import type { PublicationSource } from '../routing/publication.ts'
+import { type Excerpt, excerptOf } from './excerpt.ts'
+
+/** Maximum levels in the tree, inner ones included. A full tree takes about 10 MB. */
+export const LEVELS_MAX = 10_000
+/** Longer topics are left out. This also limits the depth of the tree. */
+const TOPIC_LENGTH_MAX = 512
+/** The part of a payload that the tree keeps, in bytes. */
+export const PREVIEW_BYTES = 256
+/** Maximum payloads that are copied between two ticks: of one topic, and of all topics. */
+const TOPIC_COPIES_MAX = 8
+const COPIES_MAX = 500
+/** Of the messages on topics that are left out, one in this many is counted, with this weight, for an ancestor. */
+const OVERFLOW_STRIDE = 61
+/** How long a topic without messages stays in the tree, normally and while the tree is full. */
+const IDLE_MS = 600_000
+const IDLE_WHEN_FULL_MS = 30_000
+/** The time constant of the moving average of message rates. */
+const RATE_MS = 10_000
+
+export interface LiveLevel {
+  name: string
+  hasChildren: boolean
+  /** `topics`, `messages` and `messagesPerSecond` include all levels below, and are as old as the last tick. */
+  topics: number
+  messages: number
+  messagesPerSecond: number
+  latest: Excerpt | null
+}
+
+class Level {
+  children: Map<string, Level> | null = null
+  latest: Excerpt | null = null
+  /** Messages on this topic since the last tick. */
+  recent = 0
+  /** True if the topic's latest message was not copied. The next one is then copied, subject to the tree's limit. */
+  outdated = false
+  activeMs = 0
+  topics = 0
+  messages = 0
+  rate = 0
+}
+
+export class LiveTree {
+  readonly #root = new Level()
+  readonly #byTopic = new Map<string, Level>()
+  #levels = 0
+  #copiesLeft = COPIES_MAX
+  /** If true, the copies of this tick are reserved for topics whose payload is outdated, so that all get a turn. */
+  #prefersOutdated = false
+  #omitted = 0
+  #omittedMs = Number.NEGATIVE_INFINITY
+  #tickMs: number
+  /** The sum of the weights in the moving averages. Dividing by it removes their initial bias towards zero. */
+  #weight = 0
+
+  constructor(nowMs: number) {
+    this.#tickMs = nowMs
+  }
+
+  /** False if messages were recently published on topics that the tree has left out. */
+  get complete(): boolean {
+    return this.#tickMs - this.#omittedMs > IDLE_WHEN_FULL_MS
+  }
+
+  count(topic: string, source: PublicationSource): void {
+    const level = this.#byTopic.get(topic)
+    if (level === undefined) return this.#countNew(topic, source)
+    if (++level.recent > TOPIC_COPIES_MAX) return
+    if (this.#copiesLeft === 0) {
+      if (!this.#prefersOutdated) level.outdated = true
+    } else if (level.outdated || !this.#prefersOutdated) {
+      this.#copiesLeft--
+      level.outdated = false
+      level.latest = excerptOf(source, PREVIEW_BYTES, 0)
+    }
+  }
+
+  /** Updates totals and rates, and removes idle topics. Call it about once per second. */
+  tick(nowMs: number): void {
+    const elapsedMs = Math.max(1, nowMs - this.#tickMs)
+    const kept = Math.exp(-elapsedMs / RATE_MS)
+    const idleMs = this.complete ? IDLE_MS : IDLE_WHEN_FULL_MS
+    const update = (level: Level): number => {
+      let { recent } = level
+      if (recent > 0) level.activeMs = nowMs
+      level.recent = 0
+      if (level.latest !== null && nowMs - level.activeMs > idleMs) {
+        this.#byTopic.delete(level.latest.message.topic)
+        level.latest = null
+      }
+      level.topics = level.latest === null ? 0 : 1
+      level.children?.forEach((child, name, siblings) => {
+        recent += update(child)
+        level.topics += child.topics
+        if (child.topics > 0) return
+        siblings.delete(name)
+        this.#levels--
+      })
+      level.messages += recent
+      level.rate = level.rate * kept + ((recent * 1000) / elapsedMs) * (1 - kept)
+      return recent
+    }
+    update(this.#root)
+    this.#weight = this.#weight * kept + (1 - kept)
+    this.#tickMs = nowMs
+    this.#prefersOutdated = this.#copiesLeft === 0
+    this.#copiesLeft = COPIES_MAX
+  }
+
+  /**
+   * Lists the levels directly below `parents` whose names start with `stem` and do not sort before `from`. `next` is
+   * the first name of the next page.
+   */
+  list(parents: readonly string[], stem: string, from: string, limit: number) {
+    let parent: Level | undefined = this.#root
+    for (const name of parents) parent = parent?.children?.get(name)
+    const children = parent?.children ?? new Map<string, Level>()
+    const first = new TopKStrings(limit + 1)
+    for (const name of children.keys()) if (name.startsWith(stem) && compareUtf8(name, from) >= 0) first.add(name)
+    const { texts } = first.finish()
+    const levels = texts.slice(0, limit).map((name): LiveLevel => {
+      const { children: below, topics, messages, rate, latest } = children.get(name)!
+      const messagesPerSecond = this.#weight === 0 ? 0 : rate / this.#weight
+      return { name, hasChildren: (below?.size ?? 0) > 0, topics, messages, messagesPerSecond, latest }
+    })
+    return { levels, next: texts[limit] ?? null }
+  }
+
+  #countNew(topic: string, source: PublicationSource): void {
+    if (this.#levels >= LEVELS_MAX || topic.length > TOPIC_LENGTH_MAX) return this.#countOmitted(topic)
+    let level = this.#root
+    for (const name of topic.split('/')) {
+      level.children ??= new Map()
+      let child = level.children.get(name)
+      if (child === undefined) {
+        child = new Level()
+        level.children.set(name, child)
+        this.#levels++
+      }
+      level = child
+    }
+    level.recent++
+    level.latest = excerptOf(source, PREVIEW_BYTES, 0)
+    this.#byTopic.set(topic, level)
+  }
+
+  /** Adds a message to the deepest known level above its topic, so that the rates of the upper levels stay right. */
+  #countOmitted(topic: string): void {
+    if (this.#omitted++ % OVERFLOW_STRIDE !== 0) return
+    this.#omittedMs = this.#tickMs
+    let level = this.#root
+    for (const name of topic.slice(0, TOPIC_LENGTH_MAX).split('/')) {
+      const child = level.children?.get(name)
+      if (child === undefined) break
+      level = child
+    }
+    if (this.#omitted > 1) level.recent += OVERFLOW_STRIDE
+  }
+}

@@ -1,0 +1,45 @@
+import type { Random } from '../../base/clock.ts'
+import { topicMatches } from '../../base/topic.ts'
+import type { PublicationSource } from '../routing/publication.ts'
+import { type Excerpt, excerptOf } from './excerpt.ts'
+
+/** Maximum messages in one sample. */
+export const SAMPLE_MESSAGES_MAX = 50
+/** The part of a payload that a sample keeps, in bytes. */
+export const SAMPLE_PAYLOAD_BYTES = 16 * 1024
+const PROPERTY_BYTES_MAX = 4 * 1024
+
+/**
+ * Keeps a uniform random sample of the messages that match a filter. Only the messages that enter the sample are copied:
+ * about k (1 + ln(n / k)) of n, for a sample of k.
+ *
+ * Source: Vitter, "Random sampling with a reservoir" (1985), Algorithm R.
+ */
+export class Reservoir {
+  readonly #filter: string
+  readonly #random: Random
+  #kept: Excerpt[] = []
+  #matched = 0
+
+  constructor(filter: string, random: Random) {
+    this.#filter = filter
+    this.#random = random
+  }
+
+  offer(topic: string, source: PublicationSource): void {
+    if (!topicMatches(this.#filter, topic)) return
+    const at = ++this.#matched <= SAMPLE_MESSAGES_MAX ? this.#kept.length : this.#random.below(this.#matched)
+    if (at >= SAMPLE_MESSAGES_MAX) return
+    // Append instead of replacing, so that the sample stays in the order of publication.
+    this.#kept.splice(at, 1)
+    this.#kept.push(excerptOf(source, SAMPLE_PAYLOAD_BYTES, PROPERTY_BYTES_MAX))
+  }
+
+  /** Returns the sample and the number of messages that it was drawn from, and starts a new one. */
+  take(): { excerpts: Excerpt[]; matched: number } {
+    const sample = { excerpts: this.#kept, matched: this.#matched }
+    this.#kept = []
+    this.#matched = 0
+    return sample
+  }
+}

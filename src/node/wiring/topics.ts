@@ -1,0 +1,25 @@
+import { SharedGroups } from '../../admin/topics/groups.ts'
+import { MessageSamples } from '../../admin/topics/samples.ts'
+import { TOPICS_SERVICE, topicsServer } from '../../admin/topics/service.ts'
+import { TopicTree } from '../../admin/topics/tree.ts'
+import type { ApiRoute } from '../../api/index.ts'
+import { topicRoutes } from '../../api/v1/topics.ts'
+import { systemRandom } from '../../base/clock.ts'
+import { MessageSampler } from '../../mqtt/sampling/sampler.ts'
+import type { NodeParts } from './parts.ts'
+
+/** Serves Topics on a node with MQTT clients, and returns the routes for browsing topics, which any node has. */
+export function wireTopics({ cluster, services, mqtt, clock }: NodeParts): ApiRoute[] {
+  const { router, table, dist, inbox, retain } = services.parts
+  if (mqtt !== null) {
+    const sampler = new MessageSampler(router, clock, systemRandom)
+    cluster.services.serve(TOPICS_SERVICE, topicsServer({ sampler, table, queues: dist.groupQueues, clock }))
+  }
+  const nodes = cluster.services.client(TOPICS_SERVICE)
+  return topicRoutes({
+    tree: new TopicTree(nodes, retain.tree, clock),
+    samples: new MessageSamples(nodes, clock, systemRandom),
+    groups: new SharedGroups({ nodes, inbox, names: cluster.names }),
+    clock,
+  })
+}

@@ -1,0 +1,35 @@
+import type { TenantId } from '../../base/ids.ts'
+import type { Verdict } from './matcher.ts'
+import { afterSubtree, tenantStart, topicKey } from './schema.ts'
+
+const LEVEL_END = 0x01
+
+/**
+ * Guides a scan that lists one level of the topic tree. For each child of a parent topic, the scan returns the child's
+ * own message and the first message below it, and then seeks past the child's subtree. Its cost therefore does not
+ * depend on the size of the subtrees. Unlike a filter, it includes topics that begin with `$`.
+ */
+export class LevelMatcher {
+  readonly start: Buffer
+  readonly end: Buffer
+  target: Buffer
+  /** The length of the parent's key, which is where the name of a child begins. */
+  readonly #nameAt: number
+
+  /** @param filter the parent's topic followed by `/#`, or `#` for the top level */
+  constructor(tenant: TenantId, filter: string) {
+    this.start = this.target = filter === '#' ? tenantStart(tenant) : topicKey(tenant, filter.slice(0, -2))
+    this.end = afterSubtree(this.start)
+    this.#nameAt = this.start.length
+  }
+
+  visit(key: Uint8Array): Verdict {
+    return key.length === this.#nameAt ? 'next' : 'match'
+  }
+
+  /** Returns the key after the subtree of the child that `key` is below, or null if `key` is the child itself. */
+  afterChild(key: Uint8Array): Buffer | null {
+    const childEnd = key.indexOf(LEVEL_END, this.#nameAt) + 1
+    return childEnd === key.length || childEnd === 0 ? null : afterSubtree(key.subarray(0, childEnd))
+  }
+}
