@@ -68,6 +68,17 @@ export const MESSAGE = {
   },
 } as const
 
+/** JSON Schema of {@link MessageOutput}. */
+export const MESSAGE_OUTPUT = {
+  type: 'object',
+  required: ['topic', 'bytes', 'qos', 'retain', 'time'],
+  properties: {
+    ...MESSAGE.properties,
+    bytes: { type: 'integer', description: 'Payload size in bytes.' },
+    time: { type: 'string', format: 'date-time', description: 'When the broker accepted the message.' },
+  },
+} as const
+
 /** Converts a message from a caller to the broker's form. The topic is not validated here, but by the router. */
 export function toMessage(given: PublishedMessage, timestamp: number): Message {
   return {

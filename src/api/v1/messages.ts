@@ -1,4 +1,4 @@
-import { MESSAGE, type MessageInput } from '../../admin/messages/dto.ts'
+import { MESSAGE, MESSAGE_OUTPUT, type MessageInput } from '../../admin/messages/dto.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { MqttServiceClient } from '../../mqtt/index.ts'
 import { BATCH_MAX } from '../../mqtt/service.ts'
@@ -34,7 +34,7 @@ export function publishRoutes(
       bodyBytesMax,
       summary: 'Publish a message. At QoS 1 and 2, the response is sent once the message is persisted.',
       body: MESSAGE,
-      result: { type: 'object', properties: PUBLISHED },
+      result: { type: 'object', required: ['reasonCode', 'reason'], properties: PUBLISHED },
       handle: (request) => publisher.publish(tenantOf(request), request.body as MessageInput),
     },
     {
@@ -80,6 +80,19 @@ export function publishRoutes(
         },
       },
       needs: ['filter'],
+      result: {
+        message: MESSAGE_OUTPUT,
+        retained: MESSAGE_OUTPUT,
+        'retained-end': {
+          type: 'object',
+          required: ['count'],
+          properties: {
+            count: { type: 'integer', description: 'Number of retained messages sent.' },
+            error: { type: 'string', description: 'Why the remaining ones could not be read.' },
+            code: { type: 'string' },
+          },
+        },
+      },
       stream: (request, sink) => {
         const { filter, retained } = request.query
         return live.open(tenantOf(request), { filters: [filter ?? []].flat(), retained: isTrue(retained) }, sink)

@@ -1,4 +1,4 @@
-import { MESSAGE, type MessageInput } from '../../admin/messages/dto.ts'
+import { MESSAGE, MESSAGE_OUTPUT, type MessageInput } from '../../admin/messages/dto.ts'
 import type { RetainedAdmin, RetainedQuery } from '../../admin/messages/retained.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { PAGE_MESSAGES_MAX } from '../../retain/index.ts'
@@ -36,7 +36,11 @@ export function retainedRoutes(retained: RetainedAdmin, bodyBytesMax: number): A
       role: 'read',
       summary: 'List retained messages in topic order. Payloads require the role `publish`.',
       query: { ...PAGE, payload: { type: 'boolean', default: false, description: 'Include payloads and properties.' } },
-      result: { type: 'object', properties: { messages: { type: 'array', items: RETAINED_MESSAGE }, next: NEXT } },
+      result: {
+        type: 'object',
+        required: ['messages', 'next'],
+        properties: { messages: { type: 'array', items: MESSAGE_OUTPUT }, next: NEXT },
+      },
       handle: (request) => retained.list(tenantOf(request), pageOf(request), withPayload(request)),
     },
     {
@@ -71,7 +75,7 @@ export function retainedRoutes(retained: RetainedAdmin, bodyBytesMax: number): A
           },
         },
       },
-      result: { type: 'object', properties: { cleared: CLEARED } },
+      result: { type: 'object', required: ['cleared'], properties: { cleared: CLEARED } },
       handle: (request) =>
         retained.expire(tenantOf(request), (request.body as { olderThanSeconds: number }).olderThanSeconds),
     },
@@ -79,7 +83,7 @@ export function retainedRoutes(retained: RetainedAdmin, bodyBytesMax: number): A
       ...one,
       method: 'GET',
       summary: 'Show the retained message of a topic.',
-      result: RETAINED_MESSAGE,
+      result: MESSAGE_OUTPUT,
       query: TOPIC,
       needs: ['topic'],
       handle: (request) => retained.get(tenantOf(request), topicOf(request)),
@@ -90,7 +94,11 @@ export function retainedRoutes(retained: RetainedAdmin, bodyBytesMax: number): A
       bodyBytesMax,
       summary: 'Set a retained message without delivering it to current subscribers. An empty payload deletes it.',
       body: MESSAGE,
-      result: { type: 'object', properties: { result: { enum: ['stored', 'cleared', 'unchanged'] } } },
+      result: {
+        type: 'object',
+        required: ['result'],
+        properties: { result: { enum: ['stored', 'cleared', 'unchanged'] } },
+      },
       handle: (request) => retained.set(tenantOf(request), request.body as MessageInput),
     },
     {
@@ -99,21 +107,11 @@ export function retainedRoutes(retained: RetainedAdmin, bodyBytesMax: number): A
       summary: 'Delete the retained message of a topic.',
       query: TOPIC,
       needs: ['topic'],
-      result: { type: 'object', properties: { cleared: CLEARED } },
+      result: { type: 'object', required: ['cleared'], properties: { cleared: CLEARED } },
       handle: (request) => retained.clear(tenantOf(request), topicOf(request)),
     },
   ]
 }
-
-export const RETAINED_MESSAGE = {
-  type: 'object',
-  required: ['topic', 'bytes', 'qos', 'retain', 'time'],
-  properties: {
-    ...MESSAGE.properties,
-    bytes: { type: 'integer', description: 'Payload size in bytes.' },
-    time: { type: 'string', format: 'date-time', description: 'When the broker accepted the message.' },
-  },
-} as const
 
 function topicOf({ query }: ApiRequest): string {
   if (query.topic !== undefined) return query.topic

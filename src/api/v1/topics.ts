@@ -1,4 +1,4 @@
-import { quote } from '../../admin/messages/dto.ts'
+import { MESSAGE_OUTPUT, quote } from '../../admin/messages/dto.ts'
 import type { SharedGroups } from '../../admin/topics/groups.ts'
 import type { MessageSample, MessageSamples } from '../../admin/topics/samples.ts'
 import { GROUP_PAGE_MAX, LEVEL_PAGE_MAX, MEMBERS_LISTED_MAX } from '../../admin/topics/service.ts'
@@ -10,7 +10,7 @@ import { PREVIEW_BYTES } from '../../mqtt/sampling/live-tree.ts'
 import { SAMPLE_MESSAGES_MAX, SAMPLE_PAYLOAD_BYTES } from '../../mqtt/sampling/reservoir.ts'
 import type { ApiRequest, ApiRoute, EventSink } from '../index.ts'
 import { tenantOf } from './messages.ts'
-import { RETAINED_MESSAGE, withPayload } from './retained.ts'
+import { withPayload } from './retained.ts'
 import { field, list, object, orNull, SILENT, TEXT } from './session-schemas.ts'
 import { invalid } from './sessions.ts'
 
@@ -29,7 +29,7 @@ const LEVEL = object({
     description: 'The traffic on this topic and below it since counting began, or null if there was none.',
   },
   latest: {
-    anyOf: [RETAINED_MESSAGE, { type: 'null' }],
+    anyOf: [MESSAGE_OUTPUT, { type: 'null' }],
     description: `The newest known message on this topic, with at most ${PREVIEW_BYTES} bytes of its payload. On a busy topic it may be a few seconds old.`,
   },
 })
@@ -42,7 +42,7 @@ const LEVELS = object({
 })
 const SAMPLE = object({
   messages: {
-    ...list(RETAINED_MESSAGE),
+    ...list(MESSAGE_OUTPUT),
     description: `All matching messages, or a random sample of about ${SAMPLE_MESSAGES_MAX}. Payloads end after ${SAMPLE_PAYLOAD_BYTES} bytes.`,
   },
   matched: field('integer', 'Number of matching messages since the previous event, sampled or not.'),
@@ -112,7 +112,7 @@ export function topicRoutes({ tree, samples, groups, clock }: TopicRouteParts): 
         'Stream a sample of the matching messages twice per second. Unlike a subscription, it is cheap at any message rate.',
       query: { filter: { type: 'string', description: 'Topic filter.' } },
       needs: ['filter'],
-      result: { type: 'object', properties: { sample: SAMPLE } },
+      result: { sample: SAMPLE },
       stream: (request, sink) => streamSamples(samples.open(tenantOf(request), filterOf(request)), sink, clock),
     },
     {
