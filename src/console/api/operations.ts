@@ -1217,6 +1217,25 @@ export interface Operations {
       silent: { node: string; error: string }[]
     }
   }
+  'GET /tenants/{tenant}/groups': {
+    input: { params: { tenant: string }; query?: { after?: string | undefined; limit?: number | undefined } }
+    result: {
+      groups: {
+        subscription: string
+        group: string
+        filter: string
+        ordered: boolean
+        total: number | null
+        online: number | null
+        members: { client: string; persistent: boolean; node: string | null; inFlight: number | null }[]
+        hasQueue: boolean
+        queuedMessages: number | null
+        queuedBytes: number | null
+      }[]
+      next: string | null
+      silent: { node: string; error: string }[]
+    }
+  }
   'GET /tenants/{tenant}/history': {
     input: { params: { tenant: string }; query?: { seconds?: number | undefined } }
     result: {
@@ -1240,7 +1259,70 @@ export interface Operations {
   }
   'GET /tenants/{tenant}/messages': {
     input: { params: { tenant: string }; query: { filter: string | string[]; retained?: boolean | undefined } }
-    result: Record<string, unknown>
+    result: {
+      message: {
+        topic: string
+        payload?: string
+        payloadBase64?: string
+        qos: 0 | 1 | 2
+        retain: boolean
+        expirySeconds?: number
+        payloadFormatIndicator?: 0 | 1
+        contentType?: string
+        responseTopic?: string
+        correlationData?: string
+        clientId?: string
+        correlationDataBase64?: string
+        userProperties?: Record<string, string | string[]>
+        bytes: number
+        time: string
+      }
+      retained: {
+        topic: string
+        payload?: string
+        payloadBase64?: string
+        qos: 0 | 1 | 2
+        retain: boolean
+        expirySeconds?: number
+        payloadFormatIndicator?: 0 | 1
+        contentType?: string
+        responseTopic?: string
+        correlationData?: string
+        clientId?: string
+        correlationDataBase64?: string
+        userProperties?: Record<string, string | string[]>
+        bytes: number
+        time: string
+      }
+      'retained-end': { count: number; error?: string; code?: string }
+    }
+  }
+  'GET /tenants/{tenant}/messages/sample': {
+    input: { params: { tenant: string }; query: { filter: string } }
+    result: {
+      sample: {
+        messages: {
+          topic: string
+          payload?: string
+          payloadBase64?: string
+          qos: 0 | 1 | 2
+          retain: boolean
+          expirySeconds?: number
+          payloadFormatIndicator?: 0 | 1
+          contentType?: string
+          responseTopic?: string
+          correlationData?: string
+          clientId?: string
+          correlationDataBase64?: string
+          userProperties?: Record<string, string | string[]>
+          bytes: number
+          time: string
+        }[]
+        matched: number
+        seconds: number
+        silent: { node: string; error: string }[]
+      }
+    }
   }
   'POST /tenants/{tenant}/publish': {
     input: {
@@ -1261,7 +1343,7 @@ export interface Operations {
         userProperties?: Record<string, string | string[]> | undefined
       }
     }
-    result: { reasonCode?: number; reason?: string }
+    result: { reasonCode: number; reason: string }
   }
   'POST /tenants/{tenant}/publish/batch': {
     input: {
@@ -1305,12 +1387,12 @@ export interface Operations {
       }
     }
     result: {
-      messages?: {
-        topic?: string
+      messages: {
+        topic: string
         payload?: string
         payloadBase64?: string
-        qos?: 0 | 1 | 2
-        retain?: boolean
+        qos: 0 | 1 | 2
+        retain: boolean
         expirySeconds?: number
         payloadFormatIndicator?: 0 | 1
         contentType?: string
@@ -1319,10 +1401,10 @@ export interface Operations {
         clientId?: string
         correlationDataBase64?: string
         userProperties?: Record<string, string | string[]>
-        bytes?: number
-        time?: string
+        bytes: number
+        time: string
       }[]
-      next?: string | null
+      next: string | null
     }
   }
   'DELETE /tenants/{tenant}/retained': {
@@ -1330,20 +1412,20 @@ export interface Operations {
       params: { tenant: string }
       query: { filter: string; after?: string | undefined; limit?: number | undefined }
     }
-    result: { cleared?: number; next?: string | null }
+    result: { cleared: number; next: string | null }
   }
   'POST /tenants/{tenant}/retained/expire': {
     input: { params: { tenant: string }; body: { olderThanSeconds: number } }
-    result: { cleared?: number }
+    result: { cleared: number }
   }
   'GET /tenants/{tenant}/retained/message': {
     input: { params: { tenant: string }; query: { topic: string } }
     result: {
-      topic?: string
+      topic: string
       payload?: string
       payloadBase64?: string
-      qos?: 0 | 1 | 2
-      retain?: boolean
+      qos: 0 | 1 | 2
+      retain: boolean
       expirySeconds?: number
       payloadFormatIndicator?: 0 | 1
       contentType?: string
@@ -1352,8 +1434,8 @@ export interface Operations {
       clientId?: string
       correlationDataBase64?: string
       userProperties?: Record<string, string | string[]>
-      bytes?: number
-      time?: string
+      bytes: number
+      time: string
     }
   }
   'PUT /tenants/{tenant}/retained/message': {
@@ -1375,11 +1457,11 @@ export interface Operations {
         userProperties?: Record<string, string | string[]> | undefined
       }
     }
-    result: { result?: 'stored' | 'cleared' | 'unchanged' }
+    result: { result: 'stored' | 'cleared' | 'unchanged' }
   }
   'DELETE /tenants/{tenant}/retained/message': {
     input: { params: { tenant: string }; query: { topic: string } }
-    result: { cleared?: number }
+    result: { cleared: number }
   }
   'GET /tenants/{tenant}/roles': {
     input: {
@@ -1623,6 +1705,47 @@ export interface Operations {
         lost: number
       }[]
       tenants: { tenant: string; connections: number; messagesIn: number; messagesOut: number }[]
+      silent: { node: string; error: string }[]
+    }
+  }
+  'GET /tenants/{tenant}/topics': {
+    input: {
+      params: { tenant: string }
+      query?: {
+        prefix?: string | undefined
+        from?: string | undefined
+        limit?: number | undefined
+        payload?: boolean | undefined
+      }
+    }
+    result: {
+      levels: {
+        name: string
+        topic: string
+        hasChildren: boolean
+        retained: boolean
+        live: { messages: number; messagesPerSecond: number } | null
+        latest: {
+          topic: string
+          payload?: string
+          payloadBase64?: string
+          qos: 0 | 1 | 2
+          retain: boolean
+          expirySeconds?: number
+          payloadFormatIndicator?: 0 | 1
+          contentType?: string
+          responseTopic?: string
+          correlationData?: string
+          clientId?: string
+          correlationDataBase64?: string
+          userProperties?: Record<string, string | string[]>
+          bytes: number
+          time: string
+        } | null
+      }[]
+      next: string | null
+      complete: boolean
+      retainedError: string | null
       silent: { node: string; error: string }[]
     }
   }
@@ -1972,8 +2095,10 @@ export const ACCESS = {
   'POST /tenants/{tenant}/connectors/{name}/test': ['admin', 'cluster'],
   'GET /tenants/{tenant}/events': ['read', 'tenant'],
   'GET /tenants/{tenant}/explain': ['read', 'tenant'],
+  'GET /tenants/{tenant}/groups': ['read', 'tenant'],
   'GET /tenants/{tenant}/history': ['read', 'tenant'],
   'GET /tenants/{tenant}/messages': ['publish', 'tenant'],
+  'GET /tenants/{tenant}/messages/sample': ['publish', 'tenant'],
   'POST /tenants/{tenant}/publish': ['publish', 'tenant'],
   'POST /tenants/{tenant}/publish/batch': ['publish', 'tenant'],
   'GET /tenants/{tenant}/quotas': ['read', 'tenant'],
@@ -2002,6 +2127,7 @@ export const ACCESS = {
   'POST /tenants/{tenant}/tokens': ['admin', 'tenant'],
   'DELETE /tenants/{tenant}/tokens/{name}': ['admin', 'tenant'],
   'GET /tenants/{tenant}/top': ['read', 'tenant'],
+  'GET /tenants/{tenant}/topics': ['read', 'tenant'],
   'GET /tenants/{tenant}/traces': ['operate', 'tenant'],
   'POST /tenants/{tenant}/traces': ['operate', 'tenant'],
   'GET /tenants/{tenant}/traces/{id}': ['operate', 'tenant'],
