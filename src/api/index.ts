@@ -84,7 +84,8 @@ export async function startApi(options: ApiOptions): Promise<Api> {
   let configured = tokens
   const server = createServer(authenticator, tls?.credentials ?? null, log)
   addProbes(server, options, new Exposition(new MetricReader([delay, streams, ...options.metrics], log)))
-  if (options.probesOnly) for (const path of ['/api/*', '/console/*']) server.all(path, guarded('anybody'), refuseApi)
+  if (options.probesOnly)
+    for (const path of ['/api/*', '/', '/console', '/console/*']) server.all(path, guarded('anybody'), refuseApi)
   else {
     addRoutes(server, options.routes, { streams, downloads: new Downloads(log), audit: options.audit })
     addDocs(server, options.routes)

@@ -48,6 +48,7 @@ describe('start, status, stop', () => {
     const node = await startNode(data)
     const [, api] = await node.waitFor(/^listening {2}api \(http\) (http:\S+)$/m)
     expect((await fetch(`${api}/readyz`)).status).toBe(200)
+    expect(node.stdout).toContain(`\nconsole    ${api}/console/\n`)
 
     const status = await runCli(['status', '--data', data])
     expect(status).toMatchObject({ code: 0, stderr: '' })

@@ -1,8 +1,9 @@
 /** Generates the console's API types. Run it with `-u` after changing a route. */
 import { execFileSync } from 'node:child_process'
 import { expect, onTestFinished, test } from 'vitest'
+import { fetchOperations } from '../api/response-schemas.ts'
 import { startBroker } from '../support/broker.ts'
-import { fetchOperations, sourceOf } from './api-types.ts'
+import { sourceOf } from './api-types.ts'
 
 const FILE = 'src/console/api/operations.ts'
 

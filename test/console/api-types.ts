@@ -1,40 +1,6 @@
 /** Converts the OpenAPI document to the source of src/console/api/operations.ts. */
 import { API_ROLES } from '../../src/api/routes.ts'
-
-export interface JsonSchema {
-  type?: string | string[]
-  enum?: unknown[]
-  const?: unknown
-  anyOf?: JsonSchema[]
-  oneOf?: JsonSchema[]
-  items?: JsonSchema
-  properties?: Record<string, JsonSchema>
-  required?: string[]
-  additionalProperties?: JsonSchema | boolean
-  'x-events'?: JsonSchema
-}
-
-export interface Described {
-  parameters: { name: string; in: 'path' | 'query'; required?: boolean; schema: JsonSchema }[]
-  requestBody?: { required?: boolean; content: Record<string, { schema?: JsonSchema }> }
-  responses: { 200: { content: Record<string, { schema: JsonSchema }> } }
-  'x-role': string
-  'x-over-tenant'?: true
-}
-
-/** Returns the operations under /api/v1 by name, such as `GET /members`, in alphabetical order of their paths. */
-export async function fetchOperations(api: string): Promise<Map<string, Described>> {
-  const document = await (await fetch(`${api}/api/docs/openapi.json`)).json()
-  const { paths } = document as { paths: Record<string, Record<string, Described>> }
-  const operations = new Map<string, Described>()
-  for (const path of Object.keys(paths).sort()) {
-    if (!path.startsWith('/api/v1/')) continue
-    for (const [method, operation] of Object.entries(paths[path]!)) {
-      operations.set(`${method.toUpperCase()} ${path.slice('/api/v1'.length)}`, operation)
-    }
-  }
-  return operations
-}
+import { type Described, eventsOf, type JsonSchema } from '../api/response-schemas.ts'
 
 export function sourceOf(operations: ReadonlyMap<string, Described>): string {
   const types = Array.from(operations, ([name, operation]) => {
@@ -75,13 +41,6 @@ function resultOf({ responses }: Described): string {
   const { 'application/json': json, 'text/event-stream': stream } = responses[200].content
   if (stream !== undefined) return typeOf(eventsOf(stream.schema), false)
   return json === undefined ? 'Blob' : typeOf(json.schema, false)
-}
-
-/** Returns the events of a stream as one object schema, with a property for each event name. */
-export function eventsOf(stream: JsonSchema): JsonSchema {
-  const events = stream['x-events'] ?? {}
-  const properties = events.properties ?? (events as Record<string, JsonSchema>)
-  return { type: 'object', properties, required: Object.keys(properties) }
 }
 
 /** An optional field of a request may be undefined, because the client leaves such fields out. */

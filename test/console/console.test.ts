@@ -7,6 +7,7 @@ import { clusterTests } from './screens/cluster.ts'
 import { connectorsTests } from './screens/connectors.ts'
 import { eventsTests } from './screens/events.ts'
 import { overviewTests } from './screens/overview.ts'
+import { shellTests } from './screens/shell.ts'
 import { tenantsTests } from './screens/tenants.ts'
 import { topicsTests } from './screens/topics.ts'
 import { usersTests } from './screens/users.ts'
@@ -17,6 +18,7 @@ beforeAll(() => harness.start(), 180_000)
 afterEach(() => harness.endTest())
 afterAll(() => harness.stop())
 
+describe('shell', () => shellTests(harness))
 describe('overview', () => overviewTests(harness))
 describe('clients', () => clientsTests(harness))
 describe('topics', () => topicsTests(harness))

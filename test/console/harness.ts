@@ -1,6 +1,7 @@
 import axe from 'axe-core'
 import type { Browser, Page } from 'playwright-core'
 import { expect } from 'vitest'
+import { fetchOperations, ResponseSchemas } from '../api/response-schemas.ts'
 import { launchBrowser, newTab } from './browser.ts'
 import { DemoCluster, TOKEN } from './demo-cluster.ts'
 
@@ -20,6 +21,7 @@ interface OpenOptions {
 export class Harness {
   readonly cluster = new DemoCluster()
   #browser: Browser | null = null
+  #schemas: ResponseSchemas | null = null
   #pages: Page[] = []
   #errors: string[] = []
   #allowed: RegExp[] = []
@@ -27,6 +29,7 @@ export class Harness {
   async start(): Promise<void> {
     this.#browser = await launchBrowser()
     await this.cluster.start()
+    this.#schemas = new ResponseSchemas(await fetchOperations(this.cluster.nodes[0]!.api))
   }
 
   async stop(): Promise<void> {
@@ -53,6 +56,13 @@ export class Harness {
       )
         this.#errors.push(`Request outside ${base}: ${request.url()}`)
     })
+    page.on('response', async (response) => {
+      if (response.status() !== 200 || !response.headers()['content-type']?.startsWith('application/json')) return
+      // The body is not available if the page has cancelled the request.
+      const text = await response.text().catch(() => '')
+      const path = response.url().slice(base.length)
+      if (text !== '') this.#errors.push(...this.#schemas!.mismatchesOf(response.request().method(), path, text))
+    })
     await page.goto(`${base}/console/#${route}`)
     return page
   }
@@ -75,7 +85,7 @@ export class Harness {
     expect(await page.evaluate('document.documentElement.scrollWidth - innerWidth'), 'overflow').toBeLessThanOrEqual(0)
   }
 
-  /** Closes the test's tabs, and fails if the browser reported an error. */
+  /** Closes the test's tabs, and fails if the browser reported an error or a response did not match its schema. */
   async endTest(): Promise<void> {
     const isAllowed = (error: string) =>
       error.startsWith('Failed to load resource') && this.#allowed.some((pattern) => pattern.test(error))

@@ -81,13 +81,16 @@ function directory(name: string): string {
   return join(scratch, name)
 }
 
-/** Starts a node with the installed command, stores a message in it, and reads it back. */
+/** Starts a node with the installed command, stores a message in it, reads it back, and loads its console. */
 async function expectWorkingNode(flockmq: string, engine: string): Promise<void> {
   const cwd = mkdtempSync(join(scratch, 'node-'))
   await run(cwd, flockmq, 'start', '--daemon', ...ANY_PORTS, '--set', `store.engine=${engine}`)
   onTestFinished(async () => void (await run(cwd, flockmq, 'stop')))
   await run(cwd, flockmq, 'pub', '-t', 'a', '-m', 'installed', '-q', '1', '-r')
   expect(await run(cwd, flockmq, 'sub', '-t', 'a', '-C', '1')).toContain('installed')
+  const { api } = JSON.parse(await run(cwd, flockmq, 'status', '--json')) as { api: string }
+  expect(await (await fetch(api)).text()).toContain('src="console.js"')
+  expect(await (await fetch(`${api}/console/console.js`)).text()).toContain('Sign in to FlockMQ')
 }
 
 describe('the tarball, installed globally', () => {
@@ -147,7 +150,7 @@ describe('the tarball, installed globally', () => {
   test('has the licence of each bundled package, and installs none of them', () => {
     const notices = readFileSync(join(root, 'build/THIRD-PARTY-NOTICES.txt'), 'utf8')
     const bundled = [...notices.matchAll(/^===== (\S+) /gm)].map(([, name]) => name!)
-    expect(bundled).toEqual(expect.arrayContaining(['fastify', '@grpc/grpc-js', 'protobufjs']))
+    expect(bundled).toEqual(expect.arrayContaining(['fastify', '@grpc/grpc-js', 'protobufjs', 'preact']))
     const installed = Object.keys({ ...manifest.dependencies, ...manifest.optionalDependencies })
     expect(bundled.filter((name) => installed.includes(name))).toEqual([])
   })

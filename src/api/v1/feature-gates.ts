@@ -1,5 +1,6 @@
 import type { FeatureGateAdmin } from '../../admin/ranges/feature-gates.ts'
 import type { ApiRoute, Schema } from '../index.ts'
+import { list, object } from './session-schemas.ts'
 
 const held: Schema = {
   type: 'boolean',
@@ -8,6 +9,7 @@ const held: Schema = {
 }
 const gate: Schema = {
   type: 'object',
+  required: ['feature', 'open', 'lacking'],
   properties: {
     feature: { type: 'string' },
     open: { type: 'boolean', description: 'The feature is enabled, and nodes whose version lacks it are rejected.' },
@@ -20,7 +22,7 @@ const gate: Schema = {
 }
 
 export function gateRoutes(gates: FeatureGateAdmin): ApiRoute[] {
-  const result: Schema = { type: 'object', properties: { held } }
+  const result = object({ held })
   const hold = { path: '/gates/hold', role: 'admin', tag: 'cluster', result } as const
   return [
     {
@@ -30,7 +32,7 @@ export function gateRoutes(gates: FeatureGateAdmin): ApiRoute[] {
       tag: 'cluster',
       summary:
         'List the feature gates (features that are enabled once all nodes support them), and the nodes that lack each feature.',
-      result: { type: 'object', properties: { held, gates: { type: 'array', items: gate } } },
+      result: object({ held, gates: list(gate) }),
       handle: () => gates.list(),
     },
     {

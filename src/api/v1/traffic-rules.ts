@@ -1,6 +1,7 @@
 import type { TrafficRulesAdmin } from '../../admin/traffic-rules/traffic-rules-admin.ts'
 import type { TrafficRule } from '../../rpc/index.ts'
 import type { ApiRoute, Schema } from '../index.ts'
+import { list, object, TEXT } from './session-schemas.ts'
 
 const TAG: Schema = {
   type: 'string',
@@ -14,6 +15,7 @@ const OTHERWISE: Schema = {
 }
 const RULE: Schema = {
   type: 'object',
+  required: ['prefix', 'tag', 'otherwise', 'nodes'],
   properties: {
     prefix: {
       type: 'string',
@@ -27,6 +29,7 @@ const RULE: Schema = {
       description: "The nodes that have the traffic rule's tag and currently accept clients.",
       items: {
         type: 'object',
+        required: ['node', 'reference'],
         properties: {
           node: { type: 'string' },
           reference: {
@@ -50,7 +53,7 @@ export function trafficRoutes(admin: TrafficRulesAdmin): ApiRoute[] {
       role: 'read',
       tag: 'traffic',
       summary: 'List the traffic rules. A tenant that matches no rule may use any node.',
-      result: { type: 'object', properties: { rules: { type: 'array', items: RULE } } },
+      result: object({ rules: list(RULE) }),
       handle: () => admin.list(),
     },
     {
@@ -67,6 +70,7 @@ export function trafficRoutes(admin: TrafficRulesAdmin): ApiRoute[] {
     {
       ...one,
       method: 'DELETE',
+      result: object({ prefix: TEXT }),
       summary: 'Delete the traffic rule that directs tenants with this name prefix to tagged nodes.',
       handle: ({ params, caller }) => admin.remove(params.prefix!, caller.name),
     },

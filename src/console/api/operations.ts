@@ -89,6 +89,51 @@ export interface Operations {
       expiresMs: number | null
     }
   }
+  'GET /bans': {
+    input: {
+      query?: {
+        kind?: 'client' | 'user' | 'address' | 'certificate' | undefined
+        after?: string | undefined
+        limit?: number | undefined
+      }
+    }
+    result: {
+      bans: {
+        tenant: string | null
+        kind: 'client' | 'user' | 'address' | 'certificate'
+        value: string
+        reason: string
+        createdMs: number
+        expiresMs: number | null
+      }[]
+      next: string | null
+    }
+  }
+  'PUT /bans/{kind}/{value}': {
+    input: {
+      params: { kind: string; value: string }
+      body?: { reason?: string | undefined; seconds?: number | null | undefined }
+    }
+    result: {
+      tenant: string | null
+      kind: 'client' | 'user' | 'address' | 'certificate'
+      value: string
+      reason: string
+      createdMs: number
+      expiresMs: number | null
+    }
+  }
+  'DELETE /bans/{kind}/{value}': {
+    input: { params: { kind: string; value: string } }
+    result: {
+      tenant: string | null
+      kind: 'client' | 'user' | 'address' | 'certificate'
+      value: string
+      reason: string
+      createdMs: number
+      expiresMs: number | null
+    }
+  }
   'GET /config': {
     input: Record<string, never>
     result: {
@@ -287,15 +332,15 @@ export interface Operations {
   }
   'GET /gates': {
     input: Record<string, never>
-    result: { held?: boolean; gates?: { feature?: string; open?: boolean; lacking?: string[] }[] }
+    result: { held: boolean; gates: { feature: string; open: boolean; lacking: string[] }[] }
   }
   'PUT /gates/hold': {
     input: Record<string, never>
-    result: { held?: boolean }
+    result: { held: boolean }
   }
   'DELETE /gates/hold': {
     input: Record<string, never>
-    result: { held?: boolean }
+    result: { held: boolean }
   }
   'GET /history': {
     input: { query?: { seconds?: number | undefined } }
@@ -2004,26 +2049,26 @@ export interface Operations {
   'GET /traffic': {
     input: Record<string, never>
     result: {
-      rules?: {
-        prefix?: string
-        tag?: string
-        otherwise?: 'any' | 'none'
-        nodes?: { node?: string; reference?: string | null }[]
+      rules: {
+        prefix: string
+        tag: string
+        otherwise: 'any' | 'none'
+        nodes: { node: string; reference: string | null }[]
       }[]
     }
   }
   'PUT /traffic/{prefix}': {
     input: { params: { prefix: string }; body: { tag: string; otherwise?: 'any' | 'none' | undefined } }
     result: {
-      prefix?: string
-      tag?: string
-      otherwise?: 'any' | 'none'
-      nodes?: { node?: string; reference?: string | null }[]
+      prefix: string
+      tag: string
+      otherwise: 'any' | 'none'
+      nodes: { node: string; reference: string | null }[]
     }
   }
   'DELETE /traffic/{prefix}': {
     input: { params: { prefix: string } }
-    result: Record<string, unknown>
+    result: { prefix: string }
   }
   'GET /whoami': {
     input: Record<string, never>
