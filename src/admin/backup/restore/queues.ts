@@ -83,18 +83,29 @@ function restoreSessions(
   sessions: readonly Queue<SessionRecord>[],
   options: RestoreOptions,
 ): Promise<Outcome[]> {
-  const addRoute = async (key: InboxKey, incarnation: number, subscription: InboxSubscription) => {
-    await routes.add({ ...key, incarnation, connection: NO_CONNECTION }, subscription.filter, subscription.options)
-    const group = groupQueueOf(key.tenant, subscription.filter)
+  /** Lets the queue of a restored member's shared subscription accept the backup's messages. */
+  const admitGroup = async (tenant: TenantId, { filter }: InboxSubscription) => {
+    const group = groupQueueOf(tenant, filter)
     if (group !== null) await inbox.restore(group, admission(options))
   }
+  const addRoute = async (key: InboxKey, incarnation: number, subscription: InboxSubscription) => {
+    await routes.add({ ...key, incarnation, connection: NO_CONNECTION }, subscription.filter, subscription.options)
+    await admitGroup(key.tenant, subscription)
+  }
   return Promise.all(
-    sessions.map((queue) => {
+    sessions.map(async (queue) => {
       const { owner: _, ...part } = queue
       const key = keyOf(queue)
-      return inbox.restore(key, part, (incarnation, all) =>
-        Promise.all(all.map((each) => addRoute(key, incarnation, each))),
-      )
+      let isRouted = false
+      const outcome = await inbox.restore(key, part, (incarnation, all) => {
+        isRouted = true
+        return Promise.all(all.map((each) => addRoute(key, incarnation, each)))
+      })
+      // A client that connected after an interrupted restore has added its routes itself, but has admitted no group.
+      if (outcome === 'restored' && !isRouted) {
+        await Promise.all(part.subscriptions.map((each) => admitGroup(key.tenant, each)))
+      }
+      return outcome
     }),
   )
 }

@@ -1,0 +1,24 @@
+import { expect, test } from 'vitest'
+import { type QueueRestoreParts, restoreQueues } from '../../../src/admin/backup/restore/queues.ts'
+import { RestoreReport } from '../../../src/admin/backup/restore/report.ts'
+import { groupInbox, type InboxKey, type RestorePart } from '../../../src/inbox/index.ts'
+import { SESSION } from './sample.ts'
+
+test('a member that connected after an interrupted restore still admits the backlog of its group', async () => {
+  const { tenant, clientId } = SESSION
+  const marked: string[] = []
+  // Such a member has added its routes itself, so the store never asks for them.
+  const restore = async ({ inbox }: InboxKey, { isFirst }: RestorePart) => {
+    if (isFirst) marked.push(inbox)
+    return 'restored'
+  }
+  const parts = { inbox: { restore }, settings: { of: () => ({}) } } as unknown as QueueRestoreParts
+  const options = { qos: 1, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
+  await restoreQueues(
+    parts,
+    [SESSION, { type: 'subscription', tenant, clientId, filter: '$share/workers/jobs', ...options }],
+    { backup: 'b', replace: false, dryRun: false, continued: false, unfinished: false, startConnectors: false },
+    new RestoreReport(),
+  )
+  expect(marked).toEqual([clientId, groupInbox({ tenant, group: 'workers', filter: 'jobs', ordered: false })])
+})
