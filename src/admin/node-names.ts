@@ -3,7 +3,7 @@ import type { NodeId } from '../base/ids.ts'
 import type { Member } from '../cluster/member-list.ts'
 import { ID_PREFIX_LENGTH, resolveMembers } from '../cluster/resolve-member.ts'
 
-/** Translates between node ids and the node names that operators use. */
+/** Translates between node ids and the node names that operators use. A worker has the name of its node. */
 export class NodeNames {
   readonly #members: () => readonly Member[]
 
@@ -16,13 +16,13 @@ export class NodeNames {
    */
   of(id: string): string {
     const members = this.#members()
-    const name = members.find((member) => member.id === id)?.name
-    return name === undefined ? id : displayName(members, id, name)
+    const found = members.find((member) => member.id === id)
+    return found === undefined ? id : displayName(members, found)
   }
 
   /** Finds a node by name, id or id prefix (see {@link resolveMembers}). Throws unless exactly one matches. */
   find(nameOrId: string): NodeId {
-    const members = this.#members().filter(({ state }) => state !== 'left')
+    const members = this.#members().filter(({ state, parent }) => state !== 'left' && parent === undefined)
     const found = resolveMembers(members, nameOrId)
     if (found.length === 1) return found[0]!.id
     if (found.length > 1) {
@@ -38,13 +38,16 @@ export class NodeNames {
   replaceIds(text: string): string {
     const members = this.#members()
     let named = text
-    for (const { id, name } of members)
-      if (named.includes(id)) named = named.replaceAll(id, displayName(members, id, name))
+    for (const member of members)
+      if (named.includes(member.id)) named = named.replaceAll(member.id, displayName(members, member))
     return named
   }
 }
 
-function displayName(members: readonly Member[], id: string, name: string): string {
-  const isShared = members.some((other) => other.name === name && other.id !== id && other.state !== 'left')
+function displayName(members: readonly Member[], member: Member): string {
+  const { name, parent: id = member.id } = member
+  const isShared = members.some(
+    (other) => other.name === name && other.id !== id && other.state !== 'left' && other.parent === undefined,
+  )
   return isShared ? `${name} (${id.slice(0, ID_PREFIX_LENGTH)})` : name
 }

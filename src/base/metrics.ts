@@ -10,6 +10,8 @@ export interface MetricSource {
   collect(sink: MetricSink): void
   /** Splits a metric source into smaller ones, for sources whose `collect` would block the event loop for too long. */
   portions?(): readonly MetricSource[]
+  /** Fetches values from other processes before a scrape. Must resolve within a bounded time, and never reject. */
+  prepare?(): Promise<void>
 }
 
 export type MetricLabels = { readonly [name: string]: string }

@@ -23,7 +23,7 @@ function readScalar(spec: ScalarOption, raw: unknown): OptionScalar | undefined 
     case 'boolean':
       return readBoolean(raw)
     case 'integer':
-      return readInteger(spec, raw)
+      return findChoice(spec.keywords ?? [], raw) ?? readInteger(spec, raw)
     case 'choice':
       return readChoice(spec, raw)
     case 'list':
@@ -127,7 +127,7 @@ export function describeAllowed(spec: ScalarOption): string {
     case 'boolean':
       return 'true or false'
     case 'integer':
-      return describeInteger(spec)
+      return [describeInteger(spec), ...(spec.keywords ?? [])].join(', or ')
     case 'choice':
       return `one of ${spec.choices.join(', ')}`
     case 'list':

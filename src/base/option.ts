@@ -54,6 +54,8 @@ export interface IntegerOption extends Scalar {
   readonly min: number
   readonly max: number
   readonly unit?: OptionUnit
+  /** Words that are accepted in place of a number, in any letter case. */
+  readonly keywords?: readonly string[]
 }
 
 export interface StringOption extends Scalar {
@@ -137,6 +139,8 @@ type OrNull<Spec> = Spec extends { readonly required: true }
     ? null
     : never
 
+type KeywordOf<Spec> = Spec extends { readonly keywords: readonly (infer Keyword)[] } ? Keyword : never
+
 /** The type of an option's value. */
 export type OptionValue<Spec extends OptionSpec> = Spec extends GroupOption
   ? OptionValues<Spec['options']>
@@ -153,7 +157,7 @@ export type OptionValue<Spec extends OptionSpec> = Spec extends GroupOption
         : Spec extends ChoiceOption
           ? Spec['choices'][number] | OrNull<Spec>
           : Spec extends IntegerOption
-            ? number | OrNull<Spec>
+            ? number | KeywordOf<Spec> | OrNull<Spec>
             : Spec extends ListOption
               ? readonly string[]
               : string | OrNull<Spec>

@@ -1,7 +1,7 @@
 import type { Clock } from '../base/clock.ts'
 import type { NodeId } from '../base/ids.ts'
 import { compareUtf16 } from '../base/top-k.ts'
-import { identityOf, rpcAddressOf } from './member-metadata.ts'
+import { identityOf, parentOf, rpcAddressOf } from './member-metadata.ts'
 import type { MemberRecord, MemberState, UnderlayDriver, UnderlayMember } from './underlay/index.ts'
 
 /** A cluster member, as seen by the local node. */
@@ -23,6 +23,8 @@ export interface Member {
   incarnation: number
   /** True for the local node. */
   self: boolean
+  /** Only for a worker: the id of its node. `name` is then that node's name. */
+  parent?: NodeId
 }
 
 export interface MemberList {
@@ -53,17 +55,22 @@ export class MemberDirectory {
     this.#startedMs = clock.now()
   }
 
-  /** Returns all members, including the local node, sorted by name. */
+  /** Returns all nodes, including the local one, sorted by name. Workers are not listed. */
   list(): MemberList {
-    const { self, cluster } = this.#underlay
+    const members = this.withWorkers().filter(({ parent }) => parent === undefined)
+    return { cluster: { name: this.#clusterName, id: this.#underlay.cluster?.id ?? null }, members }
+  }
+
+  /** Returns all nodes and their workers, sorted by name. */
+  withWorkers(): Member[] {
+    const { self } = this.#underlay
     const nowMs = this.#clock.now()
     const others = this.#underlay.members().map((host) => {
       const state = host.state === 'dead' && this.isDecommissioned(host.id) ? 'left' : host.state
       return memberOf(host, state, nowMs - (this.#underlay.stateAgeMs(host.id) ?? 0), false)
     })
     const members = [memberOf(self, 'alive', this.#startedMs, true), ...others]
-    members.sort((a, b) => compareUtf16(a.name, b.name) || compareUtf16(a.id, b.id))
-    return { cluster: { name: this.#clusterName, id: cluster?.id ?? null }, members }
+    return members.sort((a, b) => compareUtf16(a.name, b.name) || compareUtf16(a.id, b.id))
   }
 }
 
@@ -77,5 +84,8 @@ function memberOf(
   const { id, address, incarnation } = host
   const since = new Date(sinceMs).toISOString()
   const stopped = state === 'dead' && host.stopped === true
-  return { name, id, address, rpc: rpcAddressOf(host), state, stopped, since, version, zone, roles, incarnation, self }
+  const rpc = rpcAddressOf(host)
+  const member = { name, id, address, rpc, state, stopped, since, version, zone, roles, incarnation, self }
+  const parent = parentOf(host)
+  return parent === undefined ? member : { ...member, name: name.replace(/\/\d+$/, ''), parent }
 }

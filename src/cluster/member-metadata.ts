@@ -15,16 +15,19 @@ export interface NodeIdentity {
    * then combined with the node's gossip IP address because that may change at run time.
    */
   rpc: string | null
+  /** Only for a worker: the id of the node that it belongs to. */
+  parent?: NodeId | undefined
 }
 
 /** Encodes a node's identity as gossip metadata, which is limited to 512 bytes in total. */
-export function metadataOf({ name, version, zone, roles, rpc }: NodeIdentity): Metadata {
+export function metadataOf({ name, version, zone, roles, rpc, parent }: NodeIdentity): Metadata {
   const entries: [string, string | null][] = [
     ['name', name],
     ['version', version],
     ['zone', zone],
     ['roles', roles.join(',')],
     ['rpc', rpc],
+    ['parent', parent ?? null],
   ]
   return new Map(entries.filter((entry): entry is [string, string] => entry[1] !== null))
 }
@@ -38,6 +41,16 @@ export function identityOf({ metadata, id }: MemberRecord): NodeIdentity {
     roles: (metadata.get('roles') ?? '').split(',').filter((role) => role !== ''),
     rpc: metadata.get('rpc') ?? null,
   }
+}
+
+/** Returns the id of the node that a worker belongs to, or undefined if the member is a node itself. */
+export function parentOf({ metadata }: MemberRecord): NodeId | undefined {
+  return metadata.get('parent') as NodeId | undefined
+}
+
+/** Returns the name under which a worker gossips and appears in logs. */
+export function workerName(nodeName: string, index: number): string {
+  return `${nodeName}/${index}`
 }
 
 /** Returns the nodes that are alive or suspect, including the local node. */

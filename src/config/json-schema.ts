@@ -67,7 +67,8 @@ function ofOption(spec: OptionSpec): object {
       return { ...common, anyOf: [{ enum: [...spec.choices, null] }, anyCase(spec.choices), REFERENCE] }
     case 'integer': {
       const number = { type: ['integer', 'null'], minimum: spec.min, maximum: spec.max }
-      return { ...common, anyOf: [number, { type: 'string', pattern: unitPattern(spec.unit) }, REFERENCE] }
+      const keywords = spec.keywords === undefined ? [] : [anyCase(spec.keywords)]
+      return { ...common, anyOf: [number, { type: 'string', pattern: unitPattern(spec.unit) }, ...keywords, REFERENCE] }
     }
     case 'list':
       return {

@@ -55,7 +55,7 @@ export class MqttServiceClient {
       const { clients, until } = await stub.listLocalClients({ tenant, after, prefix, limit })
       return { sessions: clients.map(fromClient), until }
     }
-    return this.#client.all(list, { only })
+    return this.#client.all(list, { only, withWorkers: true })
   }
 
   /** Closes a client's connection. The result is false if the client left in the meantime. */

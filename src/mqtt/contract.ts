@@ -1,5 +1,5 @@
 import type { BanList, FlappingOptions } from '../auth/index.ts'
-import type { ListenerOptions } from './listener/index.ts'
+import type { Handoff, ListenerOptions } from './listener/index.ts'
 import type { Services } from './services.ts'
 
 /** The services that the MQTT server depends on, supplied by the composition root. */
@@ -24,6 +24,8 @@ export type MqttParts = Services<
 > & {
   /** The bans of the cluster. If absent, no client is banned. */
   bans?: BanList
+  /** Set if the node has workers, which serve the connections that its main process accepts. */
+  handoff?: Handoff | undefined
   /** Runs a callback in the next event loop turn. Default: `setImmediate`. */
   defer?: (callback: () => void) => void
   /**

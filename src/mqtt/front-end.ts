@@ -114,6 +114,7 @@ export class MqttServer implements MetricSource {
       handshakeTimeoutMs: this.#options.connectTimeoutMs,
       handshakesMax: this.#options.handshakesMax,
       offload: this.#offload,
+      handoff: this.#parts.handoff,
       pace: (accept) => this.#services.readScheduler.open(accept),
     })
     this.#services.exclusions.useListeners(this.#listeners)

@@ -18,13 +18,14 @@ const WAITING_MAX = 1024 * 1024
 /**
  * Creates a logger on standard output. It writes synchronously, so that the last lines before a crash are not lost. If
  * the disk is full or the reader is slow or gone, lines are dropped and the node keeps running.
+ * @param fields added to every line
  */
-export function createLogger(options: LogOptions): LeveledLogger {
+export function createLogger(options: LogOptions, fields: object | null = null): LeveledLogger {
   const lines = destination({ fd: 1, sync: true, maxLength: WAITING_MAX, retryEAGAIN: () => false })
   lines.on('error', () => {})
   const format = options.format === 'json' ? escapeJson : (line: string) => formatPretty(JSON.parse(line))
   const output = { write: (line: string) => lines.write(format(line)) }
-  return pino({ level: options.level, base: null, formatters: { level: (level) => ({ level }) } }, output)
+  return pino({ level: options.level, base: fields, formatters: { level: (level) => ({ level }) } }, output)
 }
 
 /** Returns the lowest level of broker events that are logged at this log level. */

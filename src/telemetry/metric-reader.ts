@@ -22,6 +22,7 @@ export class MetricReader {
 
   /** Writes all metrics to the sink. If a source throws, only that source's metrics are missing. */
   async read(sink: MetricSink): Promise<void> {
+    for (const source of this.#sources) if (source.prepare !== undefined) await source.prepare()
     let untilMs = performance.now() + SLICE_MS_MIN
     for (const source of this.#sources) {
       for (const portion of this.#portionsOf(source)) {

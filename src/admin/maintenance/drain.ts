@@ -2,7 +2,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { BalanceController } from '../../kv/controller/balance-controller.ts'
-import type { Redirector, RedirectRequest } from '../../mqtt/index.ts'
+import type { RedirectControl, RedirectRequest } from '../../mqtt/index.ts'
 import type { NodeNames } from '../node-names.ts'
 
 export interface DrainInfo {
@@ -33,7 +33,7 @@ export interface DrainOptions {
   names: NodeNames
   balanceController: Pick<BalanceController, 'drain' | 'endDrain' | 'draining' | 'leadersToTransfer'>
   /** Disconnects and redirects this node's MQTT clients. Null if this node serves no MQTT clients. */
-  redirector: Redirector | null
+  redirector: RedirectControl | null
   connections(): number
   quorumAtRisk?(): string[]
   /** Advertises to the other nodes whether this node is draining. */

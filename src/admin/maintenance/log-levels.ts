@@ -58,11 +58,14 @@ export class LogLevels {
     const { names } = this.#options
     const only = node === null ? null : names.find(node)
     const { answers, silent } = await this.#options.nodes.updateLogLevels(set, only)
-    const nodes = answers.map(({ node: { id }, answer: { level, configured } }) => ({
-      node: names.of(id),
-      level,
-      configured,
-    }))
+    // A worker gets its level from its node.
+    const nodes = answers
+      .filter(({ node }) => node.parent === undefined)
+      .map(({ node: { id }, answer: { level, configured } }) => ({
+        node: names.of(id),
+        level,
+        configured,
+      }))
     return { nodes: nodes.sort((a, b) => (a.node < b.node ? -1 : 1)), silent }
   }
 

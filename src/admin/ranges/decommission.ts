@@ -30,6 +30,9 @@ export interface DecommissionerOptions {
    * nodes.
    */
   leadsMeta(): boolean
+  /** Returns the workers that are to be removed: those that this node no longer runs, and those of removed nodes. */
+  retiredWorkers?(): readonly NodeId[]
+  isWorker?(host: NodeId): boolean
   /** Called once this node has been removed from the cluster, to stop it permanently. */
   depart(): void
   clock: Clock
@@ -94,6 +97,7 @@ export class Decommissioner {
     this.#stopTimer = this.#options.clock.after(CHECK_MS, () => {
       this.#checkLeavingNodes()
       this.#pruneDeadMember()
+      this.#removeRetiredWorkers()
       if (!this.#stopped) this.start()
     })
   }
@@ -197,6 +201,17 @@ export class Decommissioner {
     })
   }
 
+  /** A worker is never a voter, so its removal needs no safety check. */
+  #removeRetiredWorkers(): void {
+    const { state, retiredWorkers, names, log } = this.#options
+    for (const host of retiredWorkers?.() ?? []) {
+      if (state().members.get(host)?.leaving !== false) continue
+      this.#write({ type: 'leave', host, leaving: true }, names.of(host)).catch((error: unknown) => {
+        log.debug({ err: error, host }, 'Failed to start removing a worker: will retry')
+      })
+    }
+  }
+
   /** Finds a member that has no replicas and has been dead for a long time. */
   #findDeadMember(): NodeId | null {
     const { members } = this.#options.state()
@@ -241,6 +256,8 @@ export class Decommissioner {
       )
       return
     }
+    if (this.#options.isWorker?.(host))
+      return log.info({ node: names.of(host), host }, 'Unused worker removed from the cluster')
     log.info({ node: names.of(host), host }, 'Node decommissioned: removed from the cluster permanently')
     if (host === self) depart()
   }

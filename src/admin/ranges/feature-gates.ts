@@ -44,7 +44,7 @@ export class FeatureGateAdmin {
     const features = new Set([...state.gates, ...members.flatMap((member) => member.features)])
     const gates = [...features].sort().map((feature): GateInfo => {
       const without = members.filter((member) => !member.features.includes(feature))
-      const lacking = without.map(({ host }) => this.#options.names.of(host)).sort()
+      const lacking = [...new Set(without.map(({ host }) => this.#options.names.of(host)))].sort()
       return { feature, open: state.isOpen(feature), lacking }
     })
     return { held: state.setting(GATE_HOLD.section, GATE_HOLD.name) !== null, gates }

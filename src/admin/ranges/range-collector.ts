@@ -21,6 +21,8 @@ import {
 export interface RangeCollectorOptions {
   nodes: { replicas(node: NodeId, query: RangeQuery): Promise<ReplicaReportPage> }
   members(): readonly Member[]
+  /** Whether a store belongs to a worker. Its copy of the routes and the metadata is not listed as a replica. */
+  isWorker?(store: string): boolean
   names: NodeNames
   /** Returns the statistics of this store's replicas. */
   ranges(): RangeStats[]
@@ -49,13 +51,15 @@ export class RangeCollector {
   }
 
   async list(query: RangeQuery): Promise<RangeList> {
-    const { members, names, gossiped } = this.#options
+    const { members, names, gossiped, isWorker } = this.#options
     const targets = members().filter(({ state }) => state !== 'left')
     const pages = new Map<string, ReplicaReportPage>()
     const nodes = await Promise.all(targets.map((member) => this.#queryNode(member, query, pages)))
     const { groups, next } = mergePages(pages, gossiped(), query)
     const nameOf = (store: string) => names.of(store)
-    return { nodes, ranges: groups.map((group) => rangeOf(group, nameOf, (store) => pages.has(store))), next }
+    const ranges = groups.map((group) => rangeOf(group, nameOf, (store) => pages.has(store)))
+    for (const range of ranges) range.replicas = range.replicas.filter(({ id }) => !isWorker?.(id))
+    return { nodes, ranges, next }
   }
 
   /** Returns one range. Throws NOT_FOUND if no node knows it. */

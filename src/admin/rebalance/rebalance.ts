@@ -4,7 +4,7 @@ import type { Health } from '../../base/health.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Member } from '../../cluster/member-list.ts'
-import type { Redirector, RedirectRequest } from '../../mqtt/index.ts'
+import type { RedirectControl, RedirectRequest } from '../../mqtt/index.ts'
 import type * as proto from '../../rpc/generated/node.ts'
 import { type Move, type NodeLoad, nextCheckMs, planDrainTargets, planMoves, REBALANCE_CHECK_MS } from './plan.ts'
 
@@ -17,7 +17,7 @@ export interface RebalanceOptions {
   connections(): number
   health(): Health
   /** Disconnects and redirects this node's MQTT clients. Null if this node serves no MQTT clients. */
-  redirector: Redirector | null
+  redirector: RedirectControl | null
   /** This node's `mqtt.rebalance` configuration. */
   settings: RebalanceSettings
   clock: Clock

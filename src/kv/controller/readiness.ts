@@ -3,7 +3,7 @@ import { type Health, type HealthReason, healthFrom } from '../../base/health.ts
 import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
-import { identityOf, liveMembers } from '../../cluster/member-metadata.ts'
+import { identityOf, liveMembers, parentOf } from '../../cluster/member-metadata.ts'
 import type { Keys } from '../../cluster/overlay/index.ts'
 import { STATEFUL_ROLES } from '../../cluster/roles.ts'
 import type { MemberRecord, UnderlayMember, UnderlayPort } from '../../cluster/underlay/index.ts'
@@ -161,10 +161,11 @@ export class Readiness implements MetricSource {
       ...storeReports.ranges().map(({ descriptor, leader }) => ({ descriptor, leader, stuck: false })),
       ...leaderless.map((descriptor) => ({ descriptor, leader: null, stuck: catalog.isStuck(descriptor.id) })),
     ]
+    const workers = new Set<string>([underlay.self, ...others].filter(parentOf).map(({ id }) => id))
     return new Availability({
       self: underlay.self.id,
       nodes: new Map(nodes.map((node) => [node.id, node])),
-      members: [...members.keys()],
+      members: [...members.keys()].filter((id) => !workers.has(id)),
       ranges,
       gaps,
     })
@@ -194,7 +195,9 @@ export class Readiness implements MetricSource {
       id: host.id,
       name,
       up,
-      servesClients: roles.includes('mqtt'),
+      // Clients cannot choose a worker, so it is no alternative to another node.
+      servesClients:
+        roles.includes('mqtt') && (parentOf(host) === undefined || host.id === this.#options.underlay.self.id),
       draining: store?.draining ?? false,
       blocked: report.blocked,
       diskFull: store?.full ?? false,

@@ -8,6 +8,9 @@ import type { Refusal } from '../session/effects.ts'
 /** A request to redirect connections to other nodes. */
 export type RedirectRequest = MoveLocalConnectionsRequest
 
+/** What draining and rebalancing need from a {@link Redirector}. */
+export type RedirectControl = Pick<Redirector, 'progress' | 'begin' | 'stop' | 'drain' | 'reopen'>
+
 /** The part of a client's connection that is needed to choose it for a redirect and to close it. */
 interface Redirectable extends Pick<Client, 'tenant' | 'session' | 'disconnect'> {
   readonly openedAtMs: number

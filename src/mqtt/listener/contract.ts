@@ -1,5 +1,6 @@
 import type { Clock } from '../../base/clock.ts'
 import type { MetricSource } from '../../base/metrics.ts'
+import type { Handle } from './node-internals.ts'
 
 /**
  * A byte stream to a client, independent of TCP, TLS or WebSocket. The handlers are plain fields instead of an event
@@ -155,6 +156,8 @@ export interface Listener {
   refreshCertificates(files: ListenerOptions['tls']): Promise<boolean>
   /** Changes the limits for new connections. Open connections stay open. */
   setLimits(connectionsMax: number | null, connectionRatePerSecond: number): void
+  /** Serves a connection that has already passed the connection limits, here or in another process. */
+  adopt(handle: Handle): void
   /**
    * Stops accepting and drops unfinished handshakes. Established transports stay open, because the caller owns them.
    */

@@ -29,6 +29,7 @@ import { type ListenerContext, OpenListener } from './listener.ts'
 
 export { Admission } from './admission.ts'
 export type * from './contract.ts'
+export type { AcceptedConnection, Handoff } from './handoff.ts'
 export type { ListenerContext } from './listener.ts'
 export { ListenerMetrics } from './metrics.ts'
 export { Offload } from './tls-offload/offload.ts'

@@ -17,6 +17,7 @@ import type {
   Transport,
 } from './contract.ts'
 import { HandleTransport } from './handle-transport.ts'
+import type { Handoff } from './handoff.ts'
 import { type HandshakeFailure, type Origin, type Outcome, plainAddress, quoted } from './handshake.ts'
 import { type Handle, hookAccept, peerOf, socketOf } from './node-internals.ts'
 import { SocketTransport } from './socket-transport.ts'
@@ -59,6 +60,8 @@ export interface ListenerContext extends StageContext {
   connectionRatePerSecond: number
   /** Moves new TLS clients to child processes when many connect at once. By default, this thread serves all of them. */
   offload?: Pick<Offload, 'take'> | null
+  /** By default, this process both accepts and serves the connections. */
+  handoff?: Handoff | undefined
   /** Interval between checks for changed certificate files. Default 10 s. */
   certificateCheckMs?: number
   /** Schedules the handling of an accepted socket. Default: immediately. */
@@ -119,6 +122,7 @@ export class OpenListener implements Listener {
       this.#certificates.watch((credentials) => this.#use(credentials))
     }
     this.#stages = new Stages(this.#options, this.#context, this.#tls?.credentials ?? null)
+    if (this.#context.handoff?.role === 'adopts') return
     if (type === 'unix') {
       if (path === null) throw this.#refuse('path: is required for type unix: the path of the socket file')
       await clearUnixPath(name, path)
@@ -159,6 +163,12 @@ export class OpenListener implements Listener {
     this.#bucket = new TokenBucket(connectionRatePerSecond, this.#context.clock.monotonic())
   }
 
+  adopt(handle: Handle): void {
+    if (!this.#closed) return this.#onHandle(handle)
+    handle.close()
+    this.#release()
+  }
+
   async close(): Promise<void> {
     if (this.#closed) return
     this.#closed = true
@@ -191,7 +201,7 @@ export class OpenListener implements Listener {
           hookAccept(server, {
             pace,
             admit: (handle) => this.#admit(handle),
-            accepted: (handle) => this.#onHandle(handle),
+            accepted: (handle) => this.#dispatch(handle),
           })
         }
         resolve()
@@ -215,6 +225,12 @@ export class OpenListener implements Listener {
     }
     if (this.type !== 'unix') socket.setKeepAlive(true, TCP_KEEPALIVE_SECONDS * 1000)
     this.#onSocket(socket)
+  }
+
+  #dispatch(handle: Handle): void {
+    const { handoff } = this.#context
+    if (handoff?.role !== 'accepts') return this.#onHandle(handle)
+    handoff.dispatch({ listener: this.name, handle, serve: () => this.adopt(handle), release: this.#onSocketClosed })
   }
 
   #onHandle(handle: Handle): void {
@@ -330,6 +346,8 @@ export class OpenListener implements Listener {
   }
 
   #release(): void {
+    const { handoff } = this.#context
+    if (handoff?.role === 'adopts') return handoff.released(this.name)
     this.counters.open--
     this.#context.admission.open--
   }

@@ -32,7 +32,7 @@ const BROADCAST_DEADLINE_MS = 1_500
 const ATTEMPTS_MAX = 3
 
 export interface ClientParts {
-  /** All members of the cluster, including the local node. */
+  /** All members of the cluster, including workers and the local process. */
   members: () => readonly Member[]
   registry: ServiceRegistry
   transport: ServiceTransport
@@ -76,10 +76,12 @@ export class ClusterServiceClient<Server> implements ServiceClient<Server> {
 
   async all<Response>(
     call: (stub: Stub<Server>, node: Member) => Promise<Response>,
-    { only = null, deadlineMs = BROADCAST_DEADLINE_MS }: BroadcastOptions = {},
+    { only = null, withWorkers = false, deadlineMs = BROADCAST_DEADLINE_MS }: BroadcastOptions = {},
   ): Promise<BroadcastResult<Response>> {
     const result: BroadcastResult<Response> = { answers: [], silent: [] }
-    const targets = this.#members().filter(({ id }) => only === null || id === only)
+    const targets = this.#members().filter(
+      ({ id, parent }) => only === null || id === only || (withWorkers && parent === only),
+    )
     await Promise.all(
       targets.map(async (node) => {
         try {
@@ -99,13 +101,15 @@ export class ClusterServiceClient<Server> implements ServiceClient<Server> {
   }
 
   alive(): NodeId[] {
-    return this.#members().flatMap(({ id, state }) => (state === 'dead' ? [] : [id]))
+    return this.#members().flatMap(({ id, state, parent }) => (state === 'dead' || parent !== undefined ? [] : [id]))
   }
 
+  /** A dead worker is left out: it has no clients, and its node responds or is reported as unreachable. */
   #members(): Member[] {
     const role = this.#role
     return this.#parts
       .members()
+      .filter(({ state, parent }) => state !== 'dead' || parent === undefined)
       .filter(({ state, roles }) => state !== 'left' && (role === null || roles.includes(role)))
   }
 

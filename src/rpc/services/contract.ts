@@ -82,6 +82,8 @@ export interface BroadcastResult<Response> {
 export interface BroadcastOptions {
   /** Restricts the call to this node. Null means all nodes. */
   only?: NodeId | null
+  /** Whether `only` also selects the workers of that node. Default false. */
+  withWorkers?: boolean
   /** How long to wait for each node before reporting it as unreachable, in ms. Default: 1,500. */
   deadlineMs?: number
 }

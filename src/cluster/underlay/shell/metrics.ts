@@ -13,7 +13,11 @@ export function collectUnderlay(core: Underlay, shell: ShellCounters, sink: Metr
 
 function collectHosts(core: Underlay, sink: MetricSink): void {
   const { counters } = core
-  const states = core.members().map(shownState)
+  // A member with a parent is a worker of another member, and is not counted.
+  const states = core
+    .members()
+    .filter(({ metadata }) => !metadata.has('parent'))
+    .map(shownState)
   for (const state of STATES) {
     // The member list excludes this node, which counts as alive.
     const count = states.filter((other) => other === state).length + (state === 'alive' ? 1 : 0)
