@@ -60,10 +60,16 @@ export function requestsOf({ path, parameters, body }: Operation, known: Known):
     Object.fromEntries(inQuery.map(({ name, schema }) => [name, known[name] ? names(name) : arbitraryOf(schema)])),
   )
   return fc.record({ segments, query, body: bodyOf(body, known) }).map(({ segments, query, body }) => {
-    const filled = path.replaceAll(/\{(\w+)\}/g, (_, name: string) => encodeURIComponent(segments[name] ?? ''))
     const search = new URLSearchParams(
       Object.entries(query).map(([name, value]): [string, string] => [name, String(value)]),
     )
+    const filled = path.replaceAll(/\{(\w+)\}/g, (_, name: string) => {
+      const value = segments[name] ?? ''
+      if (value !== '.' && value !== '..') return encodeURIComponent(value)
+      // `fetch` would remove a dot segment and call another route, so the name goes in the query, as the API documents.
+      search.set(name, value)
+      return '-'
+    })
     return { path: search.size === 0 ? filled : `${filled}?${search}`, body }
   })
 }
