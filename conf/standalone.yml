@@ -119,6 +119,9 @@ mqtt:
         #key:
         # PEM file: CA certificates that sign client certificates. If unset: the system's CA certificates.
         #ca:
+        # PEM or DER file: a revocation list from each CA that issues client certificates. Revoked clients are
+        # refused and disconnected. If unset: revocation is not checked.
+        #crl:
         # Rejects clients without a certificate signed by `ca`.
         #requireClientCert: false
         # Field of the client certificate's subject that names the tenant. (one of none, cn, o, ou)
