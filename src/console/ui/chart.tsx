@@ -145,8 +145,8 @@ function optionsOf(
       y: { range },
     },
     axes: [
-      { ...axis, grid: { show: false }, size: 24, gap: 6, space: 80, values: timeLabels },
-      { ...axis, grid, space: 32, values: valueLabels, size: (_, labels) => widthOf(labels) },
+      { ...axis, grid: { show: false }, size: 24, gap: 6, space: 58, values: timeLabels },
+      { ...axis, grid, space: 28, values: valueLabels, size: (_, labels) => widthOf(labels) },
     ],
     series: [{}, ...series.map(line)],
     hooks: { setCursor: [({ cursor }) => onCursor(cursor.idx ?? null)] },
@@ -158,10 +158,12 @@ function aroundOf(time = Date.now()): [number, number] {
   return [time - 60_000, time]
 }
 
-function timeLabels(_: UPlot, splits: number[], _axis: number, _space: number, stepMs: number): string[] {
+function timeLabels(plot: UPlot, splits: number[], _axis: number, _space: number, stepMs: number): string[] {
   return splits.map((time) => {
     if (stepMs < 1000 && time % 1000 !== 0) return ''
-    return formatClock(time).slice(0, stepMs < 60_000 ? 8 : 5)
+    const text = formatClock(time).slice(0, stepMs < 60_000 ? 8 : 5)
+    const isClipped = plot.valToPos(time, 'x') + text.length * 3 > plot.bbox.width / devicePixelRatio
+    return isClipped ? '' : text
   })
 }
 

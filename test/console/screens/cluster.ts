@@ -1,10 +1,103 @@
-import { test } from 'vitest'
-import type { Harness } from '../harness.ts'
+import type { Locator, Page } from 'playwright-core'
+import { expect, test } from 'vitest'
+import { type Harness, MARKUP } from '../harness.ts'
+
+const SLOW = { timeout: 30_000 }
+
+function rowOf(page: Page, table: string, link: string): Locator {
+  const rows = page.getByRole('table', { name: table, exact: true }).getByRole('row')
+  return rows.filter({ has: page.getByRole('link', { name: link, exact: true }) })
+}
+
+function button(scope: Page | Locator, name: string): Locator {
+  return scope.getByRole('button', { name, exact: true })
+}
 
 export function clusterTests(harness: Harness): void {
-  test('opens', async () => {
+  const { cluster } = harness
+
+  test('rebalances clients and drains a node', async () => {
+    const clients = await Promise.all(
+      Array.from({ length: 9 }, (_, i) => cluster.connect(`crowd-${i}`, { tenant: 'cluster', node: 1 })),
+    )
     const page = await harness.open('/cluster')
-    await page.getByRole('heading', { name: 'Cluster', level: 1 }).waitFor()
+    const dialog = page.getByRole('dialog')
+    await rowOf(page, 'Ranges by node', 'inbox-1').getByText('Leader', { exact: true }).waitFor()
     await harness.checkAccessibility(page)
+
+    await button(page, 'Rebalance clients').click()
+    await dialog.getByLabel('Allowed excess').fill('0')
+    await button(dialog, 'Rebalance').click()
+    await page.getByText(/^Moving [1-9]\d* clients?$/).waitFor()
+
+    const n2 = rowOf(page, 'Nodes', 'n2')
+    await button(n2, 'Drain').click()
+    await button(dialog, 'Drain node').click()
+    await page.getByText('All 3 nodes are up, but n2 is drained.').waitFor()
+    await expect.poll(() => clients.filter(({ connected }) => connected).length, SLOW).toBe(0)
+    await n2.getByRole('link').click()
+    await page.getByText('It is safe to stop.').waitFor()
+    await button(page, 'Cancel drain').click()
+    await button(page, 'Drain').waitFor()
+  })
+
+  test('offers no actions to a reader, and shows an unknown range id as text', async () => {
+    const token = await cluster.createToken('cluster-reader', 'read')
+    const page = await harness.open('/cluster/ranges/inbox-1', { token, width: 390, colorScheme: 'dark' })
+    await rowOf(page, 'Replicas', 'n1').waitFor()
+    expect(await page.getByRole('main').getByRole('button').count()).toBe(0)
+    harness.allowFailedRequest(/404.*\/ranges\//)
+    await page.goto(page.url().replace('inbox-1', encodeURIComponent(`${MARKUP}\u0007`)))
+    await page.getByRole('alert').getByText(MARKUP).waitFor()
+    expect(await page.getByRole('heading', { level: 1 }).textContent()).toBe(`${MARKUP}\\u0007`)
+  })
+
+  test('marks a killed node and its replicas, and recovers when the node restarts', async () => {
+    const { api } = cluster.nodes[2]!
+    const page = await harness.open('/cluster')
+    const replicasOnN3 = page.getByRole('table', { name: 'Ranges by node' }).locator('td:nth-child(4)')
+    await replicasOnN3.getByText('Leader').first().waitFor()
+    const orphan = await harness.open('/overview', { base: api })
+    await orphan.getByRole('img', { name: 'Messages per second' }).waitFor()
+
+    harness.allowFailedRequest(new RegExp(`net::ERR_\\w+ ${api}/`))
+    await cluster.kill(2)
+    await page.getByText('2 of 3 nodes are up: n3 is unreachable.').waitFor()
+    await rowOf(page, 'Nodes', 'n3').getByText('Unreachable').waitFor()
+    await expect.poll(async () => new Set(await replicasOnN3.allTextContents()), SLOW).toEqual(new Set(['Down']))
+    await page.getByText('Tolerates no node failure').waitFor()
+    await page
+      .getByRole('list', { name: 'Moves' })
+      .getByText(/leader moved from n3|n[12] elected/)
+      .first()
+      .waitFor()
+    await orphan.getByText('Last known state').waitFor()
+    expect(await cluster.api('GET', '/history?seconds=60')).toMatchObject({ silent: [{ node: 'n3' }] })
+
+    await Promise.all([harness.checkAccessibility(page), cluster.restart(2)])
+    for (const tab of [page, orphan]) await tab.getByRole('heading', { name: 'Healthy' }).waitFor()
+  })
+
+  // This test comes last, because a decommission starts to remove replicas before it is cancelled.
+  test('transfers a leadership, and decommissions a node only after its name is typed', async () => {
+    const page = await harness.open('/cluster/ranges/retain-1')
+    const dialog = page.getByRole('dialog')
+    await button(rowOf(page, 'Replicas', 'n1').or(rowOf(page, 'Replicas', 'n2')), 'Make leader')
+      .first()
+      .click()
+    await button(dialog, 'Transfer leadership').click()
+    await page.locator('.toast.tone-ok').waitFor()
+    await rowOf(page, 'Replicas', 'n2').getByRole('link').click()
+
+    await button(page, 'Decommission').click()
+    const name = dialog.getByLabel('Type n2 to confirm')
+    await name.waitFor()
+    expect(await button(dialog, 'Decommission node').isDisabled()).toBe(true)
+    await name.fill('n2')
+    await harness.checkAccessibility(page)
+    await button(dialog, 'Decommission node').click()
+    await button(page, 'Cancel decommission').click()
+    await button(page, 'Decommission').waitFor()
+    expect(await cluster.api('GET', '/decommission/n2')).toMatchObject({ state: 'member' })
   })
 }

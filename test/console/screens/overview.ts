@@ -1,10 +1,44 @@
-import { test } from 'vitest'
-import type { Harness } from '../harness.ts'
+import { expect, test } from 'vitest'
+import { type Harness, MARKUP } from '../harness.ts'
 
 export function overviewTests(harness: Harness): void {
-  test('opens', async () => {
-    const page = await harness.open('/overview')
-    await page.getByRole('heading', { name: 'Overview', level: 1 }).waitFor()
+  const { cluster } = harness
+
+  test("shows the cluster's health to an operator, and only its own traffic to a tenant", async () => {
+    const tenant = 'overview'
+    const token = await cluster.createToken('overview-reader', 'read', tenant)
+    const [publisher, subscriber] = await Promise.all([
+      cluster.connect('publisher', { tenant, node: 1 }),
+      cluster.connect('small', { tenant, node: 2, properties: { maximumPacketSize: 200 } }),
+    ])
+    await subscriber.subscribeAsync('big', { qos: 1 })
+    await publisher.publishAsync('big', Buffer.alloc(1_000), { qos: 1 })
+
+    const page = await harness.open('/overview', { colorScheme: 'dark' })
+    const health = page.getByRole('region', { name: 'Cluster health' })
+    await health.getByText('All 3 nodes are up and all data is available.').waitFor()
+    await health.getByText('Tolerates 1 node failure').waitFor()
+    await expect.poll(() => page.locator('.chart canvas').count()).toBe(6)
+    await page.getByRole('button', { name: '5 min', exact: true }).click()
+    expect(page.url()).toContain('span=5m')
     await harness.checkAccessibility(page)
+
+    const own = await harness.open('/', { token, width: 390 })
+    await own.getByText('Traffic of the tenant overview').waitFor()
+    await own.locator('.chart-legend', { hasText: 'too-large' }).waitFor()
+    await own.locator('.chart-legend', { hasText: 'Connected 2' }).waitFor()
+    await own.getByText('1 in this span').waitFor()
+    expect(await own.getByRole('region', { name: 'Cluster health' }).count()).toBe(0)
+    await harness.checkAccessibility(own)
+    for (const path of ['/overview', '/history', '/tenants/default/history']) {
+      const headers = { authorization: `Bearer ${token}` }
+      expect((await fetch(`${cluster.nodes[0]!.api}/api/v1${path}`, { headers })).status, path).toBe(403)
+    }
+
+    harness.allowFailedRequest(/400.*\/history/)
+    await page.goto(page.url().replace(/#.*/, `#/overview?of=${encodeURIComponent(`${MARKUP}\u202e`)}`))
+    await page.getByRole('alert').getByText('Could not load this.').waitFor()
+    expect(await page.locator('option:checked').textContent()).toBe(`${MARKUP}\\u202E`)
+    await Promise.all([publisher.endAsync(), subscriber.endAsync()])
   })
 }

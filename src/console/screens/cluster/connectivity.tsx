@@ -29,7 +29,7 @@ export function Connectivity(props: { nodes: readonly ClusterNode[] }): VNode {
     )
   }
   return (
-    <Card title="Connectivity" description="Whether the node of each row reaches the node of each column">
+    <Card title="Connectivity" description="Which nodes each row reaches">
       <Scrollable label="Connectivity">
         <table class="cluster-links" aria-label="Connectivity">
           <thead>

@@ -47,6 +47,18 @@ function ClusterPage({ overview }: { overview: Resource<Overview> }): VNode {
   )
 }
 
+function Version({ version }: { version: string }): VNode {
+  const [release = '', build = ''] = version.split('+')
+  return (
+    <>
+      <Text value={release} />
+      <small>
+        <Text value={build} />
+      </small>
+    </>
+  )
+}
+
 function Nodes({ overview: { nodes } }: { overview: Overview }): VNode {
   const versions = new Set(nodes.map(({ version }) => version)).size
   const mixed = versions > 1 && <Badge tone="warn">{plural(versions, 'version')}</Badge>
@@ -64,7 +76,7 @@ function Nodes({ overview: { nodes } }: { overview: Overview }): VNode {
               <>
                 <NodeLink {...node} />
                 <small class="nowrap wide">
-                  <Text value={[node.zone ?? node.address, ...(node.self ? ['this node'] : [])].join(' · ')} />
+                  <Text value={[node.zone, node.self && 'this node'].filter(Boolean).join(' · ')} />
                 </small>
               </>
             ),
@@ -86,7 +98,7 @@ function Nodes({ overview: { nodes } }: { overview: Overview }): VNode {
             wide: true,
             cell: ({ store }) => (store ? `${store.leaders} of ${store.replicas}` : UNKNOWN),
           },
-          { header: 'Version', wide: true, cell: ({ version }) => <Text value={version} /> },
+          { header: 'Version', wide: true, cell: ({ version }) => <Version version={version} /> },
           can('POST /drain/{node}') && {
             header: 'Actions',
             kind: 'actions',

@@ -18,9 +18,7 @@ export function DiskUsage({ node: { name, store } }: { node: ClusterNode }): VNo
   return (
     <div class="cluster-disk">
       <Meter label={`Disk usage of ${name}`} value={diskBytes - freeBytes} max={diskBytes} />
-      <small class="nowrap">
-        {formatBytes(freeBytes)} free of {formatBytes(diskBytes)}
-      </small>
+      <small class="nowrap">{formatBytes(freeBytes)} free</small>
     </div>
   )
 }
@@ -29,8 +27,15 @@ export function NodePage({ id, overview }: { id: string; overview: Resource<Over
   const node = overview.data?.nodes.find((each) => each.id === id || each.name === id)
   return (
     <Page
-      title={node ? <Text value={node.name} /> : 'Node'}
-      description={node && <NodeState node={node} />}
+      title={
+        node ? (
+          <span class="row">
+            <Text value={node.name} /> <NodeState node={node} />
+          </span>
+        ) : (
+          'Node'
+        )
+      }
       back={{ href: href(['cluster']), label: 'Cluster' }}
       actions={node && <NodeActions node={node} />}
     >

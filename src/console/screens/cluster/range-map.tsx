@@ -45,7 +45,9 @@ export function RangeMap({ overview, children }: { overview: Overview; children:
   const { balancing, nodes } = overview
   const actions = (
     <>
-      {!balancing.finished && <Badge tone="info">Balancing {plural(balancing.pendingRanges, 'range')}</Badge>}
+      {!balancing.finished && overview.level !== 'unavailable' && (
+        <Badge tone="info">Balancing {plural(balancing.pendingRanges, 'range')}</Badge>
+      )}
       <Select
         label="Service"
         hideLabel

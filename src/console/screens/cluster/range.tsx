@@ -61,12 +61,10 @@ export function RangePage({ id, nodes }: { id: string; nodes: readonly ClusterNo
               />
             </Card>
             <Replicas range={shown} nodes={nodes} />
-            <Card title="What the balancers do next">
-              {sentences.map((sentence) => (
-                <p key={sentence}>
-                  <Text value={sentence} max={1000} />
-                </p>
-              ))}
+            <Card title="What the balancers see and plan">
+              <pre>
+                <Text multiline value={sentences.join('\n')} />
+              </pre>
             </Card>
           </>
         )}

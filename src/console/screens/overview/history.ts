@@ -12,23 +12,30 @@ const OVERLAP_SECONDS = 10
  * samples. The page therefore keeps what a node contributed before it failed, although the node's own history is lost.
  */
 export function useHistory(tenant: string | null): Resource<History> {
-  const known = useRef<{ tenant: string | null; history: History; loadedAt: number } | null>(null)
+  const known = useRef<{ tenant: string | null; history: History; loadedAt: number; completeAt: number } | null>(null)
   return useLoad(
     `history ${tenant ?? '*'}`,
     async (signal) => {
       const old = known.current?.tenant === tenant ? known.current : null
       const loadedAt = Date.now()
-      const missing = old === null ? HOUR_SECONDS : Math.ceil((loadedAt - old.loadedAt) / 1000) + OVERLAP_SECONDS
-      const query = { seconds: Math.max(OVERLAP_SECONDS, Math.min(HOUR_SECONDS, missing)) }
-      const fresh = await (tenant === null
-        ? call('GET /history', { query }, signal)
-        : call('GET /tenants/{tenant}/history', { params: { tenant }, query }, signal))
+      let fresh = await load(tenant, old?.loadedAt ?? 0, signal)
+      // Once all nodes respond again, the samples that lacked one of them are read again.
+      if (old?.history.silent.length && fresh.silent.length === 0) fresh = await load(tenant, old.completeAt, signal)
       const history = lastSeconds(old === null ? fresh : append(old.history, fresh), HOUR_SECONDS)
-      known.current = { tenant, history, loadedAt }
+      const completeAt = fresh.silent.length === 0 ? loadedAt : (old?.completeAt ?? 0)
+      known.current = { tenant, history, loadedAt, completeAt }
       return history
     },
     { everyMs: 2500 },
   )
+}
+
+function load(tenant: string | null, sinceMs: number, signal: AbortSignal): Promise<History> {
+  const missing = Math.max(0, Math.ceil((Date.now() - sinceMs) / 1000))
+  const query = { seconds: Math.min(HOUR_SECONDS, missing + OVERLAP_SECONDS) }
+  return tenant === null
+    ? call('GET /history', { query }, signal)
+    : call('GET /tenants/{tenant}/history', { params: { tenant }, query }, signal)
 }
 
 export function lastSeconds(history: History, seconds: number): History {
@@ -39,9 +46,14 @@ export function lastSeconds(history: History, seconds: number): History {
 }
 
 function append(old: History, fresh: History): History {
-  const fromMs = (fresh.times[0] ?? Number.POSITIVE_INFINITY) - fresh.intervalSeconds * 500
-  const kept = old.times.filter((time) => time < fromMs).length
-  return combine(old, fresh, (before, after) => [...before.slice(0, kept), ...after])
+  const halfMs = fresh.intervalSeconds * 500
+  const afterOld = (old.times.at(-1) ?? 0) + halfMs
+  const beforeFresh = (fresh.times[0] ?? Number.POSITIVE_INFINITY) - halfMs
+  // Sums that lack a node must not replace those that may include it.
+  const cutMs = fresh.silent.length > 0 ? afterOld : beforeFresh
+  const countBefore = ({ times }: History) => times.filter((time) => time < cutMs).length
+  const [kept, skipped] = [countBefore(old), countBefore(fresh)]
+  return combine(old, fresh, (before, after) => [...before.slice(0, kept), ...after.slice(skipped)])
 }
 
 /** Builds each column from the same column of two histories. */

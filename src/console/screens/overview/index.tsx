@@ -4,10 +4,12 @@ import { formatBytes, formatCount, formatDuration, formatRate } from '../../form
 import { href, useQueryParam } from '../../router.ts'
 import { Chart } from '../../ui/chart.tsx'
 import { Card, Loaded, Page, Segmented, Select, SilentNodes, Stat, Text } from '../../ui/index.ts'
-import { HealthBanner } from '../cluster/health.tsx'
+import { HealthBanner, type Overview } from '../cluster/health.tsx'
 import { type History, HOUR_SECONDS, lastSeconds, useHistory } from './history.ts'
 
 const SPANS: Readonly<Record<string, number>> = { '5m': 300, '15m': 900, '1h': HOUR_SECONDS }
+/** Nodes that start within this time of each other count as started together. */
+const START_SECONDS = 60
 const SPAN_OPTIONS = [
   ['5m', '5 min'],
   ['15m', '15 min'],
@@ -54,7 +56,23 @@ export function OverviewScreen(): VNode {
       <Loaded resource={overview.error !== null && history.data ? { ...history, error: null } : history}>
         {(data) => <Traffic history={lastSeconds(data, SPANS[span] ?? HOUR_SECONDS)} tenant={tenant} />}
       </Loaded>
+      {overview.data && history.data && (
+        <LateStarts overview={overview.data} history={lastSeconds(history.data, SPANS[span] ?? HOUR_SECONDS)} />
+      )}
     </Page>
+  )
+}
+
+/** Names the nodes that started during the span, because a node's history does not survive a restart. */
+function LateStarts({ overview, history: { times } }: { overview: Overview; history: History }): VNode | null {
+  const seconds = ((times.at(-1) ?? 0) - (times[0] ?? 0)) / 1000
+  const late = overview.nodes.filter(({ vitals }) => vitals !== null && vitals.uptimeSeconds < seconds - START_SECONDS)
+  if (late.length === 0) return null
+  const starts = late.map(({ name, vitals }) => `${name} started ${formatDuration(vitals!.uptimeSeconds * 1000)} ago`)
+  return (
+    <small>
+      <Text value={starts.join(', ')} />. The charts may lack a node’s share from before its start.
+    </small>
   )
 }
 
