@@ -56,9 +56,13 @@ export function clusterTests(harness: Harness): void {
     const { api } = cluster.nodes[2]!
     const page = await harness.open('/cluster')
     const replicasOnN3 = page.getByRole('table', { name: 'Ranges by node' }).locator('td:nth-child(4)')
-    await replicasOnN3.getByText('Leader').first().waitFor()
     const orphan = await harness.open('/overview', { base: api })
-    await orphan.getByRole('img', { name: 'Messages per second' }).waitFor()
+    await orphan.getByRole('img', { name: 'Messages per second', exact: true }).waitFor()
+    const { ranges } = await cluster.api<{ ranges: { leader: { node: string } | null }[] }>('GET', '/ranges')
+    if (!ranges.some(({ leader }) => leader?.node === 'n3')) {
+      await cluster.api('POST', '/ranges/retain-1/transfer', { to: 'n3' })
+    }
+    await replicasOnN3.getByText('Leader').first().waitFor()
 
     harness.allowFailedRequest(new RegExp(`net::ERR_\\w+ ${api}/`))
     await cluster.kill(2)
