@@ -1,10 +1,104 @@
-import { test } from 'vitest'
-import type { Harness } from '../harness.ts'
+import { once } from 'node:events'
+import type { Page } from 'playwright-core'
+import { expect, test } from 'vitest'
+import { type Harness, MARKUP } from '../harness.ts'
+
+const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 600 } }
+const WAIT = { timeout: 30_000, interval: 25 }
+/** A client id with markup and a right-to-left override, and how the console shows it. */
+const HOSTILE = `${MARKUP}\u202e`
+const SHOWN = `${MARKUP}\\u202E`
+
+const button = (page: Page, name: string) => page.getByRole('button', { name, exact: true })
+const confirm = (page: Page, name: string) =>
+  page.getByRole('dialog').getByRole('button', { name, exact: true }).click()
+const openTab = (page: Page, name: string) =>
+  page.getByRole('navigation', { name: 'Client' }).getByRole('link', { name }).click()
 
 export function clientsTests(harness: Harness): void {
-  test('opens', async () => {
-    const page = await harness.open('/clients')
-    await page.getByRole('heading', { name: 'Clients', level: 1 }).waitFor()
+  const { cluster } = harness
+
+  test('searches and ranks sessions, and shows a queue only to roles that may read it', async () => {
+    const tenant = 'client-list'
+    const [publisher, away] = await Promise.all([
+      cluster.connect('pump-1', { tenant, node: 2 }),
+      cluster.connect(HOSTILE, { tenant, node: 1, ...PERSISTENT }),
+    ])
+    await away.subscribeAsync('alarms/#', { qos: 1 })
+    await away.endAsync()
+    await publisher.publishAsync(`alarms/${MARKUP}\u200b`, `<script>alert(2)</script>\u0007`, { qos: 1 })
+
+    const page = await harness.open(`/clients?tenant=${tenant}`)
+    const listed = () => expect.poll(() => page.locator('tbody td:first-child').allTextContents(), WAIT)
+    await listed().toEqual([SHOWN, 'pump-1'])
     await harness.checkAccessibility(page)
+    await page.getByRole('searchbox', { name: 'Search clients' }).fill('UMP')
+    await listed().toEqual(['pump-1'])
+    await page.getByLabel('State').selectOption('offline')
+    await button(page, 'Show all clients').click()
+    await button(page, 'Backlog').click()
+    await listed().toEqual([SHOWN])
+    expect(page.url()).toContain('sort=backlog')
+
+    await page.getByRole('link', { name: SHOWN }).click()
+    await page.getByRole('heading', { name: SHOWN, level: 1 }).waitFor()
+    await page.getByText('The client sent DISCONNECT').waitFor()
+    await openTab(page, 'Queue')
+    await page.getByRole('cell', { name: `alarms/${MARKUP}\\u200B` }).waitFor()
+    await button(page, 'View').click()
+    await page.getByRole('dialog').getByText('<script>alert(2)</script>\\u0007').waitFor()
+    await page.keyboard.press('Escape')
+
+    const token = await cluster.createToken('client-reader', 'read', tenant)
+    const reader = await harness.open(page.url().split('#')[1]!, { token, width: 390, colorScheme: 'dark' })
+    await reader.getByRole('cell', { name: `alarms/${MARKUP}\\u200B` }).waitFor()
+    expect(await reader.locator('main').textContent()).not.toMatch(/alert\(2\)|Delete session|Trace/)
+    await harness.checkAccessibility(reader)
+
+    await button(page, 'Delete session').click()
+    await confirm(page, 'Delete session')
+    await page.getByText('no session is stored').waitFor()
+  })
+
+  test('edits subscriptions, traces, disconnects and bans a client', async () => {
+    const tenant = 'client-page'
+    const client = await cluster.connect('valve/1', { tenant, node: 1, ...PERSISTENT })
+    const page = await harness.open(`/clients/valve%2F1?tenant=${tenant}`)
+    const subscriptions = () => cluster.api('GET', `/tenants/${tenant}/sessions/valve%2F1/subscriptions`)
+
+    await button(page, 'Add subscription').click()
+    await page.getByLabel('Topic filter').fill(`${MARKUP}/#`)
+    await confirm(page, 'Save')
+    await button(page, 'Edit subscription').click()
+    await page.getByRole('dialog').getByLabel('QoS').selectOption('2')
+    await confirm(page, 'Save')
+    await expect.poll(subscriptions, WAIT).toMatchObject({ subscriptions: [{ filter: `${MARKUP}/#`, qos: 2 }] })
+    await button(page, 'Remove subscription').click()
+    await confirm(page, 'Remove')
+    await page.getByText('No subscriptions').waitFor()
+
+    await openTab(page, 'Trace')
+    await button(page, 'Start trace').click()
+    await page.getByText('Waiting for events').waitFor()
+    await client.publishAsync(`state/${MARKUP}`, 'open', { qos: 1 })
+    await page.getByRole('row', { name: /publish\.acknowledged.*state\/<img/ }).waitFor()
+    await harness.checkAccessibility(page)
+    await button(page, 'Stop trace').click()
+    await button(page, 'Start trace').waitFor()
+
+    await openTab(page, 'Events')
+    await button(page, 'Disconnect').click()
+    expect(client.connected).toBe(true)
+    const closed = once(client as never, 'close')
+    await confirm(page, 'Disconnect')
+    await closed
+    await page.getByRole('row', { name: /client\.disconnected.*Disconnected by an administrator/ }).waitFor()
+
+    await button(page, 'Ban').click()
+    await page.getByLabel('Reason').fill('Stolen')
+    await confirm(page, 'Ban')
+    await expect
+      .poll(() => cluster.api('GET', `/tenants/${tenant}/bans`), WAIT)
+      .toMatchObject({ bans: [{ kind: 'client', value: 'valve/1', reason: 'Stolen', expiresMs: expect.any(Number) }] })
   })
 }

@@ -1,6 +1,9 @@
 import type { VNode } from 'preact'
-import { Page } from '../../ui/index.ts'
+import { useRoute } from '../../router.ts'
+import { ClientPage } from './client.tsx'
+import { ClientList } from './list.tsx'
 
 export function ClientsScreen(): VNode {
-  return <Page title="Clients" />
+  const [, client = ''] = useRoute().path
+  return client === '' ? <ClientList /> : <ClientPage key={client} client={client} />
 }

@@ -1,6 +1,161 @@
 import type { VNode } from 'preact'
-import { Page } from '../../ui/index.ts'
+import { useState } from 'preact/hooks'
+import { call, can, type Input, useLoad, useTenant } from '../../api/index.ts'
+import { href, setQuery, useRoute } from '../../router.ts'
+import {
+  Button,
+  Card,
+  Checkbox,
+  Empty,
+  Loaded,
+  Page,
+  Pager,
+  SearchField,
+  Segmented,
+  Select,
+  SilentNodes,
+  Table,
+  Tabs,
+} from '../../ui/index.ts'
+import { AuditLog } from './audit.tsx'
+import { eventColumns } from './event-table.tsx'
+
+type EventType = NonNullable<NonNullable<Input<'GET /events'>['query']>['type']>
+
+const PAGE_SIZE = 50
+const TYPES: Record<EventType, string> = {
+  'client.connected': 'Connected',
+  'client.disconnected': 'Disconnected',
+  'client.refused': 'Connection refused',
+  'client.authenticated-again': 'Re-authenticated',
+  'client.slow': 'Slow consumer',
+  'client.banned': 'Banned for flapping',
+  'session.stopped': 'Session ended',
+  'subscribe.acknowledged': 'Subscribed',
+  'unsubscribe.acknowledged': 'Unsubscribed',
+  'subscribe.denied': 'Subscription denied',
+  'subscribe.failed': 'Subscription failed',
+  'publish.denied': 'Publish denied',
+  'publish.failed': 'Publish failed',
+  'deliver.refused': 'Delivery rejected',
+  'deliver.failed': 'Delivery failed',
+  'will.published': 'Will published',
+  'will.failed': 'Will failed',
+  'retain.failed': 'Retain failed',
+  'route.failed': 'Routing failed',
+  'tenant.quota': 'Quota exceeded',
+  'settings.changed': 'Settings changed',
+  'plugin.failed': 'Plugin failed',
+}
 
 export function EventsScreen(): VNode {
-  return <Page title="Events" />
+  const tenant = useTenant()
+  const { path, query } = useRoute()
+  const tab = path[1] === 'audit' ? 'audit' : 'events'
+  const mayWiden = can('GET /events')
+  // The audit log starts with the whole cluster, because node and range operations belong to no tenant.
+  const scope = query.scope ?? (tab === 'audit' ? 'all' : 'tenant')
+  const only = mayWiden && scope === 'all' ? null : tenant
+  const scopes = mayWiden && (
+    <Segmented
+      label="Scope"
+      value={scope}
+      options={[
+        ['tenant', 'This tenant'],
+        ['all', 'Whole cluster'],
+      ]}
+      onChange={(next) => setQuery({ scope: next, after: null })}
+    />
+  )
+  return (
+    <Page title="Events" description="What happened to clients, and who changed what." actions={scopes}>
+      <Tabs
+        label="Logs"
+        current={tab}
+        tabs={[
+          { id: 'events', label: 'Recent events', href: href(['events']) },
+          can('GET /tenants/{tenant}/audit') && { id: 'audit', label: 'Audit log', href: href(['events', 'audit']) },
+        ]}
+      />
+      {tab === 'audit' ? <AuditLog tenant={only} /> : <RecentEvents tenant={only} />}
+    </Page>
+  )
+}
+
+function RecentEvents({ tenant }: { tenant: string | null }): VNode {
+  const { search = '', type = '', problems, after } = useRoute().query
+  const [isPaused, setPaused] = useState(false)
+  const query = {
+    limit: PAGE_SIZE,
+    problems: problems === 'true',
+    search,
+    ...(type !== '' && { type: type as EventType }),
+    ...(after !== undefined && { after }),
+  }
+  const page = useLoad(
+    JSON.stringify([tenant, query]),
+    (signal) =>
+      tenant === null
+        ? call('GET /events', { query }, signal)
+        : call('GET /tenants/{tenant}/events', { params: { tenant }, query }, signal),
+    { keep: true, ...(isPaused && { everyMs: null }) },
+  )
+  const filter = (changes: Record<string, string>) => setQuery({ ...changes, after: null })
+  const empty =
+    search !== '' || type !== '' || query.problems ? (
+      <Empty
+        title="No matching events"
+        action={<Button onClick={() => filter({ search: '', type: '', problems: '' })}>Clear filters</Button>}
+      />
+    ) : (
+      <Empty icon="events" title="No events yet">
+        Events appear here when clients connect, subscribe, disconnect or are refused.
+      </Empty>
+    )
+  return (
+    <Card flush>
+      <div class="toolbar">
+        <SearchField
+          label="Search events"
+          placeholder="Client, user, address or topic"
+          value={search}
+          onChange={(text) => filter({ search: text })}
+        />
+        <Select
+          label="Event type"
+          hideLabel
+          value={type}
+          options={[['', 'All types'], ...Object.entries(TYPES)]}
+          onChange={(next) => filter({ type: next })}
+        />
+        <Checkbox
+          label="Problems only"
+          value={query.problems}
+          onChange={(on) => filter({ problems: on ? 'true' : '' })}
+        />
+        <span class="events-spacer" />
+        <Button icon={isPaused ? 'play' : 'pause'} onClick={() => setPaused(!isPaused)}>
+          {isPaused ? 'Resume' : 'Pause'}
+        </Button>
+      </div>
+      <Loaded resource={page}>
+        {({ events, next, silent }) => (
+          <>
+            <SilentNodes nodes={silent} />
+            <Table
+              label="Recent events"
+              rows={events}
+              rowKey={({ id }) => id}
+              columns={eventColumns({ client: true, tenant: tenant === null })}
+              empty={empty}
+            />
+            <Pager next={next}>
+              Nodes keep their latest events in memory. Connects and subscriptions are recorded only while events are
+              being viewed.
+            </Pager>
+          </>
+        )}
+      </Loaded>
+    </Card>
+  )
 }

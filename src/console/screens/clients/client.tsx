@@ -1,0 +1,185 @@
+import type { VNode } from 'preact'
+import { can, usePoll, useTenant } from '../../api/index.ts'
+import { formatBytes, formatCount, formatDuration, UNKNOWN } from '../../format.ts'
+import { href, useRoute } from '../../router.ts'
+import {
+  Card,
+  Details,
+  Empty,
+  Loaded,
+  Notice,
+  Page,
+  Pager,
+  SilentNodes,
+  Stat,
+  Table,
+  Tabs,
+  Text,
+  Time,
+} from '../../ui/index.ts'
+import { causeOf, eventColumns } from '../events/event-table.tsx'
+import { ClientActions } from './actions.tsx'
+import { Queue } from './queue.tsx'
+import { type ClientKey, formatTraffic, type Rate, type Session, StateBadge, useRates } from './session.tsx'
+import { Subscriptions } from './subscriptions.tsx'
+import { Trace } from './trace.tsx'
+
+const NEVER_EXPIRES = 0xffff_ffff
+
+/** A client without a session has a page too, because its events and a trace show why it cannot connect. */
+export function ClientPage({ client }: { client: string }): VNode {
+  const tenant = useTenant()
+  const of = { tenant, client }
+  const found = usePoll('GET /tenants/{tenant}/clients', { params: { tenant }, query: { client } })
+  const rate = useRates(found.data).get(client)
+  const session = found.data?.sessions[0]
+  const tab = useRoute().path[2] ?? (session === undefined ? 'events' : 'subscriptions')
+  const link = (id: string, label: string) => ({ id, label, href: href(['clients', client, id]) })
+  return (
+    <Page
+      back={{ href: href(['clients']), label: 'Clients' }}
+      title={<Text value={client} />}
+      actions={found.data && <ClientActions of={of} session={session} />}
+    >
+      <Loaded resource={found}>
+        {({ silent }) => (
+          <>
+            <SilentNodes nodes={silent} />
+            {session?.state !== 'online' && <Absence of={of} hasSession={session !== undefined} />}
+            {session && <Summary session={session} rate={rate} />}
+            <Tabs
+              label="Client"
+              current={tab}
+              tabs={[
+                session !== undefined && link('subscriptions', 'Subscriptions'),
+                session !== undefined && link('queue', 'Queue'),
+                link('events', 'Events'),
+                can('POST /tenants/{tenant}/traces') && link('trace', 'Trace'),
+              ]}
+            />
+            {tab === 'trace' ? (
+              <Trace of={of} />
+            ) : session !== undefined && tab === 'subscriptions' ? (
+              <Subscriptions of={of} />
+            ) : session !== undefined && tab === 'queue' ? (
+              <Queue of={of} session={session} />
+            ) : (
+              <ClientEvents of={of} />
+            )}
+          </>
+        )}
+      </Loaded>
+    </Page>
+  )
+}
+
+/** Says why a client is not connected, if a node remembers it. */
+function Absence({ of: { tenant, client }, hasSession }: { of: ClientKey; hasSession: boolean }): VNode {
+  const recent = usePoll('GET /tenants/{tenant}/events', { params: { tenant }, query: { client, limit: 20 } })
+  const last = recent.data?.events.find(({ type }) => type === 'client.disconnected' || type === 'client.refused')
+  return (
+    <Notice
+      tone={last?.problem ? 'warn' : 'info'}
+      title={hasSession ? 'Offline.' : 'Not connected, and no session is stored.'}
+    >
+      {last && (
+        <>
+          {last.type === 'client.refused' ? 'Refused' : 'Disconnected'} <Time at={last.time} />:{' '}
+          <Text value={causeOf(last.detail) ?? UNKNOWN} max={500} />.
+        </>
+      )}
+    </Notice>
+  )
+}
+
+function Summary({ session, rate }: { session: Session; rate: Rate | undefined }): VNode {
+  const { user, address, node, protocol, persistent, keepAliveSeconds, expirySeconds, connectedAt, disconnectedAt } =
+    session
+  const total = (bytes: number | null) => (bytes === null ? 'Not connected' : `${formatBytes(bytes)} in total`)
+  const expiry =
+    expirySeconds === NEVER_EXPIRES ? (
+      'Never'
+    ) : disconnectedAt !== null ? (
+      <Time at={Date.parse(disconnectedAt) + expirySeconds * 1000} />
+    ) : expirySeconds === 0 ? (
+      'On disconnect'
+    ) : (
+      `After ${formatDuration(expirySeconds * 1000)} offline`
+    )
+  return (
+    <>
+      <div class="stats">
+        <Stat
+          label="Backlog"
+          value={formatCount(session.queuedMessages)}
+          hint={`${formatBytes(session.queuedBytes)}, ${formatCount(session.inFlight)} in flight`}
+        />
+        <Stat label="Received from it" value={formatTraffic(rate?.in)} hint={total(session.bytesIn)} />
+        <Stat label="Sent to it" value={formatTraffic(rate?.out)} hint={total(session.bytesOut)} />
+        <Stat
+          label="Dropped"
+          value={formatCount(session.dropped)}
+          tone={session.dropped > 0 ? 'warn' : undefined}
+          hint="Queue full, too slow or too large"
+        />
+      </div>
+      <Card title="Connection">
+        <Details
+          items={[
+            ['State', <StateBadge key="state" {...session} />],
+            [
+              disconnectedAt === null ? 'Connected' : 'Disconnected',
+              <Time key="since" at={connectedAt ?? disconnectedAt} />,
+            ],
+            node !== null && ['Node', <Text key="node" value={node} />],
+            [
+              'User',
+              user === '' ? (
+                'Anonymous'
+              ) : (
+                <a key="user" href={href(['clients'], { user })} title="Show this user’s clients">
+                  <Text value={user} />
+                </a>
+              ),
+            ],
+            ['Address', <Text key="address" value={address} />],
+            ['Protocol', `MQTT ${protocol}`],
+            keepAliveSeconds !== null && ['Keep-alive', keepAliveSeconds === 0 ? 'None' : `${keepAliveSeconds} s`],
+            ['Session', persistent ? 'Persistent' : 'Clean'],
+            ['Expires', expiry],
+            ['Subscriptions', formatCount(session.subscriptions)],
+          ]}
+        />
+      </Card>
+    </>
+  )
+}
+
+function ClientEvents({ of: { tenant, client } }: { of: ClientKey }): VNode {
+  const { after } = useRoute().query
+  const query = { client, limit: 25, ...(after !== undefined && { after }) }
+  const page = usePoll('GET /tenants/{tenant}/events', { params: { tenant }, query }, { keep: true })
+  const empty = (
+    <Empty icon="events" title="No recent events">
+      Disconnects, refusals and errors are always recorded. Connects and subscriptions are recorded from now on.
+    </Empty>
+  )
+  return (
+    <Card flush>
+      <Loaded resource={page}>
+        {({ events, next }) => (
+          <>
+            <Table
+              label="Recent events"
+              rows={events}
+              rowKey={({ id }) => id}
+              columns={eventColumns({ client: false, tenant: false })}
+              empty={empty}
+            />
+            <Pager next={next} />
+          </>
+        )}
+      </Loaded>
+    </Card>
+  )
+}

@@ -1,0 +1,55 @@
+import type { VNode } from 'preact'
+import { useMemo, useRef } from 'preact/hooks'
+import type { Result } from '../../api/index.ts'
+import { formatBytes, UNKNOWN } from '../../format.ts'
+import { Badge } from '../../ui/index.ts'
+
+export type Found = Result<'GET /tenants/{tenant}/clients'>
+export type Session = Found['sessions'][number]
+
+/** The path parameters of one client's routes. */
+export interface ClientKey {
+  tenant: string
+  client: string
+}
+
+/** Bytes per second, received from and sent to a client. */
+export interface Rate {
+  in: number
+  out: number
+}
+
+/** Counters that were read closer together than this give no meaningful rate. */
+const INTERVAL_MS_MIN = 500
+
+export function StateBadge({ state, connectedAt }: Session): VNode {
+  if (state === 'offline') return <Badge>Offline</Badge>
+  // The stored session names a node, but that node did not report the connection.
+  return connectedAt === null ? <Badge tone="warn">Unknown</Badge> : <Badge tone="ok">Online</Badge>
+}
+
+export function formatTraffic(bytesPerSecond: number | null | undefined): string {
+  return typeof bytesPerSecond === 'number' ? `${formatBytes(bytesPerSecond)}/s` : UNKNOWN
+}
+
+/** Derives each connection's rate from its byte counters in two successive responses. */
+export function useRates(found: Found | undefined): ReadonlyMap<string, Rate> {
+  const last = useRef<{ found: Found; rates: Map<string, Rate> } | null>(null)
+  return useMemo(() => {
+    const rates = new Map<string, Rate>()
+    if (found === undefined) return rates
+    const ms =
+      last.current === null ? Number.POSITIVE_INFINITY : Date.parse(found.time) - Date.parse(last.current.found.time)
+    if (ms < INTERVAL_MS_MIN) return last.current!.rates
+    const earlier = new Map(last.current?.found.sessions.map((session) => [session.client, session]))
+    for (const { client, bytesIn, bytesOut } of found.sessions) {
+      const before = earlier.get(client)
+      if (bytesIn === null || before === undefined || before.bytesIn === null) continue
+      const rate = { in: ((bytesIn - before.bytesIn) * 1000) / ms, out: ((bytesOut! - before.bytesOut!) * 1000) / ms }
+      // The counters start again when the client reconnects.
+      if (rate.in >= 0 && rate.out >= 0) rates.set(client, rate)
+    }
+    last.current = { found, rates }
+    return rates
+  }, [found])
+}

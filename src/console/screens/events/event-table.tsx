@@ -1,0 +1,117 @@
+import type { VNode } from 'preact'
+import type { Result } from '../../api/index.ts'
+import { formatBytes, formatDateTime, formatDuration, UNKNOWN } from '../../format.ts'
+import { href } from '../../router.ts'
+import { Badge, type Column, Text } from '../../ui/index.ts'
+
+export type RecentEvent = Result<'GET /events'>['events'][number]
+type Detail = RecentEvent['detail']
+
+const PROTOCOLS: Readonly<Record<string, string>> = { 3: '3.1', 4: '3.1.1', 5: '5.0' }
+const DISCONNECTS: Readonly<Record<string, string>> = {
+  'by-client': 'The client sent DISCONNECT',
+  'connection-lost': 'The network connection was lost',
+  'keep-alive': 'The keep-alive interval passed without a packet',
+  'taken-over': 'Another connection used the same client id',
+}
+/** Details that the summary line covers, or that have their own column. */
+const SUMMARIZED = ['reason', 'message', 'initiator', 'claimedTenant']
+
+/** The date is left out for today, and the time has milliseconds, because related events are often that close. */
+export function EventTime({ at }: { at: number | string }): VNode {
+  const date = new Date(at)
+  const [day, clock] = formatDateTime(at).split(' ')
+  return (
+    <time dateTime={date.toISOString()} title={`${day} ${clock}`} class="events-time">
+      {!formatDateTime(Date.now()).startsWith(day!) && `${day} `}
+      {clock}
+      <span class="muted wide">.{String(date.getMilliseconds()).padStart(3, '0')}</span>
+    </time>
+  )
+}
+
+/** Shows named values on one wrapping line. Empty values are left out. */
+export function Fields({ of }: { of: Readonly<Record<string, unknown>> }): VNode {
+  const entries = Object.entries(of).filter(([, value]) => value !== '' && value !== false)
+  return (
+    <div class="events-fields">
+      {entries.map(([name, value]) => {
+        const [label, text] = describeField(name, value)
+        return (
+          <span key={name}>
+            <span class="muted">
+              <Text value={label} />
+            </span>{' '}
+            {value !== true && <Text value={text} mono={name === 'topic' || name === 'filter'} max={120} />}
+          </span>
+        )
+      })}
+    </div>
+  )
+}
+
+function describeField(name: string, value: unknown): [label: string, text: string] {
+  const label = name
+    .replace(/(Ms|Seconds)$/, '')
+    .replaceAll(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`)
+    .replace(/^qos$/, 'QoS')
+  if (typeof value !== 'number') return [label, String(value)]
+  if (name === 'protocol') return ['MQTT', PROTOCOLS[value] ?? UNKNOWN]
+  if (name === 'connectedMs') return ['connected for', formatDuration(value)]
+  if (name === 'bytes') return ['size', formatBytes(value)]
+  if (name.endsWith('Seconds')) return [label, value === 0 ? '0' : formatDuration(value * 1000)]
+  return [label, String(value)]
+}
+
+/** Says why an event occurred, or returns null if it has no reason. */
+export function causeOf({ reason, message }: Detail): string | null {
+  if (reason === undefined) return message === undefined ? null : String(message)
+  return DISCONNECTS[String(reason)] ?? String(message ?? reason)
+}
+
+export function EventDetails({ detail }: { detail: Detail }): VNode {
+  const cause = causeOf(detail)
+  return (
+    <>
+      {cause !== null && (
+        <div>
+          <Text value={cause} max={500} />
+        </div>
+      )}
+      <Fields of={Object.fromEntries(Object.entries(detail).filter(([name]) => !SUMMARIZED.includes(name)))} />
+    </>
+  )
+}
+
+/** The columns of a table of recent events. On a narrow screen, the client and the details move under the event. */
+export function eventColumns(show: { client: boolean; tenant: boolean }): (Column<RecentEvent> | false)[] {
+  const client = ({ clientId, tenant }: RecentEvent) =>
+    clientId === '' ? (
+      <span class="muted">{UNKNOWN}</span>
+    ) : (
+      <a href={href(['clients', clientId], tenant === '' ? {} : { tenant })}>
+        <Text value={clientId} mono max={64} />
+      </a>
+    )
+  return [
+    { header: 'Time', cell: ({ time }) => <EventTime at={time} /> },
+    {
+      header: 'Event',
+      cell: (event) => (
+        <>
+          <span title={event.description}>
+            <Badge tone={event.problem ? 'warn' : 'neutral'}>{event.type}</Badge>
+          </span>
+          <div class="events-narrow">
+            {show.client && event.clientId !== '' && client(event)}
+            <EventDetails detail={event.detail} />
+          </div>
+        </>
+      ),
+    },
+    show.tenant && { header: 'Tenant', wide: true, cell: ({ tenant }) => <Text value={tenant || UNKNOWN} max={64} /> },
+    show.client && { header: 'Client', wide: true, cell: client },
+    { header: 'Details', wide: true, cell: ({ detail }) => <EventDetails detail={detail} /> },
+    { header: 'Node', wide: true, cell: ({ node }) => <Text value={node} /> },
+  ]
+}
