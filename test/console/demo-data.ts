@@ -2,7 +2,7 @@
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import type { MqttClient } from 'mqtt'
+import { connectAsync, type MqttClient } from 'mqtt'
 import type { DemoCluster } from './demo-cluster.ts'
 
 const TICK_MS = 50
@@ -25,6 +25,7 @@ export async function populate(cluster: DemoCluster): Promise<() => void> {
   await cluster.createToken('grafana', 'read')
   await cluster.createToken('acme-support', 'operate', 'acme')
   await addConsumers(cluster)
+  await addIncidents(cluster)
   const sources = (
     await Promise.all([addFactory(cluster), addFleet(cluster, 'acme', 8), addFleet(cluster, 'globex', 3)])
   ).flat()
@@ -51,6 +52,20 @@ async function addConsumers(cluster: DemoCluster): Promise<void> {
   // These sessions go offline, so that their backlogs grow.
   await (await subscribe('archiver', 'backend', 1, 'factory/+/+/temperature', PERSISTENT)).endAsync()
   await (await subscribe('tablet-lyon', 'dashboard', 2, 'factory/lyon/#', PERSISTENT)).endAsync()
+}
+
+/** Causes the events that an operator looks for: a takeover, a lost connection and a wrong password. */
+async function addIncidents(cluster: DemoCluster): Promise<void> {
+  await cluster.connect('gate-scanner', { user: 'plant-porto', node: 1, ...PERSISTENT })
+  const scanner = await cluster.connect('gate-scanner', { user: 'plant-porto', node: 2, ...PERSISTENT })
+  scanner.stream.destroy()
+  const login = {
+    clientId: 'lyon-forklift-9',
+    username: 'default/plant-porto',
+    password: 'outdated',
+    reconnectPeriod: 0,
+  }
+  await connectAsync(cluster.nodes[1]!.mqtt, login, false).catch(() => {})
 }
 
 async function addFactory(cluster: DemoCluster): Promise<Source[]> {

@@ -55,6 +55,8 @@ export function clientsTests(harness: Harness): void {
     expect(await reader.locator('main').textContent()).not.toMatch(/alert\(2\)|Delete session|Trace/)
     await harness.checkAccessibility(reader)
 
+    // Both tabs poll the queue until they learn that the session is gone.
+    harness.allowFailedRequest(/404.*\/messages\?/)
     await button(page, 'Delete session').click()
     await confirm(page, 'Delete session')
     await page.getByText('no session is stored').waitFor()

@@ -26,7 +26,7 @@ export function eventsTests(harness: Harness): void {
     await page.getByRole('link', { name: 'Audit log' }).click()
     await page.getByRole('button', { name: 'This tenant' }).click()
     const entry = page.getByRole('row', { name: /DELETE .*sessions.*<img src=x.*Done/ })
-    await entry.waitFor()
+    await expect.poll(() => entry.allTextContents(), { timeout: 30_000 }).toEqual([expect.stringContaining(tenant)])
     await harness.checkAccessibility(page)
   })
 }
