@@ -11,6 +11,14 @@ import { TENANT_SETTINGS } from './settings-tenant.ts'
  */
 export const SETTINGS = { ...PROTOCOL_SETTINGS, ...CLIENT_SETTINGS, ...TENANT_SETTINGS, ...QUOTA_SETTINGS } as const
 
+/** The settings by subject, as docs/tenant-settings.md groups them. */
+export const SETTING_GROUPS = {
+  protocol: PROTOCOL_SETTINGS,
+  client: CLIENT_SETTINGS,
+  tenant: TENANT_SETTINGS,
+  quotas: QUOTA_SETTINGS,
+} as const
+
 /** The settings of one tenant. The object has a stable shape, and is replaced as a whole when a value changes. */
 export type TenantSettings = OptionValues<typeof SETTINGS>
 

@@ -6,6 +6,7 @@ import type { MetaState, Setting } from '../../kv/meta/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import {
   parseSettings,
+  SETTING_GROUPS,
   SETTING_SOURCES,
   SETTINGS,
   type SettingLayers,
@@ -26,12 +27,15 @@ export interface SettingsAdminOptions {
 }
 
 type SettingName = keyof typeof SETTINGS
+type SettingGroup = keyof typeof SETTING_GROUPS
 
 /** A setting's definition, with its effective value and the source of that value. */
 export type SettingInfo = (typeof SETTINGS)[SettingName] & {
   name: SettingName
   value: string | number | boolean
   source: SettingSource
+  /** Absent in responses of older nodes. */
+  group?: SettingGroup
 }
 
 export interface SettingList {
@@ -174,9 +178,11 @@ function listOf(
 ): Required<SettingList> {
   const sources = SETTING_SOURCES.toReversed()
   const names = Object.keys(SETTINGS) as SettingName[]
+  const groups = Object.keys(SETTING_GROUPS) as SettingGroup[]
   const settings = names.map((name): SettingInfo => {
     const source = sources.find((each) => layers[each]?.[name] !== undefined)!
-    return { name, value: layers[source]![name]!, source, ...SETTINGS[name] }
+    const group = groups.find((each) => name in SETTING_GROUPS[each])!
+    return { name, value: layers[source]![name]!, source, group, ...SETTINGS[name] }
   })
   const values = Object.fromEntries(settings.map(({ name, value }) => [name, value])) as TenantSettings
   const warnings = [...ineffectiveSettings(values, limits)].map(([name, reason]) => `${name}: has no effect ${reason}`)

@@ -2,6 +2,7 @@
 import { CONNECTOR_STATES, STALLED_MS } from '../../admin/connectors/views.ts'
 import { COMMON_OPTIONS } from '../../connectors/options.ts'
 import type { Schema } from '../routes.ts'
+import { optionSchema } from './option-schemas.ts'
 import { field, list, object, orNull, SILENT, TEXT } from './session-schemas.ts'
 
 const TYPE = { enum: ['mqtt', 'kafka', 'http'] }
@@ -79,6 +80,8 @@ const INFO = {
 
 export const CONNECTOR = object({ ...INFO, silent: SILENT })
 export const CONNECTORS = object({ connectors: list(object(INFO)), silent: SILENT })
+const KEY = field('string', 'Path of the option in a definition, such as `tls.ca`. `*` stands for an entry of a list.')
+export const TYPES = object({ types: list(object({ type: TYPE, options: list(optionSchema({ key: KEY })) })) })
 export const DELETED = object({
   tenant: TEXT,
   name: NAME,

@@ -1,7 +1,8 @@
 import type { ConnectorAdmin, ConnectorRequest } from '../../admin/connectors/connector-admin.ts'
+import { listConnectorTypes } from '../../admin/connectors/types.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { ApiRequest, ApiRoute } from '../routes.ts'
-import { CONNECTOR, CONNECTORS, DEFINITION, DELETED, NAME, TESTED } from './connector-schemas.ts'
+import { CONNECTOR, CONNECTORS, DEFINITION, DELETED, NAME, TESTED, TYPES } from './connector-schemas.ts'
 
 interface Body {
   name?: string
@@ -19,6 +20,13 @@ export function connectorRoutes(admin: ConnectorAdmin): ApiRoute[] {
   const read = { method: 'GET', role: 'read', tag: 'connectors' } as const
   const change = { method: 'POST', role: 'admin', overTenant: true, tag: 'connectors', result: CONNECTOR } as const
   return [
+    {
+      ...read,
+      path: '/connector-types',
+      summary: 'List the options of each connector type, with their defaults and allowed values.',
+      result: TYPES,
+      handle: listConnectorTypes,
+    },
     {
       ...read,
       path: '/connectors',

@@ -1,7 +1,10 @@
 import type { QuotaAdmin } from '../../admin/tenants/quota-admin.ts'
 import type { SettingsAdmin } from '../../admin/tenants/settings-admin.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { SETTING_GROUPS, SETTING_SOURCES } from '../../tenant/index.ts'
 import type { ApiRequest, ApiRoute, Schema } from '../index.ts'
+import { optionSchema } from './option-schemas.ts'
+import { list, SILENT, TEXT } from './session-schemas.ts'
 import { tenantOf } from './sessions.ts'
 
 const OWN = '/tenants/:tenant/settings'
@@ -10,15 +13,22 @@ const OWN = '/tenants/:tenant/settings'
  */
 const COMMON = '/settings'
 
+const SETTING = optionSchema({
+  name: TEXT,
+  group: { enum: Object.keys(SETTING_GROUPS) },
+  value: { type: ['string', 'number', 'boolean'], description: 'The effective value.' },
+  source: { enum: SETTING_SOURCES, description: 'Where the effective value comes from.' },
+})
 const LIST: Schema = {
   type: 'object',
+  required: ['tenant', 'version', 'settings', 'warnings'],
   properties: {
     tenant: { type: ['string', 'null'], description: 'Tenant name, or null for the defaults of all tenants.' },
     version: {
       type: 'integer',
       description: 'Version of the stored settings, for a conditional update. 0 if none are stored.',
     },
-    settings: { type: 'array', items: { type: 'object' } },
+    settings: list(SETTING),
     warnings: {
       type: 'array',
       items: { type: 'string' },
@@ -48,12 +58,14 @@ const CHANGE: Schema = {
 
 const QUOTAS: Schema = {
   type: 'object',
+  required: ['tenant', 'quotas', 'silent'],
   properties: {
     tenant: { type: 'string' },
     quotas: {
       type: 'array',
       items: {
         type: 'object',
+        required: ['name', 'kind', 'used', 'limit'],
         properties: {
           name: {
             type: 'string',
@@ -77,8 +89,7 @@ const QUOTAS: Schema = {
       },
     },
     silent: {
-      type: 'array',
-      items: { type: 'object' },
+      ...SILENT,
       description: 'Nodes that did not respond, and whose usage is therefore not included in the totals.',
     },
   },

@@ -1,0 +1,24 @@
+/** The response schema of an option's definition. Tenant settings and connector options share it. */
+import type { Schema } from '../routes.ts'
+import { field, list, TEXT } from './session-schemas.ts'
+
+/** Returns the schema of an option that also has the given required fields. */
+export function optionSchema(fields: Readonly<Record<string, Schema>>): Schema {
+  return {
+    type: 'object',
+    required: ['type', 'sentence', ...Object.keys(fields)],
+    properties: {
+      type: { enum: ['boolean', 'integer', 'string', 'secret', 'choice', 'list', 'records'] },
+      sentence: field('string', 'What the option does.'),
+      default: { anyOf: [{ type: ['string', 'number', 'boolean', 'null'] }, list(TEXT)] },
+      min: field('integer'),
+      max: field('integer', 'The largest value, or for `records` the maximum number of entries.'),
+      unit: TEXT,
+      choices: list({ type: ['string', 'number'] }),
+      required: field('boolean'),
+      absent: field('string', 'What applies if the option is not set.'),
+      live: field('boolean', 'A change needs no restart.'),
+      ...fields,
+    },
+  }
+}
