@@ -89,51 +89,6 @@ export interface Operations {
       expiresMs: number | null
     }
   }
-  'GET /bans': {
-    input: {
-      query?: {
-        kind?: 'client' | 'user' | 'address' | 'certificate' | undefined
-        after?: string | undefined
-        limit?: number | undefined
-      }
-    }
-    result: {
-      bans: {
-        tenant: string | null
-        kind: 'client' | 'user' | 'address' | 'certificate'
-        value: string
-        reason: string
-        createdMs: number
-        expiresMs: number | null
-      }[]
-      next: string | null
-    }
-  }
-  'PUT /bans/{kind}/{value}': {
-    input: {
-      params: { kind: string; value: string }
-      body?: { reason?: string | undefined; seconds?: number | null | undefined }
-    }
-    result: {
-      tenant: string | null
-      kind: 'client' | 'user' | 'address' | 'certificate'
-      value: string
-      reason: string
-      createdMs: number
-      expiresMs: number | null
-    }
-  }
-  'DELETE /bans/{kind}/{value}': {
-    input: { params: { kind: string; value: string } }
-    result: {
-      tenant: string | null
-      kind: 'client' | 'user' | 'address' | 'certificate'
-      value: string
-      reason: string
-      createdMs: number
-      expiresMs: number | null
-    }
-  }
   'GET /config': {
     input: Record<string, never>
     result: {
@@ -147,6 +102,27 @@ export interface Operations {
   'POST /config/reload': {
     input: Record<string, never>
     result: { node: string; applied: string[]; files: string[]; restartRequired: string[]; warnings: string[] }
+  }
+  'GET /connector-types': {
+    input: Record<string, never>
+    result: {
+      types: {
+        type: 'mqtt' | 'kafka' | 'http'
+        options: {
+          type: 'boolean' | 'integer' | 'string' | 'secret' | 'choice' | 'list' | 'records'
+          sentence: string
+          default?: string | number | boolean | null | string[]
+          min?: number
+          max?: number
+          unit?: string
+          choices?: (string | number)[]
+          required?: boolean
+          absent?: string
+          live?: boolean
+          key: string
+        }[]
+      }[]
+    }
   }
   'GET /connectors': {
     input: Record<string, never>
@@ -693,15 +669,75 @@ export interface Operations {
   }
   'GET /settings': {
     input: Record<string, never>
-    result: { tenant?: string | null; version?: number; settings?: Record<string, unknown>[]; warnings?: string[] }
+    result: {
+      tenant: string | null
+      version: number
+      settings: {
+        type: 'boolean' | 'integer' | 'string' | 'secret' | 'choice' | 'list' | 'records'
+        sentence: string
+        default?: string | number | boolean | null | string[]
+        min?: number
+        max?: number
+        unit?: string
+        choices?: (string | number)[]
+        required?: boolean
+        absent?: string
+        live?: boolean
+        name: string
+        group: 'protocol' | 'client' | 'tenant' | 'quotas'
+        value: string | number | boolean
+        source: 'default' | 'configured-for-all' | 'set-for-all' | 'configured' | 'set' | 'plugin'
+      }[]
+      warnings: string[]
+    }
   }
   'PUT /settings': {
     input: { body: { settings: Record<string, string | number | boolean | null>; version?: number | undefined } }
-    result: { tenant?: string | null; version?: number; settings?: Record<string, unknown>[]; warnings?: string[] }
+    result: {
+      tenant: string | null
+      version: number
+      settings: {
+        type: 'boolean' | 'integer' | 'string' | 'secret' | 'choice' | 'list' | 'records'
+        sentence: string
+        default?: string | number | boolean | null | string[]
+        min?: number
+        max?: number
+        unit?: string
+        choices?: (string | number)[]
+        required?: boolean
+        absent?: string
+        live?: boolean
+        name: string
+        group: 'protocol' | 'client' | 'tenant' | 'quotas'
+        value: string | number | boolean
+        source: 'default' | 'configured-for-all' | 'set-for-all' | 'configured' | 'set' | 'plugin'
+      }[]
+      warnings: string[]
+    }
   }
   'DELETE /settings/{name}': {
     input: { params: { name: string } }
-    result: { tenant?: string | null; version?: number; settings?: Record<string, unknown>[]; warnings?: string[] }
+    result: {
+      tenant: string | null
+      version: number
+      settings: {
+        type: 'boolean' | 'integer' | 'string' | 'secret' | 'choice' | 'list' | 'records'
+        sentence: string
+        default?: string | number | boolean | null | string[]
+        min?: number
+        max?: number
+        unit?: string
+        choices?: (string | number)[]
+        required?: boolean
+        absent?: string
+        live?: boolean
+        name: string
+        group: 'protocol' | 'client' | 'tenant' | 'quotas'
+        value: string | number | boolean
+        source: 'default' | 'configured-for-all' | 'set-for-all' | 'configured' | 'set' | 'plugin'
+      }[]
+      warnings: string[]
+    }
   }
   'GET /status': {
     input: Record<string, never>
@@ -1416,9 +1452,9 @@ export interface Operations {
   'GET /tenants/{tenant}/quotas': {
     input: { params: { tenant: string } }
     result: {
-      tenant?: string
-      quotas?: { name?: string; kind?: 'total' | 'rate'; used?: number | null; limit?: number | null }[]
-      silent?: Record<string, unknown>[]
+      tenant: string
+      quotas: { name: string; kind: 'total' | 'rate'; used: number | null; limit: number | null }[]
+      silent: { node: string; error: string }[]
     }
   }
   'GET /tenants/{tenant}/retained': {
@@ -1683,18 +1719,78 @@ export interface Operations {
   }
   'GET /tenants/{tenant}/settings': {
     input: { params: { tenant: string } }
-    result: { tenant?: string | null; version?: number; settings?: Record<string, unknown>[]; warnings?: string[] }
+    result: {
+      tenant: string | null
+      version: number
+      settings: {
+        type: 'boolean' | 'integer' | 'string' | 'secret' | 'choice' | 'list' | 'records'
+        sentence: string
+        default?: string | number | boolean | null | string[]
+        min?: number
+        max?: number
+        unit?: string
+        choices?: (string | number)[]
+        required?: boolean
+        absent?: string
+        live?: boolean
+        name: string
+        group: 'protocol' | 'client' | 'tenant' | 'quotas'
+        value: string | number | boolean
+        source: 'default' | 'configured-for-all' | 'set-for-all' | 'configured' | 'set' | 'plugin'
+      }[]
+      warnings: string[]
+    }
   }
   'PUT /tenants/{tenant}/settings': {
     input: {
       params: { tenant: string }
       body: { settings: Record<string, string | number | boolean | null>; version?: number | undefined }
     }
-    result: { tenant?: string | null; version?: number; settings?: Record<string, unknown>[]; warnings?: string[] }
+    result: {
+      tenant: string | null
+      version: number
+      settings: {
+        type: 'boolean' | 'integer' | 'string' | 'secret' | 'choice' | 'list' | 'records'
+        sentence: string
+        default?: string | number | boolean | null | string[]
+        min?: number
+        max?: number
+        unit?: string
+        choices?: (string | number)[]
+        required?: boolean
+        absent?: string
+        live?: boolean
+        name: string
+        group: 'protocol' | 'client' | 'tenant' | 'quotas'
+        value: string | number | boolean
+        source: 'default' | 'configured-for-all' | 'set-for-all' | 'configured' | 'set' | 'plugin'
+      }[]
+      warnings: string[]
+    }
   }
   'DELETE /tenants/{tenant}/settings/{name}': {
     input: { params: { tenant: string; name: string } }
-    result: { tenant?: string | null; version?: number; settings?: Record<string, unknown>[]; warnings?: string[] }
+    result: {
+      tenant: string | null
+      version: number
+      settings: {
+        type: 'boolean' | 'integer' | 'string' | 'secret' | 'choice' | 'list' | 'records'
+        sentence: string
+        default?: string | number | boolean | null | string[]
+        min?: number
+        max?: number
+        unit?: string
+        choices?: (string | number)[]
+        required?: boolean
+        absent?: string
+        live?: boolean
+        name: string
+        group: 'protocol' | 'client' | 'tenant' | 'quotas'
+        value: string | number | boolean
+        source: 'default' | 'configured-for-all' | 'set-for-all' | 'configured' | 'set' | 'plugin'
+      }[]
+      warnings: string[]
+    }
   }
   'GET /tenants/{tenant}/tokens': {
     input: { params: { tenant: string }; query?: { after?: string | undefined; limit?: number | undefined } }
@@ -2092,6 +2188,7 @@ export const ACCESS = {
   'DELETE /bans/{kind}/{value}': ['operate', 'cluster'],
   'GET /config': ['admin', 'cluster'],
   'POST /config/reload': ['admin', 'cluster'],
+  'GET /connector-types': ['read', 'cluster'],
   'GET /connectors': ['read', 'cluster'],
   'GET /decommission/{node}': ['read', 'cluster'],
   'POST /decommission/{node}': ['admin', 'cluster'],
