@@ -1,10 +1,110 @@
-import { test } from 'vitest'
-import type { Harness } from '../harness.ts'
+import type { Page } from 'playwright-core'
+import { expect, test } from 'vitest'
+import { type Harness, MARKUP } from '../harness.ts'
+
+const WAIT = { timeout: 30_000 }
+
+const rowOf = (page: Page, name: string) => page.locator('.topics-row', { hasText: name }).first()
+const button = (page: Page, name: string) => page.getByRole('button', { name, exact: true })
 
 export function topicsTests(harness: Harness): void {
-  test('opens', async () => {
-    const page = await harness.open('/topics')
-    await page.getByRole('heading', { name: 'Topics', level: 1 }).waitFor()
+  const { cluster } = harness
+  const retain = (tenant: string, topic: string, payload: object) =>
+    cluster.api('PUT', `/tenants/${tenant}/retained/message`, { topic, ...payload })
+
+  test('browses retained and live topics, plots values and clears a subtree', async () => {
+    const tenant = 'topics-tree'
+    const [sensor] = await Promise.all([
+      cluster.connect(MARKUP, { tenant, node: 1 }),
+      retain(tenant, `plant/${MARKUP}\u202e`, { payload: `${MARKUP}\u0007` }),
+      retain(tenant, 'plant/config', { payload: '{"serial":12345678901234567890,"on":true}' }),
+      retain(tenant, 'other', { payloadBase64: 'AP9B' }),
+    ])
+    await sensor.subscribeAsync('plant/+')
+    const page = await harness.open(`/topics?tenant=${tenant}&topic=other`)
+    const payload = page.getByRole('group', { name: 'Payload', exact: true })
+    await payload.getByText('00 ff 41').waitFor()
+
+    await rowOf(page, 'plant').press('ArrowRight')
+    await rowOf(page, MARKUP).click()
+    await payload.getByText(`${MARKUP}\\u0007`).waitFor()
+    expect(await rowOf(page, MARKUP).locator('.topics-name').textContent()).toBe(`${MARKUP}\\u202E`)
+    await rowOf(page, MARKUP).press('ArrowDown')
+    await page.keyboard.press('Enter')
+    await payload.getByText('"serial": 12345678901234567890').waitFor()
+    await button(page, 'Text').click()
+    await payload.getByText('{"serial":').waitFor()
+
+    await sensor.publishAsync('plant/level', '41.5', { qos: 1 })
+    await rowOf(page, 'level').click()
+    await page.getByRole('table', { name: 'Receivers' }).getByText(MARKUP).waitFor()
+    await page.getByText('Live', { exact: true }).waitFor()
+    await sensor.publishAsync('plant/level', '43.25')
+    await page.locator('.chart-legend').getByText('43.25').waitFor()
     await harness.checkAccessibility(page)
+
+    await rowOf(page, 'plant').click()
+    await button(page, 'Clear subtree').click()
+    await page.getByLabel('Type clear to confirm').fill('clear')
+    await page.keyboard.press('Enter')
+    await page.getByText('Cleared 2 retained messages').waitFor()
+    await rowOf(page, 'config').waitFor({ state: 'detached' })
+    expect(await cluster.api('GET', `/tenants/${tenant}/retained`)).toMatchObject({ messages: [{ topic: 'other' }] })
+  })
+
+  test('subscribes, publishes, and shows receivers and shared groups on a phone', async () => {
+    const tenant = 'topics-live'
+    const persistent = { clean: false, properties: { sessionExpiryInterval: 600 } }
+    const [offline, online] = await Promise.all([
+      cluster.connect(MARKUP, { tenant, node: 2, ...persistent }),
+      cluster.connect('listener', { tenant, node: 1 }),
+    ])
+    await offline.subscribeAsync('$share/workers/jobs/#', { qos: 1 })
+    await offline.endAsync()
+    await online.subscribeAsync(['jobs/#', '$share/auditors/jobs/+/done'])
+    const received: string[] = []
+    online.on('message', (_, payload) => received.push(payload.toString('hex')))
+
+    const page = await harness.open(`/topics/subscribe?tenant=${tenant}`, { width: 390, colorScheme: 'dark' })
+    await button(page, 'Subscribe').click()
+    await page.getByText('Live', { exact: true }).waitFor()
+    await online.publishAsync(`chat/${MARKUP}`, '<script>alert(1)</script>\u001b')
+    await page.getByRole('table', { name: 'Messages' }).getByText('<script>alert(1)</script>\\u001B').waitFor()
+
+    await button(page, 'Publish').click()
+    await page.getByLabel('Topic', { exact: true }).fill('jobs/1')
+    await page.getByLabel('Format').selectOption('hex')
+    await page.getByLabel('Payload', { exact: true }).fill('0')
+    await page.getByLabel('Topic', { exact: true }).press('Enter')
+    await page.getByText('The payload is not hexadecimal').waitFor()
+    await page.getByLabel('Payload', { exact: true }).fill('01 ff')
+    await page.getByLabel('Topic', { exact: true }).press('Enter')
+    await page.getByText('0x 01 ff').waitFor()
+    await expect.poll(() => received, WAIT).toEqual(['01ff'])
+    await harness.checkAccessibility(page)
+
+    await page.getByRole('link', { name: 'Receivers' }).click()
+    await page.getByLabel('Topic', { exact: true }).fill('jobs/1')
+    await button(page, 'Find receivers').click()
+    await page.getByRole('link', { name: 'listener' }).waitFor()
+    await page.getByRole('link', { name: 'workers' }).click()
+    const groups = page.getByRole('table', { name: 'Shared groups' })
+    await groups.getByText('on n2, clean session').waitFor()
+    const workers = groups.getByRole('row', { name: 'workers' })
+    await workers.getByText(`${MARKUP} offline`).waitFor()
+    expect(await workers.locator('td.number').innerText()).toMatch(/^1\n/)
+    await harness.checkAccessibility(page)
+  })
+
+  test('shows the role read the topics, but no payloads and no actions', async () => {
+    const tenant = 'topics-read'
+    const [token] = await Promise.all([
+      cluster.createToken('viewer', 'read', tenant),
+      retain(tenant, 'door', { payload: 'secret-code' }),
+    ])
+    const page = await harness.open('/topics?topic=door', { token })
+    await page.getByText('Reading payloads requires').waitFor()
+    expect(await page.locator('main').innerText()).not.toMatch(/secret-code|Clear|Subscribe/)
+    expect(await button(page, 'Publish').count()).toBe(0)
   })
 }

@@ -1,0 +1,190 @@
+import type { VNode } from 'preact'
+import { useEffect, useMemo, useRef, useState } from 'preact/hooks'
+import { call, can, usePoll, useTenant } from '../../api/index.ts'
+import { formatRate, plural, UNKNOWN } from '../../format.ts'
+import { useQueryParam } from '../../router.ts'
+import { Chart } from '../../ui/chart.tsx'
+import { Badge, Button, Card, CopyButton, confirmAction, Loaded, Select, Text, toast } from '../../ui/index.ts'
+import { type Message, numbersOf } from './message.ts'
+import { MessageView } from './payload.tsx'
+import { Receivers } from './receivers.tsx'
+import { MessageTable, StreamBadge, StreamProblems, useSamples } from './samples.tsx'
+import { type Level, useLevels } from './tree.tsx'
+
+const ROWS_MAX = 8
+const CLEAR_PAGE_SIZE = 500
+const VALUE = new Intl.NumberFormat('en-US', { maximumSignificantDigits: 7 })
+
+export function TopicDetails({ topic }: { topic: string }): VNode {
+  const page = useLevels(topic, '', 1)
+  const box = useRef<HTMLDivElement>(null)
+  const level = page.data?.levels.find((each) => each.topic === topic)
+  const isBranch = level?.hasChildren === true && level.latest === null
+  // On a narrow screen, the details are below the tree.
+  useEffect(() => {
+    if (level?.latest && box.current!.getBoundingClientRect().top > innerHeight / 2) box.current!.scrollIntoView()
+  }, [level === undefined])
+  return (
+    <div class="stack topics-details" ref={box}>
+      <Loaded resource={page}>{() => <Topic key={isBranch} topic={topic} level={level} isBranch={isBranch} />}</Loaded>
+    </div>
+  )
+}
+
+/** For a branch, which has no messages of its own, it shows those of the whole subtree. */
+function Topic({ topic, level, isBranch }: { topic: string; level: Level | undefined; isBranch: boolean }): VNode {
+  const params = { tenant: useTenant() }
+  const canRead = can('GET /tenants/{tenant}/messages/sample')
+  const [isPaused, setPaused] = useState(false)
+  const samples = useSamples(isBranch ? `${topic}/#` : topic, canRead && !isPaused)
+  const query = { filter: topic, payload: true }
+  const stored = usePoll('GET /tenants/{tenant}/retained', canRead && level?.retained ? { params, query } : null)
+  const retained = stored.data?.messages[0]
+  const newest = isBranch ? undefined : newestOf([samples.messages.at(-1), retained, level?.latest])
+  const shown = useRef(newest)
+  if (!isPaused) shown.current = newest
+  const [first] = useState(level?.latest)
+  const title = (
+    <>
+      <Text mono value={topic} /> <CopyButton label="Copy topic" value={topic} />
+    </>
+  )
+  const rate = samples.perSecond ?? level?.live?.messagesPerSecond
+  const pause = canRead && (
+    <>
+      <span class="muted">{rate !== undefined && formatRate(rate)}</span>
+      <StreamBadge samples={samples} />
+      <Button small icon={isPaused ? 'play' : 'pause'} onClick={() => setPaused(!isPaused)}>
+        {isPaused ? 'Resume' : 'Pause'}
+      </Button>
+    </>
+  )
+  return (
+    <>
+      <Card title={title} actions={level && <Actions level={level} />}>
+        {shown.current ? (
+          <MessageView message={shown.current} />
+        ) : (
+          <p class="muted">
+            {isBranch ? 'There are topics below this one. It has no message of its own.' : 'No message is known yet.'}
+          </p>
+        )}
+      </Card>
+      {!isBranch && <Plot first={first} messages={samples.messages} />}
+      {canRead && (
+        <Card flush title={isBranch ? 'Messages in this subtree' : 'Recent messages'} actions={pause}>
+          <StreamProblems samples={samples} />
+          <MessageTable
+            messages={samples.messages}
+            rowsMax={isBranch ? 2 * ROWS_MAX : ROWS_MAX}
+            withTopic={isBranch}
+            empty={<p class="topics-waiting muted">New messages appear here as they are published.</p>}
+          />
+        </Card>
+      )}
+      {!isBranch && (
+        <Card flush title="Who receives this topic?">
+          <Receivers topic={topic} />
+        </Card>
+      )}
+    </>
+  )
+}
+
+/** Of messages with the same time, the first wins, so the most complete copy must come first. */
+function newestOf(messages: readonly (Message | null | undefined)[]): Message | undefined {
+  const known = messages.filter((message) => message !== null && message !== undefined)
+  return known.find((message) => known.every((other) => other.time <= message.time))
+}
+
+function Plot({ first, messages }: { first: Message | null | undefined; messages: readonly Message[] }): VNode | null {
+  const [chosen, choose] = useQueryParam('field')
+  const { fields, field, times, values } = useMemo(() => {
+    // An old retained value would squeeze the new ones into a corner of the plot.
+    const isRecent = first && Date.parse(messages[0]?.time ?? first.time) - Date.parse(first.time) < 60_000
+    const all = (isRecent ? [first, ...messages] : [...messages]).sort((a, b) => a.time.localeCompare(b.time))
+    const fields = [
+      ...(all
+        .map(numbersOf)
+        .findLast(({ size }) => size > 0)
+        ?.keys() ?? []),
+    ]
+    const field = fields.includes(chosen) ? chosen : fields[0]
+    const points = all.filter((message) => field !== undefined && numbersOf(message).has(field))
+    const times = points.map(({ time }) => Date.parse(time))
+    return { fields, field, times, values: points.map((message) => numbersOf(message).get(field!)!) }
+  }, [first, messages, chosen])
+  if (field === undefined) return null
+  const select = fields.length > 1 && (
+    <Select label="Field" hideLabel value={field} onChange={choose} options={fields} />
+  )
+  return (
+    <Card title="Values" actions={select}>
+      <Chart
+        label="Values of this topic over time"
+        fit
+        height={150}
+        times={times}
+        series={[{ label: field, values }]}
+        format={(value) => (typeof value === 'number' ? VALUE.format(value) : UNKNOWN)}
+      />
+    </Card>
+  )
+}
+
+function Actions({ level: { topic, retained, hasChildren } }: { level: Level }): VNode {
+  const params = { tenant: useTenant() }
+  const canClear = can('DELETE /tenants/{tenant}/retained')
+  const clearOne = () =>
+    confirmAction({
+      title: 'Clear the retained message?',
+      message: (
+        <>
+          New subscribers of <Text mono value={topic} /> will no longer receive it. This cannot be undone.
+        </>
+      ),
+      action: 'Clear message',
+      run: () => call('DELETE /tenants/{tenant}/retained/message', { params, query: { topic } }),
+      done: 'Cleared the retained message',
+    })
+  const clearAll = () =>
+    confirmAction({
+      title: 'Clear this subtree?',
+      message: (
+        <>
+          This deletes every retained message that matches <Text mono value={`${topic}/#`} />. It cannot be undone. Keep
+          this tab open until it has finished.
+        </>
+      ),
+      action: 'Clear subtree',
+      typed: 'clear',
+      run: async () => toast(`Cleared ${plural(await clearMatching(params, `${topic}/#`), 'retained message')}`),
+    })
+  return (
+    <>
+      {retained && <Badge tone="info">Retained</Badge>}
+      {canClear && retained && (
+        <Button small variant="danger" icon="trash" onClick={clearOne}>
+          Clear
+        </Button>
+      )}
+      {canClear && hasChildren && (
+        <Button small variant="danger" icon="trash" onClick={clearAll}>
+          Clear subtree
+        </Button>
+      )}
+    </>
+  )
+}
+
+/** Deletes page by page, and returns the number of deleted messages. */
+async function clearMatching(params: { tenant: string }, filter: string): Promise<number> {
+  let total = 0
+  for (let after: string | null = ''; after !== null; ) {
+    const query: { filter: string; after: string; limit: number } = { filter, after, limit: CLEAR_PAGE_SIZE }
+    const { cleared, next } = await call('DELETE /tenants/{tenant}/retained', { params, query })
+    total += cleared
+    after = next
+  }
+  return total
+}

@@ -1,0 +1,77 @@
+/** Decodes payloads for display. */
+import type { Result } from '../../api/index.ts'
+
+export type Message = Result<'GET /tenants/{tenant}/retained/message'>
+
+const HEX_ROW_BYTES = 16
+/** Limits of the search for numbers in a JSON payload. */
+const FIELDS_MAX = 32
+const FIELD_DEPTH_MAX = 4
+/** Deeper JSON is not indented further, so that the text cannot grow quadratically. */
+const INDENT_MAX = 16
+const JSON_TOKEN = /"(?:[^"\\]|\\.)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s{}[\],:"]+/g
+const NUMBER = /^\s*[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?\s*$/i
+
+export function bytesOf({ payload = '', payloadBase64 }: Message): Uint8Array {
+  if (payloadBase64 === undefined) return new TextEncoder().encode(payload)
+  return Uint8Array.from(atob(payloadBase64), (character) => character.charCodeAt(0))
+}
+
+export function hexOf(bytes: Uint8Array): string {
+  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join(' ')
+}
+
+/** Formats bytes as rows of an offset, hexadecimal values and ASCII. */
+export function hexDump(bytes: Uint8Array): string {
+  const rows: string[] = []
+  for (let at = 0; at < bytes.length; at += HEX_ROW_BYTES) {
+    const row = bytes.subarray(at, at + HEX_ROW_BYTES)
+    const ascii = Array.from(row, (byte) => (byte >= 0x20 && byte < 0x7f ? String.fromCharCode(byte) : '.')).join('')
+    rows.push(`${at.toString(16).padStart(4, '0')}  ${hexOf(row).padEnd(HEX_ROW_BYTES * 3)} ${ascii}`)
+  }
+  return rows.join('\n')
+}
+
+function parseJson(text: string | undefined): unknown {
+  try {
+    return JSON.parse(text ?? '')
+  } catch {
+    // Most payloads are not JSON.
+    return undefined
+  }
+}
+
+/** Indents JSON, or returns null for other text. It copies the tokens, because parsing would round large integers. */
+export function indentJson(text: string | undefined): string | null {
+  if (text === undefined || parseJson(text) === undefined) return null
+  let depth = 0
+  const newline = (change: number) => {
+    depth += change
+    return `\n${'  '.repeat(Math.min(depth, INDENT_MAX))}`
+  }
+  const tokens = Array.from(text.matchAll(JSON_TOKEN), ([token]) => {
+    if (token === '{' || token === '[') return token + newline(1)
+    if (token === '}' || token === ']') return newline(-1) + token
+    return token === ',' ? token + newline(0) : token === ':' ? ': ' : token
+  })
+  return tokens.join('')
+}
+
+const numbers = new WeakMap<Message, ReadonlyMap<string, number>>()
+
+/** Returns the numbers in a payload by their JSON path. A payload that is only a number has the path `value`. */
+export function numbersOf(message: Message): ReadonlyMap<string, number> {
+  const known = numbers.get(message)
+  if (known !== undefined) return known
+  const found = new Map<string, number>()
+  const visit = (value: unknown, path: readonly string[]) => {
+    if (found.size >= FIELDS_MAX) return
+    if (Number.isFinite(value)) found.set(path.join('.') || 'value', value as number)
+    if (typeof value !== 'object' || value === null || path.length >= FIELD_DEPTH_MAX) return
+    for (const [name, child] of Object.entries(value)) visit(child, [...path, name])
+  }
+  const { payload = '' } = message
+  visit(NUMBER.test(payload) ? Number(payload) : parseJson(payload), [])
+  numbers.set(message, found)
+  return found
+}

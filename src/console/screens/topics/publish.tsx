@@ -1,0 +1,81 @@
+import type { VNode } from 'preact'
+import { useState } from 'preact/hooks'
+import { call, useTenant } from '../../api/index.ts'
+import { Checkbox, FormDialog, Select, TextField, toast } from '../../ui/index.ts'
+
+const FORMATS = [
+  ['text', 'Text'],
+  ['json', 'JSON'],
+  ['hex', 'Hex'],
+] as const
+const NO_MATCHING_SUBSCRIBERS = 16
+
+export function PublishDialog(props: { topic: string; onClose(): void }): VNode {
+  const tenant = useTenant()
+  const [topic, setTopic] = useState(props.topic)
+  const [text, setText] = useState('')
+  const [format, setFormat] = useState('text')
+  const [qos, setQos] = useState('1')
+  const [expiry, setExpiry] = useState('')
+  const [retain, setRetain] = useState(false)
+  const publish = async () => {
+    const body = {
+      topic,
+      qos: Number(qos) as 0 | 1 | 2,
+      retain,
+      ...(format === 'hex' ? { payloadBase64: hexToBase64(text) } : { payload: text }),
+      ...(format === 'json' && { payload: checkJson(text), contentType: 'application/json' }),
+      ...(expiry !== '' && { expirySeconds: Number(expiry) }),
+    }
+    const { reasonCode } = await call('POST /tenants/{tenant}/publish', { params: { tenant }, body })
+    toast(reasonCode === NO_MATCHING_SUBSCRIBERS ? 'Published. No subscription matches the topic.' : 'Published')
+  }
+  const clears = retain && text === ''
+  return (
+    <FormDialog
+      title="Publish a message"
+      action={clears ? 'Publish and clear retained' : 'Publish'}
+      danger={clears}
+      onSubmit={publish}
+      onClose={props.onClose}
+    >
+      <TextField label="Topic" mono required value={topic} onChange={setTopic} placeholder="factory/line-1/command" />
+      <TextField label="Payload" mono rows={6} value={text} onChange={setText} />
+      <div class="fields">
+        <Select label="Format" value={format} onChange={setFormat} options={FORMATS} />
+        <Select label="QoS" value={qos} onChange={setQos} options={['0', '1', '2']} />
+        <TextField
+          label="Expiry (seconds)"
+          type="number"
+          min={0}
+          placeholder="Never"
+          value={expiry}
+          onChange={setExpiry}
+        />
+      </div>
+      <Checkbox
+        label="Retain"
+        hint="Replaces the topic’s retained message. An empty payload deletes it."
+        value={retain}
+        onChange={setRetain}
+      />
+    </FormDialog>
+  )
+}
+
+function hexToBase64(text: string): string {
+  const digits = text.replaceAll(/\s/g, '')
+  if (digits.length % 2 !== 0 || /[^\da-f]/i.test(digits)) {
+    throw new Error('The payload is not hexadecimal. Write two digits for each byte, such as 01 ff.')
+  }
+  return btoa(digits.replaceAll(/../g, (pair) => String.fromCharCode(Number.parseInt(pair, 16))))
+}
+
+function checkJson(text: string): string {
+  try {
+    JSON.parse(text)
+    return text
+  } catch (cause) {
+    throw new Error(`The payload is not valid JSON: ${(cause as Error).message}`)
+  }
+}

@@ -1,0 +1,136 @@
+import type { ComponentChildren, VNode } from 'preact'
+import { useEffect, useState } from 'preact/hooks'
+import { type Result, usePoll, useTenant } from '../../api/index.ts'
+import { formatCount, plural } from '../../format.ts'
+import { href, useQueryParam } from '../../router.ts'
+import { Badge, Button, Card, Empty, Loaded, Notice, SilentNodes, Table, Text, TextField } from '../../ui/index.ts'
+
+type Receiver = Result<'GET /tenants/{tenant}/explain'>['receivers'][number]
+
+const KINDS = {
+  clients: 'Clean session',
+  session: 'Persistent session',
+  group: 'Shared group',
+  connector: 'Connector',
+  plugin: 'Plugin',
+}
+
+export function ReceiverSearch(): VNode {
+  const [topic, setTopic] = useQueryParam('topic')
+  const [draft, setDraft] = useState(topic)
+  useEffect(() => setDraft(topic), [topic])
+  const submit = (event: Event) => {
+    event.preventDefault()
+    setTopic(draft)
+  }
+  return (
+    <Card flush>
+      <form class="toolbar topics-form" onSubmit={submit}>
+        <TextField label="Topic" hideLabel mono required placeholder="Topic" value={draft} onChange={setDraft} />
+        <Button submit icon="search">
+          Find receivers
+        </Button>
+      </form>
+      {topic === '' ? (
+        <Empty title="Who receives this topic?">
+          Enter a topic without wildcards to see the clients, groups and connectors that a message would reach.
+        </Empty>
+      ) : (
+        <Receivers topic={topic} />
+      )}
+    </Card>
+  )
+}
+
+export function Receivers({ topic }: { topic: string }): VNode {
+  const tenant = useTenant()
+  const explanation = usePoll('GET /tenants/{tenant}/explain', { params: { tenant }, query: { topic } })
+  return (
+    <Loaded resource={explanation}>
+      {({ receivers, complete, more, silent }) => (
+        <>
+          <SilentNodes nodes={silent} />
+          {!complete && (
+            <Notice tone="warn">
+              The node cannot confirm that it knows all subscriptions, so some may be missing.
+            </Notice>
+          )}
+          <Table<Receiver>
+            label="Receivers"
+            rows={receivers}
+            rowKey={(_, index) => index}
+            empty={
+              <Empty title="No receivers">No subscription matches this topic. Check its spelling and the tenant.</Empty>
+            }
+            columns={[
+              {
+                header: 'Receiver',
+                cell: (row) => (
+                  <>
+                    {nameOf(row)}
+                    <small>{KINDS[row.kind]}</small>
+                  </>
+                ),
+              },
+              { header: 'Filter', cell: (row) => <Text mono value={row.filter} /> },
+              { header: 'Node', wide: true, cell: nodeOf },
+              {
+                header: 'Backlog',
+                kind: 'number',
+                cell: (row) => formatCount('queuedMessages' in row ? row.queuedMessages : null),
+              },
+            ]}
+          />
+          {more > 0 && <div class="pager muted">{plural(more, 'further receiver')} not listed.</div>}
+        </>
+      )}
+    </Loaded>
+  )
+}
+
+export function ClientLink({ client }: { client: string }): VNode {
+  return (
+    <a class="topics-link" href={href(['clients', client])}>
+      <Text mono value={client} />
+    </a>
+  )
+}
+
+function nameOf(receiver: Receiver): ComponentChildren {
+  switch (receiver.kind) {
+    case 'clients': {
+      const { clients, total } = receiver
+      const unnamed = (total ?? 0) - clients.length
+      return (
+        <div class="topics-names">
+          {clients.filter(Boolean).map((client) => (
+            <ClientLink key={client} client={client} />
+          ))}
+          {clients.includes('') && <span>HTTP subscriber</span>}
+          {unnamed > 0 && <span class="muted">and {formatCount(unnamed)} more</span>}
+        </div>
+      )
+    }
+    case 'session':
+      return <ClientLink client={receiver.client} />
+    case 'group':
+      return (
+        <a href={href(['topics', 'groups'])}>
+          <Text mono value={receiver.group} />
+        </a>
+      )
+    case 'connector':
+      return (
+        <a href={href(['connectors', receiver.connector])}>
+          <Text mono value={receiver.connector} />
+        </a>
+      )
+    case 'plugin':
+      return <Text mono value={`${receiver.broker}: ${receiver.receiver}`} />
+  }
+}
+
+function nodeOf(receiver: Receiver): ComponentChildren {
+  if (!('node' in receiver)) return <span class="muted">Any</span>
+  return receiver.node === null ? <Badge tone="warn">Offline</Badge> : <Text value={receiver.node} />
+}
