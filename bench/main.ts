@@ -19,6 +19,7 @@ import type { BrokerOptions } from './brokers/index.ts'
 import { clusterCommands } from './cluster/commands.ts'
 import { compare } from './compare.ts'
 import { connectorCommands } from './connectors/commands.ts'
+import { consoleCommand } from './console/command.ts'
 import { durableTable, goals, goalTable } from './goals.ts'
 import { isolationCommand } from './isolation.ts'
 import { rangesCommands } from './kv/commands.ts'
@@ -129,6 +130,7 @@ isolationCommand(program)
 overheadCommand(program)
 connectorCommands(program)
 backupCommand(program)
+consoleCommand(program)
 
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(130))
 await program.parseAsync().catch((error: unknown) => {

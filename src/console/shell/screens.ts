@@ -61,7 +61,7 @@ export const SCREENS: readonly Screen[] = [
     id: 'topics',
     title: 'Topics',
     group: 'Messaging',
-    needs: 'GET /tenants/{tenant}/retained',
+    needs: 'GET /tenants/{tenant}/topics',
     perTenant: true,
     View: TopicsScreen,
   },
