@@ -16,7 +16,10 @@ const THREADS = [
   'kv/engine/lmdb/worker',
   'auth/hash-threads/worker',
 ]
-const PROCESSES = { 'mqtt/listener/tls-offload/main': 'src/mqtt/listener/tls-offload/main.ts' }
+const PROCESSES = {
+  'mqtt/listener/tls-offload/main': 'src/mqtt/listener/tls-offload/main.ts',
+  'node/workers/main': 'src/node/workers/main.ts',
+}
 /** Not bundled, because these packages load native binaries from their own directories. */
 const WITH_BINARIES = [/^rocksdb\b/, 'lmdb']
 /** Parts of Fastify that are loaded only by features that are not used here. */

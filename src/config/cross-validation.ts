@@ -28,7 +28,7 @@ export function checkRules(config: Config): string[] {
   problems.push(...checkHosts(config, listeners), ...checkUrls(config))
   problems.push(...checkAddresses(config, listeners), ...checkExposure(config, listeners))
   problems.push(...checkApi(config), ...checkCluster(config), ...checkRoles(config), ...checkTags(config))
-  problems.push(...checkConnectors(config))
+  problems.push(...checkConnectors(config), ...checkWorkers(config))
   if (config.plugins.auth === 'file' && config.plugins.authFile.path === null) {
     problems.push("plugins.authFile.path: is required with plugins.auth: 'file'; create the file with `flockmq passwd`")
   }
@@ -132,6 +132,14 @@ function checkRoles({ node, cluster }: Config): string[] {
     `node.roles: a node without any of ${STATEFUL_ROLES.join(', ')} cannot bootstrap a cluster; ` +
       'set cluster.seeds to nodes that have these roles',
   ]
+}
+
+function checkWorkers({ node, store }: Config): string[] {
+  if (node.workers === 1) return []
+  if (process.platform === 'win32') return ['node.workers: must be 1 on Windows']
+  if (!node.roles.includes('mqtt')) return ['node.workers: must be 1 unless node.roles includes mqtt']
+  if (store.engine !== 'memory') return []
+  return ["node.workers: must be 1 with store.engine: 'memory', because a worker must keep its state when it restarts"]
 }
 
 function checkTags({ node }: Config): string[] {

@@ -7,7 +7,7 @@ import { INPUT_ROOT } from './input-schema.ts'
 import { Layers, type Source } from './layers.ts'
 import type { LoadedConfig } from './loaded-config.ts'
 import type { Environment } from './references.ts'
-import type { Config, ListenerConfig } from './schema.ts'
+import { type Config, type ListenerConfig, WORKERS_MAX } from './schema.ts'
 import { findWarnings } from './warnings.ts'
 
 export { exampleFile } from './example.ts'
@@ -169,6 +169,9 @@ function complete(config: Config, machine: Machine): Config {
   for (const address of [config.api, config.cluster, config.rpc, ...Object.values(config.mqtt.listeners)]) {
     // Remove the brackets from an IPv6 address that is written as in a URL, such as `[::1]`.
     address.host &&= address.host.replace(/^\[(.*:.*)\]$/, '$1')
+  }
+  if ((config.node.workers as number | 'auto') === 'auto') {
+    config.node.workers = config.node.roles.includes('mqtt') ? Math.min(WORKERS_MAX, machine.cores) : 1
   }
   config.rpc.host ??= config.cluster.host
   config.mqtt.limits.processBytesMax ??= Math.max(PROCESS_BYTES_MIN, Math.floor(machine.memoryBytes * 0.75))

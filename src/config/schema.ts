@@ -15,6 +15,9 @@ import { RANGE_OPTIONS } from './schema-ranges.ts'
 import { REBALANCE_OPTIONS } from './schema-rebalance.ts'
 import { STORE_OPTIONS } from './schema-store.ts'
 
+/** Maximum workers of one node. Each is a member of the cluster, which holds 256. */
+export const WORKERS_MAX = 32
+
 /**
  * The single definition of every configuration key. The type {@link Config}, validation, the JSON Schema, `conf/*.yml`,
  * the configuration reference and `config print` are derived from it.
@@ -53,6 +56,24 @@ export const SCHEMA = {
         choices: ROLES,
         sentence:
           'Roles of this node: mqtt accepts clients; dist, inbox and retain store subscriptions, sessions and retained messages; api serves /api/v1.',
+      },
+      workers: {
+        type: 'integer',
+        default: 1,
+        min: 1,
+        max: WORKERS_MAX,
+        keywords: ['auto'],
+        sentence:
+          'Number of processes that serve MQTT clients; auto is one per core. With 1, the main process serves them itself.',
+      },
+      workerPortsFrom: {
+        type: 'integer',
+        default: null,
+        absent: 'the workers use free ports',
+        min: 1,
+        max: 65_536 - 2 * WORKERS_MAX,
+        sentence:
+          'First of the consecutive ports at which other nodes reach the workers: one for gossip and one for RPC per worker.',
       },
       data: { type: 'string', path: true, default: './data', sentence: 'Data directory of this node.' },
       stopSecondsMax: {
@@ -164,7 +185,7 @@ export type ListenerConfig = Omit<RawListener, 'port'> & { port: number }
 /** The configuration of one node: complete, validated, with every default filled in. */
 export type Config = Omit<Raw, 'mqtt' | 'node' | 'rpc' | 'connectors'> & {
   connectors: Record<string, ConnectorDefinition>
-  node: Omit<Raw['node'], 'name'> & { name: string }
+  node: Omit<Raw['node'], 'name' | 'workers'> & { name: string; workers: number }
   rpc: Omit<Raw['rpc'], 'host'> & { host: string }
   mqtt: {
     listeners: Record<string, ListenerConfig>

@@ -10,7 +10,7 @@ import type { NodeId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import { type Member, MemberDirectory } from '../cluster/member-list.ts'
-import { hasStopped, identityOf, metadataOf, rpcAddressOf } from '../cluster/member-metadata.ts'
+import { hasStopped, identityOf, metadataOf, parentOf, rpcAddressOf, workerName } from '../cluster/member-metadata.ts'
 import { Overlay } from '../cluster/overlay/index.ts'
 import { isStateful, servicesOf } from '../cluster/roles.ts'
 import { tagsOf } from '../cluster/tags.ts'
@@ -45,8 +45,9 @@ type Waiting = Extract<UnderlayNotice, { type: 'waiting' }>
 
 /** Wires this node's cluster membership: SWIM, the state gossiped on top of it, RPC and the member list. */
 export class ClusterNode {
+  /** The nodes of the cluster, without their workers. */
   readonly members = (): readonly Member[] => this.memberList.list().members
-  readonly names = new NodeNames(this.members)
+  readonly names = new NodeNames(() => this.memberList.withWorkers())
   /** Calls the Node service of any member, including members that only understand the legacy control channel. */
   readonly nodes: NodeClient
   readonly memberList: MemberDirectory
@@ -80,7 +81,7 @@ export class ClusterNode {
     this.registry = new OverlayRegistry(this.overlay, underlay)
     this.memberList = new MemberDirectory(underlay, clock.system, config.cluster.name)
     this.services = new ServiceHub({
-      members: this.members,
+      members: () => this.memberList.withWorkers(),
       registry: this.registry,
       transport: rpc.transport,
       expose: rpc.expose,
@@ -97,9 +98,11 @@ export class ClusterNode {
     const { config, context, clock: clusterClock, random, hasUserData } = setup
     const clock = clusterClock.system
     const { cluster, node, rpc } = config
-    const identity = { name: node.name, version: context.version, zone: node.zone, roles: node.roles }
+    const { worker } = context
+    const name = worker === undefined ? node.name : workerName(node.name, worker.index)
+    const identity = { name, version: context.version, zone: node.zone, roles: node.roles, parent: worker?.parent }
     const nameOf = (host: string): string | null => {
-      if (host === context.hostId) return node.name
+      if (host === context.hostId) return name
       const record = underlay.member(host as NodeId)
       return record === null ? null : identityOf(record).name
     }
@@ -189,6 +192,13 @@ export class ClusterNode {
     return watchAlive(this.underlay, this.peers.clocks, role, listener)
   }
 
+  /** Whether gossip knows this member as the worker of a node. */
+  isWorker(id: string): boolean {
+    const { underlay } = this
+    const record = id === underlay.self.id ? underlay.self : underlay.member(id as NodeId)
+    return record !== null && parentOf(record) !== undefined
+  }
+
   get peers(): Peers {
     return this.#rpc.peers
   }
@@ -207,10 +217,11 @@ export class ClusterNode {
     return [this.underlay, this.overlay, this.#rpc, this.#rpc.peers]
   }
 
-  /** Advertises this node's services in the registry. A draining node receives no new work. */
+  /** Advertises this node's services in the registry. A draining node receives no new work, and a worker none at all. */
   announce(draining: boolean): void {
     this.#rpc.setServing(!draining)
     const { config, context } = this.#setup
+    if (context.worker !== undefined) return
     const { id: node, generation } = this.underlay.self
     for (const service of [...servicesOf(config.node.roles), EVERY_NODE]) {
       this.registry.announce({

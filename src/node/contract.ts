@@ -2,12 +2,13 @@ import type { ReloadResult } from '../api/v1/config.ts'
 import type { Clock } from '../base/clock.ts'
 import type { Health } from '../base/health.ts'
 import type { NodeId } from '../base/ids.ts'
-import type { Logger } from '../base/logging.ts'
+import type { Logger, LogLevel } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
-import type { LoadedConfig } from '../config/index.ts'
-import type { MqttParts } from '../mqtt/index.ts'
+import type { Config, LoadedConfig } from '../config/index.ts'
+import type { AcceptedConnection, MqttParts, RedirectControl } from '../mqtt/index.ts'
 import type { LeveledLogger } from '../telemetry/logging.ts'
 import type { SettingsSource } from '../tenant/index.ts'
+import type { WorkerReport } from './workers/messages.ts'
 
 /** The file in the data directory that holds the node's membership state. */
 export const CLUSTER_FILE = 'cluster.json'
@@ -26,6 +27,8 @@ export interface NodeContext {
   refuse?: (error: Error) => void
   /** Stops the node after a failed disk write. If this is absent, the error is logged and the process exits. */
   onDiskFailure?: (error: Error) => void
+  /** Set if this process is a worker of the node `parent`. `released` reports each closed connection to that node. */
+  worker?: { index: number; parent: NodeId; released(listener: string): void }
 }
 
 /** The context that a running node gives its modules. Its log level can be changed at run time. */
@@ -63,6 +66,18 @@ export interface RunningNode {
   reload(): Promise<ReloadResult>
   /** Stops all modules in reverse start order. Call it once; the caller enforces the timeout. */
   stop(): Promise<void>
+  /** Null unless this process is a worker. */
+  worker: WorkerControl | null
+}
+
+/** The parts of a worker that its main process controls. */
+export interface WorkerControl {
+  redirector: RedirectControl
+  adopt(listener: string, handle: AcceptedConnection['handle']): void
+  setLogLevel(level: LogLevel): void
+  /** Counts the resident memory of the node's other processes towards `mqtt.limits.processBytesMax`. */
+  limitMemory(config: Config, othersBytes: number): void
+  report(): WorkerReport
 }
 
 /** The parts of a node through which code in the same process publishes and subscribes. */

@@ -18,6 +18,7 @@ import { hasMatchingRole } from '../cluster/roles.ts'
 import type { Config } from '../config/index.ts'
 import type { Replication } from '../kv/controller/rules.ts'
 import { type MqttParts, MqttServer } from '../mqtt/index.ts'
+import type { Listener } from '../mqtt/listener/contract.ts'
 import { rateLimitedLogger } from '../telemetry/rate-limited-logger.ts'
 import { brokerAccess } from './broker-access.ts'
 import { waitForAdmission } from './cluster-admission.ts'
@@ -32,18 +33,21 @@ import { apiTokens, mqttOptions } from './options.ts'
 import type { startPlugins } from './plugins.ts'
 import { RangeNode } from './range-node.ts'
 import { type Services, startServices } from './services.ts'
-import { openAudit } from './wiring/audit.ts'
+import { type NodeAudit, openAudit } from './wiring/audit.ts'
 import { clusterRoutes } from './wiring/cluster-routes.ts'
-import { openConnectors } from './wiring/connectors.ts'
+import { type NodeConnectors, openConnectors } from './wiring/connectors.ts'
 import { startMonitor } from './wiring/monitor.ts'
 import { serveNodeService } from './wiring/node-service.ts'
-import type { NodeParts } from './wiring/parts.ts'
+import { connectionsOf, type NodeParts } from './wiring/parts.ts'
 import { createRangeAdminServices } from './wiring/range-admin.ts'
 import { startRebalance } from './wiring/rebalance.ts'
 import { createReloader } from './wiring/reload.ts'
 import { nodeRoutes } from './wiring/routes.ts'
 import { startMetrics } from './wiring/telemetry.ts'
 import { openTraffic } from './wiring/traffic-rules.ts'
+import { type NodeWorkers, openWorkers, workerControl } from './wiring/workers.ts'
+import { NodeMetrics } from './workers/metrics.ts'
+import type { WorkerPool } from './workers/pool.ts'
 
 // Loads the gRPC module early, during start-up of the storage engine. `startRpc` would otherwise import it later.
 import '../rpc/grpc/index.ts'
@@ -55,6 +59,8 @@ const DRAIN_MS_MAX = 3_000
  * responds.
  */
 const REST_MS_MAX = 4_000
+/** Time that a worker has for those steps, during which the main process waits. */
+const WORKER_REST_MS_MAX = 1_500
 
 /**
  * At start-up, the MQTT listeners wait at most this long for the configured connectors and the first user, so that no
@@ -79,6 +85,15 @@ interface NodeCore extends Pick<Assembly, 'config' | 'context' | 'plugins'> {
   clock: ClusterClock
 }
 
+/** The parts of a node, besides its {@link NodeParts}, that exist once its listeners are open. */
+interface StartedParts extends Pick<NodeWorkers, 'retired'>, Pick<HttpParts, 'clientsLog'> {
+  bans: BanList
+  audit: NodeAudit
+  connectors: NodeConnectors
+  trafficRoutes: ApiOptions['routes']
+  listening: readonly Listener[]
+}
+
 interface HttpParts {
   version: string
   health(): Health
@@ -93,7 +108,8 @@ interface HttpParts {
  * Starts cluster membership, the services on their ranges, the MQTT server and the HTTP server, in this order, and then
  * announces the node.
  */
-export async function assemble({ config, context, plugins, served, stops, stop }: Assembly): Promise<RunningNode> {
+export async function assemble(assembly: Assembly): Promise<RunningNode> {
+  const { config, context, plugins, served, stops } = assembly
   const { log, hostId } = context
   const { engine, lossy, settled } = served
   const clock = openClusterClock(context, stops)
@@ -125,34 +141,59 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   // replicas. Only then may the marker be cleared.
   if (lossy) void ranges.store.flushed().then(settled)
   open(ranges)
-  const serving = { config, cluster, ranges, services, plugins, clock, log }
+  const base = { config, cluster, ranges, services, plugins, clock, log }
+  const { pool: workers, handoff, retired } = openWorkers(base, context, lossy)
+  const serving = { ...base, workers }
   const audit = openAudit(serving)
   stops.push(() => audit.stop())
   const bans = new BanList(ranges.records, clock)
   const connectors = openConnectors(serving)
   stops.push(() => connectors.close())
-  connectors.manager.start()
-  await Promise.all([connectors.manager.configured(CONFIGURED_MS_MAX), createFirstUser(core, stops)])
+  // A worker queues messages for the connectors, but runs none.
+  if (context.worker === undefined) {
+    connectors.manager.start()
+    await Promise.all([connectors.manager.configured(CONFIGURED_MS_MAX), createFirstUser(core, stops)])
+  }
 
   const { balancer, routes: trafficRoutes } = openTraffic(serving)
-  const mqtt = createMqttServer(serving, { bans, balancer, log: clientsLog, node: hostId })
-  connections = () => mqtt?.connections ?? 0
+  const mqtt = createMqttServer(serving, { bans, balancer, log: clientsLog, node: hostId, handoff })
+  connections = () => connectionsOf({ mqtt, workers })
   const listening = (await mqtt?.start()) ?? []
+  const started = { bans, audit, connectors, trafficRoutes, listening, retired, clientsLog }
+  return await serve(assembly, { ...serving, mqtt }, started)
+}
+
+/** Starts the workers, the admin services and the HTTP server of a node whose listeners are open, and announces it. */
+async function serve(
+  { context, stops, stop }: Assembly,
+  parts: NodeParts & { clock: ClusterClock },
+  started: StartedParts,
+): Promise<RunningNode> {
+  const { config, cluster, ranges, services, plugins, mqtt, workers, clock } = parts
+  const { bans, audit, connectors, trafficRoutes, listening, retired, clientsLog } = started
+  const isWorker = context.worker !== undefined
   // The HTTP API stops after the MQTT clients have left. Otherwise a load balancer would see its health check fail and
   // cut their connections first.
   let stopApi = async () => {}
   stops.push(() => stopApi())
-  stops.push(async () => mqtt?.stop(clientsMsMax(config)))
+  stops.push(async () => {
+    await Promise.all([mqtt?.stop(clientsMsMax(config)), workers?.stop(clientsMsMax(config) + WORKER_REST_MS_MAX)])
+  })
+  workers?.start()
   plugins.serve(brokerAccess(services.parts, clock))
 
   const listeners = [...listening.map(({ name, type, address }) => ({ name, type, address })), ...ownListeners(cluster)]
-  const metrics: MetricSource[] = [...(mqtt === null ? [] : [mqtt]), services, plugins, ...cluster.sources]
-  const health = () => healthOf(services, cluster, ranges)
+  const traffic = [...(mqtt === null ? [] : [mqtt]), services, plugins]
+  const metrics: MetricSource[] = [
+    ...(workers === null ? traffic : [new NodeMetrics(traffic, workers)]),
+    ...cluster.sources,
+  ]
+  const health = () => healthOf(services, cluster, ranges, workers)
   const status = () => ({
     name: config.node.name,
-    hostId,
+    hostId: context.hostId,
     version: context.version,
-    connections: connections(),
+    connections: connectionsOf(parts),
     tags: config.node.tags,
     cluster: cluster.summary(),
     listeners,
@@ -162,28 +203,30 @@ export async function assemble({ config, context, plugins, served, stops, stop }
   })
   cluster.control.serving = true
   const { left, depart } = leaveSignalOf(cluster)
-  const parts = { ...serving, mqtt }
-  const rangeAdmin = createRangeAdminServices(parts, depart)
+  const rangeAdmin = createRangeAdminServices(parts, depart, retired)
   const rebalance = startRebalance(parts, health)
   // Stop the connection rebalancer if start-up fails partway. A normal shutdown stops it earlier, in a step that is
   // registered below.
   stops.push(async () => rebalance.stop())
-  const { routes: maintenanceRoutes, logLevels } = serveNodeService({ ...parts, rangeAdmin, rebalance, status })
+  const {
+    routes: maintenanceRoutes,
+    logLevels,
+    statistics,
+  } = serveNodeService({ ...parts, rangeAdmin, rebalance, status })
   const reloader = createReloader({ ...parts, context, connectors, logLevels, listening, api: () => starting })
   metrics.push(connectors.metrics)
   const adminRoutes = [...configRoutes(reloader), ...rebalanceRoutes(rebalance), ...trafficRoutes, ...maintenanceRoutes]
   adminRoutes.push(...connectors.routes, ...banRoutes(new BanAdmin(ranges.records, bans, clock)), ...audit.routes)
-  adminRoutes.push(...startMonitor(parts, rangeAdmin, stops))
+  const { routes: monitorRoutes, usage } = startMonitor(parts, rangeAdmin, stops)
+  adminRoutes.push(...monitorRoutes)
   const allRoutes = [...clusterRoutes(cluster, status), ...nodeRoutes(parts, rangeAdmin), ...adminRoutes]
   const routes = withNodeNamesInErrors(allRoutes, cluster.names)
-  const starting: Promise<Api> = startHttp(
-    parts,
-    { version: context.version, health, routes, audit: audit.record, metrics, clientsLog },
-    stops,
-  )
+  const starting: Promise<Api | null> = isWorker
+    ? Promise.resolve(null)
+    : startHttp(parts, { version: context.version, health, routes, audit: audit.record, metrics, clientsLog }, stops)
   const api = await starting
-  stopApi = () => api.stop()
-  listeners.push({ name: 'api', type: 'http', address: api.address })
+  stopApi = async () => api?.stop()
+  if (api !== null) listeners.push({ name: 'api', type: 'http', address: api.address })
   cluster.announce(false)
   rangeAdmin.decommissioner.start()
   stops.push(async () => {
@@ -195,14 +238,20 @@ export async function assemble({ config, context, plugins, served, stops, stop }
     await Promise.all([connectors.manager.stop(), ranges.drain(DRAIN_MS_MAX)])
   })
   const messagePath = { ...services.parts, settings: plugins.settings, clock }
-  const admitted = () => waitForAdmission(cluster.underlay, ranges, clock)
-  return { listeners, health, metrics, messagePath, admitted, left, reload: () => reloader.reload(), stop }
+  const admitted = async () => {
+    await waitForAdmission(cluster.underlay, ranges, clock)
+    if (cluster.underlay.cluster !== null) await workers?.started
+  }
+  const worker = isWorker
+    ? workerControl({ ...parts, mqtt: mqtt!, listening, logLevels, health, statistics, usage })
+    : null
+  return { listeners, health, metrics, messagePath, admitted, left, reload: () => reloader.reload(), stop, worker }
 }
 
 /** Returns null if this node has no mqtt role. */
 function createMqttServer(
   { config, services, plugins, clock }: Omit<NodeParts, 'mqtt'>,
-  own: Pick<MqttParts, 'bans' | 'balancer' | 'log' | 'node'>,
+  own: Pick<MqttParts, 'bans' | 'balancer' | 'log' | 'node' | 'handoff'>,
 ): MqttServer | null {
   if (!config.node.roles.includes('mqtt')) return null
   return new MqttServer({ ...services.parts, ...plugins, clock, ...own }, mqttOptions(config))
@@ -340,11 +389,11 @@ function apiOptions(config: Config): Pick<ApiOptions, 'host' | 'port' | 'tls' | 
   return { host, port, tls, tokens: apiTokens(config), probesOnly: !config.node.roles.includes('api') }
 }
 
-function healthOf(services: Services, cluster: ClusterNode, ranges: RangeNode): Health {
+function healthOf(services: Services, cluster: ClusterNode, ranges: RangeNode, workers: WorkerPool | null): Health {
   const { ready, reasons } = services.health()
   const waiting = cluster.health()
-  const all = [...cluster.clocks(), ...waiting, ...reasons]
-  if (!ranges.balanceController.draining) return healthFrom(ready && waiting.length === 0, all)
+  const all = [...cluster.clocks(), ...waiting, ...reasons, ...(workers?.health() ?? [])]
+  if (!ranges.balanceController.draining) return healthFrom(ready && waiting.length === 0 && !workers?.starting, all)
   const drained = { part: 'node', message: 'The node is draining: clients are moved to other nodes' }
   return { ...healthFrom(false, [drained, ...all]), draining: true }
 }

@@ -11,6 +11,8 @@ import { heapBytesMax } from './memory-limits.ts'
  * in the build.
  */
 const tlsProgram = fileURLToPath(new URL('../mqtt/listener/tls-offload/main.js', import.meta.url))
+/** Path of the program that a worker runs. */
+export const workerProgram = fileURLToPath(new URL('./workers/main.js', import.meta.url))
 
 /** Derives the options of the MQTT server from the configuration. */
 export function mqttOptions(config: Config): MqttOptions {

@@ -13,11 +13,15 @@ export const MONITOR_SERVICE: ServiceDefinition<rpc.MonitorRpc> = {
   methods: { getVitals: BETWEEN_NODES, getHistory: BETWEEN_NODES },
 }
 
+type Usage = Pick<rpc.Vitals, 'cpu' | 'memoryBytes' | 'received' | 'sent'>
+
 export interface MonitorServerParts {
   history: History
   members(): readonly Member[]
   /** Returns the ids of the live nodes to which this node's RPC links are down. */
   failedLinks(): readonly string[]
+  /** Returns the resource usage and message rates of this node's workers. */
+  workers?(): readonly Usage[]
   clock: Clock
 }
 
@@ -32,17 +36,24 @@ export class MonitorServer implements rpc.MonitorRpc {
   }
 
   async getVitals(): Promise<rpc.Vitals> {
-    const { history, members, failedLinks, clock } = this.#parts
-    const { received = 0, sent = 0 } = history.latest() ?? {}
+    const { members, failedLinks, clock } = this.#parts
     const down = members().filter(({ state }) => state === 'suspect' || state === 'dead')
     return {
       uptimeSeconds: Math.floor((clock.monotonic() - this.#startedMs) / 1_000),
-      cpu: history.cpu,
-      memoryBytes: process.memoryUsage.rss(),
-      received,
-      sent,
+      ...this.usage(),
       unreachable: [...new Set([...down.map(({ id }) => id), ...failedLinks()])],
     }
+  }
+
+  /** Returns the resource usage and message rates of this process and its workers. */
+  usage(): Usage {
+    const { history, workers } = this.#parts
+    const { received = 0, sent = 0 } = history.latest() ?? {}
+    const total = { cpu: history.cpu, memoryBytes: process.memoryUsage.rss(), received, sent }
+    for (const worker of workers?.() ?? []) {
+      for (const name of ['cpu', 'memoryBytes', 'received', 'sent'] as const) total[name] += worker[name]
+    }
+    return total
   }
 
   async getHistory({ tenant, fromSlot }: rpc.GetHistoryRequest): Promise<rpc.GetHistoryResponse> {

@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs'
 import type { Recovery } from '../../kv/store/offline/unsafe-recovery.ts'
 import { isListening, readAddresses } from '../../node/data-dir/address-book.ts'
 import { type DataDirectory, openExistingDataDirectory } from '../../node/data-dir/data-dir.ts'
+import { retireWorkers } from '../../node/workers/directories.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { formatTable } from '../table.ts'
 import { openOfflineEngine } from './check.ts'
@@ -75,6 +76,8 @@ async function recoverDataDir(dataDir: DataDirectory, wanted: readonly string[] 
       })
     const todo = ranges.filter(({ refused, alone }) => refused === null && !alone)
     if (!yes || todo.length === 0) return { ranges, done: false }
+    // The workers' copies may be ahead of the recovered ranges.
+    retireWorkers(dataDir.path, 0)
     // Write the recovered state of all ranges in one atomic batch: a partly recovered range would be worse than an
     // unrecovered one.
     const writes = todo.flatMap((recovery) => recoveryWrites(engine, dataDir.hostId, recovery))

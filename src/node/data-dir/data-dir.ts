@@ -114,7 +114,7 @@ function makeDirectory(path: string): void {
 }
 
 /** Reads the node id from `flockmq.json`. Returns null if that file does not exist yet. */
-function readFormat(path: string): NodeId | null {
+export function readFormat(path: string): NodeId | null {
   const file = join(path, FORMAT_FILE)
   let text: string
   try {

@@ -1,4 +1,4 @@
-import { homedir, hostname } from 'node:os'
+import { availableParallelism, homedir, hostname } from 'node:os'
 import { BrokerError } from '../../base/errors.ts'
 import { isMapping } from '../../base/mapping.ts'
 import { type LoadedConfig, loadConfig } from '../../config/index.ts'
@@ -28,8 +28,7 @@ export function loadEmbeddedConfig(given: BrokerConfig): EmbeddedConfig {
     objects: [defaultsFor(given, isTemporary), { ...given, plugins: withPluginNames(given.plugins, plugins) }],
     settings: [],
     environment: { HOME: homedir() },
-    // With one core, TLS runs in this process by default instead of in child processes.
-    machine: { hostName: hostname(), memoryBytes: memoryBytes(), cores: 1 },
+    machine: { hostName: hostname(), memoryBytes: memoryBytes(), cores: availableParallelism() },
   })
   const { node, mqtt } = loaded.config
   if (!node.roles.includes('mqtt')) {
@@ -38,21 +37,32 @@ export function loadEmbeddedConfig(given: BrokerConfig): EmbeddedConfig {
   if (!Object.values(mqtt.listeners).some(({ enabled }) => enabled)) {
     throw new BrokerError('CONFIG_INVALID', 'mqtt.listeners: an embedded broker needs at least one enabled listener')
   }
+  if (node.workers > 1 && plugins.size > 0) {
+    const names = [...plugins.keys()].join(', ')
+    throw new BrokerError(
+      'CONFIG_INVALID',
+      `node.workers: must be 1 with plugins that are passed as objects (${names}); name modules instead`,
+    )
+  }
   return { ...loaded, plugins, isTemporary }
 }
 
 /**
  * Returns the defaults of an embedded broker that differ from those of `flockmq start`. The broker uses free ports to
- * avoid conflicts, and a temporary broker keeps its data in memory so that it leaves no files behind.
+ * avoid conflicts, and a temporary broker keeps its data in memory so that it leaves no files behind, unless it has
+ * workers. TLS runs in this process.
  */
 function defaultsFor(given: BrokerConfig, isTemporary: boolean): BrokerConfig {
   const hasWebSocket = given.mqtt?.listeners?.ws !== undefined
   return {
-    mqtt: { listeners: { tcp: { port: 0 }, ws: hasWebSocket ? { port: 0 } : { enabled: false } } },
+    mqtt: {
+      listeners: { tcp: { port: 0 }, ws: hasWebSocket ? { port: 0 } : { enabled: false } },
+      limits: { tlsProcessesMax: 0 },
+    },
     api: { port: 0 },
     cluster: { port: 0 },
     rpc: { port: 0 },
-    store: isTemporary ? { engine: 'memory' } : {},
+    store: isTemporary && Number(given.node?.workers ?? 1) === 1 ? { engine: 'memory' } : {},
     log: { level: 'warn' },
   }
 }

@@ -41,7 +41,7 @@ export function openConnectors(parts: Omit<NodeParts, 'mqtt'>): NodeConnectors {
   })
   let alive: readonly NodeId[] = []
   const unwatch = cluster.watchAlive('mqtt', (nodes) => {
-    alive = nodes
+    alive = nodes.filter((node) => !cluster.isWorker(node))
   })
   const { manager, control } = createConnectors({
     self: cluster.underlay.self.id,

@@ -1,20 +1,24 @@
 import { Drain, type DrainOptions } from '../../admin/maintenance/drain.ts'
 import { LogLevels } from '../../admin/maintenance/log-levels.ts'
 import { eventLevel } from '../../telemetry/logging.ts'
-import type { NodeParts } from './parts.ts'
+import { connectionsOf, type NodeParts, redirectorOf } from './parts.ts'
 
 /** Wires draining and log level changes for this node. */
 export function createMaintenance(
-  { config, cluster, ranges, mqtt, plugins, log }: NodeParts,
+  parts: NodeParts,
   redirectTargetsFor: DrainOptions['redirectTargetsFor'],
 ): { logLevels: LogLevels; drain: Drain } {
+  const { config, cluster, ranges, plugins, workers, log } = parts
   const { nodes, names } = cluster
   const logLevels = new LogLevels({
     nodes,
     names,
     log,
     configured: config.log.level,
-    changed: (level) => plugins.logEvents(eventLevel(level)),
+    changed: (level) => {
+      plugins.logEvents(eventLevel(level))
+      workers?.setLogLevel(level)
+    },
   })
   const drain = new Drain({
     nodes,
@@ -22,10 +26,10 @@ export function createMaintenance(
     redirectTargetsFor,
     log,
     balanceController: ranges.balanceController,
-    redirector: mqtt?.redirector ?? null,
+    redirector: redirectorOf(parts),
     quorumAtRisk: () => ranges.readiness.rangesNeedingSelf(),
     announce: (draining) => cluster.announce(draining),
-    connections: () => mqtt?.connections ?? 0,
+    connections: () => connectionsOf(parts),
     perSecond: config.mqtt.rebalance.perSecond,
   })
   return { logLevels, drain }

@@ -11,7 +11,7 @@ export function startMonitor(
   parts: NodeParts,
   { stores }: RangeAdminServices,
   stops: (() => Promise<void>)[],
-): ApiRoute[] {
+): { routes: ApiRoute[]; usage: MonitorServer['usage'] } {
   const { cluster, ranges, services, plugins, clock } = parts
   const { readiness, storeReports, balanceController } = ranges
   const history = new History({
@@ -26,10 +26,14 @@ export function startMonitor(
   })
   history.start()
   stops.push(async () => history.stop())
-  cluster.services.serve(
-    MONITOR_SERVICE,
-    new MonitorServer({ history, members: cluster.members, failedLinks: () => readiness.failedLinks(), clock }),
-  )
+  const server = new MonitorServer({
+    history,
+    members: cluster.members,
+    failedLinks: () => readiness.failedLinks(),
+    workers: () => parts.workers?.reports.map(({ usage }) => usage) ?? [],
+    clock,
+  })
+  cluster.services.serve(MONITOR_SERVICE, server)
   const monitor = new Monitor({
     monitors: cluster.services.client(MONITOR_SERVICE),
     status: (node, deadlineMs) => cluster.nodes.status(node, { deadlineMs }),
@@ -41,5 +45,5 @@ export function startMonitor(
     balancing: () => balanceController.progress(),
     clock,
   })
-  return monitorRoutes(monitor)
+  return { routes: monitorRoutes(monitor), usage: () => server.usage() }
 }

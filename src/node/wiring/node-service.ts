@@ -8,7 +8,7 @@ import { QuotaAdmin } from '../../admin/tenants/quota-admin.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { maintenanceRoutes } from '../../api/v1/maintenance.ts'
 import type { RangeAdminServices } from '../../api/v1/ranges.ts'
-import { collectNodeStats } from '../../telemetry/node-stats.ts'
+import { collectNodeStats, type NodeStats, sumOf } from '../../telemetry/node-stats.ts'
 import { createMaintenance } from './maintenance.ts'
 import type { NodeParts } from './parts.ts'
 
@@ -19,7 +19,11 @@ export interface NodeServiceParts extends NodeParts {
 }
 
 /** Serves the Node service. Returns the log levels, and the API routes that share their state with the service. */
-export function serveNodeService(parts: NodeServiceParts): { routes: ApiRoute[]; logLevels: LogLevels } {
+export function serveNodeService(parts: NodeServiceParts): {
+  routes: ApiRoute[]
+  logLevels: LogLevels
+  statistics(): NodeStats
+} {
   const { config, cluster, services, plugins, rebalance, status, clock } = parts
   const { collector, rangeAdmin, names } = parts.rangeAdmin
   const { quotas, settings, events } = plugins
@@ -27,6 +31,10 @@ export function serveNodeService(parts: NodeServiceParts): { routes: ApiRoute[];
   const { nodes } = cluster
   const { logLevels, drain } = createMaintenance(parts, (node) => rebalance.redirectTargetsFor(node))
   const startedMs = clock.monotonic()
+  const statistics = () => {
+    const own = collectNodeStats({ traffic, stored: services.stored, events }, (clock.monotonic() - startedMs) / 1_000)
+    return sumOf([own, ...(parts.workers?.reports.map((report) => report.statistics) ?? [])])
+  }
   const server: NodeServerParts = {
     nodes,
     names,
@@ -38,11 +46,11 @@ export function serveNodeService(parts: NodeServiceParts): { routes: ApiRoute[];
     rebalance,
     quotas: new QuotaAdmin({ nodes, quotas, settings, retain }),
     statistics: () => ({
-      ...collectNodeStats({ traffic, stored: services.stored, events }, (clock.monotonic() - startedMs) / 1_000),
+      ...statistics(),
       publishes: config.mqtt.sys.enabled,
     }),
   }
   cluster.services.serve(NODE_SERVICE, new NodeServer(server))
   serveLegacyNodes(cluster.control, server)
-  return { routes: maintenanceRoutes(logLevels, drain), logLevels }
+  return { routes: maintenanceRoutes(logLevels, drain), logLevels, statistics }
 }

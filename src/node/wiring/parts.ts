@@ -1,11 +1,13 @@
 import type { Clock } from '../../base/clock.ts'
 import type { Config } from '../../config/index.ts'
-import type { MqttServer } from '../../mqtt/index.ts'
+import type { MqttServer, RedirectControl } from '../../mqtt/index.ts'
 import type { LeveledLogger } from '../../telemetry/logging.ts'
 import type { ClusterNode } from '../cluster-node.ts'
 import type { Plugins } from '../plugins.ts'
 import type { RangeNode } from '../range-node.ts'
 import type { Services } from '../services.ts'
+import type { WorkerPool } from '../workers/pool.ts'
+import { NodeRedirector } from '../workers/redirector.ts'
 
 /** The started components of a node, from which the files in this folder build its services and routes. */
 export interface NodeParts {
@@ -16,6 +18,19 @@ export interface NodeParts {
   plugins: Plugins
   /** The MQTT server, or null if this node has no mqtt role. */
   mqtt: MqttServer | null
+  /** The workers of this node, or null if this process has none. */
+  workers: WorkerPool | null
   clock: Clock
   log: LeveledLogger
+}
+
+/** Returns the number of MQTT connections in all processes of this node. */
+export function connectionsOf({ mqtt, workers }: Pick<NodeParts, 'mqtt' | 'workers'>): number {
+  return (mqtt?.connections ?? 0) + (workers?.connections ?? 0)
+}
+
+/** Returns what redirects the clients of all processes of this node, or null if it has no mqtt role. */
+export function redirectorOf({ mqtt, workers }: NodeParts): RedirectControl | null {
+  if (mqtt === null) return null
+  return workers === null ? mqtt.redirector : new NodeRedirector(mqtt, workers)
 }

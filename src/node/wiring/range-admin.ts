@@ -5,6 +5,7 @@ import { RangeAdmin } from '../../admin/ranges/range-admin.ts'
 import { RangeCollector } from '../../admin/ranges/range-collector.ts'
 import { storesOf } from '../../admin/ranges/stores.ts'
 import type { RangeAdminServices } from '../../api/v1/ranges.ts'
+import type { NodeId } from '../../base/ids.ts'
 import { isWanted } from '../../kv/balance/index.ts'
 import type { NodeParts } from './parts.ts'
 
@@ -12,11 +13,14 @@ import type { NodeParts } from './parts.ts'
 export function createRangeAdminServices(
   { cluster, ranges, clock, log }: NodeParts,
   depart: () => void,
+  retiredWorkers: () => readonly NodeId[],
 ): RangeAdminServices {
   const { members, names, nodes } = cluster
+  const isWorker = (id: string) => cluster.isWorker(id)
   const collector = new RangeCollector({
     nodes,
     members,
+    isWorker,
     names,
     clock,
     ranges: () => ranges.store.ranges(),
@@ -60,6 +64,8 @@ export function createRangeAdminServices(
     clock,
     log,
     depart,
+    retiredWorkers,
+    isWorker,
     state: () => ranges.meta.state,
     clusterState: () => ranges.balanceController.clusterState(null),
     rules: () => ranges.rules(),
@@ -68,7 +74,10 @@ export function createRangeAdminServices(
     leadsMeta: () => ranges.store.led('cluster').length > 0,
   })
   const isStopped = (store: string) => members().some(({ id, stopped }) => id === store && stopped)
-  const stores = () => storesOf(ranges.balanceController.clusterState(null), (store) => names.of(store), isStopped)
+  const stores = () =>
+    storesOf(ranges.balanceController.clusterState(null), (store) => names.of(store), isStopped).filter(
+      ({ id }) => !isWorker(id),
+    )
   const gates = new FeatureGateAdmin({ meta: ranges.metaRanges, state: () => ranges.meta.state, names })
   return {
     collector,

@@ -10,6 +10,7 @@ import type { ConfigSource, ServingContext } from '../contract.ts'
 import { apiTokens, mqttOptions } from '../options.ts'
 import type { Plugins } from '../plugins.ts'
 import { ConfigReloader } from '../reloader.ts'
+import type { WorkerPool } from '../workers/pool.ts'
 import type { NodeConnectors } from './connectors.ts'
 
 export interface ReloadParts {
@@ -22,8 +23,9 @@ export interface ReloadParts {
   /** The MQTT server, or null if this node has no mqtt role. */
   mqtt: MqttServer | null
   listening: readonly Listener[]
-  /** The HTTP server, which starts later because it serves the reloader's routes. */
-  api(): Promise<Api>
+  /** The HTTP server, which starts later because it serves the reloader's routes. A worker has none. */
+  api(): Promise<Api | null>
+  workers: WorkerPool | null
 }
 
 /** Wires the reload to the modules. Every key that the schema declares with `reload` must be applied here. */
@@ -48,7 +50,7 @@ async function apply(parts: ReloadParts, config: Config, previous: Config): Prom
   if (config.log.level !== previous.log.level) logLevels.configure(config.log.level)
   const tokens = apiTokens(config)
   if (!isDeepStrictEqual(tokens, apiTokens(previous))) {
-    api.setTokens(tokens)
+    api?.setTokens(tokens)
     cluster.rpcAccess.setTokens(tokens)
   }
   plugins.settings.configure(config.tenants)
@@ -60,8 +62,9 @@ async function apply(parts: ReloadParts, config: Config, previous: Config): Prom
     const { name } = listener
     if (await listener.refreshCertificates(config.mqtt.listeners[name]!.tls)) files.push(`mqtt.listeners.${name}.tls`)
   }
-  if (await api.refreshCertificates(config.api.tls)) files.push('api.tls')
+  if (await api?.refreshCertificates(config.api.tls)) files.push('api.tls')
   if (await cluster.rpcAccess.refreshCertificates(config.rpc.tls)) files.push('rpc.tls')
   if (await plugins.refreshAuthFiles(config.plugins.authFile)) files.push('plugins.authFile')
+  await parts.workers?.reload(config)
   return files
 }

@@ -1,0 +1,113 @@
+/** Wires both sides of `node.workers`: the main process, which supervises, and the node that runs in a worker. */
+import type { LogLevels } from '../../admin/maintenance/log-levels.ts'
+import type { Health } from '../../base/health.ts'
+import type { NodeId } from '../../base/ids.ts'
+import { parentOf } from '../../cluster/member-metadata.ts'
+import type { Config } from '../../config/index.ts'
+import type { Handoff, MqttOptions, MqttServer } from '../../mqtt/index.ts'
+import type { Listener } from '../../mqtt/listener/contract.ts'
+import type { ServingContext, WorkerControl } from '../contract.ts'
+import { mqttOptions, workerProgram } from '../options.ts'
+import { forgetWorker, retiredWorkers, retireWorker, retireWorkers } from '../workers/directories.ts'
+import type { WorkerReport } from '../workers/messages.ts'
+import { WorkerPool } from '../workers/pool.ts'
+import type { NodeParts } from './parts.ts'
+
+export interface NodeWorkers {
+  /** Null in a node without workers, and in a worker. */
+  pool: WorkerPool | null
+  handoff: Handoff | undefined
+  /** Returns the workers that this node must have the cluster remove. */
+  retired(): NodeId[]
+}
+
+/**
+ * Retires the workers that the node no longer has, and creates the pool of the others without starting it.
+ * @param lossy true if the disk has lost writes. A worker's copies may then be ahead of the node's ranges.
+ */
+export function openWorkers(
+  parts: Omit<NodeParts, 'mqtt' | 'workers'>,
+  context: ServingContext,
+  lossy: boolean,
+): NodeWorkers {
+  const { config, cluster, ranges, clock, log } = parts
+  const { dataPath, worker, hostId, version } = context
+  if (worker !== undefined)
+    return { pool: null, handoff: { role: 'adopts', released: worker.released }, retired: () => [] }
+  const count = config.node.workers > 1 ? config.node.workers : 0
+  retireWorkers(dataPath, lossy ? 0 : count)
+  let own = retiredWorkers(dataPath)
+  const retired = () => {
+    const { members, gone } = ranges.meta.state
+    const removed = hasCurrentMetadata(parts) ? own.filter((id) => !members.has(id)) : []
+    own = own.filter((id) => !removed.includes(id))
+    try {
+      for (const id of removed) forgetWorker(dataPath, id)
+    } catch (error) {
+      log.debug({ err: error }, 'Cannot delete the record of a removed worker: the next start will retry')
+    }
+    if (gone.size === 0 || ranges.led('cluster').length === 0) return own
+    const orphans = cluster.underlay.members().filter((member) => gone.has(parentOf(member) ?? ''))
+    return [...own, ...orphans.map(({ id }) => id)]
+  }
+  if (count === 0) return { pool: null, handoff: undefined, retired }
+  const pool = new WorkerPool({
+    config,
+    program: workerProgram,
+    node: hostId,
+    version,
+    dataPath,
+    seed: () => (cluster.underlay.cluster?.founding === false ? cluster.addresses.gossip : null),
+    retire: (index) => {
+      retireWorker(dataPath, index)
+      own = retiredWorkers(dataPath)
+    },
+    clock,
+    log,
+  })
+  return { pool, handoff: { role: 'accepts', dispatch: (connection) => pool.dispatch(connection) }, retired }
+}
+
+export interface WorkerParts extends NodeParts {
+  mqtt: MqttServer
+  listening: readonly Listener[]
+  logLevels: LogLevels
+  health(): Health
+  statistics(): WorkerReport['statistics']
+  usage(): WorkerReport['usage']
+}
+
+/** Returns what a worker's program needs from the node that it runs. */
+export function workerControl(parts: WorkerParts): WorkerControl {
+  const { mqtt, listening, logLevels, services } = parts
+  let started = false
+  let limits: { config: Config; options: MqttOptions } | null = null
+  return {
+    redirector: mqtt.redirector,
+    adopt: (listener, handle) => listening.find(({ name }) => name === listener)!.adopt(handle),
+    setLogLevel: (level) => void logLevels.updateLocal(level),
+    limitMemory: (config, othersBytes) => {
+      if (limits?.config !== config) limits = { config, options: mqttOptions(config) }
+      mqtt.setLimits({ ...limits.options, processBytesMax: limits.options.processBytesMax - othersBytes })
+    },
+    report: () => {
+      const { ready } = parts.health()
+      started ||= ready && services.parts.dist.ready() && hasCurrentMetadata(parts)
+      const { user, system } = process.cpuUsage()
+      return {
+        started,
+        ready,
+        connections: mqtt.connections,
+        moving: mqtt.redirector.progress,
+        statistics: parts.statistics(),
+        usage: parts.usage(),
+        cpuSeconds: (user + system) / 1e6,
+      }
+    },
+  }
+}
+
+/** Whether the local copy of the cluster's metadata has every change from before this process started. */
+function hasCurrentMetadata({ cluster, ranges }: Pick<NodeParts, 'cluster' | 'ranges'>): boolean {
+  return ranges.meta.state.members.get(cluster.underlay.self.id)?.incarnation === cluster.incarnation
+}

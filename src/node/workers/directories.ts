@@ -1,0 +1,63 @@
+/**
+ * The workers' part of a node's data directory. `workers/N` is the data directory of worker N. An empty file
+ * `workers/retired/ID` records a worker that will never start again, until the cluster has removed it.
+ */
+import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import type { NodeId } from '../../base/ids.ts'
+import { syncDirectory } from '../../base/io/sync-directory.ts'
+import { readFormat } from '../data-dir/data-dir.ts'
+import { dataDirectoryError } from '../data-dir/errors.ts'
+
+export function workerPath(dataPath: string, index: number): string {
+  return join(dataPath, 'workers', String(index))
+}
+
+/** Retires the workers whose number is above `kept`. */
+export function retireWorkers(dataPath: string, kept: number): void {
+  for (const name of namesIn(join(dataPath, 'workers'))) {
+    if (/^[1-9]\d*$/.test(name) && Number(name) > kept) retireWorker(dataPath, Number(name))
+  }
+}
+
+/** Deletes a worker's data directory, which holds only copies. A later worker with its number gets a new id. */
+export function retireWorker(dataPath: string, index: number): void {
+  const path = workerPath(dataPath, index)
+  const id = idOf(path)
+  try {
+    if (id !== null) {
+      mkdirSync(retiredPath(dataPath), { recursive: true, mode: 0o700 })
+      writeFileSync(join(retiredPath(dataPath), encodeURIComponent(id)), '', { flush: true })
+      syncDirectory(retiredPath(dataPath))
+    }
+    rmSync(path, { recursive: true, force: true, maxRetries: 3 })
+  } catch (error) {
+    throw dataDirectoryError(path, error)
+  }
+}
+
+export function retiredWorkers(dataPath: string): NodeId[] {
+  return namesIn(retiredPath(dataPath)) as NodeId[]
+}
+
+/** Deletes the record of a retired worker that the cluster has removed. */
+export function forgetWorker(dataPath: string, id: NodeId): void {
+  rmSync(join(retiredPath(dataPath), id), { force: true })
+}
+
+function retiredPath(dataPath: string): string {
+  return join(dataPath, 'workers', 'retired')
+}
+
+function namesIn(path: string): string[] {
+  return existsSync(path) ? readdirSync(path) : []
+}
+
+/** Returns null if the worker has never started, or if the file with its id is damaged. */
+function idOf(path: string): NodeId | null {
+  try {
+    return readFormat(path)
+  } catch {
+    return null
+  }
+}

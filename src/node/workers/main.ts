@@ -1,0 +1,112 @@
+/** The program of a worker. It runs a node with only the mqtt role, and obeys the main process that started it. */
+import { BrokerError } from '../../base/errors.ts'
+import type { Config } from '../../config/index.ts'
+import type { AcceptedConnection } from '../../mqtt/index.ts'
+import { createLogger, type LeveledLogger } from '../../telemetry/logging.ts'
+import { MetricReader } from '../../telemetry/metric-reader.ts'
+import type { RunningNode, WorkerControl } from '../contract.ts'
+import { openDataDirectory } from '../data-dir/data-dir.ts'
+import { startNode } from '../index.ts'
+import { version } from '../version.ts'
+import type { WorkerCommand, WorkerMessage, WorkerStart } from './messages.ts'
+import { SampleRecorder } from './metrics.ts'
+
+type Handle = AcceptedConnection['handle']
+
+/** Ends the process like a crash. `process.exit` would wait for the storage thread, and so for a stalled disk. */
+function abort(): void {
+  process.kill(process.pid, 'SIGKILL')
+}
+
+function send(message: WorkerMessage): void {
+  if (process.connected) process.send!(message, undefined, {}, () => {})
+}
+
+class WorkerNode {
+  readonly #log: LeveledLogger
+  readonly #running: Promise<RunningNode>
+  #config: Config
+  /** The listeners of the connections whose close has not been reported yet. */
+  #released: string[] = []
+
+  constructor(start: WorkerStart) {
+    this.#config = start.config
+    this.#log = createLogger({ ...start.config.log, level: start.logLevel }, { worker: start.index })
+    process.on('uncaughtException', (error) => this.#fail(error))
+    process.on('unhandledRejection', (error) => this.#fail(error))
+    this.#running = this.#start(start)
+  }
+
+  /** Commands that arrive during the start are handled after it, in order. */
+  async handle(command: WorkerCommand, handle: Handle): Promise<void> {
+    const node = await this.#running
+    const control: WorkerControl = node.worker!
+    switch (command.type) {
+      case 'connection':
+        return control.adopt(command.listener, handle)
+      case 'poll':
+        control.limitMemory(this.#config, command.othersBytes)
+        return send({ type: 'report', report: control.report() })
+      case 'log-level':
+        return control.setLogLevel(command.level)
+      case 'move':
+        return command.request === null ? control.redirector.stop() : control.redirector.begin(command.request)
+      case 'drain':
+        return command.drain === null ? control.redirector.reopen() : control.redirector.drain(command.drain)
+      case 'metrics': {
+        const recorder = new SampleRecorder()
+        await new MetricReader(node.metrics, this.#log).read(recorder)
+        return send({ type: 'response', id: command.id, samples: recorder.samples })
+      }
+      case 'reload':
+        this.#config = command.config
+        // The node logs a failed reload itself.
+        await node.reload().catch(() => {})
+        return send({ type: 'response', id: command.id, samples: [] })
+      case 'stop':
+        await node.stop()
+        process.exit(0)
+    }
+  }
+
+  async #start({ index, parent, version: expected, config, logLevel }: WorkerStart): Promise<RunningNode> {
+    if (version() !== expected) {
+      throw new BrokerError('CONFLICT', `FlockMQ ${version()} was installed while ${expected} runs: restart the node`)
+    }
+    const { path, hostId, lock } = openDataDirectory(config.node.data)
+    process.once('exit', lock.removePidFile)
+    const loaded = () => ({ config: this.#config, origins: new Map(), hidden: new Set<string>(), warnings: [] })
+    const node = await startNode(config, {
+      log: this.#log,
+      hostId,
+      dataPath: path,
+      version: expected,
+      refuse: (error) => this.#fail(error),
+      configSource: { initial: loaded(), load: loaded },
+      worker: { index, parent, released: (listener) => this.#release(listener) },
+    })
+    node.worker!.setLogLevel(logLevel)
+    void node.left.then(() => this.#fail(new BrokerError('CONFLICT', 'The worker was removed from the cluster')))
+    return node
+  }
+
+  #release(listener: string): void {
+    if (this.#released.push(listener) > 1) return
+    setImmediate(() => send({ type: 'released', listeners: this.#released.splice(0) }))
+  }
+
+  #fail(error: unknown): void {
+    this.#log.error({ err: error }, 'Worker failed: exiting')
+    process.exit(1)
+  }
+}
+
+// A terminal or a service manager signals all processes of the node. The main process stops or reloads its workers.
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, () => {})
+process.on('disconnect', abort)
+if (!process.connected) abort()
+let worker: WorkerNode | undefined
+process.on('message', (message: WorkerStart | WorkerCommand, handle) => {
+  if (message.type === 'start') worker = new WorkerNode(message)
+  else void worker!.handle(message, handle as unknown as Handle)
+})

@@ -1,0 +1,68 @@
+/** The messages on the IPC channel between a node's main process and a worker. Both run the same build. */
+import type { NodeId } from '../../base/ids.ts'
+import type { LogLevel } from '../../base/logging.ts'
+import type { MetricLabels } from '../../base/metrics.ts'
+import type { Config } from '../../config/index.ts'
+import type { RedirectControl, RedirectRequest } from '../../mqtt/index.ts'
+import type { NodeStats } from '../../telemetry/node-stats.ts'
+
+/** The first message to a worker. The configuration is sent over IPC because it holds secrets. */
+export interface WorkerStart {
+  type: 'start'
+  /** The worker's number, from 1. */
+  index: number
+  parent: NodeId
+  version: string
+  config: Config
+  logLevel: LogLevel
+}
+
+export type WorkerCommand =
+  | { type: 'stop' }
+  /** Comes with the handle of an accepted connection. */
+  | { type: 'connection'; listener: string }
+  | { type: 'log-level'; level: LogLevel }
+  | { type: 'move'; request: RedirectRequest | null }
+  | { type: 'drain'; drain: Pick<RedirectRequest, 'perSecond' | 'to'> | null }
+  /** Requests a report. `othersBytes` is the resident memory of the node's other processes. */
+  | { type: 'poll'; othersBytes: number }
+  | ({ id: number } & WorkerRequest)
+
+export type WorkerRequest = { type: 'metrics' } | { type: 'reload'; config: Config }
+
+export type WorkerMessage =
+  | { type: 'report'; report: WorkerReport }
+  /** Lists the listener of each connection that has closed. */
+  | { type: 'released'; listeners: string[] }
+  | { type: 'response'; id: number; samples: MetricSample[] }
+
+export interface WorkerReport {
+  /** True once the worker has loaded the routes and the cluster's metadata, such as users and bans. */
+  started: boolean
+  /** The worker's own readiness, which can change at any time. */
+  ready: boolean
+  connections: number
+  moving: RedirectControl['progress']
+  statistics: NodeStats
+  usage: ProcessUsage
+  cpuSeconds: number
+}
+
+export interface ProcessUsage {
+  /** CPU time per elapsed time. 1 is one core. */
+  cpu: number
+  memoryBytes: number
+  /** Messages per second. */
+  received: number
+  sent: number
+}
+
+export interface MetricSample {
+  type: 'counter' | 'gauge' | 'histogram'
+  name: string
+  help: string
+  labels: MetricLabels | undefined
+  /** For a histogram, the sum of the observed values. */
+  value: number
+  buckets?: { bounds: readonly number[]; counts: readonly number[] }
+}

@@ -1,0 +1,228 @@
+import type { Clock } from '../../base/clock.ts'
+import type { HealthReason } from '../../base/health.ts'
+import type { NodeId } from '../../base/ids.ts'
+import type { LogLevel } from '../../base/logging.ts'
+import type { Config } from '../../config/index.ts'
+import type { AcceptedConnection } from '../../mqtt/index.ts'
+import type { LeveledLogger } from '../../telemetry/logging.ts'
+import { workerConfig } from './config.ts'
+import type { WorkerReport } from './messages.ts'
+import { WorkerProcess } from './worker-process.ts'
+
+const POLL_MS = 250
+/** A worker that has missed this many polls (2 s) gets new connections only if no other worker responds. */
+const SLOW_POLLS = 8
+/** A worker that has missed this many polls (60 s) is killed. */
+const HUNG_POLLS = 240
+/** When the node starts, new connections wait this many polls (15 s) for all workers, so that they spread evenly. */
+const START_POLLS = 60
+/** Maximum connections that wait for the workers to start. Further ones are served by a process that can take them. */
+const WAITING_MAX = 10_000
+/** Maximum connections that wait to be sent to one worker. */
+const QUEUED_MAX = 4_096
+/** The delay of a restart doubles with each process that ends within STABLE_POLLS (60 s), up to 32 s. */
+const RESTART_POLLS_MAX = 128
+const STABLE_POLLS = 240
+/** After this many failed starts in a row, a worker's data directory may be the cause, and is replaced. */
+const FAILED_STARTS_MAX = 3
+const RELOAD_MS_MAX = 5_000
+
+export interface WorkerPoolOptions {
+  config: Config
+  /** Path of the script that a worker runs: the compiled `main.ts`. */
+  program: string
+  node: NodeId
+  version: string
+  dataPath: string
+  /** Returns the gossip address through which a worker joins, or null while there is no cluster to join. */
+  seed(): string | null
+  /** Deletes a worker's data directory, and has the cluster remove its id. */
+  retire(index: number): void
+  clock: Clock
+  log: LeveledLogger
+}
+
+/** One worker, which has a new process after each restart. */
+export interface Worker {
+  readonly index: number
+  process: WorkerProcess | null
+  restarts: number
+  /** The number of the poll at which the process was started, or will be. */
+  startPoll: number
+  restartPolls: number
+  failedStarts: number
+}
+
+/** Runs the workers of a node, restarts those that end, and gives each new connection to the least loaded one. */
+export class WorkerPool {
+  readonly workers: readonly Worker[]
+  /** While true, the main process keeps the new connections, in order to refuse them. */
+  draining = false
+  readonly #options: WorkerPoolOptions
+  #config: Config
+  /** The connections that wait for the workers to start. Null once that wait is over. */
+  #waiting: AcceptedConnection[] | null = []
+  #onStarted = () => {}
+  /** Resolves when all workers have started, or the wait for that has timed out. */
+  readonly started = new Promise<void>((resolve) => {
+    this.#onStarted = resolve
+  })
+  #polls = 0
+  #next = 0
+  #stopped = false
+  #stopTimer = () => {}
+
+  constructor(options: WorkerPoolOptions) {
+    this.#options = options
+    this.#config = options.config
+    const idle = { process: null, restarts: 0, startPoll: 0, restartPolls: 1, failedStarts: 0 }
+    this.workers = Array.from({ length: options.config.node.workers }, (_, i) => ({ index: i + 1, ...idle }))
+  }
+
+  get processes(): WorkerProcess[] {
+    return this.workers.flatMap(({ process }) => process ?? [])
+  }
+
+  get reports(): WorkerReport[] {
+    return this.processes.flatMap(({ report }) => report ?? [])
+  }
+
+  get starting(): boolean {
+    return this.#waiting !== null
+  }
+
+  get connections(): number {
+    return this.reports.reduce((sum, { connections }) => sum + connections, 0)
+  }
+
+  /** Starts the workers as soon as the node is in a cluster. */
+  start(): void {
+    this.#poll()
+  }
+
+  /** The main process serves a connection itself if no worker can take it. */
+  dispatch(connection: AcceptedConnection): void {
+    if (this.#waiting !== null && this.#waiting.length < WAITING_MAX) return void this.#waiting.push(connection)
+    const chosen = this.draining || this.#stopped ? null : this.#choose()
+    if (chosen === null) connection.serve()
+    else chosen.take(connection)
+  }
+
+  /** Lists the workers that take no connections. */
+  health(): HealthReason[] {
+    return this.workers.flatMap(({ index, process }) => {
+      if (process?.report?.started && process.missedPolls < SLOW_POLLS) return []
+      const state = process === null ? 'is not running' : process.report?.started ? 'does not respond' : 'is starting'
+      return [{ part: 'workers', message: `Worker ${index} ${state}` }]
+    })
+  }
+
+  setLogLevel(level: LogLevel): void {
+    for (const process of this.processes) process.send({ type: 'log-level', level })
+  }
+
+  /** Applies a configuration that the main process has validated. A slow worker applies it after this has resolved. */
+  async reload(config: Config): Promise<void> {
+    this.#config = config
+    const seed = this.#options.seed()
+    if (seed === null) return
+    const reloads = this.workers.map(({ index, process }) =>
+      process?.request({ type: 'reload', config: this.#configOf(index, seed) }, RELOAD_MS_MAX),
+    )
+    await Promise.all(reloads)
+  }
+
+  /** Stops the workers gracefully, and kills those that are still running after `msMax`. */
+  async stop(msMax: number): Promise<void> {
+    this.#stopped = true
+    this.#stopTimer()
+    this.#endWait()
+    const { processes } = this
+    for (const process of processes) process.send({ type: 'stop' })
+    const cancel = this.#options.clock.after(msMax, () => {
+      this.#options.log.warn({ workers: this.processes.length }, 'Workers did not stop in time: killing them')
+      for (const process of this.processes) process.kill()
+    })
+    await Promise.all(processes.map(({ ended }) => ended))
+    cancel()
+  }
+
+  /** Workers with the same load take turns, so that short connections are spread too. */
+  #choose(): WorkerProcess | null {
+    let best: WorkerProcess | null = null
+    const first = this.#next++
+    for (let i = 0; i < this.workers.length; i++) {
+      const { process } = this.workers[(first + i) % this.workers.length]!
+      if (!process?.report?.started || process.queued >= QUEUED_MAX) continue
+      if (best === null || (penaltyOf(process) - penaltyOf(best) || process.load - best.load) < 0) best = process
+    }
+    return best
+  }
+
+  #poll(): void {
+    const { clock, log } = this.#options
+    this.#stopTimer = clock.after(POLL_MS, () => this.#poll())
+    this.#polls++
+    const allBytes = this.reports.reduce((sum, { usage }) => sum + usage.memoryBytes, process.memoryUsage.rss())
+    for (const worker of this.workers) {
+      if (worker.process === null && this.#polls >= worker.startPoll) this.#spawn(worker)
+      worker.process?.poll(allBytes - (worker.process.report?.usage.memoryBytes ?? 0))
+      if (worker.process?.missedPolls !== HUNG_POLLS) continue
+      log.error({ worker: worker.index }, 'Worker does not respond: killing it')
+      worker.process.kill()
+    }
+    if (this.starting && (this.#polls > START_POLLS || this.health().length === 0)) this.#endWait()
+  }
+
+  #endWait(): void {
+    const waiting = this.#waiting ?? []
+    this.#waiting = null
+    for (const connection of waiting) this.dispatch(connection)
+    this.#onStarted()
+  }
+
+  #spawn(worker: Worker): void {
+    const { program, node, version, clock, log } = this.#options
+    const seed = this.#options.seed()
+    if (seed === null) return
+    const { index } = worker
+    worker.startPoll = this.#polls
+    try {
+      if (worker.failedStarts >= FAILED_STARTS_MAX) {
+        log.warn({ worker: index }, 'Worker cannot start: replacing its data directory')
+        worker.failedStarts = 0
+        this.#options.retire(index)
+      }
+      const config = this.#configOf(index, seed)
+      const start = { type: 'start', index, parent: node, version, config, logLevel: log.level as LogLevel } as const
+      const exited = (cause: string, unsent: AcceptedConnection[]) => this.#onExit(worker, cause, unsent)
+      worker.process = new WorkerProcess({ program, start, clock, exited })
+      log.info({ worker: index, pid: worker.process.pid }, 'Worker process started')
+    } catch (error) {
+      this.#onExit(worker, (error as Error).message, [])
+    }
+  }
+
+  #onExit(worker: Worker, cause: string, unsent: AcceptedConnection[]): void {
+    const { index, process } = worker
+    worker.process = null
+    for (const connection of unsent) this.dispatch(connection)
+    if (this.#stopped) return
+    worker.restarts++
+    worker.failedStarts = process?.report?.started ? 0 : worker.failedStarts + 1
+    if (this.#polls - worker.startPoll >= STABLE_POLLS) worker.restartPolls = 1
+    worker.startPoll = this.#polls + worker.restartPolls
+    const fields = { worker: index, cause, connections: process?.load ?? 0, delayMs: worker.restartPolls * POLL_MS }
+    this.#options.log.error(fields, 'Worker ended: restarting it')
+    worker.restartPolls = Math.min(RESTART_POLLS_MAX, worker.restartPolls * 2)
+  }
+
+  #configOf(index: number, seed: string): Config {
+    return workerConfig(this.#config, index, this.#options.dataPath, seed)
+  }
+}
+
+/** Ranks a started worker for new connections. Lower is better. */
+function penaltyOf({ missedPolls, report }: WorkerProcess): number {
+  return missedPolls >= SLOW_POLLS ? 2 : report!.ready ? 0 : 1
+}

@@ -1,0 +1,183 @@
+/** Runs real nodes with workers, and real clients. */
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { connect } from 'node:net'
+import { join } from 'node:path'
+import { connectAsync, type IClientOptions, MqttClient } from 'mqtt'
+import { afterAll, expect, onTestFinished, test, vi } from 'vitest'
+import { childrenOf, rssMib } from '../../src/loadgen/proc.ts'
+import { ANY_PORTS, type CliProcess, spawnCli } from '../cli/run-cli.ts'
+import { Authority } from '../mqtt/listener/harness.ts'
+
+const WAIT = { timeout: 45_000, interval: 100 }
+const authority = new Authority()
+const { cert, key } = authority.issue('server', '/CN=broker')
+const ca = readFileSync(authority.ca.cert)
+const directory = mkdtempSync('/tmp/flockmq-workers-')
+const running: CliProcess[] = []
+afterAll(async () => {
+  for (const cli of running) cli.kill('SIGKILL')
+  await Promise.all(running.map(({ finished }) => finished))
+  authority.remove()
+  rmSync(directory, { recursive: true, force: true })
+})
+
+async function startNode(name: string, workers: number, more: string[] = []) {
+  const data = join(directory, name)
+  const settings = [`node.name=${name}`, `node.data=${data}`, `node.workers=${workers}`, ...more]
+  const file = join(directory, `${name}.yml`)
+  if (!existsSync(file)) writeFileSync(file, 'log: { level: info }\n')
+  const cli = await spawnCli(['start', '--config', file, ...ANY_PORTS, ...settings.flatMap((each) => ['--set', each])])
+  running.push(cli)
+  await vi.waitFor(() => expect(cli.stdout + cli.stderr).toMatch(/^ready /m), WAIT)
+  const address = (listener: string) => new RegExp(`^listening {2}${listener} \\S+ (\\S+)$`, 'm').exec(cli.stdout)![1]!
+  const api = async (path: string, method = 'GET', body?: object) => {
+    const content = body && { body: JSON.stringify(body), headers: { 'content-type': 'application/json' } }
+    const response = await fetch(`${address('api')}/api/v1${path}`, { method, ...content })
+    expect(response.ok, `${path}: ${await response.clone().text()}`).toBe(true)
+    return JSON.parse((await response.text()) || 'null')
+  }
+  const metric = async (metricName: string) => {
+    const text = await (await fetch(`${address('api')}/metrics`)).text()
+    return [...text.matchAll(new RegExp(`^flockmq_${metricName}(?:{.*})? (\\S+)$`, 'gm'))].map(([, n]) => Number(n))
+  }
+  const client = async (clientId: string, options: IClientOptions = {}, url = `mqtt://${address('tcp')}`) => {
+    const connected = await connectAsync(url, { clientId, protocolVersion: 5, reconnectPeriod: 0, ...options }, false)
+    onTestFinished(() => void connected.end(true))
+    return connected.on('error', () => {})
+  }
+  const whole = () => vi.waitFor(async () => expect(await metric('worker_up')).toEqual(Array(workers).fill(1)), WAIT)
+  if (workers > 1) await whole()
+  return { cli, pid: cli.child.pid!, data, file, address, api, metric, client, whole }
+}
+
+function received(client: MqttClient): string[] {
+  const texts: string[] = []
+  client.on('message', (_topic, payload) => texts.push(String(payload)))
+  client.on('disconnect', ({ reasonCode }) => texts.push(`disconnect 0x${reasonCode!.toString(16)}`))
+  return texts
+}
+
+const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 600 } }
+const socketPath = join(directory, 'mqtt.sock')
+const LISTENERS = [
+  ...['type=tls', 'port=0', `tls.cert=${cert}`, `tls.key=${key}`].map((each) => `mqtt.listeners.secure.${each}`),
+  ...['type=unix', `path=${socketPath}`].map((each) => `mqtt.listeners.local.${each}`),
+]
+let a: Awaited<ReturnType<typeof startNode>>
+
+test('workers serve every kind of listener, and the node appears once', async () => {
+  a = await startNode('a', 2, LISTENERS)
+  const local = new MqttClient(() => connect(socketPath), { clientId: 'unix', reconnectPeriod: 0 })
+  onTestFinished(() => void local.end(true))
+  await new Promise((resolve) => local.once('connect', resolve))
+  const clients = [
+    local,
+    await a.client('tcp', PERSISTENT),
+    await a.client('tls', { ca }, `mqtts://${a.address('secure')}`),
+    await a.client('ws', {}, `ws://${a.address('ws')}/mqtt`),
+  ]
+  const texts = clients.map(received)
+  for (const client of clients) await client.subscribeAsync('news', { qos: 2 })
+  for (const [i, client] of clients.entries()) await client.publishAsync('news', `m${i}`, { qos: 2 })
+  await vi.waitFor(() => expect(texts).toEqual(Array(4).fill(['m0', 'm1', 'm2', 'm3'])), WAIT)
+
+  await vi.waitFor(async () => expect(await a.metric('worker_connections')).toEqual([2, 2]), WAIT)
+  expect(await a.metric('listener_sockets')).toEqual([1, 1, 1, 1])
+  expect(await a.metric('tenant_connections')).toEqual([4])
+  expect(await a.metric('cluster_hosts')).toEqual([1, 0, 0, 0, 0])
+  expect(await a.api('/status')).toMatchObject({ connections: 4, cluster: { members: 1 }, health: { reasons: [] } })
+  expect((await a.api('/members')).members).toMatchObject([{ name: 'a' }])
+  expect((await a.api('/stores')).stores).toMatchObject([{ node: 'a' }])
+  expect((await a.api('/services')).services.mqtt).toHaveLength(1)
+  expect(await a.api('/overview')).toMatchObject({ level: 'healthy', nodes: [{ name: 'a', connections: 4 }] })
+  for (const { replicas } of (await a.api('/ranges')).ranges) expect(replicas).toMatchObject([{ kind: 'voter' }])
+  expect((await a.api('/tenants/default/sessions?node=a')).sessions).toMatchObject(Array(4).fill({ node: 'a' }))
+})
+
+test('a client id is unique across workers', async () => {
+  const first = received(await a.client('twin'))
+  await a.client('twin')
+  await vi.waitFor(() => expect(first).toEqual(['disconnect 0x8e']), WAIT)
+})
+
+test('a reload reaches the workers, and the connection limit counts the whole node', async () => {
+  await vi.waitFor(async () => expect(await a.metric('listener_sockets')).toEqual([0, 0, 0, 0]), WAIT)
+  writeFileSync(a.file, 'mqtt: { limits: { connectionsMax: 2 } }\ntenants: { default: { maximumQos: 1 } }\n')
+  await a.api('/config/reload', 'POST')
+  for (const id of ['one', 'two']) {
+    expect(await (await a.client(id)).subscribeAsync('x', { qos: 2 })).toMatchObject([{ qos: 1 }])
+  }
+  await expect(a.client('three')).rejects.toThrow()
+  writeFileSync(a.file, 'log: { level: info }\n')
+  await a.api('/config/reload', 'POST')
+})
+
+test('a killed worker loses only its own clients, publishes their wills, and is restarted', async () => {
+  await vi.waitFor(async () => expect(await a.metric('listener_sockets')).toEqual([0, 0, 0, 0]), WAIT)
+  const clients: MqttClient[] = []
+  for (const id of ['c0', 'c1', 'c2', 'c3']) {
+    clients.push(await a.client(id, { ...PERSISTENT, will: { topic: 'wills', payload: Buffer.from(id), qos: 1 } }))
+    await clients.at(-1)!.subscribeAsync(['wills', 'orders'], { qos: 1 })
+  }
+  const texts = clients.map(received)
+  const [before] = await a.metric('tenant_connects_total')
+  process.kill(childrenOf(a.pid)[0]!, 'SIGKILL')
+  const lost = () => clients.filter(({ connected }) => !connected).map(({ options }) => options.clientId!)
+  await vi.waitFor(() => expect(lost()).toHaveLength(2), WAIT)
+  const kept = clients.findIndex(({ connected }) => connected)
+  await vi.waitFor(() => expect(texts[kept]!.toSorted()).toEqual(lost()), WAIT)
+  await a.whole()
+  expect(lost()).toHaveLength(2)
+  expect((await a.metric('worker_restarts_total')).sort()).toEqual([0, 1])
+  expect(await a.metric('tenant_connects_total')).toEqual([before])
+  expect(await a.metric('listener_sockets')).toContain(2)
+})
+
+test('workers end with a killed node, and a restart with fewer workers keeps the data and removes the others', async () => {
+  const sleeper = await a.client('sleeper', PERSISTENT)
+  await sleeper.subscribeAsync('stored', { qos: 1 })
+  await sleeper.endAsync()
+  await (await a.client('writer')).publishAsync('stored', 'kept', { qos: 1 })
+  const pids = childrenOf(a.pid)
+  const ids = [1, 2].map((i) => JSON.parse(readFileSync(join(a.data, `workers/${i}/flockmq.json`), 'utf8')).hostId)
+  a.cli.kill('SIGKILL')
+  await vi.waitFor(() => expect(pids.map(rssMib)).toEqual([null, null]), WAIT)
+
+  a = await startNode('a', 1)
+  const resumed = new MqttClient(() => connect(Number(a.address('tcp').split(':')[1]), '127.0.0.1'), {
+    clientId: 'sleeper',
+    protocolVersion: 5,
+    ...PERSISTENT,
+  })
+  onTestFinished(() => void resumed.end(true))
+  const texts = received(resumed.on('error', () => {}))
+  await vi.waitFor(() => expect(texts).toEqual(['kept']), WAIT)
+  expect(childrenOf(a.pid)).toEqual([])
+  await vi.waitFor(() => expect(readdirSync(join(a.data, 'workers'), { recursive: true })).toEqual(['retired']), WAIT)
+  for (const id of ids) expect(await a.api(`/decommission/${id}`)).toMatchObject({ state: 'gone' })
+  expect((await a.api('/stores')).stores).toMatchObject([{ node: 'a' }])
+})
+
+test('rebalance, drain and shutdown reach the clients of all workers', async () => {
+  const b = await startNode('b', 2, [`cluster.seeds=${a.address('cluster')}`, 'node.roles=mqtt,api'])
+  expect((await a.api('/members')).members).toMatchObject([{ name: 'a' }, { name: 'b' }])
+  const clients = await Promise.all(Array.from({ length: 40 }, (_, i) => b.client(`r${i}`)))
+  const texts = clients.map(received)
+  await vi.waitFor(async () => expect(await b.api('/status')).toMatchObject({ connections: 40 }), WAIT)
+  const { nodes } = await a.api('/rebalance', 'POST', { perSecond: 1_000 })
+  expect(nodes).toMatchObject([{ name: 'a' }, { name: 'b', connections: 40, excess: 20 }])
+  await vi.waitFor(async () => expect(await b.metric('worker_connections')).toEqual([10, 10]), WAIT)
+
+  await a.api('/drain/b', 'POST', { perSecond: 1_000 })
+  await vi.waitFor(() => expect(texts).toEqual(Array(40).fill(['disconnect 0x9c'])), WAIT)
+  await expect(b.client('late')).rejects.toMatchObject({ code: 0x9c })
+  await a.api('/drain/b', 'DELETE')
+
+  const last = [received(await b.client('last1')), received(await b.client('last2'))]
+  const pids = childrenOf(b.pid)
+  for (const pid of [...pids, b.pid]) process.kill(pid, 'SIGTERM')
+  expect(await b.cli.finished).toMatchObject({ code: 0 })
+  expect(last).toEqual(Array(2).fill(['disconnect 0x8b']))
+  expect(pids.map(rssMib)).toEqual([null, null])
+  expect(b.cli.stdout).not.toMatch(/ ERROR /)
+})
