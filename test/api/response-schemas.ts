@@ -45,7 +45,7 @@ export function eventsOf(stream: JsonSchema): JsonSchema {
 }
 
 export class ResponseSchemas {
-  readonly #ajv = new Ajv2020({ strictTypes: false, strictRequired: false, validateFormats: false })
+  readonly #ajv = new Ajv2020({ allErrors: true, strictTypes: false, strictRequired: false, validateFormats: false })
   readonly #routes: { name: string; pattern: RegExp; schema: object | null }[]
 
   constructor(operations: ReadonlyMap<string, Described>) {

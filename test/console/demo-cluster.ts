@@ -37,6 +37,12 @@ export class DemoCluster {
   readonly #processes: CliProcess[] = []
   readonly #clients: MqttClient[] = []
   readonly #created = new Map<string, Promise<unknown>>()
+  readonly #reconnectMs: number
+
+  /** @param reconnectMs the delay before a client reconnects. With 0, it stays disconnected. */
+  constructor(reconnectMs = 0) {
+    this.#reconnectMs = reconnectMs
+  }
 
   /** Resolves when every range has three voters. */
   async start(): Promise<void> {
@@ -76,7 +82,7 @@ export class DemoCluster {
     return token
   }
 
-  /** Connects an MQTT 5 client that does not reconnect. It is closed when the cluster stops. */
+  /** Connects an MQTT 5 client, which is closed when the cluster stops. */
   async connect(clientId: string, options: ConnectOptions = {}): Promise<MqttClient> {
     const { tenant = 'default', user = 'device', node = 0, ...rest } = options
     const rules = [{ effect: 'allow', action: 'both', topics: ['#'] }]
@@ -87,7 +93,11 @@ export class DemoCluster {
     const login = { clientId, username: `${tenant}/${user}`, password: PASSWORD }
     // The node may not have received the new user yet.
     const client = await retry(() =>
-      connectAsync(this.nodes[node]!.mqtt, { protocolVersion: 5, reconnectPeriod: 0, ...login, ...rest }, false),
+      connectAsync(
+        this.nodes[node]!.mqtt,
+        { protocolVersion: 5, reconnectPeriod: this.#reconnectMs, ...login, ...rest },
+        false,
+      ),
     )
     client.on('error', () => {})
     this.#clients.push(client)

@@ -2,7 +2,7 @@
 import { DemoCluster, TOKEN } from './demo-cluster.ts'
 import { populate } from './demo-data.ts'
 
-const cluster = new DemoCluster()
+const cluster = new DemoCluster(5000)
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) {
   process.on(signal, () => void cluster.stop().then(() => process.exit(0)))
 }

@@ -17,6 +17,7 @@ page.on('console', (message) => console.error(message.text()))
 for (const route of routes) {
   await page.goto(`${url}#${route}`)
   await page.locator('h1:not(.sr-only)').waitFor()
+  await page.locator('.loading').first().waitFor({ state: 'detached' })
   await page.waitForTimeout(SETTLE_MS)
   for (const [width, height] of [
     [1440, 900],

@@ -61,7 +61,7 @@ export function Frame({ caller, onSignOut }: FrameProps): VNode {
           {screen?.perTenant ? (
             <TenantSelector />
           ) : (
-            <span class="muted">{caller.tenant === null && 'All tenants'}</span>
+            <span class="muted">{screen && `${screen.group} / ${screen.title}`}</span>
           )}
           <span class={`connection tone-${isReachable ? 'ok' : 'bad'}`}>
             {isReachable ? 'Live' : 'Offline'} <span class="muted wide">{location.host}</span>

@@ -98,7 +98,15 @@ export function Details({ items }: { items: readonly (readonly [string, Componen
 
 /** Shows usage against a limit. The bar turns amber at 80 % and red at 95 %. */
 export function Meter({ label, value, max }: { label: string; value: number; max: number }): VNode {
-  return <meter aria-label={label} value={value} max={max} low={max * 0.8} high={max * 0.95} optimum={0} />
+  const share = max > 0 ? Math.min(value / max, 1) : 0
+  const tone = share >= 0.95 ? 'bad' : share >= 0.8 ? 'warn' : 'info'
+  // Browsers do not agree on how to style a meter element, so it serves only screen readers.
+  return (
+    <span class={`meter tone-${tone}`}>
+      <span class="meter-bar" style={{ width: `${share * 100}%` }} />
+      <meter class="sr-only" aria-label={label} value={value} max={max} />
+    </span>
+  )
 }
 
 interface TabsProps {
