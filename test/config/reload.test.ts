@@ -1,3 +1,4 @@
+import { once } from 'node:events'
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -157,6 +158,21 @@ describe('a running node', () => {
     expect([(await call('/config')).status, (await call('/config', 'second-token')).status]).toEqual([401, 200])
     expect(await grpcStatus('first-token')).toBe(status.UNAUTHENTICATED)
     expect(await grpcStatus('second-token')).not.toBe(status.UNAUTHENTICATED)
+  })
+
+  test('ends the gRPC streams of a replaced token', async () => {
+    const client = new GrpcClient(address('rpc'), credentials.createInsecure(), { 'grpc.enable_http_proxy': 0 })
+    const metadata = new Metadata()
+    metadata.set('authorization', 'Bearer first-token')
+    const same = (bytes: Buffer) => bytes
+    const request = Buffer.from('\x0a\x07default')
+    const stream = client.makeServerStreamRequest('/flockmq.dist.v1.Dist/WatchRoutes', same, same, request, metadata)
+    await once(stream, 'data')
+    const failed = once(stream, 'error')
+    write({ token: 'second-token' })
+    await node.reload()
+    expect(await failed).toMatchObject([{ code: status.CANCELLED }])
+    client.close()
   })
 
   test('switches to other certificate and users files', async () => {

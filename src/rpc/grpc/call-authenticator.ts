@@ -1,4 +1,5 @@
 import type { Http2Session, IncomingHttpHeaders } from 'node:http2'
+import { isDeepStrictEqual } from 'node:util'
 import { status } from '@grpc/grpc-js'
 import {
   ANONYMOUS,
@@ -42,6 +43,8 @@ export class CallAuthenticator {
   readonly #throttle: AuthThrottle
   /** The identity of a caller who sends no token, or null if a token is required. */
   #withoutToken: ApiCaller | null = null
+  /** One check for each open stream that the configuration authenticated. They run when its tokens are replaced. */
+  readonly #rechecks = new Set<() => void>()
   readonly #challenges = new WeakMap<Http2Session, string>()
 
   constructor(options: CallAuthenticatorOptions) {
@@ -61,6 +64,7 @@ export class CallAuthenticator {
     // access, and needs no API token.
     if (tls !== null && secrets.length === 0) this.#withoutToken = CERTIFICATE_HOLDER
     else this.#withoutToken = this.#tokens.isEmpty && isLoopback(host) ? ANONYMOUS : null
+    for (const recheck of this.#rechecks) recheck()
   }
 
   /** Returns the operator who makes the call, or null for a node. Throws a {@link Refusal} if it is neither. */
@@ -70,11 +74,20 @@ export class CallAuthenticator {
     return null
   }
 
-  /** Reports the revocation of a call's stored token. Returns a function that cancels, or null for other calls. */
-  watch({ authorization }: IncomingHttpHeaders, onRevoked: () => void): (() => void) | null {
-    const stored = storedTokenOf(authorization)
-    if (stored === null || this.#tokens.find(stored) !== null) return null
-    return this.storedTokens?.watch(stored, onRevoked) ?? null
+  /** Reports that an operator's token was revoked or changed. Returns a function that cancels, or null for a node. */
+  watch(headers: IncomingHttpHeaders, onRevoked: () => void): (() => void) | null {
+    if (headers[NODE_AUTH.node] !== undefined) return null
+    const stored = storedTokenOf(headers.authorization)
+    if (stored !== null && this.#tokens.find(stored) === null)
+      return this.storedTokens?.watch(stored, onRevoked) ?? null
+    const given = bearerTokenOf(headers.authorization)
+    const current = () => (given === null ? null : this.#tokens.find(given)) ?? this.#withoutToken
+    const caller = current()
+    const recheck = () => {
+      if (!isDeepStrictEqual(current(), caller)) onRevoked()
+    }
+    this.#rechecks.add(recheck)
+    return () => this.#rechecks.delete(recheck)
   }
 
   #findStored(secret: string): ApiCaller | null {
