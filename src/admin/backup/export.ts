@@ -141,8 +141,10 @@ export class BackupExport {
   }
 
   #readConnectors(scope: BackupScope, position: ExportPosition | null, encoder: RecordEncoder): ExportPosition | null {
-    return readInOrder(this.#settingsIn(CONNECTORS_SECTION), position, encoder, (setting) => {
-      if (scope.tenant !== null && !setting.name.startsWith(recordKey(scope.tenant, ''))) return
+    // Other tenants' connectors are removed first, because the cursor names the first connector that is left out.
+    const prefix = scope.tenant === null ? '' : recordKey(scope.tenant, '')
+    const settings = this.#settingsIn(CONNECTORS_SECTION).filter(({ name }) => name.startsWith(prefix))
+    return readInOrder(settings, position, encoder, (setting) => {
       const record = decodeRecord(setting.value)
       if (record === null) {
         const reason = `this version cannot read the connector "${setting.name}". Use a node of the newest version`

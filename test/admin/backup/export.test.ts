@@ -64,6 +64,25 @@ test('settings and rows that span pages are exported once, without internal sett
   expect(namesOf(await readAll(pages, 't10'))).toEqual(['t10', ...users, 'ban'])
 })
 
+test("a tenant's cursors do not name another tenant's connector", async () => {
+  const { state, pages } = createCluster()
+  const add = (tenant: string, name: string, bytes: number) => {
+    const definition = { type: 'http', tenant, url: 'http://127.0.0.1/', out: [{ filter: 'x'.repeat(bytes) }] }
+    const value = Buffer.from(JSON.stringify({ id: name, name, version: 1, declaredBy: [], definition }))
+    state.apply({ type: 'setting', setting: { section: 'connectors', name: `${tenant}/${name}`, value, version: 1 } })
+  }
+  add('other', 'private', 1)
+  // With one of these counts, the tenant's last connector fills the first page.
+  const positions: string[] = []
+  for (let count = 0; count < 20; count++) {
+    add('acme', `c${count}`, 60_000)
+    const { next } = await pages.page({ tenant: 'acme' as TenantId, withSecrets: true }, null)
+    if (next !== null) positions.push(Buffer.from(next, 'base64url').toString())
+  }
+  expect(positions.length).toBeGreaterThan(0)
+  expect(positions.join()).not.toContain('private')
+})
+
 test('a backup is refused while its gate is closed', async () => {
   const { pages, state } = createCluster()
   state.gates.clear()
