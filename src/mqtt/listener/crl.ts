@@ -2,6 +2,9 @@
  * Reads certificate revocation lists (RFC 5280, section 5.1). Node.js can pass a CRL to OpenSSL, but cannot list its
  * entries, which are needed to check open connections. Only the serial numbers and the next update are extracted, and
  * `node:crypto` verifies the signature.
+ *
+ * The parser of @peculiar/x509 is not used, because a reload runs on the event loop. It builds objects for every ASN.1
+ * element, which stalls a node for seconds on a list of 50,000 entries, and by default it refuses one of 4,000.
  */
 import { constants, type KeyObject, verify } from 'node:crypto'
 
