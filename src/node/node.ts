@@ -146,7 +146,7 @@ export async function assemble(assembly: Assembly): Promise<RunningNode> {
   const serving = { ...base, workers }
   const audit = openAudit(serving)
   stops.push(() => audit.stop())
-  const bans = new BanList(ranges.records, clock)
+  const bans = new BanList(ranges.records, clock, cluster.overlay.keys)
   const connectors = openConnectors(serving)
   stops.push(() => connectors.close())
   // A worker queues messages for the connectors, but runs none.

@@ -8,10 +8,14 @@ import type { Identity } from '../../src/plugin/index.ts'
 import { ManualClock } from '../plugin/helpers.ts'
 import { MemoryRecords } from '../support/memory-records.ts'
 
-function setUp() {
+function setUp(keys = new Set<string>()) {
   const records = new MemoryRecords()
   const clock = new ManualClock()
-  const bans = new BanList(records, clock)
+  const bans = new BanList(records, clock, {
+    set: (key) => keys.add(key),
+    delete: (key) => keys.delete(key),
+    entries: (prefix) => [...keys].filter((key) => key.startsWith(prefix)),
+  })
   const admin = new BanAdmin(records, bans, clock)
   const identity = { tenant: 'acme', user: 'alice' }
   const match = (fields: Partial<BanSubject> = {}) =>
@@ -103,8 +107,26 @@ test('a full list refuses a new ban, but not a change', async () => {
   await expect(ban('client', 'c1', 5)).resolves.toMatchObject({ expiresMs: 1_005_000 })
 })
 
-test('without a replica, a login waits for it and is then refused as unavailable', async () => {
-  const { records, clock, bans } = setUp()
+test('without a replica, a login is admitted unless some node has seen a ban', async () => {
+  const keys = new Set<string>()
+  const [joining, member] = [setUp(keys), setUp(keys)]
+  const exclusions = new Exclusions(joining.bans)
+  const client = { clientId: 'c', socket: { remoteAddress: '', certificate: null } as ConnectionInfo }
+  const admit = () => exclusions.admit(client, { tenant: 'acme', user: '' } as Identity)?.reasonCode
+  joining.records.setLoaded(false)
+  expect([exclusions.loading(), admit()]).toEqual([null, undefined])
+  await member.ban('client', 'other')
+  expect(admit()).toBe(0x88)
+  member.records.setLoaded(false)
+  expect([admit(), member.bans.missing]).toEqual([0x88, true])
+  member.records.setLoaded(true)
+  await member.admin.remove({ tenant: 'acme', kind: 'client', value: 'other' })
+  expect([exclusions.loading(), admit()]).toEqual([null, undefined])
+})
+
+test('without a replica of a cluster that has bans, a login waits for it and is then refused as unavailable', async () => {
+  const { records, clock, bans, ban } = setUp()
+  await ban('client', 'other')
   const exclusions = new Exclusions(bans)
   const client = { clientId: 'c', socket: { remoteAddress: '', certificate: null } as ConnectionInfo }
   const admit = () => exclusions.admit(client, { tenant: 'acme', user: '' } as Identity)?.reasonCode

@@ -20,6 +20,16 @@ export interface BanSubject {
   identity: { tenant: string; user: string } | null
 }
 
+/** The gossiped keys of all nodes, including this one. */
+export interface BanGossip {
+  set(key: string, value: Uint8Array): void
+  delete(key: string): void
+  entries(prefix: string): readonly unknown[]
+}
+
+/** A node gossips this key while the last replica that it has seen contains a ban. */
+const HAS_BANS_KEY = 'bans'
+
 /**
  * Matches clients against the bans in this node's replica of the records. A tenant's bans are loaded into memory on
  * first use, and a match costs one lookup per kind and per prefix length in use.
@@ -29,21 +39,27 @@ export class BanList {
   generation = 0
   readonly #records: RecordReader
   readonly #clock: Clock
+  readonly #gossip: BanGossip
   /** The loaded bans by tenant, with '' for the cluster-wide ones. A tenant without bans has no entry. */
   readonly #scopes = new Map<string, Scope>()
-  /** Whether the cluster has any ban, or null if that must be read again. */
-  #hasBans: boolean | null = null
+  /** Whether the cluster had any ban when this node last had a replica. */
+  #hasBans = false
   readonly #waiting = new Set<() => void>()
 
-  constructor(records: RecordReader, clock: Clock) {
+  constructor(records: RecordReader, clock: Clock, gossip: BanGossip) {
     this.#records = records
+    this.#gossip = gossip
     this.#clock = wallClock(clock)
     records.watch((changed) => this.#onChange(changed))
+    this.#announce()
   }
 
-  /** False while this node has no replica of the records. No client can then be known not to be banned. */
-  get loaded(): boolean {
-    return this.#records.loaded
+  /**
+   * True if the cluster is known to have bans, but this node has no replica to read them from. A node that knows of no
+   * ban admits clients without a replica. They are checked when the replica arrives.
+   */
+  get missing(): boolean {
+    return !this.#records.loaded && this.#gossip.entries(HAS_BANS_KEY).length > 0
   }
 
   /** Resolves when the replica is loaded, or after `msMax`. */
@@ -55,16 +71,14 @@ export class BanList {
         resolve()
       }
       const cancel = this.#clock.after(msMax, done)
-      if (this.loaded) done()
+      if (this.#records.loaded) done()
       else this.#waiting.add(done)
     })
   }
 
-  /** Returns the kind of a ban that applies to the client. Returns null if there is none, or if not {@link loaded}. */
+  /** Returns the kind of a ban that applies to the client. Returns null if there is none, or no replica. */
   match(subject: BanSubject): BanKind | null {
-    if (!this.loaded) return null
-    this.#hasBans ??= this.#records.count('bans') > 0
-    if (!this.#hasBans) return null
+    if (!this.#hasBans || !this.#records.loaded) return null
     const nowMs = this.#clock.now()
     const clusterWide = this.#scope('')?.match(subject, nowMs) ?? null
     if (clusterWide !== null || subject.identity === null) return clusterWide
@@ -98,8 +112,8 @@ export class BanList {
     const keys = changed?.filter(({ table }) => table === 'bans')
     if (keys?.length === 0) return
     this.generation++
-    this.#hasBans = null
-    if (keys === undefined || !this.loaded) this.#scopes.clear()
+    this.#announce()
+    if (keys === undefined || !this.#records.loaded) this.#scopes.clear()
     for (const key of keys ?? []) {
       const scope = this.#scopes.get(key.tenant)
       if (scope === undefined) continue
@@ -108,7 +122,17 @@ export class BanList {
       else scope.bans.delete(key.name)
       if (scope.bans.size === 0) this.#scopes.delete(key.tenant)
     }
-    if (this.loaded) for (const done of this.#waiting) done()
+    if (this.#records.loaded) for (const done of this.#waiting) done()
+  }
+
+  /** Updates whether the cluster has bans, and gossips that to the nodes that have no replica yet. */
+  #announce(): void {
+    if (!this.#records.loaded) return
+    const hasBans = this.#records.count('bans') > 0
+    if (hasBans === this.#hasBans) return
+    this.#hasBans = hasBans
+    if (hasBans) this.#gossip.set(HAS_BANS_KEY, Uint8Array.of(1))
+    else this.#gossip.delete(HAS_BANS_KEY)
   }
 }
 

@@ -47,12 +47,12 @@ export class Exclusions {
 
   /** Returns a promise to await before {@link admit} if this node is still waiting for the bans, and otherwise null. */
   loading(): Promise<void> | null {
-    return this.#bans === null || this.#bans.loaded ? null : this.#bans.whenLoaded(LOAD_MS_MAX)
+    return this.#bans?.missing ? this.#bans.whenLoaded(LOAD_MS_MAX) : null
   }
 
-  /** Like {@link check}, but also refuses the client if the bans are not known. */
+  /** Like {@link check}, but also refuses the client if the cluster has bans that this node has not received. */
   admit(client: Connecting, identity: Identity): Refusal | null {
-    return this.#bans?.loaded === false ? NOT_LOADED : this.check(client, identity)
+    return this.#bans?.missing ? NOT_LOADED : this.check(client, identity)
   }
 
   /**
