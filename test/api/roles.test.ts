@@ -45,6 +45,7 @@ const USERS = [
 const STORED_TOKENS = ['', '/tenants/{tenant}'].flatMap((scope) => {
   return [`get ${scope}/tokens`, `post ${scope}/tokens`, `delete ${scope}/tokens/{name}`]
 })
+const AUDIT = ['get /audit', 'get /tenants/{tenant}/audit']
 const PAUSES = [`post ${CONNECTOR}/pause`, `post ${CONNECTOR}/resume`]
 
 test('changing the cluster, connectors or tenant settings requires the role admin', async () => {
@@ -55,7 +56,7 @@ test('changing the cluster, connectors or tenant settings requires the role admi
     ...['get /config', 'post /config/reload', 'post /restore/{backup}'],
   ]
   expect(await operationsWith('x-role', 'admin')).toEqual(
-    [...cluster, ...SETTINGS, ...CONNECTORS, ...USERS, ...STORED_TOKENS, ...BACKUPS].sort(),
+    [...cluster, ...SETTINGS, ...CONNECTORS, ...USERS, ...STORED_TOKENS, ...BACKUPS, ...AUDIT].sort(),
   )
   const statusOf = async (token: string) => {
     const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json' }
