@@ -1,6 +1,127 @@
 import type { VNode } from 'preact'
-import { Page } from '../../ui/index.ts'
+import { useState } from 'preact/hooks'
+import { call, caller, can, useLoad, usePoll } from '../../api/index.ts'
+import { formatRate } from '../../format.ts'
+import { href, navigate, useRoute } from '../../router.ts'
+import { Badge, Button, Card, type Column, Empty, FormDialog, Loaded, Page, Pager, SilentNodes, Table, Tabs, Text, TextField } from '../../ui/index.ts'
+import { Settings } from './settings.tsx'
+import { fullestOf, labelOf, type Quota, QuotaShare, QuotaUsage, Usage } from './usage.tsx'
+
+/** Each listed tenant costs one request for its quotas, so a page is short and is polled slowly. */
+const PAGE_SIZE = 20
+const QUOTAS_POLL_MS = 10_000
+const QUOTA_REQUESTS_MAX = 3
 
 export function TenantsScreen(): VNode {
-  return <Page title="Tenants" />
+  const { path, query } = useRoute()
+  const tenant = caller.value?.tenant ?? path[1]
+  if (tenant !== undefined) return <TenantPage key={tenant} tenant={tenant} isSettings={path[2] === 'settings'} />
+  return <AllTenants isDefaults={query.view === 'defaults'} />
+}
+
+function AllTenants({ isDefaults }: { isDefaults: boolean }): VNode {
+  const [name, setName] = useState<string | null>(null)
+  const tabs = [
+    { id: 'list', label: 'Usage', href: href(['tenants']) },
+    { id: 'defaults', label: 'Default settings', href: href(['tenants'], { view: 'defaults' }) },
+  ]
+  const open = async () => {
+    await call('GET /tenants/{tenant}/settings', { params: { tenant: name! } })
+    navigate(['tenants', name!, 'settings'])
+  }
+  return (
+    <Page
+      title="Tenants"
+      description="Each tenant has its own clients, topics, users and limits."
+      actions={can('PUT /settings') && <Button icon="plus" onClick={() => setName('')}>Set up a tenant</Button>}
+    >
+      <Tabs label="Tenants" current={isDefaults ? 'defaults' : 'list'} tabs={tabs} />
+      {isDefaults ? <Settings tenant={null} /> : <TenantList />}
+      {name !== null && (
+        <FormDialog title="Set up a tenant" action="Open its settings" onSubmit={open} onClose={() => setName(null)}>
+          <p>A tenant needs no creation. It is listed once it has a client, stored data or a setting of its own.</p>
+          <TextField label="Name" hint="1 to 64 letters, digits and _ . : @ -" required value={name} onChange={setName} />
+        </FormDialog>
+      )}
+    </Page>
+  )
+}
+
+async function loadQuotas(tenants: readonly string[], signal: AbortSignal): Promise<Map<string, Quota[]>> {
+  const loaded = new Map<string, Quota[]>()
+  const waiting = [...tenants]
+  const work = async () => {
+    for (let tenant = waiting.shift(); tenant !== undefined; tenant = waiting.shift()) {
+      loaded.set(tenant, (await call('GET /tenants/{tenant}/quotas', { params: { tenant } }, signal)).quotas)
+    }
+  }
+  await Promise.all(Array.from({ length: QUOTA_REQUESTS_MAX }, work))
+  return loaded
+}
+
+function TenantList(): VNode {
+  const { after } = useRoute().query
+  const page = usePoll('GET /tenants', { query: { after, limit: PAGE_SIZE } }, { keep: true })
+  const names = page.data?.tenants.map(({ tenant }) => tenant)
+  const quotas = useLoad(names ? JSON.stringify(names) : null, (signal) => loadQuotas(names!, signal), {
+    everyMs: QUOTAS_POLL_MS,
+    keep: true,
+  })
+  const quotaOf = (tenant: string, name: string) => quotas.data?.get(tenant)?.find((quota) => quota.name === name)
+  type Row = NonNullable<typeof page.data>['tenants'][number]
+  const usage = (header: string, name: string, used: (row: Row) => number, wide: boolean): Column<Row> => ({
+    header,
+    wide,
+    kind: 'number',
+    cell: (row) => <QuotaUsage quota={{ name, kind: 'total', limit: null, ...quotaOf(row.tenant, name), used: used(row) }} />,
+  })
+  const columns: Column<Row>[] = [
+    {
+      header: 'Tenant',
+      cell: ({ tenant }) => <a href={href(['tenants', tenant])}><Text value={tenant} /></a>,
+    },
+    { header: 'Settings', wide: true, cell: (row) => row.configured ? <Badge tone="info">Custom</Badge> : <span class="muted">Default</span> },
+    usage('Connections', 'connections', (row) => row.connections, false),
+    usage('Persistent sessions', 'persistentSessions', (row) => row.sessions, true),
+    usage('Retained topics', 'retainTopics', (row) => row.retained, true),
+    { header: 'Messages in', kind: 'number', wide: true, cell: (row) => formatRate(quotaOf(row.tenant, 'inboundMessagesPerSecond')?.used) },
+    {
+      header: 'Fullest quota',
+      cell: (row) => {
+        const fullest = fullestOf(quotas.data?.get(row.tenant) ?? [])
+        return fullest && <><QuotaShare quota={fullest} /><small>{labelOf(fullest)}</small></>
+      },
+    },
+  ]
+  return (
+    <Card flush>
+      <Loaded resource={{ ...page, ...(page.error === null && quotas.error && { error: quotas.error, updatedAt: quotas.updatedAt }) }}>
+        {({ tenants, next, silent }) => (
+          <>
+            <SilentNodes nodes={silent} />
+            <Table label="Tenants" rows={tenants} rowKey={(row) => row.tenant} columns={columns}
+              empty={<Empty icon="tenants" title="No tenants yet">Connect a client, or give a tenant its own settings.</Empty>} />
+            <Pager next={next} />
+          </>
+        )}
+      </Loaded>
+    </Card>
+  )
+}
+
+function TenantPage({ tenant, isSettings }: { tenant: string; isSettings: boolean }): VNode {
+  const tabs = [
+    { id: 'usage', label: 'Usage', href: href(['tenants', tenant]) },
+    { id: 'settings', label: 'Settings', href: href(['tenants', tenant, 'settings']) },
+  ]
+  const links = ['Clients', 'Topics', 'Users'].map((screen) => (
+    <a key={screen} class="button" href={href([screen.toLowerCase()], { tenant })}>{screen}</a>
+  ))
+  const back = can('GET /tenants') && { back: { href: href(['tenants']), label: 'Tenants' } }
+  return (
+    <Page title={<Text value={tenant} />} description="Usage and limits across all nodes." actions={links} {...back}>
+      <Tabs label="Tenant" current={isSettings ? 'settings' : 'usage'} tabs={tabs} />
+      {isSettings ? <Settings tenant={tenant} /> : <Usage tenant={tenant} />}
+    </Page>
+  )
 }

@@ -1,0 +1,54 @@
+/** Runs the backup download. Its state is outside the screen, so that the download continues while other screens are open. */
+import { token } from '../../api/client.ts'
+import { download } from '../../api/index.ts'
+import { Store } from '../../store.ts'
+
+export type Transfer =
+  | { state: 'running'; bytes: number; startedAt: number; cancel(): void }
+  | { state: 'saved'; bytes: number; filename: string }
+  | { state: 'failed'; message: string }
+
+type SavePicker = (options: { suggestedName: string }) => Promise<FileSystemFileHandle>
+
+const PROGRESS_MS = 200
+
+export const transfer = new Store<Transfer | null>(null)
+
+token.subscribe(() => {
+  if (transfer.value?.state === 'running') transfer.value.cancel()
+  transfer.set(null)
+})
+addEventListener('beforeunload', (event) => {
+  if (transfer.value?.state === 'running') event.preventDefault()
+})
+
+/** The browser's dialog for a file that the page can stream to. Only Chromium has it, and only on HTTPS or loopback. */
+export function savePicker(): SavePicker | undefined {
+  return (window as { showSaveFilePicker?: SavePicker }).showSaveFilePicker?.bind(window)
+}
+
+/** Downloads the backup of a tenant, or with null that of the cluster. Call it from a click, which the dialog requires. */
+export async function startBackup(tenant: string | null): Promise<void> {
+  const controller = new AbortController()
+  try {
+    const time = new Date().toISOString().replaceAll(/[-:]|\.\d+/g, '')
+    const suggestedName = `flockmq-${tenant ?? 'cluster'}-${time}.backup`.replaceAll(/[^\w.-]/g, '_')
+    const file = await savePicker()?.({ suggestedName })
+    const running = { state: 'running', startedAt: Date.now(), cancel: () => controller.abort() } as const
+    let reportedAt = 0
+    const onProgress = (bytes: number) => {
+      if (Date.now() - reportedAt < PROGRESS_MS) return
+      reportedAt = Date.now()
+      transfer.set({ ...running, bytes })
+    }
+    onProgress(0)
+    const options = { signal: controller.signal, onProgress, file }
+    const saved = await (tenant === null
+      ? download('GET /backup', {}, options)
+      : download('GET /tenants/{tenant}/backup', { params: { tenant } }, options))
+    transfer.set({ state: 'saved', ...saved })
+  } catch (cause) {
+    const { name, message } = cause as Error
+    transfer.set(name === 'AbortError' ? null : { state: 'failed', message })
+  }
+}

@@ -1,0 +1,126 @@
+import type { VNode } from 'preact'
+import { useState } from 'preact/hooks'
+import { call, can, usePoll, useTenant } from '../../api/index.ts'
+import { formatBytes, formatCount, formatDuration, plural, UNKNOWN } from '../../format.ts'
+import { href, navigate } from '../../router.ts'
+import { Button, Card, type Column, CopyButton, confirmAction, Details, Icon, Loaded, Notice, Page, SilentNodes, Stat, Table, Text, Time } from '../../ui/index.ts'
+import { type Connector, isFailing, PauseButton, State, TYPES, targetOf } from './status.tsx'
+import { type Tested, TestResult } from './test-result.tsx'
+
+type Rule = Readonly<Record<string, string | number | boolean | null | undefined>>
+
+const PARTITION_COLUMNS: Column<Connector['partitions'][number]>[] = [
+  { header: 'Partition', cell: (row) => row.partition },
+  { header: 'Node', cell: (row) => <Text value={row.node ?? UNKNOWN} /> },
+  { header: 'State', cell: (row) => <State state={row.state} /> },
+  { header: 'Since', wide: true, cell: (row) => <Time at={row.since} /> },
+  { header: 'Backlog', kind: 'number', cell: (row) => formatCount(row.backlog?.messages) },
+  { header: 'Sent', kind: 'number', wide: true, cell: (row) => formatCount(row.sent) },
+  { header: 'Received', kind: 'number', wide: true, cell: (row) => formatCount(row.received) },
+  { header: 'Retries', kind: 'number', wide: true, cell: (row) => formatCount(row.retries) },
+]
+
+export function ConnectorPage({ name }: { name: string }): VNode {
+  const params = { tenant: useTenant(), name }
+  const loaded = usePoll('GET /tenants/{tenant}/connectors/{name}', { params })
+  const [tested, setTested] = useState<Tested | null>(null)
+  const test = async () => {
+    setTested(null)
+    setTested(await call('POST /tenants/{tenant}/connectors/{name}/test', { params, body: {} }))
+  }
+  const connector = loaded.data
+  const actions = connector && (
+    <>
+      <PauseButton connector={connector} />
+      {can('PUT /tenants/{tenant}/connectors/{name}') && (
+        <>
+          <Button icon="check" onClick={test}>Test</Button>
+          <a class="button" href={href(['connectors', name, 'edit'])}><Icon name="edit" />Edit</a>
+          <Button variant="danger" icon="trash" onClick={() => confirmDelete(connector)}>Delete</Button>
+        </>
+      )}
+    </>
+  )
+  return (
+    <Page title={<span class="row"><Text value={name} /> {connector && <State state={connector.state} />}</span>} actions={actions}
+      description={connector && <>{TYPES[connector.type].label} · <Text value={targetOf(connector)} /></>}
+      back={{ href: href(['connectors']), label: 'Connectors' }}>
+      {tested && <TestResult {...tested} />}
+      <Loaded resource={loaded}>{(data) => <><SilentNodes nodes={data.silent} /><Status connector={data} /></>}</Loaded>
+    </Page>
+  )
+}
+
+function Status({ connector }: { connector: Connector }): VNode {
+  const { backlog, lastError, definition } = connector
+  const json = JSON.stringify(definition, null, 2)
+  const routes = routesOf(connector)
+  return (
+    <>
+      {lastError && (
+        <Notice tone={isFailing(connector) ? 'bad' : 'info'} title={<>Last error, <Time at={lastError.time} />:</>}>
+          <Text value={lastError.message} max={1000} />
+        </Notice>
+      )}
+      <div class="stats">
+        <Stat label="Backlog" value={formatCount(backlog?.messages)} hint={backlog ? formatBytes(backlog.bytes) : 'Could not be read'} />
+        <Stat label="Oldest message" value={formatDuration(backlog?.oldestAgeMs)} hint="Time in the backlog" />
+        <Stat label="Sent" value={formatCount(connector.sent)} hint="Acknowledged" />
+        <Stat label="Received" value={formatCount(connector.received)} hint="Published here" />
+        <Stat label="Dead letters" value={formatCount(connector.deadLetters)} hint="Rejected permanently" tone={connector.deadLetters > 0 ? 'warn' : undefined} />
+        <Stat label="Dropped" value={formatCount(backlog?.dropped)} hint="Backlog was full" tone={backlog?.dropped ? 'bad' : undefined} />
+      </div>
+      <Card flush title="Partitions" description="Counters restart when a partition starts on a node.">
+        <Table label="Partitions" rows={connector.partitions} rowKey={(row) => row.partition} columns={PARTITION_COLUMNS} empty={null} />
+      </Card>
+      {routes.length > 0 && (
+        <Card flush title="Rules">
+          <Table label="Rules" rows={routes} rowKey={(_, index) => index} empty={null} columns={[
+            { header: 'Direction', cell: (row) => row.direction },
+            { header: 'From', cell: (row) => <Text mono value={row.from} /> },
+            { header: 'To', cell: (row) => <Text mono value={row.to} /> },
+            { header: 'QoS', kind: 'number', wide: true, cell: (row) => row.qos },
+          ]} />
+        </Card>
+      )}
+      <Card title="Definition" actions={<CopyButton value={json} label="Copy the definition" />}>
+        <Details items={[['Defined by', connector.source === 'config' ? 'A configuration file' : 'The API'], ['Version', connector.version]]} />
+        <details class="connectors-more">
+          <summary>Show as JSON, with secrets masked</summary>
+          <pre><Text multiline value={json} max={json.length} /></pre>
+        </details>
+      </Card>
+    </>
+  )
+}
+
+/** Describes each rule by the topics on both sides. */
+function routesOf(connector: Connector): { direction: string; from: string; to: string; qos: string }[] {
+  const { type, definition } = connector
+  const local = (rule: Rule) => `${rule.mqttTopic ?? `${rule.localPrefix ?? ''}${rule.filter}`}`
+  const remote = (rule: Rule) => (type === 'http' ? targetOf(connector) : `${rule.topic ?? `${rule.remotePrefix ?? ''}${rule.filter}`}`)
+  const rulesOf = (key: string) => (definition[key] ?? []) as Rule[]
+  const events = definition.events as { types: string[]; topic?: string } | undefined
+  return [
+    ...rulesOf('out').map((rule) => ({ direction: 'Out', from: local(rule), to: remote(rule), qos: `${rule.qos}` })),
+    ...rulesOf('in').map((rule) => ({ direction: 'In', from: remote(rule), to: local(rule), qos: `${rule.qos}` })),
+    ...(events?.types ?? []).map((from) => ({ direction: 'Events', from, to: remote({ topic: events?.topic }), qos: UNKNOWN })),
+  ]
+}
+
+function confirmDelete({ tenant, name, backlog }: Connector): void {
+  // Without `force`, the API refuses if messages have been queued since the user was shown an empty backlog.
+  const force = backlog?.messages !== 0
+  const lost = backlog === null ? 'Its backlog cannot be read, and' : `Its backlog of ${plural(backlog.messages, 'message')}`
+  confirmAction({
+    title: <>Delete connector <Text value={name} />?</>,
+    message: force ? `${lost} is discarded. This cannot be undone.` : 'Its backlog is empty. Its definition and secrets are deleted.',
+    action: 'Delete connector',
+    ...(force && { typed: name }),
+    run: async () => {
+      await call('DELETE /tenants/{tenant}/connectors/{name}', { params: { tenant, name }, query: { force } })
+      navigate(['connectors'])
+    },
+    done: 'Connector deleted',
+  })
+}

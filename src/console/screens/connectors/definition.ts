@@ -1,0 +1,44 @@
+/** Reads and changes a connector definition by key, such as `tls.ca` or `out.0.filter`. */
+import type { Result } from '../../api/index.ts'
+
+export type Option = Result<'GET /connector-types'>['types'][number]['options'][number]
+
+export interface Definition {
+  type: unknown
+  [key: string]: unknown
+}
+
+type Values = Record<string, unknown>
+
+export function valueAt(definition: Definition, key: string): unknown {
+  return key.split('.').reduce<unknown>((parent, name) => (parent as Values | null | undefined)?.[name], definition)
+}
+
+/** Returns a copy with one value replaced. Everything else is kept, including keys that the form does not know. */
+export function withValue(definition: Definition, key: string, value: unknown): Definition {
+  const replace = (parent: unknown, [name, ...rest]: string[]): unknown => {
+    if (name === undefined) return value
+    if (Array.isArray(parent)) return parent.map((item, index) => (`${index}` === name ? replace(item, rest) : item))
+    const values = (typeof parent === 'object' ? parent : null) as Values | null
+    return { ...values, [name]: replace(values?.[name], rest) }
+  }
+  return replace(definition, key.split('.')) as Definition
+}
+
+/** Removes the empty lines that a text area leaves in a list. */
+export function withoutBlanks(definition: Definition): Definition {
+  const clean = (_: string, value: unknown) => (Array.isArray(value) ? value.filter((item) => item !== '') : value)
+  return JSON.parse(JSON.stringify(definition, clean))
+}
+
+/** Parses the text of the JSON view. Its type must be one of `types`. */
+export function parseDefinition(text: string, types: readonly string[]): Definition {
+  let parsed: Partial<Definition> | null
+  try {
+    parsed = JSON.parse(text)
+  } catch (cause) {
+    throw new Error(`The definition is not valid JSON: ${(cause as Error).message}`)
+  }
+  if (types.includes(parsed?.type as string)) return parsed as Definition
+  throw new Error(`The definition must be a JSON object whose "type" is ${types.join(' or ')}.`)
+}

@@ -1,0 +1,115 @@
+import type { VNode } from 'preact'
+import { useState } from 'preact/hooks'
+import { call, type Result, useLoad, useTenant } from '../../api/index.ts'
+import { href, navigate, setQuery, useRoute } from '../../router.ts'
+import { Button, Card, Form, Loaded, Notice, Page, Segmented, Select, Text, TextField, toast } from '../../ui/index.ts'
+import { type Definition, parseDefinition, withoutBlanks } from './definition.ts'
+import { DefinitionFields } from './fields.tsx'
+import { type Connector, TYPES } from './status.tsx'
+import { type Tested, TestResult } from './test-result.tsx'
+
+type Types = Result<'GET /connector-types'>['types']
+
+/** Creates a connector, or edits the one with this name. */
+export function EditorPage({ name }: { name: string | null }): VNode {
+  const tenant = useTenant()
+  const load = (signal: AbortSignal) =>
+    Promise.all([
+      call('GET /connector-types', {}, signal),
+      name === null ? null : call('GET /tenants/{tenant}/connectors/{name}', { params: { tenant, name } }, signal),
+    ])
+  const loaded = useLoad(JSON.stringify([tenant, name]), load, { everyMs: null })
+  const back = { href: href(name === null ? ['connectors'] : ['connectors', name]), label: name === null ? 'Connectors' : 'Connector' }
+  return (
+    <Page title={name === null ? 'New connector' : <>Edit <Text value={name} /></>} back={back}>
+      <Loaded resource={loaded}>{([{ types }, stored]) => <Editor types={types} stored={stored} backHref={back.href} />}</Loaded>
+    </Page>
+  )
+}
+
+function Editor({ types, stored, backHref }: { types: Types; stored: Connector | null; backHref: string }): VNode {
+  const tenant = useTenant()
+  const wanted = useRoute().query.new
+  const { type, options } = types.find((each) => each.type === (stored?.type ?? wanted)) ?? types[0]!
+  const [name, setName] = useState(stored?.name ?? '')
+  // Each type has its own draft, so that looking at another type loses nothing.
+  const [drafts, setDrafts] = useState<Readonly<Record<string, Definition>>>({})
+  const definition = drafts[type] ?? stored?.definition ?? { type, out: [{}] }
+  /** The text of the JSON view, or null while the form is shown. */
+  const [json, setJson] = useState<string | null>(null)
+  const [problem, setProblem] = useState<string | null>(null)
+  const [test, setTest] = useState<{ of: string; result: Tested } | null>(null)
+  const content = json ?? JSON.stringify(definition)
+  const tested = test?.of === content ? test.result : null
+
+  const setDefinition = (next: Definition) => setDrafts({ ...drafts, [next.type as string]: next })
+  const read = () => json === null ? withoutBlanks(definition) : parseDefinition(json, stored ? [type] : types.map((each) => each.type))
+  /** Runs a step, and shows its error above the buttons. */
+  const attempt = async (step: () => unknown) => {
+    setProblem(null)
+    try {
+      await step()
+    } catch (error) {
+      setProblem((error as Error).message)
+    }
+  }
+  const showView = (view: string) => {
+    const current = read()
+    setJson(view === 'json' ? JSON.stringify(current, null, 2) : null)
+    setDefinition(current)
+    if (stored === null) setQuery({ new: current.type as string })
+  }
+  const runTest = async () => {
+    if (name === '') throw new Error('Enter a name first.')
+    setTest(null)
+    const result = await call('POST /tenants/{tenant}/connectors/{name}/test', { params: { tenant, name }, body: { definition: read() } })
+    setTest({ of: content, result })
+    return result
+  }
+  const save = async () => {
+    // After a failed test, a second submit saves anyway, because the external system may only be down for now.
+    if (tested === null && !(await runTest()).ok) return
+    const body = { definition: read() }
+    if (stored === null) await call('POST /tenants/{tenant}/connectors', { params: { tenant }, body: { name, ...body } })
+    else await call('PUT /tenants/{tenant}/connectors/{name}', { params: { tenant, name }, body })
+    toast(stored === null ? 'Connector created' : 'Connector saved')
+    navigate(['connectors', name])
+  }
+
+  const verb = stored === null ? 'create' : 'save'
+  const footer = (
+    <>
+      <Button submit variant="primary">{tested?.ok === false ? `${stored ? 'Save' : 'Create'} anyway` : `Test and ${verb}`}</Button>
+      <Button onClick={() => attempt(runTest)}>Test only</Button>
+      <a class="button ghost" href={backHref}>Cancel</a>
+    </>
+  )
+  const views = <Segmented label="View" value={json === null ? 'form' : 'json'} options={[['form', 'Form'], ['json', 'JSON']]} onChange={(view) => attempt(() => showView(view))} />
+  return (
+    <div class="connectors-editor">
+      <Form onSubmit={() => attempt(save)} footer={footer}>
+        {stored?.source === 'config' && (
+          <Notice tone="warn" title="A configuration file defined this connector.">
+            While a node’s file lists it, change it there and run <code>flockmq config reload</code>.
+          </Notice>
+        )}
+        <Card title="General" actions={views}>
+          <div class="connectors-fields">
+            <TextField label="Name" hint="1 to 64 letters, digits, _ and -." required mono disabled={stored !== null} value={name} onChange={setName} />
+            {json === null && (
+              <Select label="Type" hint={TYPES[type].description} disabled={stored !== null} value={type} onChange={(next) => setQuery({ new: next })}
+                options={types.map((each) => [each.type, TYPES[each.type].label] as const)} />
+            )}
+          </div>
+          {json !== null && (
+            <TextField label="Definition" mono rows={22} value={json} onChange={setJson}
+              hint="The keys of an entry under connectors in the configuration file. A masked secret keeps its stored value." />
+          )}
+        </Card>
+        {json === null && <DefinitionFields key={type} options={options} definition={definition} onChange={setDefinition} />}
+        {problem !== null && <Notice tone="bad"><Text multiline value={problem} max={4000} /></Notice>}
+        {tested && <TestResult {...tested} />}
+      </Form>
+    </div>
+  )
+}

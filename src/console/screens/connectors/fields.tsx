@@ -1,0 +1,158 @@
+/** The form of each connector type. The API supplies the options, and this file only arranges and labels them. */
+import type { VNode } from 'preact'
+import { formatOption } from '../../options.ts'
+import { Button, Card, Checkbox, Select, TextField } from '../../ui/index.ts'
+import { type Definition, type Option, valueAt, withValue } from './definition.ts'
+import type { Connector } from './status.tsx'
+
+interface FieldsProps {
+  options: readonly Option[]
+  definition: Definition
+  onChange(definition: Definition): void
+}
+
+/** The options that most connectors of a type need. The others are in the collapsed sections. */
+const CONNECTION: Readonly<Record<Connector['type'], readonly string[]>> = {
+  mqtt: ['url', 'protocol', 'clientId', 'username', 'password'],
+  kafka: ['brokers', 'tls.enabled', 'sasl.mechanism', 'sasl.username', 'sasl.password'],
+  http: ['url', 'headers', 'signingSecret'],
+}
+/** Each option is in the first section that matches its key. */
+const SECTIONS: readonly (readonly [string, RegExp])[] = [
+  ['TLS', /^tls\./],
+  ['Broker events', /^events\./],
+  ['Backlog, retries and rate limits', /^(partitions|backlog|retry|rate|timeoutMs|deadLetterTopic|attemptsMax)\b/],
+  ['Other options', /./],
+]
+const RULE_TITLES: Readonly<Record<string, string>> = { out: 'Outbound messages', in: 'Inbound messages' }
+const LABELS: Readonly<Record<string, string>> = {
+  url: 'URL',
+  protocol: 'MQTT version',
+  username: 'User name',
+  brokers: 'Bootstrap brokers',
+  'tls.enabled': 'Use TLS',
+  'tls.ca': 'CA file',
+  'tls.cert': 'Certificate file',
+  'tls.key': 'Key file',
+  'tls.serverName': 'Server name',
+  'tls.verify': 'Verify the server',
+  'tls.alpn': 'ALPN protocol',
+  'sasl.mechanism': 'SASL mechanism',
+  'sasl.username': 'User name',
+  'sasl.password': 'Password',
+  'backlog.messagesMax': 'Maximum backlog messages',
+  'backlog.bytesMax': 'Maximum backlog size',
+  'backlog.whenFull': 'When the backlog is full',
+  'retry.delayMsMin': 'First retry delay (ms)',
+  'retry.delayMsMax': 'Maximum retry delay (ms)',
+  'rate.messagesPerSecond': 'Messages per second',
+  'rate.bytesPerSecond': 'Bytes per second',
+  'batch.messagesMax': 'Maximum batch messages',
+  'batch.bytesMax': 'Maximum batch size',
+  'events.types': 'Event types',
+  'events.topic': 'Kafka topic for events',
+  'events.key': 'Record key for events',
+  'events.headers': 'Record headers for events',
+  timeoutMs: 'Timeout (ms)',
+  attemptsMax: 'Maximum attempts',
+  inFlightMax: 'Maximum in flight',
+  packetBytesMax: 'Maximum packet size',
+  recordBytesMax: 'Maximum record size',
+  groupId: 'Consumer group',
+  filter: 'Topic filter',
+  qos: 'QoS',
+  topic: 'Kafka topic',
+  mqttTopic: 'MQTT topic',
+  key: 'Record key',
+}
+const EXAMPLES: Readonly<Record<string, string>> = {
+  'mqtt url': 'mqtts://broker.example:8883',
+  'http url': 'https://example.org/ingest',
+  'kafka brokers': 'kafka-1.example:9092',
+}
+
+function labelOf({ key }: Option): string {
+  const name = key.replace(/^.*\*\./, '')
+  const words = name.replaceAll(/\.|(?=[A-Z])/g, ' ').toLowerCase()
+  return LABELS[name] ?? words[0]!.toUpperCase() + words.slice(1)
+}
+
+export function DefinitionFields(props: FieldsProps): VNode {
+  const { options, definition } = props
+  const main = CONNECTION[definition.type as Connector['type']]
+  const isOther = ({ key, type }: Option) => type !== 'records' && !key.includes('*') && ![...main, 'type', 'tenant'].includes(key)
+  const fieldsOf = (shown: readonly Option[]) => (
+    <div class="connectors-fields">
+      {shown.map((option) => <OptionField key={option.key} {...props} option={option} path={option.key} />)}
+    </div>
+  )
+  return (
+    <>
+      <Card title="Connection">{fieldsOf(main.flatMap((key) => options.filter((option) => option.key === key)))}</Card>
+      {options.filter(({ type }) => type === 'records').map((option) => <Rules key={option.key} {...props} option={option} />)}
+      <Card title="Advanced">
+        {SECTIONS.map((section) => {
+          const shown = options.filter((option) => isOther(option) && SECTIONS.find(([, keys]) => keys.test(option.key)) === section)
+          return shown.length > 0 && (
+            <details key={section[0]} class="connectors-more">
+              <summary>{section[0]}</summary>
+              {fieldsOf(shown)}
+            </details>
+          )
+        })}
+      </Card>
+    </>
+  )
+}
+
+function Rules({ option: { key, sentence, max }, ...props }: FieldsProps & { option: Option }): VNode {
+  const { options, definition, onChange } = props
+  const value = valueAt(definition, key)
+  const rules: unknown[] = Array.isArray(value) ? value : []
+  const setRules = (next: unknown[]) => onChange(withValue(definition, key, next))
+  const title = RULE_TITLES[key] ?? key
+  const add = <Button small icon="plus" label={`Add rule for ${title.toLowerCase()}`} disabled={rules.length >= max!} onClick={() => setRules([...rules, {}])}>Add rule</Button>
+  return (
+    <Card title={title} description={sentence} actions={add}>
+      {rules.length === 0 && <span class="muted">No rules.</span>}
+      {rules.map((_, index) => (
+        <fieldset key={index} class="connectors-rule" aria-label={`${title}, rule ${index + 1}`}>
+          <div class="connectors-fields">
+            {options.filter((each) => each.key.startsWith(`${key}.*.`)).map((each) => (
+              <OptionField key={each.key} {...props} option={each} path={each.key.replace('*', `${index}`)} isBrief={index > 0} />
+            ))}
+          </div>
+          <Button small variant="ghost" icon="trash" label="Remove rule" onClick={() => setRules(rules.toSpliced(index, 1))} />
+        </fieldset>
+      ))}
+    </Card>
+  )
+}
+
+/** The field of one option. An empty field stands for the option's default, and the API validates the rest. */
+function OptionField(props: FieldsProps & { option: Option; path: string; isBrief?: boolean }): VNode {
+  const { option, path, definition, onChange, isBrief } = props
+  const { type, choices, required = false } = option
+  const value = valueAt(definition, path)
+  const set = (next: unknown) => onChange(withValue(definition, path, next))
+  const isList = type === 'list'
+  const common = { label: labelOf(option), hint: !isBrief && `${option.sentence.replaceAll('`', '')}${isList ? ' One per line.' : ''}` }
+  if (type === 'boolean') return <Checkbox {...common} value={(value ?? option.default) === true} onChange={set} />
+  if (type === 'choice') {
+    const texts = choices!.map(String)
+    return (
+      <Select {...common} value={formatOption(option, value ?? option.default)} options={option.default === null ? [['', 'None'], ...texts] : texts}
+        onChange={(text) => set(choices![texts.indexOf(text)] ?? null)} />
+    )
+  }
+  const text = formatOption(option, value)
+  const fallback = formatOption(option, option.default).replaceAll('\n', ', ') || option.absent?.replaceAll('`', '')
+  return (
+    <TextField {...common} mono required={required} type={type === 'secret' ? 'password' : 'text'}
+      placeholder={EXAMPLES[`${definition.type} ${path}`] ?? fallback ?? ''}
+      {...(isList && { rows: Math.min(text.split('\n').length, 6) })}
+      value={text}
+      // Null removes a stored secret, whereas a missing key would keep it.
+      onChange={(next) => set(next === '' ? null : isList ? next.split('\n') : next)} />
+  )
+}

@@ -1,0 +1,61 @@
+/** The state and the actions of a connector, which the list and the connector's page share. */
+import type { VNode } from 'preact'
+import { call, can, type Result, refreshAll } from '../../api/index.ts'
+import { Badge, Button, confirmAction, Text, type Tone, toast, visible } from '../../ui/index.ts'
+
+export type Connector = Result<'GET /connectors'>['connectors'][number]
+
+export const TYPES: Readonly<Record<Connector['type'], { label: string; description: string }>> = {
+  mqtt: { label: 'MQTT bridge', description: 'Exchanges messages with another MQTT broker, in either direction.' },
+  kafka: { label: 'Kafka', description: 'Writes messages to Kafka topics, and publishes Kafka records as messages.' },
+  http: { label: 'HTTP webhook', description: 'Posts batches of messages or events to a URL.' },
+}
+
+const TONES: Readonly<Record<Connector['state'], Tone>> = {
+  connected: 'ok',
+  starting: 'info',
+  connecting: 'info',
+  paused: 'neutral',
+  stalled: 'warn',
+  unknown: 'warn',
+  retrying: 'bad',
+  unassigned: 'bad',
+}
+
+export function State({ state }: Pick<Connector, 'state'>): VNode {
+  return <Badge tone={TONES[state]}>{state[0]!.toUpperCase() + state.slice(1)}</Badge>
+}
+
+export function isFailing({ state }: Connector): boolean {
+  return TONES[state] === 'bad' || TONES[state] === 'warn'
+}
+
+/** Returns the address of the external system. The API has masked its credentials. */
+export function targetOf({ definition }: Connector): string {
+  return [definition.url ?? definition.brokers ?? []].flat().join(', ')
+}
+
+export function PauseButton({ connector, small = false }: { connector: Connector; small?: boolean }): VNode | null {
+  if (!can('POST /tenants/{tenant}/connectors/{name}/pause')) return null
+  const { tenant, name, paused } = connector
+  const input = { params: { tenant, name } }
+  const resume = async () => {
+    await call('POST /tenants/{tenant}/connectors/{name}/resume', input)
+    toast('Connector resumed')
+    refreshAll()
+  }
+  const pause = () =>
+    confirmAction({
+      title: <>Pause <Text value={name} />?</>,
+      message: 'It disconnects from the external system. Outbound messages are queued until its backlog is full.',
+      action: 'Pause connector',
+      run: () => call('POST /tenants/{tenant}/connectors/{name}/pause', input),
+      done: 'Connector paused',
+    })
+  const verb = paused ? 'Resume' : 'Pause'
+  return (
+    <Button small={small} icon={paused ? 'play' : 'pause'} label={`${verb} ${visible(name)}`} onClick={paused ? resume : pause}>
+      <span class={small ? 'wide' : undefined}>{verb}</span>
+    </Button>
+  )
+}

@@ -1,0 +1,153 @@
+import type { VNode } from 'preact'
+import { useState } from 'preact/hooks'
+import { ApiError, call, can, type Result, useLoad } from '../../api/index.ts'
+import { plural } from '../../format.ts'
+import { formatOption } from "../../options.ts"
+import { useQueryParam } from '../../router.ts'
+import { Badge, Button, Card, Empty, FormDialog, Loaded, Notice, SearchField, Segmented, Select, Table, Text, TextField, toast } from '../../ui/index.ts'
+
+type Setting = Result<'GET /settings'>['settings'][number]
+
+/** Unsaved values by setting name, and the version that was shown when the first was entered. Null resets a setting. */
+interface Draft {
+  version: number
+  values: Readonly<Record<string, string | null>>
+}
+
+const GROUPS: Readonly<Record<Setting['group'], string>> = {
+  protocol: 'Protocol features',
+  client: 'Limits per client',
+  tenant: 'Tenant-wide limits and delivery',
+  quotas: 'Quotas',
+}
+const SOURCES: Readonly<Record<Setting['source'], string>> = {
+  default: 'Built-in',
+  'configured-for-all': 'File, all tenants',
+  'set-for-all': 'All tenants',
+  configured: 'File, this tenant',
+  set: 'This tenant',
+  plugin: 'Plugin',
+}
+
+/** Shows and edits the settings of a tenant, or with null the defaults of all tenants. All edits are saved together. */
+export function Settings({ tenant }: { tenant: string | null }): VNode {
+  const list = useLoad(`settings ${tenant ?? ''}`, (signal) =>
+    tenant === null ? call('GET /settings', {}, signal) : call('GET /tenants/{tenant}/settings', { params: { tenant } }, signal),
+  )
+  const [search, setSearch] = useQueryParam('search')
+  const [show, setShow] = useQueryParam('show', 'all')
+  const [draft, setDraft] = useState<Draft | null>(null)
+  const [isReviewing, setReviewing] = useState(false)
+  const ownSource = tenant === null ? 'set-for-all' : 'set'
+
+  const edit = ({ name, ...setting }: Setting, value: string | null | undefined) => {
+    const { [name]: _, ...values } = draft?.values ?? {}
+    if (value !== undefined && value !== formatOption(setting, setting.value)) values[name] = value
+    setDraft(Object.keys(values).length === 0 ? null : { version: draft?.version ?? list.data!.version, values })
+  }
+  const save = async ({ version, values }: Draft) => {
+    const body = { settings: values, version }
+    try {
+      await (tenant === null ? call('PUT /settings', { body }) : call('PUT /tenants/{tenant}/settings', { params: { tenant }, body }))
+    } catch (error) {
+      if (!(error instanceof ApiError && error.code === 'CONFLICT')) throw error
+      const current = await (tenant === null ? call('GET /settings') : call('GET /tenants/{tenant}/settings', { params: { tenant } }))
+      list.refresh()
+      setDraft({ version: current.version, values })
+      throw new Error('Someone else has changed these settings. Check the current values above, and save again.')
+    }
+    setDraft(null)
+    toast('Settings saved')
+  }
+  const isShown = ({ name, sentence, source }: Setting) =>
+    (show === 'all' || source !== 'default') && `${name} ${sentence}`.toLowerCase().includes(search.toLowerCase())
+
+  return (
+    <Loaded resource={list}>
+      {({ settings, warnings }) => (
+        <>
+          {warnings.map((warning) => <Notice key={warning} tone="warn"><Text value={warning} max={1000} /></Notice>)}
+          <div class="toolbar">
+            <SearchField label="Search settings" value={search} onChange={setSearch} />
+            <Segmented label="Settings to show" value={show} onChange={setShow} options={[['all', 'All'], ['changed', 'Not built-in']]} />
+            {!can('PUT /settings') && <span class="muted">Changes need a cluster-wide token with the admin role.</span>}
+          </div>
+          {Object.entries(GROUPS).map(([group, title]) => {
+            const shown = settings.filter((setting) => setting.group === group && isShown(setting))
+            return shown.length > 0 && (
+              <Card key={group} flush title={title}>
+                {shown.map((setting) => (
+                  <SettingRow key={setting.name} setting={setting} isOwn={setting.source === ownSource}
+                    edited={draft?.values[setting.name]} onEdit={(value) => edit(setting, value)} />
+                ))}
+              </Card>
+            )
+          })}
+          {!settings.some(isShown) && <Card><Empty title="No matching settings">Clear the search, or show all settings.</Empty></Card>}
+          {draft && (
+            <div class="tenants-unsaved row">
+              <strong>{plural(Object.keys(draft.values).length, 'unsaved change')}</strong>
+              <Button onClick={() => setDraft(null)}>Discard</Button>
+              <Button variant="primary" onClick={() => setReviewing(true)}>Review and save</Button>
+            </div>
+          )}
+          {draft && isReviewing && (
+            <FormDialog title={tenant === null ? 'Change the defaults of all tenants' : <>Change the settings of <Text value={tenant} /></>}
+              action="Save" onSubmit={() => save(draft)} onClose={() => setReviewing(false)}>
+              <Changes settings={settings} draft={draft} />
+              <p class="muted">Queue limits and negotiated values apply to a client when it next connects, and the rest within a second.</p>
+            </FormDialog>
+          )}
+        </>
+      )}
+    </Loaded>
+  )
+}
+
+function Changes({ settings, draft: { values } }: { settings: readonly Setting[]; draft: Draft }): VNode {
+  return (
+    <Table label="Changes" rows={settings.filter(({ name }) => name in values)} rowKey={(row) => row.name} empty={null}
+      columns={[
+        { header: 'Setting', cell: ({ name }) => <code>{name}</code> },
+        { header: 'Current', cell: (row) => formatOption(row, row.value) },
+        { header: 'New', cell: ({ name }) => <strong><Text value={values[name] ?? 'Inherited'} /></strong> },
+      ]} />
+  )
+}
+
+interface RowProps {
+  setting: Setting
+  /** Whether the value was set at the level that is being edited, and so can be reset. */
+  isOwn: boolean
+  /** The unsaved value. Null is a reset, and undefined no change. */
+  edited: string | null | undefined
+  onEdit(value: string | null | undefined): void
+}
+
+function SettingRow({ setting, isOwn, edited, onEdit }: RowProps): VNode {
+  const { name, sentence, source, type, choices, unit } = setting
+  const current = formatOption(setting, setting.value)
+  const options = type === 'boolean' ? ['true', 'false'] : choices?.map(String)
+  const field = { label: name, hideLabel: true, value: edited ?? current, onChange: onEdit, disabled: edited === null }
+  const input = options ? <Select {...field} options={options} /> : <TextField {...field} />
+  const mayEdit = can('PUT /settings')
+  return (
+    <div class="tenants-setting">
+      <div>
+        <code>{name}</code>
+        <small>
+          {sentence}
+          {source !== 'default' && ` Built-in: ${formatOption(setting, setting.default)}.`}
+          {unit === 'seconds' && ' In seconds, or as in 1h30m.'}
+        </small>
+      </div>
+      {mayEdit ? input : <strong>{current}</strong>}
+      <div class="row">
+        {edited !== undefined && <Badge tone="warn">{edited === null ? 'Will be reset' : 'Unsaved'}</Badge>}
+        {edited === undefined && (source === 'default' ? <small>{SOURCES[source]}</small> : <Badge tone="info">{SOURCES[source]}</Badge>)}
+        {edited !== undefined && <Button small variant="ghost" label={`Undo ${name}`} onClick={() => onEdit(undefined)}>Undo</Button>}
+        {edited === undefined && isOwn && mayEdit && <Button small variant="ghost" label={`Reset ${name}`} onClick={() => onEdit(null)}>Reset</Button>}
+      </div>
+    </div>
+  )
+}

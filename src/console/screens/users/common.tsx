@@ -1,0 +1,23 @@
+import type { VNode } from 'preact'
+import { Badge, Time } from '../../ui/index.ts'
+
+export const PAGE_SIZE = 50
+
+/** The lifetimes that a ban or a token can be given, in seconds. The empty value means that it does not expire. */
+export const LIFETIMES = [
+  ['3600', '1 hour'],
+  ['86400', '1 day'],
+  ['604800', '7 days'],
+  ['2592000', '30 days'],
+  ['31536000', '1 year'],
+  ['', 'Never'],
+] as const
+
+export function Expiry({ at }: { at: number | null }): VNode {
+  if (at === null) return <span class="muted">Never</span>
+  return at <= Date.now() ? <Badge tone="warn">Expired</Badge> : <Time at={at} />
+}
+
+export function Effect({ effect }: { effect: 'allow' | 'deny' }): VNode {
+  return effect === 'allow' ? <Badge tone="ok">Allow</Badge> : <Badge tone="bad">Deny</Badge>
+}
