@@ -1,4 +1,8 @@
-const BYTE_UNITS = [['GiB', 1024 ** 3], ['MiB', 1024 ** 2], ['KiB', 1024]] as const
+const BYTE_UNITS = [
+  ['GiB', 1024 ** 3],
+  ['MiB', 1024 ** 2],
+  ['KiB', 1024],
+] as const
 
 /** Writes the value of a setting or a connector option as text that the API reads back exactly, such as `64MiB`. */
 export function formatOption({ unit }: { unit?: string }, value: unknown): string {
@@ -6,5 +10,7 @@ export function formatOption({ unit }: { unit?: string }, value: unknown): strin
     const exact = BYTE_UNITS.find(([, factor]) => value % factor === 0)
     if (exact !== undefined) return `${value / exact[1]}${exact[0]}`
   }
-  return typeof value === 'object' && value !== null && !Array.isArray(value) ? JSON.stringify(value) : [value ?? ''].flat().join('\n')
+  return typeof value === 'object' && value !== null && !Array.isArray(value)
+    ? JSON.stringify(value)
+    : [value ?? ''].flat().join('\n')
 }

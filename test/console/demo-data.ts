@@ -25,6 +25,7 @@ export async function populate(cluster: DemoCluster): Promise<() => void> {
   await cluster.createToken('grafana', 'read')
   await cluster.createToken('acme-support', 'operate', 'acme')
   await addConsumers(cluster)
+  await addAccessRules(cluster)
   await addIncidents(cluster)
   const sources = (
     await Promise.all([addFactory(cluster), addFleet(cluster, 'acme', 8), addFleet(cluster, 'globex', 3)])
@@ -38,6 +39,19 @@ export async function populate(cluster: DemoCluster): Promise<() => void> {
     clearInterval(timer)
     webhook.close().closeAllConnections()
   }
+}
+
+async function addAccessRules(cluster: DemoCluster): Promise<void> {
+  const rules = [
+    { effect: 'deny', action: 'publish', topics: ['factory/+/+/firmware'] },
+    { effect: 'allow', action: 'publish', topics: ['factory/+/%c/#'] },
+    { effect: 'allow', action: 'subscribe', topics: ['commands/+/%c/#', 'announcements'] },
+  ]
+  await cluster.api('PUT', '/tenants/default/roles/machine', { rules })
+  const user = { passwordHash: null, roles: ['machine'] }
+  await cluster.api('POST', '/tenants/default/users', { ...user, name: 'lathe-7', clientId: 'lathe-7' })
+  await cluster.api('POST', '/tenants/default/users', { ...user, name: 'lathe-2', disabled: true })
+  await cluster.api('PUT', '/tenants/default/bans/client/pump-9', { reason: 'Reconnect loop', seconds: 86_400 })
 }
 
 async function addConsumers(cluster: DemoCluster): Promise<void> {

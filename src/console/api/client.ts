@@ -118,11 +118,19 @@ function unreachable(): ApiError {
   )
 }
 
-/** Saves a download as a file, and resolves with its name and size. `onProgress` receives the bytes read so far. */
+interface DownloadOptions {
+  signal?: AbortSignal
+  /** Receives the number of bytes read so far. */
+  onProgress?: (bytes: number) => void
+  /** A file that the user has picked. The response is streamed to it, instead of being collected in a Blob. */
+  file?: FileSystemFileHandle | undefined
+}
+
+/** Saves a download as a file, and resolves with its name and size. */
 export async function download<Name extends Operation>(
   name: Name,
   input: Input<Name>,
-  { signal, onProgress }: { signal?: AbortSignal; onProgress?: (bytes: number) => void } = {},
+  { signal, onProgress, file }: DownloadOptions = {},
 ): Promise<{ filename: string; bytes: number }> {
   const response = await send(name, input, signal)
   let bytes = 0
@@ -133,10 +141,21 @@ export async function download<Name extends Operation>(
       output.enqueue(chunk)
     },
   })
-  const blob = await new Response(response.body!.pipeThrough(counter)).blob().catch((cause: Error) => {
-    if (signal?.aborted) throw cause
+  const body = response.body!.pipeThrough(counter)
+  const fail = (cause: Error): never => {
+    // A network failure is a TypeError. Other errors come from the file, as when its disk is full.
+    if (signal?.aborted || !(cause instanceof TypeError)) throw cause
     throw new ApiError('UNREACHABLE', 0, 'The download was cut off, and nothing was saved. See the node’s log.')
-  })
+  }
+  if (file !== undefined) {
+    // The browser replaces the file's content only when the stream has ended without an error.
+    await file
+      .createWritable()
+      .then((target) => body.pipeTo(target))
+      .catch(fail)
+    return { filename: file.name, bytes }
+  }
+  const blob = await new Response(body).blob().catch(fail)
   const filename = /filename="([^"]+)"/.exec(response.headers.get('content-disposition') ?? '')?.[1] ?? 'flockmq'
   const url = URL.createObjectURL(blob)
   Object.assign(document.createElement('a'), { href: url, download: filename }).click()

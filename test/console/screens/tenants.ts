@@ -1,10 +1,57 @@
-import { test } from 'vitest'
-import type { Harness } from '../harness.ts'
+import { expect, test } from 'vitest'
+import { type Harness, MARKUP } from '../harness.ts'
 
 export function tenantsTests(harness: Harness): void {
-  test('opens', async () => {
+  const { cluster } = harness
+  const PATH = '/tenants/quota-test/settings'
+  const settingOf = async (name: string) => {
+    const { settings } = await cluster.api<{ settings: { name: string }[] }>('GET', PATH)
+    return settings.find((setting) => setting.name === name)
+  }
+
+  test('shows usage against quotas, and changes and resets settings', async () => {
+    await cluster.api('PUT', PATH, { settings: { connectionsMax: 1 } })
+    await cluster.connect('only', { tenant: 'quota-test' })
     const page = await harness.open('/tenants')
-    await page.getByRole('heading', { name: 'Tenants', level: 1 }).waitFor()
+    await page.getByRole('row', { name: /quota-test.*1 \/ 1.*100 %/ }).waitFor()
     await harness.checkAccessibility(page)
+    await page.getByRole('link', { name: 'quota-test' }).click()
+    await page.getByText('At or near the limit: Connections.').waitFor()
+    await page.getByRole('link', { name: 'Change the limit of Connections' }).click()
+
+    const dialog = page.getByRole('dialog')
+    const limit = page.getByRole('textbox', { name: 'connectionsMax' })
+    await limit.fill(`${MARKUP}\u202e`)
+    await page.getByRole('button', { name: 'Review and save' }).click()
+    await dialog.getByText(`${MARKUP}\\u202E`).waitFor()
+    harness.allowFailedRequest(/(400|409).*quota-test\/settings/)
+    await dialog.getByRole('button', { name: 'Save' }).click()
+    await dialog.getByText('"connectionsMax" must be an integer').waitFor()
+    await dialog.getByRole('button', { name: 'Cancel' }).click()
+
+    await limit.fill('2k')
+    await harness.checkAccessibility(page)
+    await cluster.api('PUT', PATH, { settings: { connectionsMax: 7 } })
+    await page.getByRole('button', { name: 'Review and save' }).click()
+    await dialog.getByRole('button', { name: 'Save' }).click()
+    await dialog.getByText('Someone else has changed these settings').waitFor()
+    await dialog.getByRole('row', { name: 'connectionsMax 7 2k' }).waitFor()
+    await dialog.getByRole('button', { name: 'Save' }).click()
+    await expect
+      .poll(() => settingOf('connectionsMax'), { timeout: 30_000 })
+      .toMatchObject({ value: 2000, source: 'set' })
+
+    await page.getByRole('button', { name: 'Reset connectionsMax' }).click()
+    await page.getByRole('button', { name: 'Review and save' }).click()
+    await dialog.getByRole('button', { name: 'Save' }).click()
+    await expect.poll(() => settingOf('connectionsMax'), { timeout: 30_000 }).toMatchObject({ source: 'default' })
+  })
+
+  test("shows a tenant's admin its own settings, read-only", async () => {
+    const token = await cluster.createToken('quota-admin', 'admin', 'quota-test')
+    const page = await harness.open('/tenants/other/settings?search=maximumQos', { token, width: 390 })
+    await page.getByRole('heading', { name: 'quota-test' }).waitFor()
+    await page.getByText('maximumQos', { exact: true }).waitFor()
+    expect(await page.getByRole('combobox', { name: 'maximumQos' }).count()).toBe(0)
   })
 }

@@ -1,10 +1,85 @@
-import { test } from 'vitest'
-import type { Harness } from '../harness.ts'
+import { expect, test } from 'vitest'
+import { type Harness, MARKUP } from '../harness.ts'
 
 export function usersTests(harness: Harness): void {
-  test('opens', async () => {
-    const page = await harness.open('/users')
-    await page.getByRole('heading', { name: 'Users', level: 1 }).waitFor()
+  const { cluster } = harness
+  const TENANT = '/tenants/access-test'
+
+  test('creates a role and a user, tests their access, imports users and deletes one', async () => {
+    const page = await harness.open('/users/roles?tenant=access-test')
+    const dialog = page.getByRole('dialog')
+    const click = (name: string) => page.getByRole('button', { name, exact: true }).click()
+    await click('New role')
+    await dialog.getByLabel('Name').fill('sensor')
+    await dialog.getByLabel('Topic filters').fill(`data/#\n${MARKUP}\u202e\n`)
+    await click('Add rule')
+    const second = dialog.getByRole('group', { name: 'Rule 2' })
+    await second.getByLabel('Effect').selectOption('deny')
+    await second.getByLabel('Topic filters').fill('data/secret')
+    await second.getByRole('button', { name: 'Move up' }).click()
     await harness.checkAccessibility(page)
+    await click('Save role')
+    await page.getByRole('table').getByText(`${MARKUP}\\u202E`).waitFor()
+
+    await page.getByRole('navigation', { name: 'Access control' }).getByRole('link', { name: 'Users' }).click()
+    await click('New user')
+    await dialog.getByLabel('Name', { exact: true }).fill(MARKUP)
+    await dialog.getByLabel('Password').fill('a-long-password')
+    await dialog.getByLabel('Roles', { exact: true }).selectOption('sensor')
+    await click('Create user')
+    await page.getByRole('link', { name: `Test access of ${MARKUP}` }).click()
+    await page.getByLabel('Topic', { exact: true }).fill('data/secret')
+    await click('Test')
+    await page.getByText('Rule 1 of role "sensor" denies data/secret.').waitFor()
+    await page.getByLabel('Topic', { exact: true }).fill('data/public')
+    await click('Test')
+    await page.getByText('Rule 2 of role "sensor" allows data/#.').waitFor()
+
+    await page.goBack()
+    await click(`Edit ${MARKUP}`)
+    await dialog.getByLabel('Disabled').check()
+    await click('Save and disconnect')
+    await page.getByRole('cell', { name: 'Disabled' }).waitFor()
+    await click('Import')
+    const buffer = Buffer.from('{"name":"imported","passwordHash":null}\n')
+    await dialog.getByLabel('File').setInputFiles({ name: 'users.jsonl', mimeType: 'text/plain', buffer })
+    await dialog.getByText('1 to create').waitFor()
+    await dialog.getByRole('button', { name: 'Import' }).click()
+    await page.getByRole('cell', { name: 'imported', exact: true }).waitFor()
+    await harness.checkAccessibility(page)
+    await click(`Delete ${MARKUP}`)
+    await click('Delete user')
+    await page.getByText('1 user in this tenant').waitFor()
+    expect(await cluster.api('GET', `${TENANT}/users`)).toMatchObject({ users: [{ name: 'imported' }] })
+  })
+
+  test("lets a tenant's admin ban a client, and create and revoke a token", async () => {
+    const token = await cluster.createToken('access-admin', 'admin', 'access-test')
+    const id = `${MARKUP}/\u202e`
+    const client = await cluster.connect(id, { tenant: 'access-test' })
+    const page = await harness.open('/users/bans', { token, width: 390, colorScheme: 'dark' })
+    const dialog = page.getByRole('dialog')
+    const click = (name: string | RegExp) => page.getByRole('button', { name }).click()
+    await click('New ban')
+    await dialog.getByRole('textbox', { name: 'Client id' }).fill(id)
+    await click('Ban and disconnect')
+    await page.getByRole('table').getByText(`${MARKUP}/\\u202E`).waitFor()
+    await expect.poll(() => client.connected, { timeout: 30_000 }).toBe(false)
+    await harness.checkAccessibility(page)
+    await click('Lift the ban of')
+    await click('Lift ban')
+    await page.getByText('No bans').waitFor()
+
+    await page.getByRole('link', { name: 'API tokens' }).click()
+    await click('New token')
+    await dialog.getByLabel('Name').fill('reader')
+    await click('Create token')
+    const headers = { authorization: `Bearer ${await dialog.locator('code').textContent()}` }
+    const whoami = async () => (await fetch(`${cluster.nodes[0]!.api}/api/v1/whoami`, { headers })).json()
+    await expect.poll(whoami, { timeout: 30_000 }).toMatchObject({ role: 'read', tenant: 'access-test' })
+    await click('Done')
+    await click('Revoke reader')
+    await click('Revoke token')
+    await expect.poll(whoami, { timeout: 30_000 }).toMatchObject({ status: 401 })
   })
 }

@@ -13,7 +13,11 @@ export function BackupScreen(): VNode {
   const isCluster = can('GET /backup') && scope === 'cluster'
   const current = useStore(transfer)
   const isRunning = current?.state === 'running'
-  const footer = <Button submit variant="primary" icon="download" disabled={isRunning}>Download backup</Button>
+  const footer = (
+    <Button submit variant="primary" icon="download" disabled={isRunning}>
+      Download backup
+    </Button>
+  )
   const file = current?.state === 'saved' && /^\w[\w.-]*$/.test(current.filename) ? current.filename : 'FILE'
   return (
     <Page title="Backup" description="A copy of the stored data in one file. Clients are served while it is made.">
@@ -22,18 +26,37 @@ export function BackupScreen(): VNode {
           <Form onSubmit={() => void startBackup(isCluster ? null : (own ?? name))} footer={footer}>
             {own === null ? (
               <div class="fields">
-                <Select label="Scope" disabled={isRunning} value={isCluster ? 'cluster' : 'tenant'} onChange={setScope} options={[['cluster', 'The whole cluster'], ['tenant', 'One tenant']]} />
-                {!isCluster && <TextField label="Tenant name" required disabled={isRunning} value={name} onChange={setName} />}
+                <Select
+                  label="Scope"
+                  disabled={isRunning}
+                  value={isCluster ? 'cluster' : 'tenant'}
+                  onChange={setScope}
+                  options={[
+                    ['cluster', 'The whole cluster'],
+                    ['tenant', 'One tenant'],
+                  ]}
+                />
+                {!isCluster && (
+                  <TextField label="Tenant name" required disabled={isRunning} value={name} onChange={setName} />
+                )}
               </div>
             ) : (
-              <p>The backup has the data of tenant <strong><Text value={own} /></strong>. The secrets of its connectors are masked.</p>
+              <p>
+                The backup has the data of tenant{' '}
+                <strong>
+                  <Text value={own} />
+                </strong>
+                . The secrets of its connectors are masked.
+              </p>
             )}
             <Notice tone="warn" title="The file is not encrypted.">
-              It contains messages and password hashes{own === null && ', and the secrets of connectors'}. Store it as you would a password.
+              It contains messages and password hashes{own === null && ', and the secrets of connectors'}. Store it as
+              you would a password.
             </Notice>
             {savePicker() === undefined && (
               <p class="muted">
-                This browser keeps the download in its temporary storage until it is complete. For a backup of several gigabytes, use the command line.
+                This browser keeps the download in its temporary storage until it is complete. For a backup of several
+                gigabytes, use the command line.
               </p>
             )}
           </Form>
@@ -50,13 +73,18 @@ export function BackupScreen(): VNode {
           <p class="muted">It leaves out clean sessions, wills, the audit log, configuration files and certificates.</p>
         </Card>
       </div>
-      <Card title="Verify, restore and schedule" description="These are done on the command line. A backup made there also continues if a node fails.">
+      <Card
+        title="Verify, restore and schedule"
+        description="These are done on the command line. A backup made there also continues if a node fails."
+      >
         <pre>
           <span class="muted"># Check every record, without a running node{'\n'}</span>
-          flockmq backup verify {file}{'\n\n'}
+          flockmq backup verify {file}
+          {'\n\n'}
           <span class="muted"># Show what a restore would change, then restore{'\n'}</span>
           flockmq restore {file} --dry-run{'\n'}
-          flockmq restore {file}{'\n\n'}
+          flockmq restore {file}
+          {'\n\n'}
           <span class="muted"># Back up from cron{'\n'}</span>
           flockmq backup FILE --quiet
         </pre>
@@ -70,13 +98,28 @@ function Progress({ transfer }: { transfer: Transfer }): VNode {
   switch (transfer.state) {
     case 'running':
       return (
-        <Notice title="Downloading." action={<Button small onClick={transfer.cancel}>Cancel</Button>}>
+        <Notice
+          title="Downloading."
+          action={
+            <Button small onClick={transfer.cancel}>
+              Cancel
+            </Button>
+          }
+        >
           {formatBytes(transfer.bytes)} in {formatDuration(now - transfer.startedAt)}. Keep this tab open.
         </Notice>
       )
     case 'saved':
-      return <Notice tone="ok" title="Backup saved."><Text mono value={transfer.filename} /> has {formatBytes(transfer.bytes)}.</Notice>
+      return (
+        <Notice tone="ok" title="Backup saved.">
+          <Text mono value={transfer.filename} /> has {formatBytes(transfer.bytes)}.
+        </Notice>
+      )
     case 'failed':
-      return <Notice tone="bad" title="The backup failed."><Text value={transfer.message} max={1000} /></Notice>
+      return (
+        <Notice tone="bad" title="The backup failed.">
+          <Text value={transfer.message} max={1000} />
+        </Notice>
+      )
   }
 }

@@ -3,7 +3,23 @@ import { useState } from 'preact/hooks'
 import { call, can, usePoll, useTenant } from '../../api/index.ts'
 import { formatBytes, formatCount, formatDuration, plural, UNKNOWN } from '../../format.ts'
 import { href, navigate } from '../../router.ts'
-import { Button, Card, type Column, CopyButton, confirmAction, Details, Icon, Loaded, Notice, Page, SilentNodes, Stat, Table, Text, Time } from '../../ui/index.ts'
+import {
+  Button,
+  Card,
+  type Column,
+  CopyButton,
+  confirmAction,
+  Details,
+  Icon,
+  Loaded,
+  Notice,
+  Page,
+  SilentNodes,
+  Stat,
+  Table,
+  Text,
+  Time,
+} from '../../ui/index.ts'
 import { type Connector, isFailing, PauseButton, State, TYPES, targetOf } from './status.tsx'
 import { type Tested, TestResult } from './test-result.tsx'
 
@@ -34,19 +50,46 @@ export function ConnectorPage({ name }: { name: string }): VNode {
       <PauseButton connector={connector} />
       {can('PUT /tenants/{tenant}/connectors/{name}') && (
         <>
-          <Button icon="check" onClick={test}>Test</Button>
-          <a class="button" href={href(['connectors', name, 'edit'])}><Icon name="edit" />Edit</a>
-          <Button variant="danger" icon="trash" onClick={() => confirmDelete(connector)}>Delete</Button>
+          <Button icon="check" onClick={test}>
+            Test
+          </Button>
+          <a class="button" href={href(['connectors', name, 'edit'])}>
+            <Icon name="edit" />
+            Edit
+          </a>
+          <Button variant="danger" icon="trash" onClick={() => confirmDelete(connector)}>
+            Delete
+          </Button>
         </>
       )}
     </>
   )
   return (
-    <Page title={<span class="row"><Text value={name} /> {connector && <State state={connector.state} />}</span>} actions={actions}
-      description={connector && <>{TYPES[connector.type].label} · <Text value={targetOf(connector)} /></>}
-      back={{ href: href(['connectors']), label: 'Connectors' }}>
+    <Page
+      title={
+        <span class="row">
+          <Text value={name} /> {connector && <State state={connector.state} />}
+        </span>
+      }
+      actions={actions}
+      description={
+        connector && (
+          <>
+            {TYPES[connector.type].label} · <Text value={targetOf(connector)} />
+          </>
+        )
+      }
+      back={{ href: href(['connectors']), label: 'Connectors' }}
+    >
       {tested && <TestResult {...tested} />}
-      <Loaded resource={loaded}>{(data) => <><SilentNodes nodes={data.silent} /><Status connector={data} /></>}</Loaded>
+      <Loaded resource={loaded}>
+        {(data) => (
+          <>
+            <SilentNodes nodes={data.silent} />
+            <Status connector={data} />
+          </>
+        )}
+      </Loaded>
     </Page>
   )
 }
@@ -58,36 +101,76 @@ function Status({ connector }: { connector: Connector }): VNode {
   return (
     <>
       {lastError && (
-        <Notice tone={isFailing(connector) ? 'bad' : 'info'} title={<>Last error, <Time at={lastError.time} />:</>}>
+        <Notice
+          tone={isFailing(connector) ? 'bad' : 'info'}
+          title={
+            <>
+              Last error, <Time at={lastError.time} />:
+            </>
+          }
+        >
           <Text value={lastError.message} max={1000} />
         </Notice>
       )}
       <div class="stats">
-        <Stat label="Backlog" value={formatCount(backlog?.messages)} hint={backlog ? formatBytes(backlog.bytes) : 'Could not be read'} />
+        <Stat
+          label="Backlog"
+          value={formatCount(backlog?.messages)}
+          hint={backlog ? formatBytes(backlog.bytes) : 'Could not be read'}
+        />
         <Stat label="Oldest message" value={formatDuration(backlog?.oldestAgeMs)} hint="Time in the backlog" />
         <Stat label="Sent" value={formatCount(connector.sent)} hint="Acknowledged" />
         <Stat label="Received" value={formatCount(connector.received)} hint="Published here" />
-        <Stat label="Dead letters" value={formatCount(connector.deadLetters)} hint="Rejected permanently" tone={connector.deadLetters > 0 ? 'warn' : undefined} />
-        <Stat label="Dropped" value={formatCount(backlog?.dropped)} hint="Backlog was full" tone={backlog?.dropped ? 'bad' : undefined} />
+        <Stat
+          label="Dead letters"
+          value={formatCount(connector.deadLetters)}
+          hint="Rejected permanently"
+          tone={connector.deadLetters > 0 ? 'warn' : undefined}
+        />
+        <Stat
+          label="Dropped"
+          value={formatCount(backlog?.dropped)}
+          hint="Backlog was full"
+          tone={backlog?.dropped ? 'bad' : undefined}
+        />
       </div>
       <Card flush title="Partitions" description="Counters restart when a partition starts on a node.">
-        <Table label="Partitions" rows={connector.partitions} rowKey={(row) => row.partition} columns={PARTITION_COLUMNS} empty={null} />
+        <Table
+          label="Partitions"
+          rows={connector.partitions}
+          rowKey={(row) => row.partition}
+          columns={PARTITION_COLUMNS}
+          empty={null}
+        />
       </Card>
       {routes.length > 0 && (
         <Card flush title="Rules">
-          <Table label="Rules" rows={routes} rowKey={(_, index) => index} empty={null} columns={[
-            { header: 'Direction', cell: (row) => row.direction },
-            { header: 'From', cell: (row) => <Text mono value={row.from} /> },
-            { header: 'To', cell: (row) => <Text mono value={row.to} /> },
-            { header: 'QoS', kind: 'number', wide: true, cell: (row) => row.qos },
-          ]} />
+          <Table
+            label="Rules"
+            rows={routes}
+            rowKey={(_, index) => index}
+            empty={null}
+            columns={[
+              { header: 'Direction', cell: (row) => row.direction },
+              { header: 'From', cell: (row) => <Text mono value={row.from} /> },
+              { header: 'To', cell: (row) => <Text mono value={row.to} /> },
+              { header: 'QoS', kind: 'number', wide: true, cell: (row) => row.qos },
+            ]}
+          />
         </Card>
       )}
       <Card title="Definition" actions={<CopyButton value={json} label="Copy the definition" />}>
-        <Details items={[['Defined by', connector.source === 'config' ? 'A configuration file' : 'The API'], ['Version', connector.version]]} />
+        <Details
+          items={[
+            ['Defined by', connector.source === 'config' ? 'A configuration file' : 'The API'],
+            ['Version', connector.version],
+          ]}
+        />
         <details class="connectors-more">
           <summary>Show as JSON, with secrets masked</summary>
-          <pre><Text multiline value={json} max={json.length} /></pre>
+          <pre>
+            <Text multiline value={json} max={json.length} />
+          </pre>
         </details>
       </Card>
     </>
@@ -98,23 +181,36 @@ function Status({ connector }: { connector: Connector }): VNode {
 function routesOf(connector: Connector): { direction: string; from: string; to: string; qos: string }[] {
   const { type, definition } = connector
   const local = (rule: Rule) => `${rule.mqttTopic ?? `${rule.localPrefix ?? ''}${rule.filter}`}`
-  const remote = (rule: Rule) => (type === 'http' ? targetOf(connector) : `${rule.topic ?? `${rule.remotePrefix ?? ''}${rule.filter}`}`)
+  const remote = (rule: Rule) =>
+    type === 'http' ? targetOf(connector) : `${rule.topic ?? `${rule.remotePrefix ?? ''}${rule.filter}`}`
   const rulesOf = (key: string) => (definition[key] ?? []) as Rule[]
   const events = definition.events as { types: string[]; topic?: string } | undefined
   return [
     ...rulesOf('out').map((rule) => ({ direction: 'Out', from: local(rule), to: remote(rule), qos: `${rule.qos}` })),
     ...rulesOf('in').map((rule) => ({ direction: 'In', from: remote(rule), to: local(rule), qos: `${rule.qos}` })),
-    ...(events?.types ?? []).map((from) => ({ direction: 'Events', from, to: remote({ topic: events?.topic }), qos: UNKNOWN })),
+    ...(events?.types ?? []).map((from) => ({
+      direction: 'Events',
+      from,
+      to: remote({ topic: events?.topic }),
+      qos: UNKNOWN,
+    })),
   ]
 }
 
 function confirmDelete({ tenant, name, backlog }: Connector): void {
   // Without `force`, the API refuses if messages have been queued since the user was shown an empty backlog.
   const force = backlog?.messages !== 0
-  const lost = backlog === null ? 'Its backlog cannot be read, and' : `Its backlog of ${plural(backlog.messages, 'message')}`
+  const lost =
+    backlog === null ? 'Its backlog cannot be read, and' : `Its backlog of ${plural(backlog.messages, 'message')}`
   confirmAction({
-    title: <>Delete connector <Text value={name} />?</>,
-    message: force ? `${lost} is discarded. This cannot be undone.` : 'Its backlog is empty. Its definition and secrets are deleted.',
+    title: (
+      <>
+        Delete connector <Text value={name} />?
+      </>
+    ),
+    message: force
+      ? `${lost} is discarded. This cannot be undone.`
+      : 'Its backlog is empty. Its definition and secrets are deleted.',
     action: 'Delete connector',
     ...(force && { typed: name }),
     run: async () => {

@@ -19,10 +19,26 @@ export function EditorPage({ name }: { name: string | null }): VNode {
       name === null ? null : call('GET /tenants/{tenant}/connectors/{name}', { params: { tenant, name } }, signal),
     ])
   const loaded = useLoad(JSON.stringify([tenant, name]), load, { everyMs: null })
-  const back = { href: href(name === null ? ['connectors'] : ['connectors', name]), label: name === null ? 'Connectors' : 'Connector' }
+  const back = {
+    href: href(name === null ? ['connectors'] : ['connectors', name]),
+    label: name === null ? 'Connectors' : 'Connector',
+  }
   return (
-    <Page title={name === null ? 'New connector' : <>Edit <Text value={name} /></>} back={back}>
-      <Loaded resource={loaded}>{([{ types }, stored]) => <Editor types={types} stored={stored} backHref={back.href} />}</Loaded>
+    <Page
+      title={
+        name === null ? (
+          'New connector'
+        ) : (
+          <>
+            Edit <Text value={name} />
+          </>
+        )
+      }
+      back={back}
+    >
+      <Loaded resource={loaded}>
+        {([{ types }, stored]) => <Editor types={types} stored={stored} backHref={back.href} />}
+      </Loaded>
     </Page>
   )
 }
@@ -43,7 +59,8 @@ function Editor({ types, stored, backHref }: { types: Types; stored: Connector |
   const tested = test?.of === content ? test.result : null
 
   const setDefinition = (next: Definition) => setDrafts({ ...drafts, [next.type as string]: next })
-  const read = () => json === null ? withoutBlanks(definition) : parseDefinition(json, stored ? [type] : types.map((each) => each.type))
+  const read = () =>
+    json === null ? withoutBlanks(definition) : parseDefinition(json, stored ? [type] : types.map((each) => each.type))
   /** Runs a step, and shows its error above the buttons. */
   const attempt = async (step: () => unknown) => {
     setProblem(null)
@@ -62,7 +79,10 @@ function Editor({ types, stored, backHref }: { types: Types; stored: Connector |
   const runTest = async () => {
     if (name === '') throw new Error('Enter a name first.')
     setTest(null)
-    const result = await call('POST /tenants/{tenant}/connectors/{name}/test', { params: { tenant, name }, body: { definition: read() } })
+    const result = await call('POST /tenants/{tenant}/connectors/{name}/test', {
+      params: { tenant, name },
+      body: { definition: read() },
+    })
     setTest({ of: content, result })
     return result
   }
@@ -70,7 +90,8 @@ function Editor({ types, stored, backHref }: { types: Types; stored: Connector |
     // After a failed test, a second submit saves anyway, because the external system may only be down for now.
     if (tested === null && !(await runTest()).ok) return
     const body = { definition: read() }
-    if (stored === null) await call('POST /tenants/{tenant}/connectors', { params: { tenant }, body: { name, ...body } })
+    if (stored === null)
+      await call('POST /tenants/{tenant}/connectors', { params: { tenant }, body: { name, ...body } })
     else await call('PUT /tenants/{tenant}/connectors/{name}', { params: { tenant, name }, body })
     toast(stored === null ? 'Connector created' : 'Connector saved')
     navigate(['connectors', name])
@@ -79,12 +100,26 @@ function Editor({ types, stored, backHref }: { types: Types; stored: Connector |
   const verb = stored === null ? 'create' : 'save'
   const footer = (
     <>
-      <Button submit variant="primary">{tested?.ok === false ? `${stored ? 'Save' : 'Create'} anyway` : `Test and ${verb}`}</Button>
+      <Button submit variant="primary">
+        {tested?.ok === false ? `${stored ? 'Save' : 'Create'} anyway` : `Test and ${verb}`}
+      </Button>
       <Button onClick={() => attempt(runTest)}>Test only</Button>
-      <a class="button ghost" href={backHref}>Cancel</a>
+      <a class="button ghost" href={backHref}>
+        Cancel
+      </a>
     </>
   )
-  const views = <Segmented label="View" value={json === null ? 'form' : 'json'} options={[['form', 'Form'], ['json', 'JSON']]} onChange={(view) => attempt(() => showView(view))} />
+  const views = (
+    <Segmented
+      label="View"
+      value={json === null ? 'form' : 'json'}
+      options={[
+        ['form', 'Form'],
+        ['json', 'JSON'],
+      ]}
+      onChange={(view) => attempt(() => showView(view))}
+    />
+  )
   return (
     <div class="connectors-editor">
       <Form onSubmit={() => attempt(save)} footer={footer}>
@@ -95,19 +130,45 @@ function Editor({ types, stored, backHref }: { types: Types; stored: Connector |
         )}
         <Card title="General" actions={views}>
           <div class="connectors-fields">
-            <TextField label="Name" hint="1 to 64 letters, digits, _ and -." required mono disabled={stored !== null} value={name} onChange={setName} />
+            <TextField
+              label="Name"
+              hint="1 to 64 letters, digits, _ and -."
+              required
+              mono
+              disabled={stored !== null}
+              value={name}
+              onChange={setName}
+            />
             {json === null && (
-              <Select label="Type" hint={TYPES[type].description} disabled={stored !== null} value={type} onChange={(next) => setQuery({ new: next })}
-                options={types.map((each) => [each.type, TYPES[each.type].label] as const)} />
+              <Select
+                label="Type"
+                hint={TYPES[type].description}
+                disabled={stored !== null}
+                value={type}
+                onChange={(next) => setQuery({ new: next })}
+                options={types.map((each) => [each.type, TYPES[each.type].label] as const)}
+              />
             )}
           </div>
           {json !== null && (
-            <TextField label="Definition" mono rows={22} value={json} onChange={setJson}
-              hint="The keys of an entry under connectors in the configuration file. A masked secret keeps its stored value." />
+            <TextField
+              label="Definition"
+              mono
+              rows={22}
+              value={json}
+              onChange={setJson}
+              hint="The keys of an entry under connectors in the configuration file. A masked secret keeps its stored value."
+            />
           )}
         </Card>
-        {json === null && <DefinitionFields key={type} options={options} definition={definition} onChange={setDefinition} />}
-        {problem !== null && <Notice tone="bad"><Text multiline value={problem} max={4000} /></Notice>}
+        {json === null && (
+          <DefinitionFields key={type} options={options} definition={definition} onChange={setDefinition} />
+        )}
+        {problem !== null && (
+          <Notice tone="bad">
+            <Text multiline value={problem} max={4000} />
+          </Notice>
+        )}
         {tested && <TestResult {...tested} />}
       </Form>
     </div>

@@ -80,24 +80,35 @@ function labelOf({ key }: Option): string {
 export function DefinitionFields(props: FieldsProps): VNode {
   const { options, definition } = props
   const main = CONNECTION[definition.type as Connector['type']]
-  const isOther = ({ key, type }: Option) => type !== 'records' && !key.includes('*') && ![...main, 'type', 'tenant'].includes(key)
+  const isOther = ({ key, type }: Option) =>
+    type !== 'records' && !key.includes('*') && ![...main, 'type', 'tenant'].includes(key)
   const fieldsOf = (shown: readonly Option[]) => (
     <div class="connectors-fields">
-      {shown.map((option) => <OptionField key={option.key} {...props} option={option} path={option.key} />)}
+      {shown.map((option) => (
+        <OptionField key={option.key} {...props} option={option} path={option.key} />
+      ))}
     </div>
   )
   return (
     <>
       <Card title="Connection">{fieldsOf(main.flatMap((key) => options.filter((option) => option.key === key)))}</Card>
-      {options.filter(({ type }) => type === 'records').map((option) => <Rules key={option.key} {...props} option={option} />)}
+      {options
+        .filter(({ type }) => type === 'records')
+        .map((option) => (
+          <Rules key={option.key} {...props} option={option} />
+        ))}
       <Card title="Advanced">
         {SECTIONS.map((section) => {
-          const shown = options.filter((option) => isOther(option) && SECTIONS.find(([, keys]) => keys.test(option.key)) === section)
-          return shown.length > 0 && (
-            <details key={section[0]} class="connectors-more">
-              <summary>{section[0]}</summary>
-              {fieldsOf(shown)}
-            </details>
+          const shown = options.filter(
+            (option) => isOther(option) && SECTIONS.find(([, keys]) => keys.test(option.key)) === section,
+          )
+          return (
+            shown.length > 0 && (
+              <details key={section[0]} class="connectors-more">
+                <summary>{section[0]}</summary>
+                {fieldsOf(shown)}
+              </details>
+            )
           )
         })}
       </Card>
@@ -111,18 +122,42 @@ function Rules({ option: { key, sentence, max }, ...props }: FieldsProps & { opt
   const rules: unknown[] = Array.isArray(value) ? value : []
   const setRules = (next: unknown[]) => onChange(withValue(definition, key, next))
   const title = RULE_TITLES[key] ?? key
-  const add = <Button small icon="plus" label={`Add rule for ${title.toLowerCase()}`} disabled={rules.length >= max!} onClick={() => setRules([...rules, {}])}>Add rule</Button>
+  const add = (
+    <Button
+      small
+      icon="plus"
+      label={`Add rule for ${title.toLowerCase()}`}
+      disabled={rules.length >= max!}
+      onClick={() => setRules([...rules, {}])}
+    >
+      Add rule
+    </Button>
+  )
   return (
     <Card title={title} description={sentence} actions={add}>
       {rules.length === 0 && <span class="muted">No rules.</span>}
       {rules.map((_, index) => (
         <fieldset key={index} class="connectors-rule" aria-label={`${title}, rule ${index + 1}`}>
           <div class="connectors-fields">
-            {options.filter((each) => each.key.startsWith(`${key}.*.`)).map((each) => (
-              <OptionField key={each.key} {...props} option={each} path={each.key.replace('*', `${index}`)} isBrief={index > 0} />
-            ))}
+            {options
+              .filter((each) => each.key.startsWith(`${key}.*.`))
+              .map((each) => (
+                <OptionField
+                  key={each.key}
+                  {...props}
+                  option={each}
+                  path={each.key.replace('*', `${index}`)}
+                  isBrief={index > 0}
+                />
+              ))}
           </div>
-          <Button small variant="ghost" icon="trash" label="Remove rule" onClick={() => setRules(rules.toSpliced(index, 1))} />
+          <Button
+            small
+            variant="ghost"
+            icon="trash"
+            label="Remove rule"
+            onClick={() => setRules(rules.toSpliced(index, 1))}
+          />
         </fieldset>
       ))}
     </Card>
@@ -136,23 +171,35 @@ function OptionField(props: FieldsProps & { option: Option; path: string; isBrie
   const value = valueAt(definition, path)
   const set = (next: unknown) => onChange(withValue(definition, path, next))
   const isList = type === 'list'
-  const common = { label: labelOf(option), hint: !isBrief && `${option.sentence.replaceAll('`', '')}${isList ? ' One per line.' : ''}` }
+  const common = {
+    label: labelOf(option),
+    hint: !isBrief && `${option.sentence.replaceAll('`', '')}${isList ? ' One per line.' : ''}`,
+  }
   if (type === 'boolean') return <Checkbox {...common} value={(value ?? option.default) === true} onChange={set} />
   if (type === 'choice') {
     const texts = choices!.map(String)
     return (
-      <Select {...common} value={formatOption(option, value ?? option.default)} options={option.default === null ? [['', 'None'], ...texts] : texts}
-        onChange={(text) => set(choices![texts.indexOf(text)] ?? null)} />
+      <Select
+        {...common}
+        value={formatOption(option, value ?? option.default)}
+        options={option.default === null ? [['', 'None'], ...texts] : texts}
+        onChange={(text) => set(choices![texts.indexOf(text)] ?? null)}
+      />
     )
   }
   const text = formatOption(option, value)
   const fallback = formatOption(option, option.default).replaceAll('\n', ', ') || option.absent?.replaceAll('`', '')
   return (
-    <TextField {...common} mono required={required} type={type === 'secret' ? 'password' : 'text'}
+    <TextField
+      {...common}
+      mono
+      required={required}
+      type={type === 'secret' ? 'password' : 'text'}
       placeholder={EXAMPLES[`${definition.type} ${path}`] ?? fallback ?? ''}
       {...(isList && { rows: Math.min(text.split('\n').length, 6) })}
       value={text}
       // Null removes a stored secret, whereas a missing key would keep it.
-      onChange={(next) => set(next === '' ? null : isList ? next.split('\n') : next)} />
+      onChange={(next) => set(next === '' ? null : isList ? next.split('\n') : next)}
+    />
   )
 }

@@ -21,15 +21,25 @@ function ConnectorList(): VNode {
   const [scope, setScope] = useQueryParam('scope')
   const isAll = scope === 'all' && can('GET /connectors')
   const list = useLoad(JSON.stringify([isAll, tenant]), (signal) =>
-    isAll ? call('GET /connectors', {}, signal) : call('GET /tenants/{tenant}/connectors', { params: { tenant } }, signal),
+    isAll
+      ? call('GET /connectors', {}, signal)
+      : call('GET /tenants/{tenant}/connectors', { params: { tenant } }, signal),
   )
   const columns: (Column<Connector> | false)[] = [
     {
       header: 'Connector',
       cell: (row) => (
         <>
-          <a href={href(['connectors', row.name], isAll ? { tenant: row.tenant } : {})}><Text value={row.name} /></a>
-          <small>{TYPES[row.type].label}<span class="wide"> · <Text value={targetOf(row)} max={60} /></span></small>
+          <a href={href(['connectors', row.name], isAll ? { tenant: row.tenant } : {})}>
+            <Text value={row.name} />
+          </a>
+          <small>
+            {TYPES[row.type].label}
+            <span class="wide">
+              {' '}
+              · <Text value={targetOf(row)} max={60} />
+            </span>
+          </small>
         </>
       ),
     },
@@ -39,14 +49,25 @@ function ConnectorList(): VNode {
       cell: (row) => (
         <>
           <State state={row.state} />
-          {isFailing(row) && row.lastError && <div class="wide"><small><Text value={row.lastError.message} max={80} /></small></div>}
+          {isFailing(row) && row.lastError && (
+            <div class="wide">
+              <small>
+                <Text value={row.lastError.message} max={80} />
+              </small>
+            </div>
+          )}
         </>
       ),
     },
     {
       header: 'Backlog',
       kind: 'number',
-      cell: ({ backlog }) => <>{formatCount(backlog?.messages)}{!!backlog?.bytes && <small>{formatBytes(backlog.bytes)}</small>}</>,
+      cell: ({ backlog }) => (
+        <>
+          {formatCount(backlog?.messages)}
+          {!!backlog?.bytes && <small>{formatBytes(backlog.bytes)}</small>}
+        </>
+      ),
     },
     { header: 'Oldest', kind: 'number', wide: true, cell: ({ backlog }) => formatDuration(backlog?.oldestAgeMs) },
     { header: 'Sent', kind: 'number', wide: true, cell: (row) => formatCount(row.sent) },
@@ -55,25 +76,48 @@ function ConnectorList(): VNode {
     { header: 'Actions', kind: 'actions', cell: (row) => <PauseButton small connector={row} /> },
   ]
   const mayCreate = can('POST /tenants/{tenant}/connectors')
-  const create = mayCreate && <a class="button primary" href={href(['connectors'], { new: 'mqtt' })}><Icon name="plus" />New connector</a>
+  const create = mayCreate && (
+    <a class="button primary" href={href(['connectors'], { new: 'mqtt' })}>
+      <Icon name="plus" />
+      New connector
+    </a>
+  )
   return (
-    <Page title="Connectors" description="Bridges to other MQTT brokers, to Kafka and to HTTP endpoints." actions={create}>
+    <Page
+      title="Connectors"
+      description="Bridges to other MQTT brokers, to Kafka and to HTTP endpoints."
+      actions={create}
+    >
       <Card flush>
         {can('GET /connectors') && (
           <div class="toolbar">
-            <Segmented label="Scope" value={isAll ? 'all' : ''} onChange={setScope} options={[['', 'This tenant'], ['all', 'All tenants']]} />
+            <Segmented
+              label="Scope"
+              value={isAll ? 'all' : ''}
+              onChange={setScope}
+              options={[
+                ['', 'This tenant'],
+                ['all', 'All tenants'],
+              ]}
+            />
           </div>
         )}
         <Loaded resource={list}>
           {({ connectors, silent }) => (
             <>
               <SilentNodes nodes={silent} />
-              <Table label="Connectors" rows={connectors} rowKey={(row) => `${row.tenant} ${row.name}`} columns={columns}
+              <Table
+                label="Connectors"
+                rows={connectors}
+                rowKey={(row) => `${row.tenant} ${row.name}`}
+                columns={columns}
                 empty={
                   <Empty icon="connectors" title="No connectors">
-                    {mayCreate ? 'Create one' : 'An admin of the cluster can create one'} to exchange messages with another system. Its backlog is replicated, and survives an outage of that system.
+                    {mayCreate ? 'Create one' : 'An admin of the cluster can create one'} to exchange messages with
+                    another system. Its backlog is replicated, and survives an outage of that system.
                   </Empty>
-                } />
+                }
+              />
             </>
           )}
         </Loaded>

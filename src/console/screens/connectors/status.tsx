@@ -46,7 +46,11 @@ export function PauseButton({ connector, small = false }: { connector: Connector
   }
   const pause = () =>
     confirmAction({
-      title: <>Pause <Text value={name} />?</>,
+      title: (
+        <>
+          Pause <Text value={name} />?
+        </>
+      ),
       message: 'It disconnects from the external system. Outbound messages are queued until its backlog is full.',
       action: 'Pause connector',
       run: () => call('POST /tenants/{tenant}/connectors/{name}/pause', input),
@@ -54,7 +58,12 @@ export function PauseButton({ connector, small = false }: { connector: Connector
     })
   const verb = paused ? 'Resume' : 'Pause'
   return (
-    <Button small={small} icon={paused ? 'play' : 'pause'} label={`${verb} ${visible(name)}`} onClick={paused ? resume : pause}>
+    <Button
+      small={small}
+      icon={paused ? 'play' : 'pause'}
+      label={`${verb} ${visible(name)}`}
+      onClick={paused ? resume : pause}
+    >
       <span class={small ? 'wide' : undefined}>{verb}</span>
     </Button>
   )

@@ -3,7 +3,22 @@ import { useState } from 'preact/hooks'
 import { call, caller, can, useLoad, usePoll } from '../../api/index.ts'
 import { formatRate } from '../../format.ts'
 import { href, navigate, useRoute } from '../../router.ts'
-import { Badge, Button, Card, type Column, Empty, FormDialog, Loaded, Page, Pager, SilentNodes, Table, Tabs, Text, TextField } from '../../ui/index.ts'
+import {
+  Badge,
+  Button,
+  Card,
+  type Column,
+  Empty,
+  FormDialog,
+  Loaded,
+  Page,
+  Pager,
+  SilentNodes,
+  Table,
+  Tabs,
+  Text,
+  TextField,
+} from '../../ui/index.ts'
 import { Settings } from './settings.tsx'
 import { fullestOf, labelOf, type Quota, QuotaShare, QuotaUsage, Usage } from './usage.tsx'
 
@@ -33,14 +48,26 @@ function AllTenants({ isDefaults }: { isDefaults: boolean }): VNode {
     <Page
       title="Tenants"
       description="Each tenant has its own clients, topics, users and limits."
-      actions={can('PUT /settings') && <Button icon="plus" onClick={() => setName('')}>Set up a tenant</Button>}
+      actions={
+        can('PUT /settings') && (
+          <Button icon="plus" onClick={() => setName('')}>
+            Set up a tenant
+          </Button>
+        )
+      }
     >
       <Tabs label="Tenants" current={isDefaults ? 'defaults' : 'list'} tabs={tabs} />
       {isDefaults ? <Settings tenant={null} /> : <TenantList />}
       {name !== null && (
         <FormDialog title="Set up a tenant" action="Open its settings" onSubmit={open} onClose={() => setName(null)}>
           <p>A tenant needs no creation. It is listed once it has a client, stored data or a setting of its own.</p>
-          <TextField label="Name" hint="1 to 64 letters, digits and _ . : @ -" required value={name} onChange={setName} />
+          <TextField
+            label="Name"
+            hint="1 to 64 letters, digits and _ . : @ -"
+            required
+            value={name}
+            onChange={setName}
+          />
         </FormDialog>
       )}
     </Page>
@@ -73,34 +100,70 @@ function TenantList(): VNode {
     header,
     wide,
     kind: 'number',
-    cell: (row) => <QuotaUsage quota={{ name, kind: 'total', limit: null, ...quotaOf(row.tenant, name), used: used(row) }} />,
+    cell: (row) => (
+      <QuotaUsage quota={{ name, kind: 'total', limit: null, ...quotaOf(row.tenant, name), used: used(row) }} />
+    ),
   })
   const columns: Column<Row>[] = [
     {
       header: 'Tenant',
-      cell: ({ tenant }) => <a href={href(['tenants', tenant])}><Text value={tenant} /></a>,
+      cell: ({ tenant }) => (
+        <a href={href(['tenants', tenant])}>
+          <Text value={tenant} />
+        </a>
+      ),
     },
-    { header: 'Settings', wide: true, cell: (row) => row.configured ? <Badge tone="info">Custom</Badge> : <span class="muted">Default</span> },
+    {
+      header: 'Settings',
+      wide: true,
+      cell: (row) => (row.configured ? <Badge tone="info">Custom</Badge> : <span class="muted">Default</span>),
+    },
     usage('Connections', 'connections', (row) => row.connections, false),
     usage('Persistent sessions', 'persistentSessions', (row) => row.sessions, true),
     usage('Retained topics', 'retainTopics', (row) => row.retained, true),
-    { header: 'Messages in', kind: 'number', wide: true, cell: (row) => formatRate(quotaOf(row.tenant, 'inboundMessagesPerSecond')?.used) },
+    {
+      header: 'Messages in',
+      kind: 'number',
+      wide: true,
+      cell: (row) => formatRate(quotaOf(row.tenant, 'inboundMessagesPerSecond')?.used),
+    },
     {
       header: 'Fullest quota',
       cell: (row) => {
         const fullest = fullestOf(quotas.data?.get(row.tenant) ?? [])
-        return fullest && <><QuotaShare quota={fullest} /><small>{labelOf(fullest)}</small></>
+        return (
+          fullest && (
+            <>
+              <QuotaShare quota={fullest} />
+              <small>{labelOf(fullest)}</small>
+            </>
+          )
+        )
       },
     },
   ]
   return (
     <Card flush>
-      <Loaded resource={{ ...page, ...(page.error === null && quotas.error && { error: quotas.error, updatedAt: quotas.updatedAt }) }}>
+      <Loaded
+        resource={{
+          ...page,
+          ...(page.error === null && quotas.error && { error: quotas.error, updatedAt: quotas.updatedAt }),
+        }}
+      >
         {({ tenants, next, silent }) => (
           <>
             <SilentNodes nodes={silent} />
-            <Table label="Tenants" rows={tenants} rowKey={(row) => row.tenant} columns={columns}
-              empty={<Empty icon="tenants" title="No tenants yet">Connect a client, or give a tenant its own settings.</Empty>} />
+            <Table
+              label="Tenants"
+              rows={tenants}
+              rowKey={(row) => row.tenant}
+              columns={columns}
+              empty={
+                <Empty icon="tenants" title="No tenants yet">
+                  Connect a client, or give a tenant its own settings.
+                </Empty>
+              }
+            />
             <Pager next={next} />
           </>
         )}
@@ -115,7 +178,9 @@ function TenantPage({ tenant, isSettings }: { tenant: string; isSettings: boolea
     { id: 'settings', label: 'Settings', href: href(['tenants', tenant, 'settings']) },
   ]
   const links = ['Clients', 'Topics', 'Users'].map((screen) => (
-    <a key={screen} class="button" href={href([screen.toLowerCase()], { tenant })}>{screen}</a>
+    <a key={screen} class="button" href={href([screen.toLowerCase()], { tenant })}>
+      {screen}
+    </a>
   ))
   const back = can('GET /tenants') && { back: { href: href(['tenants']), label: 'Tenants' } }
   return (

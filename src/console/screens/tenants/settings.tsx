@@ -2,16 +2,31 @@ import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import { ApiError, call, can, type Result, useLoad } from '../../api/index.ts'
 import { plural } from '../../format.ts'
-import { formatOption } from "../../options.ts"
+import { formatOption } from '../../options.ts'
 import { useQueryParam } from '../../router.ts'
-import { Badge, Button, Card, Empty, FormDialog, Loaded, Notice, SearchField, Segmented, Select, Table, Text, TextField, toast } from '../../ui/index.ts'
+import {
+  Badge,
+  Button,
+  Card,
+  Empty,
+  FormDialog,
+  Loaded,
+  Notice,
+  SearchField,
+  Segmented,
+  Select,
+  Table,
+  Text,
+  TextField,
+  toast,
+} from '../../ui/index.ts'
 
 type Setting = Result<'GET /settings'>['settings'][number]
 
 /** Unsaved values by setting name, and the version that was shown when the first was entered. Null resets a setting. */
 interface Draft {
   version: number
-  values: Readonly<Record<string, string | null>>
+  values: Record<string, string | null>
 }
 
 const GROUPS: Readonly<Record<Setting['group'], string>> = {
@@ -32,7 +47,9 @@ const SOURCES: Readonly<Record<Setting['source'], string>> = {
 /** Shows and edits the settings of a tenant, or with null the defaults of all tenants. All edits are saved together. */
 export function Settings({ tenant }: { tenant: string | null }): VNode {
   const list = useLoad(`settings ${tenant ?? ''}`, (signal) =>
-    tenant === null ? call('GET /settings', {}, signal) : call('GET /tenants/{tenant}/settings', { params: { tenant } }, signal),
+    tenant === null
+      ? call('GET /settings', {}, signal)
+      : call('GET /tenants/{tenant}/settings', { params: { tenant } }, signal),
   )
   const [search, setSearch] = useQueryParam('search')
   const [show, setShow] = useQueryParam('show', 'all')
@@ -48,10 +65,14 @@ export function Settings({ tenant }: { tenant: string | null }): VNode {
   const save = async ({ version, values }: Draft) => {
     const body = { settings: values, version }
     try {
-      await (tenant === null ? call('PUT /settings', { body }) : call('PUT /tenants/{tenant}/settings', { params: { tenant }, body }))
+      await (tenant === null
+        ? call('PUT /settings', { body })
+        : call('PUT /tenants/{tenant}/settings', { params: { tenant }, body }))
     } catch (error) {
       if (!(error instanceof ApiError && error.code === 'CONFLICT')) throw error
-      const current = await (tenant === null ? call('GET /settings') : call('GET /tenants/{tenant}/settings', { params: { tenant } }))
+      const current = await (tenant === null
+        ? call('GET /settings')
+        : call('GET /tenants/{tenant}/settings', { params: { tenant } }))
       list.refresh()
       setDraft({ version: current.version, values })
       throw new Error('Someone else has changed these settings. Check the current values above, and save again.')
@@ -66,36 +87,76 @@ export function Settings({ tenant }: { tenant: string | null }): VNode {
     <Loaded resource={list}>
       {({ settings, warnings }) => (
         <>
-          {warnings.map((warning) => <Notice key={warning} tone="warn"><Text value={warning} max={1000} /></Notice>)}
+          {warnings.map((warning) => (
+            <Notice key={warning} tone="warn">
+              <Text value={warning} max={1000} />
+            </Notice>
+          ))}
           <div class="toolbar">
             <SearchField label="Search settings" value={search} onChange={setSearch} />
-            <Segmented label="Settings to show" value={show} onChange={setShow} options={[['all', 'All'], ['changed', 'Not built-in']]} />
+            <Segmented
+              label="Settings to show"
+              value={show}
+              onChange={setShow}
+              options={[
+                ['all', 'All'],
+                ['changed', 'Not built-in'],
+              ]}
+            />
             {!can('PUT /settings') && <span class="muted">Changes need a cluster-wide token with the admin role.</span>}
           </div>
           {Object.entries(GROUPS).map(([group, title]) => {
             const shown = settings.filter((setting) => setting.group === group && isShown(setting))
-            return shown.length > 0 && (
-              <Card key={group} flush title={title}>
-                {shown.map((setting) => (
-                  <SettingRow key={setting.name} setting={setting} isOwn={setting.source === ownSource}
-                    edited={draft?.values[setting.name]} onEdit={(value) => edit(setting, value)} />
-                ))}
-              </Card>
+            return (
+              shown.length > 0 && (
+                <Card key={group} flush title={title}>
+                  {shown.map((setting) => (
+                    <SettingRow
+                      key={setting.name}
+                      setting={setting}
+                      isOwn={setting.source === ownSource}
+                      edited={draft?.values[setting.name]}
+                      onEdit={(value) => edit(setting, value)}
+                    />
+                  ))}
+                </Card>
+              )
             )
           })}
-          {!settings.some(isShown) && <Card><Empty title="No matching settings">Clear the search, or show all settings.</Empty></Card>}
+          {!settings.some(isShown) && (
+            <Card>
+              <Empty title="No matching settings">Clear the search, or show all settings.</Empty>
+            </Card>
+          )}
           {draft && (
             <div class="tenants-unsaved row">
               <strong>{plural(Object.keys(draft.values).length, 'unsaved change')}</strong>
               <Button onClick={() => setDraft(null)}>Discard</Button>
-              <Button variant="primary" onClick={() => setReviewing(true)}>Review and save</Button>
+              <Button variant="primary" onClick={() => setReviewing(true)}>
+                Review and save
+              </Button>
             </div>
           )}
           {draft && isReviewing && (
-            <FormDialog title={tenant === null ? 'Change the defaults of all tenants' : <>Change the settings of <Text value={tenant} /></>}
-              action="Save" onSubmit={() => save(draft)} onClose={() => setReviewing(false)}>
+            <FormDialog
+              title={
+                tenant === null ? (
+                  'Change the defaults of all tenants'
+                ) : (
+                  <>
+                    Change the settings of <Text value={tenant} />
+                  </>
+                )
+              }
+              action="Save"
+              onSubmit={() => save(draft)}
+              onClose={() => setReviewing(false)}
+            >
               <Changes settings={settings} draft={draft} />
-              <p class="muted">Queue limits and negotiated values apply to a client when it next connects, and the rest within a second.</p>
+              <p class="muted">
+                Queue limits and negotiated values apply to a client when it next connects, and the rest within a
+                second.
+              </p>
             </FormDialog>
           )}
         </>
@@ -106,12 +167,24 @@ export function Settings({ tenant }: { tenant: string | null }): VNode {
 
 function Changes({ settings, draft: { values } }: { settings: readonly Setting[]; draft: Draft }): VNode {
   return (
-    <Table label="Changes" rows={settings.filter(({ name }) => name in values)} rowKey={(row) => row.name} empty={null}
+    <Table
+      label="Changes"
+      rows={settings.filter(({ name }) => name in values)}
+      rowKey={(row) => row.name}
+      empty={null}
       columns={[
         { header: 'Setting', cell: ({ name }) => <code>{name}</code> },
         { header: 'Current', cell: (row) => formatOption(row, row.value) },
-        { header: 'New', cell: ({ name }) => <strong><Text value={values[name] ?? 'Inherited'} /></strong> },
-      ]} />
+        {
+          header: 'New',
+          cell: ({ name }) => (
+            <strong>
+              <Text value={values[name] ?? 'Inherited'} />
+            </strong>
+          ),
+        },
+      ]}
+    />
   )
 }
 
@@ -144,9 +217,18 @@ function SettingRow({ setting, isOwn, edited, onEdit }: RowProps): VNode {
       {mayEdit ? input : <strong>{current}</strong>}
       <div class="row">
         {edited !== undefined && <Badge tone="warn">{edited === null ? 'Will be reset' : 'Unsaved'}</Badge>}
-        {edited === undefined && (source === 'default' ? <small>{SOURCES[source]}</small> : <Badge tone="info">{SOURCES[source]}</Badge>)}
-        {edited !== undefined && <Button small variant="ghost" label={`Undo ${name}`} onClick={() => onEdit(undefined)}>Undo</Button>}
-        {edited === undefined && isOwn && mayEdit && <Button small variant="ghost" label={`Reset ${name}`} onClick={() => onEdit(null)}>Reset</Button>}
+        {edited === undefined &&
+          (source === 'default' ? <small>{SOURCES[source]}</small> : <Badge tone="info">{SOURCES[source]}</Badge>)}
+        {edited !== undefined && (
+          <Button small variant="ghost" label={`Undo ${name}`} onClick={() => onEdit(undefined)}>
+            Undo
+          </Button>
+        )}
+        {edited === undefined && isOwn && mayEdit && (
+          <Button small variant="ghost" label={`Reset ${name}`} onClick={() => onEdit(null)}>
+            Reset
+          </Button>
+        )}
       </div>
     </div>
   )

@@ -86,8 +86,12 @@ export function Usage({ tenant }: { tenant: string }): VNode {
       kind: 'actions',
       wide: true,
       cell: (quota) => (
-        <a class="button ghost small" aria-label={`Change the limit of ${visible(labelOf(quota))}`} title="Change the limit"
-          href={href(['tenants', tenant, 'settings'], { search: `${quota.name}Max` })}>
+        <a
+          class="button ghost small"
+          aria-label={`Change the limit of ${visible(labelOf(quota))}`}
+          title="Change the limit"
+          href={href(['tenants', tenant, 'settings'], { search: `${quota.name}Max` })}
+        >
           <Icon name="edit" />
         </a>
       ),
@@ -99,7 +103,13 @@ export function Usage({ tenant }: { tenant: string }): VNode {
         const full = quotas.filter((quota) => (shareOf(quota) ?? 0) >= NEARLY_FULL)
         const card = (kind: Quota['kind'], title: string, description: string) => (
           <Card flush title={title} description={description}>
-            <Table label={title} rows={quotas.filter((quota) => quota.kind === kind)} rowKey={(row) => row.name} columns={columns} empty={null} />
+            <Table
+              label={title}
+              rows={quotas.filter((quota) => quota.kind === kind)}
+              rowKey={(row) => row.name}
+              columns={columns}
+              empty={null}
+            />
           </Card>
         )
         return (

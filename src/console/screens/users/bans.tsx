@@ -2,7 +2,24 @@ import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import { call, can, type Result, useLoad, useTenant } from '../../api/index.ts'
 import { setQuery, useRoute } from '../../router.ts'
-import { Button, Card, type Column, confirmAction, Empty, FormDialog, Loaded, Pager, Segmented, Select, Table, Text, TextField, Time, toast, visible } from '../../ui/index.ts'
+import {
+  Button,
+  Card,
+  type Column,
+  confirmAction,
+  Empty,
+  FormDialog,
+  Loaded,
+  Pager,
+  Segmented,
+  Select,
+  Table,
+  Text,
+  TextField,
+  Time,
+  toast,
+  visible,
+} from '../../ui/index.ts'
 import { Expiry, LIFETIMES, PAGE_SIZE } from './common.tsx'
 
 type Ban = Result<'GET /bans'>['bans'][number]
@@ -23,36 +40,78 @@ export function Bans(): VNode {
   const kind = KIND_OPTIONS.find(([each]) => each === wanted)?.[0]
   const query = { kind, after, limit: PAGE_SIZE }
   const page = useLoad(JSON.stringify([tenant, query]), (signal) =>
-    tenant === null ? call('GET /bans', { query }, signal) : call('GET /tenants/{tenant}/bans', { params: { tenant }, query }, signal),
+    tenant === null
+      ? call('GET /bans', { query }, signal)
+      : call('GET /tenants/{tenant}/bans', { params: { tenant }, query }, signal),
   )
   const [isAdding, setAdding] = useState(false)
   const mayChange = can('PUT /tenants/{tenant}/bans/{kind}/{value}')
   const columns: (Column<Ban> | false)[] = [
-    { header: 'Banned', cell: (ban) => <><Text mono value={ban.value} /><small>{KINDS[ban.kind].label}</small></> },
+    {
+      header: 'Banned',
+      cell: (ban) => (
+        <>
+          <Text mono value={ban.value} />
+          <small>{KINDS[ban.kind].label}</small>
+        </>
+      ),
+    },
     { header: 'Reason', wide: true, cell: ({ reason }) => <Text value={reason} /> },
     { header: 'Created', wide: true, cell: (ban) => <Time at={ban.createdMs} /> },
     { header: 'Expires', cell: (ban) => <Expiry at={ban.expiresMs} /> },
     mayChange && {
       header: 'Actions',
       kind: 'actions',
-      cell: (ban) => <Button small label={`Lift the ban of ${visible(ban.value)}`} onClick={() => confirmLift(ban)}>Lift</Button>,
+      cell: (ban) => (
+        <Button small label={`Lift the ban of ${visible(ban.value)}`} onClick={() => confirmLift(ban)}>
+          Lift
+        </Button>
+      ),
     },
   ]
   return (
     <Card flush>
       <div class="toolbar">
         {can('GET /bans') && (
-          <Segmented label="Scope" value={tenant === null ? 'all' : ''} onChange={(next) => setQuery({ scope: next, after: null })}
-            options={[['', 'This tenant'], ['all', 'Cluster-wide']]} />
+          <Segmented
+            label="Scope"
+            value={tenant === null ? 'all' : ''}
+            onChange={(next) => setQuery({ scope: next, after: null })}
+            options={[
+              ['', 'This tenant'],
+              ['all', 'Cluster-wide'],
+            ]}
+          />
         )}
-        <Select<Kind | ''> label="Kind of ban" hideLabel value={kind ?? ''} onChange={(next) => setQuery({ kind: next, after: null })} options={[['', 'All kinds'], ...KIND_OPTIONS]} />
-        {mayChange && <div class="users-actions"><Button variant="primary" icon="ban" onClick={() => setAdding(true)}>New ban</Button></div>}
+        <Select<Kind | ''>
+          label="Kind of ban"
+          hideLabel
+          value={kind ?? ''}
+          onChange={(next) => setQuery({ kind: next, after: null })}
+          options={[['', 'All kinds'], ...KIND_OPTIONS]}
+        />
+        {mayChange && (
+          <div class="users-actions">
+            <Button variant="primary" icon="ban" onClick={() => setAdding(true)}>
+              New ban
+            </Button>
+          </div>
+        )}
       </div>
       <Loaded resource={page}>
         {({ bans, next }) => (
           <>
-            <Table label="Bans" rows={bans} rowKey={(row) => `${row.kind} ${row.value}`} columns={columns}
-              empty={<Empty icon="ban" title="No bans">Ban a client id, user, address or certificate to disconnect it and keep it out.</Empty>} />
+            <Table
+              label="Bans"
+              rows={bans}
+              rowKey={(row) => `${row.kind} ${row.value}`}
+              columns={columns}
+              empty={
+                <Empty icon="ban" title="No bans">
+                  Ban a client id, user, address or certificate to disconnect it and keep it out.
+                </Empty>
+              }
+            />
             <Pager next={next}>{tenant !== null && 'Cluster-wide bans also apply to this tenant.'}</Pager>
           </>
         )}
@@ -65,11 +124,16 @@ export function Bans(): VNode {
 function confirmLift({ tenant, kind, value }: Ban): void {
   confirmAction({
     title: 'Lift this ban?',
-    message: <>Clients that match <Text mono value={value} /> can connect again.</>,
+    message: (
+      <>
+        Clients that match <Text mono value={value} /> can connect again.
+      </>
+    ),
     action: 'Lift ban',
-    run: () => tenant === null
-      ? call('DELETE /bans/{kind}/{value}', { params: { kind, value } })
-      : call('DELETE /tenants/{tenant}/bans/{kind}/{value}', { params: { tenant, kind, value } }),
+    run: () =>
+      tenant === null
+        ? call('DELETE /bans/{kind}/{value}', { params: { kind, value } })
+        : call('DELETE /tenants/{tenant}/bans/{kind}/{value}', { params: { tenant, kind, value } }),
     done: 'Ban lifted',
   })
 }
@@ -86,13 +150,32 @@ function BanDialog({ tenant, onClose }: { tenant: string | null; onClose(): void
     toast('Ban created')
   }
   return (
-    <FormDialog danger title={tenant === null ? 'New ban in all tenants' : <>New ban in <Text value={tenant} /></>} action="Ban and disconnect" onSubmit={save} onClose={onClose}>
+    <FormDialog
+      danger
+      title={
+        tenant === null ? (
+          'New ban in all tenants'
+        ) : (
+          <>
+            New ban in <Text value={tenant} />
+          </>
+        )
+      }
+      action="Ban and disconnect"
+      onSubmit={save}
+      onClose={onClose}
+    >
       <div class="fields">
-        <Select label="Ban by" value={kind} onChange={setKind} options={KIND_OPTIONS} />
+        <Select label="Ban by" value={kind} onChange={(next) => setKind(next)} options={KIND_OPTIONS} />
         <Select label="Expires after" value={seconds} onChange={setSeconds} options={LIFETIMES} />
       </div>
       <TextField label={KINDS[kind].label} hint={KINDS[kind].hint} required mono value={value} onChange={setValue} />
-      <TextField label="Reason" hint="A note for operators. Clients never see it." value={reason} onChange={setReason} />
+      <TextField
+        label="Reason"
+        hint="A note for operators. Clients never see it."
+        value={reason}
+        onChange={setReason}
+      />
     </FormDialog>
   )
 }

@@ -17,33 +17,67 @@ export function ImportDialog({ tenant, onClose }: { tenant: string; onClose(): v
   const run = async (dryRun: boolean, signal?: AbortSignal) => {
     const { file } = chosen!
     if (file.size > FILE_BYTES_MAX) {
-      throw new Error(`The file is larger than ${formatBytes(FILE_BYTES_MAX)}. Import it with \`flockmq users import\`.`)
+      throw new Error(
+        `The file is larger than ${formatBytes(FILE_BYTES_MAX)}. Import it with \`flockmq users import\`.`,
+      )
     }
-    return await call('POST /tenants/{tenant}/user-import', { params: { tenant }, query: { ...query, dryRun }, body: file }, signal)
+    return await call(
+      'POST /tenants/{tenant}/user-import',
+      { params: { tenant }, query: { ...query, dryRun }, body: file },
+      signal,
+    )
   }
-  const preview = useLoad(chosen && JSON.stringify([chosen.at, query]), (signal) => run(true, signal), { everyMs: null })
+  const preview = useLoad(chosen && JSON.stringify([chosen.at, query]), (signal) => run(true, signal), {
+    everyMs: null,
+  })
   const submit = async () => {
     const { created, updated } = await run(false)
     toast(`Users imported: ${formatCount(created)} created, ${formatCount(updated)} updated`)
   }
   const choose = (file: File | undefined) => setChosen(file === undefined ? null : { file, at: performance.now() })
   return (
-    <FormDialog title="Import users" action="Import" disabled={preview.data === undefined} onSubmit={submit} onClose={onClose}>
+    <FormDialog
+      title="Import users"
+      action="Import"
+      disabled={preview.data === undefined}
+      onSubmit={submit}
+      onClose={onClose}
+    >
       <div class="field">
         <label for="users-file">File</label>
         <input id="users-file" type="file" onChange={(event) => choose(event.currentTarget.files?.[0])} />
-        <small>CSV, JSON Lines, a Mosquitto password file or an EMQX export, up to {formatBytes(FILE_BYTES_MAX)}.</small>
+        <small>
+          CSV, JSON Lines, a Mosquitto password file or an EMQX export, up to {formatBytes(FILE_BYTES_MAX)}.
+        </small>
       </div>
       <div class="fields">
-        <Select label="Existing users" value={onConflict} onChange={setOnConflict} options={[['skip', 'Keep unchanged'], ['update', 'Update']]} />
-        <Select label="EMQX salt position" value={salt} onChange={setSalt} options={[['', 'Not set'], 'prefix', 'suffix']} />
+        <Select
+          label="Existing users"
+          value={onConflict}
+          onChange={(next) => setOnConflict(next)}
+          options={[
+            ['skip', 'Keep unchanged'],
+            ['update', 'Update'],
+          ]}
+        />
+        <Select
+          label="EMQX salt position"
+          value={salt}
+          onChange={(next) => setSalt(next)}
+          options={[['', 'Not set'], 'prefix', 'suffix']}
+        />
       </div>
       <Checkbox label="Skip unknown columns" value={ignoreUnknown} onChange={setIgnoreUnknown} />
       {chosen && !preview.data && !preview.error && <Loading />}
-      {preview.error && <Notice tone="bad"><Text multiline value={preview.error.message} max={1000} /></Notice>}
+      {preview.error && (
+        <Notice tone="bad">
+          <Text multiline value={preview.error.message} max={1000} />
+        </Notice>
+      )}
       {preview.data && (
         <Notice title="The file is valid.">
-          {formatCount(preview.data.created)} to create, {formatCount(preview.data.updated)} to update, {formatCount(preview.data.skipped)} to skip.
+          {formatCount(preview.data.created)} to create, {formatCount(preview.data.updated)} to update,{' '}
+          {formatCount(preview.data.skipped)} to skip.
         </Notice>
       )}
     </FormDialog>

@@ -22,7 +22,10 @@ export function UsersScreen(): VNode {
   const { id: current, View } = views.find(({ id }) => id === path[1]) ?? VIEWS[0]
   const tabs = views.map(({ id, label }) => ({ id, label, href: href(id === '' ? ['users'] : ['users', id]) }))
   return (
-    <Page title="Users" description="Who may connect, what they may publish and subscribe to, and who may call the API.">
+    <Page
+      title="Users"
+      description="Who may connect, what they may publish and subscribe to, and who may call the API."
+    >
       <Tabs label="Access control" current={current} tabs={tabs} />
       <View />
     </Page>

@@ -3,7 +3,23 @@ import { useState } from 'preact/hooks'
 import { call, can, type Result, usePoll, useTenant } from '../../api/index.ts'
 import { plural } from '../../format.ts'
 import { setQuery, useRoute } from '../../router.ts'
-import { Button, Card, type Column, confirmAction, Empty, FormDialog, Loaded, Pager, SearchField, Select, Table, Text, TextField, toast, visible } from '../../ui/index.ts'
+import {
+  Button,
+  Card,
+  type Column,
+  confirmAction,
+  Empty,
+  FormDialog,
+  Loaded,
+  Pager,
+  SearchField,
+  Select,
+  Table,
+  Text,
+  TextField,
+  toast,
+  visible,
+} from '../../ui/index.ts'
 import { Effect, PAGE_SIZE } from './common.tsx'
 
 type Role = Result<'GET /tenants/{tenant}/roles/{name}'>
@@ -24,7 +40,12 @@ export function Roles(): VNode {
   const columns: (Column<Role> | false)[] = [
     {
       header: 'Role',
-      cell: ({ name }) => <><Text mono value={name} />{name === 'default' && <small>For users without a role</small>}</>,
+      cell: ({ name }) => (
+        <>
+          <Text mono value={name} />
+          {name === 'default' && <small>For users without a role</small>}
+        </>
+      ),
     },
     { header: 'Rules', cell: ({ rules }) => <RuleList rules={rules} /> },
     mayChange && {
@@ -32,8 +53,21 @@ export function Roles(): VNode {
       kind: 'actions',
       cell: (role) => (
         <>
-          <Button small variant="ghost" icon="edit" label={`Edit ${visible(role.name)}`} onClick={() => setEdited(role)} />
-          <Button small variant="ghost" icon="trash" label={`Delete ${visible(role.name)}`} disabled={role.initial} onClick={() => confirmDelete(role)} />
+          <Button
+            small
+            variant="ghost"
+            icon="edit"
+            label={`Edit ${visible(role.name)}`}
+            onClick={() => setEdited(role)}
+          />
+          <Button
+            small
+            variant="ghost"
+            icon="trash"
+            label={`Delete ${visible(role.name)}`}
+            disabled={role.initial}
+            onClick={() => confirmDelete(role)}
+          />
         </>
       ),
     },
@@ -41,19 +75,38 @@ export function Roles(): VNode {
   return (
     <Card flush>
       <div class="toolbar">
-        <SearchField label="Name begins with" value={prefix ?? ''} onChange={(text) => setQuery({ prefix: text, after: null })} />
-        {mayChange && <div class="users-actions"><Button variant="primary" icon="plus" onClick={() => setEdited('new')}>New role</Button></div>}
+        <SearchField
+          label="Name begins with"
+          value={prefix ?? ''}
+          onChange={(text) => setQuery({ prefix: text, after: null })}
+        />
+        {mayChange && (
+          <div class="users-actions">
+            <Button variant="primary" icon="plus" onClick={() => setEdited('new')}>
+              New role
+            </Button>
+          </div>
+        )}
       </div>
       <Loaded resource={page}>
         {({ roles, next }) => (
           <>
-            <Table label="Roles" rows={roles} rowKey={(row) => row.name} columns={columns}
-              empty={<Empty title="No matching roles">Clear the search. A role that does not exist grants nothing.</Empty>} />
+            <Table
+              label="Roles"
+              rows={roles}
+              rowKey={(row) => row.name}
+              columns={columns}
+              empty={
+                <Empty title="No matching roles">Clear the search. A role that does not exist grants nothing.</Empty>
+              }
+            />
             <Pager next={next}>The first matching rule wins. What no rule allows is denied.</Pager>
           </>
         )}
       </Loaded>
-      {edited !== null && <RoleDialog tenant={tenant} role={edited === 'new' ? null : edited} onClose={() => setEdited(null)} />}
+      {edited !== null && (
+        <RoleDialog tenant={tenant} role={edited === 'new' ? null : edited} onClose={() => setEdited(null)} />
+      )}
     </Card>
   )
 }
@@ -67,22 +120,37 @@ function RuleList({ rules }: { rules: readonly Rule[] }): VNode {
     <div class="users-rules">
       {rules.slice(0, max).map(({ effect, action, topics }, index) => (
         <div key={index} class="row">
-          <span class="users-effect"><Effect effect={effect} /></span>
+          <span class="users-effect">
+            <Effect effect={effect} />
+          </span>
           <span class="users-action muted">{ACTIONS[action]}</span>
-          {topics.slice(0, max).map((topic) => <span key={topic} class="users-topic"><Text mono value={topic} /></span>)}
+          {topics.slice(0, max).map((topic) => (
+            <span key={topic} class="users-topic">
+              <Text mono value={topic} />
+            </span>
+          ))}
         </div>
       ))}
-      {isCut && <Button small variant="ghost" onClick={() => setComplete(true)}>Show all of {plural(rules.length, 'rule')}</Button>}
+      {isCut && (
+        <Button small variant="ghost" onClick={() => setComplete(true)}>
+          Show all of {plural(rules.length, 'rule')}
+        </Button>
+      )}
     </div>
   )
 }
 
 function confirmDelete({ tenant, name }: Role): void {
   confirmAction({
-    title: <>Delete role <Text value={name} />?</>,
-    message: name === 'default'
-      ? 'This resets the role: every user without a role gets full access to the tenant.'
-      : 'Its users lose its rules immediately, even while they are connected.',
+    title: (
+      <>
+        Delete role <Text value={name} />?
+      </>
+    ),
+    message:
+      name === 'default'
+        ? 'This resets the role: every user without a role gets full access to the tenant.'
+        : 'Its users lose its rules immediately, even while they are connected.',
     action: 'Delete role',
     run: () => call('DELETE /tenants/{tenant}/roles/{name}', { params: { tenant, name } }),
     done: 'Role deleted',
@@ -97,32 +165,88 @@ function RoleDialog({ tenant, role, onClose }: { tenant: string; role: Role | nu
   const save = async () => {
     if (role === null) {
       // The API replaces a role of the same name, which must not happen by accident.
-      const { roles } = await call('GET /tenants/{tenant}/roles', { params: { tenant }, query: { prefix: name, limit: 1 } })
-      if (roles.some((each) => each.name === name)) throw new Error(`The role "${name}" exists. Edit it, or choose another name.`)
+      const { roles } = await call('GET /tenants/{tenant}/roles', {
+        params: { tenant },
+        query: { prefix: name, limit: 1 },
+      })
+      if (roles.some((each) => each.name === name))
+        throw new Error(`The role "${name}" exists. Edit it, or choose another name.`)
     }
     const body = { rules: rules.map((rule) => ({ ...rule, topics: rule.topics.filter((topic) => topic !== '') })) }
     await call('PUT /tenants/{tenant}/roles/{name}', { params: { tenant, name }, body })
     toast('Role saved')
   }
   return (
-    <FormDialog wide title={role === null ? 'New role' : <>Edit role <Text value={name} /></>} action="Save role" onSubmit={save} onClose={onClose}>
+    <FormDialog
+      wide
+      title={
+        role === null ? (
+          'New role'
+        ) : (
+          <>
+            Edit role <Text value={name} />
+          </>
+        )
+      }
+      action="Save role"
+      onSubmit={save}
+      onClose={onClose}
+    >
       {role === null && <TextField label="Name" required mono value={name} onChange={setName} />}
       <p class="muted">
-        The first matching rule wins, and a change also affects connected clients. In a topic filter, <code>%u</code> is the user, <code>%c</code> the client id and <code>%t</code> the tenant.
+        The first matching rule wins, and a change also affects connected clients. In a topic filter, <code>%u</code> is
+        the user, <code>%c</code> the client id and <code>%t</code> the tenant.
       </p>
       {rules.map((rule, index) => (
         <fieldset key={index} class="users-rule" aria-label={`Rule ${index + 1}`}>
-          <Select label="Effect" value={rule.effect} onChange={(effect) => change(index, { effect })} options={[['allow', 'Allow'], ['deny', 'Deny']]} />
-          <Select label="Action" value={rule.action} onChange={(action) => change(index, { action })} options={Object.entries(ACTIONS) as [Rule['action'], string][]} />
-          <TextField label="Topic filters, one per line" required mono placeholder="devices/%c/#" rows={Math.min(Math.max(rule.topics.length, 1), LISTED_MAX)}
-            value={rule.topics.join('\n')} onChange={(text) => change(index, { topics: text.split('\n') })} />
+          <Select
+            label="Effect"
+            value={rule.effect}
+            onChange={(effect) => change(index, { effect })}
+            options={[
+              ['allow', 'Allow'],
+              ['deny', 'Deny'],
+            ]}
+          />
+          <Select
+            label="Action"
+            value={rule.action}
+            onChange={(action) => change(index, { action })}
+            options={Object.entries(ACTIONS) as [Rule['action'], string][]}
+          />
+          <TextField
+            label="Topic filters, one per line"
+            required
+            mono
+            placeholder="devices/%c/#"
+            rows={Math.min(Math.max(rule.topics.length, 1), LISTED_MAX)}
+            value={rule.topics.join('\n')}
+            onChange={(text) => change(index, { topics: text.split('\n') })}
+          />
           <div class="users-rule-buttons">
-            <Button small variant="ghost" icon="up" label="Move up" disabled={index === 0} onClick={() => moveUp(index)} />
-            <Button small variant="ghost" icon="trash" label="Remove rule" onClick={() => setRules(rules.toSpliced(index, 1))} />
+            <Button
+              small
+              variant="ghost"
+              icon="up"
+              label="Move up"
+              disabled={index === 0}
+              onClick={() => moveUp(index)}
+            />
+            <Button
+              small
+              variant="ghost"
+              icon="trash"
+              label="Remove rule"
+              onClick={() => setRules(rules.toSpliced(index, 1))}
+            />
           </div>
         </fieldset>
       ))}
-      <div><Button small icon="plus" onClick={() => setRules([...rules, NEW_RULE])}>Add rule</Button></div>
+      <div>
+        <Button small icon="plus" onClick={() => setRules([...rules, NEW_RULE])}>
+          Add rule
+        </Button>
+      </div>
     </FormDialog>
   )
 }

@@ -3,7 +3,28 @@ import { useState } from 'preact/hooks'
 import { call, can, download, type Result, usePoll, useTenant } from '../../api/index.ts'
 import { plural } from '../../format.ts'
 import { href, setQuery, useRoute } from '../../router.ts'
-import { Badge, Button, Card, Checkbox, type Column, confirmAction, Empty, FormDialog, Icon, Loaded, Notice, Pager, SearchField, Select, Table, Text, TextField, Time, toast, visible } from '../../ui/index.ts'
+import {
+  Badge,
+  Button,
+  Card,
+  Checkbox,
+  type Column,
+  confirmAction,
+  Empty,
+  FormDialog,
+  Icon,
+  Loaded,
+  Notice,
+  Pager,
+  SearchField,
+  Select,
+  Table,
+  Text,
+  TextField,
+  Time,
+  toast,
+  visible,
+} from '../../ui/index.ts'
 import { PAGE_SIZE } from './common.tsx'
 import { ImportDialog } from './import.tsx'
 
@@ -22,31 +43,61 @@ export function Users(): VNode {
   const close = () => setDialog(null)
   const columns: (Column<User> | false)[] = [
     { header: 'User', cell: ({ name }) => <Text mono value={name} /> },
-    { header: 'State', cell: (user) => (user.disabled ? <Badge tone="warn">Disabled</Badge> : <Badge tone="ok">Enabled</Badge>) },
+    {
+      header: 'State',
+      cell: (user) => (user.disabled ? <Badge tone="warn">Disabled</Badge> : <Badge tone="ok">Enabled</Badge>),
+    },
     {
       header: 'Roles',
       wide: true,
       cell: ({ roles }) => (
         <div class="row">
           {(roles.length === 0 ? ['default'] : roles).map((role) => (
-            <a key={role} class="users-role" href={href(['users', 'roles'], { prefix: role })}><Text value={role} max={64} /></a>
+            <a key={role} class="users-role" href={href(['users', 'roles'], { prefix: role })}>
+              <Text value={role} max={64} />
+            </a>
           ))}
         </div>
       ),
     },
     { header: 'Login', wide: true, cell: (user) => (user.hasPassword ? 'Password' : 'Certificate only') },
-    { header: 'Client id', wide: true, cell: ({ clientId }) => (clientId === null ? <span class="muted">Any</span> : <Text mono value={clientId} />) },
+    {
+      header: 'Client id',
+      wide: true,
+      cell: ({ clientId }) => (clientId === null ? <span class="muted">Any</span> : <Text mono value={clientId} />),
+    },
     { header: 'Created', wide: true, cell: (user) => <Time at={user.createdMs} /> },
     {
       header: 'Actions',
       kind: 'actions',
       cell: (user) => (
         <>
-          <a class="button ghost small" title="Test access" aria-label={`Test access of ${visible(user.name)}`} href={href(['users', 'access'], { user: user.name })}>
+          <a
+            class="button ghost small"
+            title="Test access"
+            aria-label={`Test access of ${visible(user.name)}`}
+            href={href(['users', 'access'], { user: user.name })}
+          >
             <Icon name="key" />
           </a>
-          {mayChange && <Button small variant="ghost" icon="edit" label={`Edit ${visible(user.name)}`} onClick={() => setDialog(user)} />}
-          {mayChange && <Button small variant="ghost" icon="trash" label={`Delete ${visible(user.name)}`} onClick={() => confirmDelete(user)} />}
+          {mayChange && (
+            <Button
+              small
+              variant="ghost"
+              icon="edit"
+              label={`Edit ${visible(user.name)}`}
+              onClick={() => setDialog(user)}
+            />
+          )}
+          {mayChange && (
+            <Button
+              small
+              variant="ghost"
+              icon="trash"
+              label={`Delete ${visible(user.name)}`}
+              onClick={() => confirmDelete(user)}
+            />
+          )}
         </>
       ),
     },
@@ -64,36 +115,59 @@ export function Users(): VNode {
       )}
       <Card flush>
         <div class="toolbar">
-          <SearchField label="Name begins with" value={prefix ?? ''} onChange={(text) => setQuery({ prefix: text, after: null })} />
+          <SearchField
+            label="Name begins with"
+            value={prefix ?? ''}
+            onChange={(text) => setQuery({ prefix: text, after: null })}
+          />
           {mayChange && (
             <div class="row users-actions">
               <Button onClick={() => setDialog('import')}>Import</Button>
               <Button onClick={exportUsers}>Export</Button>
-              <Button variant="primary" icon="plus" onClick={() => setDialog('new')}>New user</Button>
+              <Button variant="primary" icon="plus" onClick={() => setDialog('new')}>
+                New user
+              </Button>
             </div>
           )}
         </div>
         <Loaded resource={page}>
           {({ users, next, total }) => (
             <>
-              <Table label="Users" rows={users} rowKey={(row) => row.name} columns={columns}
-                empty={total > 0 ? <Empty title="No matching users">Clear the search.</Empty> : (
-                  <Empty icon="users" title="No users in this tenant">An admin can create one, or import a CSV, JSON Lines or Mosquitto password file.</Empty>
-                )} />
+              <Table
+                label="Users"
+                rows={users}
+                rowKey={(row) => row.name}
+                columns={columns}
+                empty={
+                  total > 0 ? (
+                    <Empty title="No matching users">Clear the search.</Empty>
+                  ) : (
+                    <Empty icon="users" title="No users in this tenant">
+                      An admin can create one, or import a CSV, JSON Lines or Mosquitto password file.
+                    </Empty>
+                  )
+                }
+              />
               <Pager next={next}>{total > 0 && `${plural(total, 'user')} in this tenant`}</Pager>
             </>
           )}
         </Loaded>
       </Card>
       {dialog === 'import' && <ImportDialog tenant={tenant} onClose={close} />}
-      {dialog !== null && dialog !== 'import' && <UserDialog tenant={tenant} user={dialog === 'new' ? null : dialog} onClose={close} />}
+      {dialog !== null && dialog !== 'import' && (
+        <UserDialog tenant={tenant} user={dialog === 'new' ? null : dialog} onClose={close} />
+      )}
     </>
   )
 }
 
 function confirmDelete({ tenant, name }: User): void {
   confirmAction({
-    title: <>Delete user <Text value={name} />?</>,
+    title: (
+      <>
+        Delete user <Text value={name} />?
+      </>
+    ),
     message: 'Its clients are disconnected and cannot log in again. Their persistent sessions remain.',
     action: 'Delete user',
     run: () => call('DELETE /tenants/{tenant}/users/{name}', { params: { tenant, name } }),
@@ -117,23 +191,75 @@ function UserDialog({ tenant, user, onClose }: { tenant: string; user: User | nu
   }
   const isDisabling = disabled && user?.disabled === false
   return (
-    <FormDialog title={user === null ? 'New user' : <>Edit user <Text value={name} /></>}
-      action={user === null ? 'Create user' : isDisabling ? 'Save and disconnect' : 'Save'} danger={isDisabling} onSubmit={save} onClose={onClose}>
+    <FormDialog
+      title={
+        user === null ? (
+          'New user'
+        ) : (
+          <>
+            Edit user <Text value={name} />
+          </>
+        )
+      }
+      action={user === null ? 'Create user' : isDisabling ? 'Save and disconnect' : 'Save'}
+      danger={isDisabling}
+      onSubmit={save}
+      onClose={onClose}
+    >
       {user === null && (
-        <TextField label="Name" required mono value={name} onChange={setName}
-          hint={tenant !== 'default' && <>Clients log in as <Text mono value={`${tenant}/${name || 'NAME'}`} />.</>} />
+        <TextField
+          label="Name"
+          required
+          mono
+          value={name}
+          onChange={setName}
+          hint={
+            tenant !== 'default' && (
+              <>
+                Clients log in as <Text mono value={`${tenant}/${name || 'NAME'}`} />.
+              </>
+            )
+          }
+        />
       )}
-      <TextField label="Password" type="password" required={!user?.hasPassword} disabled={isCertificateOnly} value={password} onChange={setPassword}
-        hint={user?.hasPassword && 'Leave it empty to keep the current password.'} />
+      <TextField
+        label="Password"
+        type="password"
+        required={!user?.hasPassword}
+        disabled={isCertificateOnly}
+        value={password}
+        onChange={setPassword}
+        hint={user?.hasPassword && 'Leave it empty to keep the current password.'}
+      />
       <Checkbox label="Log in only with a client certificate" value={isCertificateOnly} onChange={setCertificateOnly} />
       <RolePicker tenant={tenant} roles={roles} onChange={setRoles} />
-      <TextField label="Client id" mono placeholder="Any" hint="If set, the user may connect only with this client id." value={clientId} onChange={setClientId} />
-      <Checkbox label="Disabled" hint="A disabled user is disconnected and cannot log in." value={disabled} onChange={setDisabled} />
+      <TextField
+        label="Client id"
+        mono
+        placeholder="Any"
+        hint="If set, the user may connect only with this client id."
+        value={clientId}
+        onChange={setClientId}
+      />
+      <Checkbox
+        label="Disabled"
+        hint="A disabled user is disconnected and cannot log in."
+        value={disabled}
+        onChange={setDisabled}
+      />
     </FormDialog>
   )
 }
 
-function RolePicker({ tenant, roles, onChange }: { tenant: string; roles: string[]; onChange(roles: string[]): void }): VNode {
+function RolePicker({
+  tenant,
+  roles,
+  onChange,
+}: {
+  tenant: string
+  roles: string[]
+  onChange(roles: string[]): void
+}): VNode {
   const [prefix, setPrefix] = useState('')
   const query = { prefix: prefix || undefined, limit: OFFERED_ROLES_MAX }
   const known = usePoll('GET /tenants/{tenant}/roles', { params: { tenant }, query }, { everyMs: null, keep: true })
@@ -142,10 +268,23 @@ function RolePicker({ tenant, roles, onChange }: { tenant: string; roles: string
       <Loaded resource={known}>
         {({ roles: offered, next }) => (
           <>
-            <Select label="Roles" value="" onChange={(role) => role !== '' && onChange([...roles, role])}
-              options={[['', 'Add a role…'], ...offered.map(({ name }) => name).filter((name) => !roles.includes(name))]}
-              hint={roles.length === 0 ? 'Without a role, the role “default” applies.' : 'Their rules are checked in this order.'} />
-            {(next !== null || prefix !== '') && <TextField label="Offer roles that begin with" value={prefix} onChange={setPrefix} />}
+            <Select
+              label="Roles"
+              value=""
+              onChange={(role) => role !== '' && onChange([...roles, role])}
+              options={[
+                ['', 'Add a role…'],
+                ...offered.map(({ name }) => name).filter((name) => !roles.includes(name)),
+              ]}
+              hint={
+                roles.length === 0
+                  ? 'Without a role, the role “default” applies.'
+                  : 'Their rules are checked in this order.'
+              }
+            />
+            {(next !== null || prefix !== '') && (
+              <TextField label="Offer roles that begin with" value={prefix} onChange={setPrefix} />
+            )}
           </>
         )}
       </Loaded>
@@ -153,7 +292,13 @@ function RolePicker({ tenant, roles, onChange }: { tenant: string; roles: string
         {roles.map((role) => (
           <span key={role} class="users-role">
             <Text value={role} max={64} />
-            <Button small variant="ghost" icon="close" label={`Remove role ${visible(role)}`} onClick={() => onChange(roles.filter((each) => each !== role))} />
+            <Button
+              small
+              variant="ghost"
+              icon="close"
+              label={`Remove role ${visible(role)}`}
+              onClick={() => onChange(roles.filter((each) => each !== role))}
+            />
           </span>
         ))}
       </div>
