@@ -93,7 +93,7 @@ export const SCREENS: readonly Screen[] = [
     id: 'backup',
     title: 'Backup',
     group: 'Manage',
-    needs: 'GET /backup',
+    needs: 'GET /tenants/{tenant}/backup',
     perTenant: false,
     View: BackupScreen,
   },
