@@ -173,7 +173,13 @@ function TokenDialog({
         value={name}
         onChange={setName}
       />
-      <Select label="Role" hint={ROLES[role]} value={role} onChange={(next) => setRole(next)} options={Object.keys(ROLES) as Role[]} />
+      <Select
+        label="Role"
+        hint={ROLES[role]}
+        value={role}
+        onChange={(next) => setRole(next)}
+        options={Object.keys(ROLES) as Role[]}
+      />
       <div class="fields">
         <Select
           label="Valid for"
