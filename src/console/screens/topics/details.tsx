@@ -43,11 +43,14 @@ function Topic({ topic, level, isBranch }: { topic: string; level: Level | undef
   const newest = isBranch ? undefined : newestOf([samples.messages.at(-1), retained, level?.latest])
   const shown = useRef(newest)
   if (!isPaused) shown.current = newest
-  const [first] = useState(level?.latest)
+  // The plot starts with the last message that was known before the stream delivered one.
+  const first = useRef(newest)
+  if (samples.messages.length === 0) first.current = shown.current
   const title = (
-    <>
-      <Text mono value={topic} /> <CopyButton label="Copy topic" value={topic} />
-    </>
+    <span class="topics-title">
+      <Text mono value={topic} />
+      <CopyButton label="Copy topic" value={topic} />
+    </span>
   )
   const rate = samples.perSecond ?? level?.live?.messagesPerSecond
   const pause = canRead && (
@@ -70,7 +73,7 @@ function Topic({ topic, level, isBranch }: { topic: string; level: Level | undef
           </p>
         )}
       </Card>
-      {!isBranch && <Plot first={first} messages={samples.messages} />}
+      {!isBranch && <Plot first={first.current} messages={samples.messages} />}
       {canRead && (
         <Card flush title={isBranch ? 'Messages in this subtree' : 'Recent messages'} actions={pause}>
           <StreamProblems samples={samples} />
@@ -97,7 +100,7 @@ function newestOf(messages: readonly (Message | null | undefined)[]): Message | 
   return known.find((message) => known.every((other) => other.time <= message.time))
 }
 
-function Plot({ first, messages }: { first: Message | null | undefined; messages: readonly Message[] }): VNode | null {
+function Plot({ first, messages }: { first: Message | undefined; messages: readonly Message[] }): VNode | null {
   const [chosen, choose] = useQueryParam('field')
   const { fields, field, times, values } = useMemo(() => {
     // An old retained value would squeeze the new ones into a corner of the plot.

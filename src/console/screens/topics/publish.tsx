@@ -41,7 +41,7 @@ export function PublishDialog(props: { topic: string; onClose(): void }): VNode 
     >
       <TextField label="Topic" mono required value={topic} onChange={setTopic} placeholder="factory/line-1/command" />
       <TextField label="Payload" mono rows={6} value={text} onChange={setText} />
-      <div class="fields">
+      <div class="topics-options">
         <Select label="Format" value={format} onChange={setFormat} options={FORMATS} />
         <Select label="QoS" value={qos} onChange={setQos} options={['0', '1', '2']} />
         <TextField

@@ -132,5 +132,6 @@ function nameOf(receiver: Receiver): ComponentChildren {
 
 function nodeOf(receiver: Receiver): ComponentChildren {
   if (!('node' in receiver)) return <span class="muted">Any</span>
+  if (receiver.kind === 'session' && receiver.queuedMessages === null) return <span class="muted">Unknown</span>
   return receiver.node === null ? <Badge tone="warn">Offline</Badge> : <Text value={receiver.node} />
 }

@@ -77,6 +77,14 @@ export function StreamProblems({ samples: { status, silent } }: { samples: Sampl
   )
 }
 
+function topicLink({ topic }: Message): VNode {
+  return (
+    <a class="topics-link" href={href(['topics'], { topic })}>
+      <Text mono value={topic} max={120} />
+    </a>
+  )
+}
+
 interface MessageTableProps {
   messages: readonly Received[]
   rowsMax: number
@@ -105,14 +113,19 @@ export function MessageTable({ messages, rowsMax, withTopic, empty }: MessageTab
           },
           withTopic && {
             header: 'Topic',
-            cell: ({ topic }) => (
-              <a href={href(['topics'], { topic })}>
-                <Text mono value={topic} max={120} />
-              </a>
+            wide: true,
+            cell: topicLink,
+          },
+          {
+            header: 'Payload',
+            cell: (row) => (
+              <>
+                {withTopic && <div class="topics-message-topic">{topicLink(row)}</div>}
+                <Preview message={row} />
+              </>
             ),
           },
-          { header: 'Payload', cell: (row) => <Preview message={row} /> },
-          { header: 'QoS', kind: 'number', wide: true, cell: (row) => `${row.retain ? 'retain, ' : ''}${row.qos}` },
+          { header: 'QoS', kind: 'number', wide: true, cell: (row) => `${row.qos}${row.retain ? ', retain' : ''}` },
           { header: 'Size', kind: 'number', wide: true, cell: (row) => formatBytes(row.bytes) },
         ]}
       />
