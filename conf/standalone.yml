@@ -17,6 +17,12 @@ node:
   # Roles of this node: mqtt accepts clients; dist, inbox and retain store subscriptions, sessions and
   # retained messages; api serves /api/v1. (a list of mqtt, dist, inbox, retain, api)
   #roles: [ mqtt, dist, inbox, retain, api ]
+  # Number of processes that serve MQTT clients; auto is one per core. With 1, the main process serves them
+  # itself. (an integer from 1 to 32, or auto)
+  #workers: 1
+  # First of the consecutive ports at which other nodes reach the workers: one for gossip and one for RPC per
+  # worker. (an integer from 1 to 65472) If unset: the workers use free ports.
+  #workerPortsFrom:
   # Data directory of this node.
   #data: ./data
   # Timeout of a graceful shutdown, after which the process exits anyway. (an integer from 1 to 600 seconds)
