@@ -11,6 +11,7 @@ interface Probe {
   content: Readonly<Record<string, { schema: Schema }>>
 }
 
+const BINARY = { type: 'string', format: 'binary' }
 const ofJson = (properties: Schema) => ({ 'application/json': { schema: { type: 'object', properties } } })
 
 const reasons = {
@@ -118,15 +119,14 @@ function operationOf(route: ApiRoute): object {
 }
 
 function bodyOf(body: Schema | 'bytes'): object {
-  if (body === 'bytes') return { content: { 'application/octet-stream': {} } }
+  if (body === 'bytes') return { content: { 'application/octet-stream': { schema: BINARY } } }
   const required = ((body.required as readonly string[] | undefined) ?? []).length > 0
   return { required, content: { 'application/json': { schema: closed(body) } } }
 }
 
 function responseOf(route: ApiRoute): object {
   const { result } = route
-  if ('download' in route)
-    return { 'application/octet-stream': { schema: { type: 'string', format: 'binary', ...result } } }
+  if ('download' in route) return { 'application/octet-stream': { schema: { ...BINARY, ...result } } }
   if ('stream' in route) {
     const schema = { type: 'string', description: 'Server-sent events. Each has an `event` name and JSON `data`.' }
     return { 'text/event-stream': { schema: result === undefined ? schema : { ...schema, 'x-events': result } } }
