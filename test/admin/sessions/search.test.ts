@@ -1,5 +1,5 @@
 import { connectAsync, type IClientOptions, type MqttClient } from 'mqtt'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import type { HistoryPage } from '../../../src/admin/sessions/event-history.ts'
 import type { SearchResult } from '../../../src/admin/sessions/search.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
@@ -41,8 +41,8 @@ beforeAll(async () => {
   nodes.push(await startBroker({ set: ['node.name=n1', ...set] }))
   const seed = nodes[0]!.listeners.find(({ name }) => name === 'cluster')!.address
   nodes.push(await startBroker({ set: ['node.name=n2', `cluster.seeds=${seed}`, ...set] }))
-  await expect.poll(async () => (await get<{ members: unknown[] }>('/members')).members.length, WAIT).toBe(2)
-  await expect.poll(async () => (await fetch(`${nodes[1]!.api}/readyz`)).ok, WAIT).toBe(true)
+  await vi.waitUntil(async () => (await get<{ members: unknown[] }>('/members')).members.length === 2, WAIT)
+  await vi.waitUntil(async () => (await fetch(`${nodes[1]!.api}/readyz`)).ok, WAIT)
   for (const name of ['few', 'full', 'none']) {
     const client = await connect(name === 'full' ? 1 : 0, `Pump-${name}`, PERSISTENT)
     await client.subscribeAsync(name, { qos: 1 })
