@@ -1,9 +1,10 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import { can, type Result, usePoll } from '../../api/index.ts'
-import { formatBytes, formatCount, formatDateTime, formatDuration, plural, UNKNOWN } from '../../format.ts'
+import { formatBytes, formatCount, plural, UNKNOWN } from '../../format.ts'
 import { useRoute } from '../../router.ts'
-import { Button, Card, type Column, Details, Dialog, Empty, Loaded, Pager, Table, Text, Time } from '../../ui/index.ts'
+import { Button, Card, type Column, Dialog, Empty, Loaded, Pager, Table, Text, Time } from '../../ui/index.ts'
+import { MessageView, Preview } from '../topics/payload.tsx'
 import type { ClientKey, Session } from './session.tsx'
 
 type Entry = Result<'GET /tenants/{tenant}/sessions/{client}/messages'>['messages'][number]
@@ -43,15 +44,7 @@ export function Queue({ of, session }: { of: ClientKey; session: Session }): VNo
     payload && {
       header: 'Payload',
       wide: true,
-      cell: ({ message }) => (
-        <span class="clients-preview">
-          {message?.payload === undefined ? (
-            <span class="muted">{message ? 'Binary' : UNKNOWN}</span>
-          ) : (
-            <Text value={message.payload} mono max={120} />
-          )}
-        </span>
-      ),
+      cell: ({ message }) => <span class="clients-preview">{message ? <Preview message={message} /> : UNKNOWN}</span>,
     },
     { header: 'QoS', wide: true, cell: ({ message }) => message?.qos ?? 2 },
     {
@@ -95,26 +88,11 @@ export function Queue({ of, session }: { of: ClientKey; session: Session }): VNo
           </>
         )}
       </Loaded>
-      {opened && <MessageDialog message={opened} onClose={() => setOpened(null)} />}
+      {opened && (
+        <Dialog wide title={<Text value={opened.topic} mono />} onClose={() => setOpened(null)}>
+          <MessageView message={opened} />
+        </Dialog>
+      )}
     </Card>
-  )
-}
-
-function MessageDialog({ message, onClose }: { message: Message; onClose(): void }): VNode {
-  const { topic, time, qos, bytes, clientId, expirySeconds, contentType } = message
-  return (
-    <Dialog wide title={<Text value={topic} mono />} onClose={onClose}>
-      <Details
-        items={[
-          ['Published', formatDateTime(time)],
-          clientId !== undefined && ['Publisher', <Text key="publisher" value={clientId} mono />],
-          ['QoS', qos],
-          ['Size', formatBytes(bytes)],
-          expirySeconds !== undefined && ['Expires in', formatDuration(expirySeconds * 1000)],
-          contentType !== undefined && ['Content type', <Text key="type" value={contentType} />],
-        ]}
-      />
-      <Text value={message.payload ?? `Base64: ${message.payloadBase64}`} mono multiline />
-    </Dialog>
   )
 }
