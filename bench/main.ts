@@ -48,6 +48,7 @@ const about: Record<ScenarioName, string> = {
   shared: 'all publishers to one $share group',
   wildcard: 'pairs over many filters with + and #',
   'persistent-online': 'pairs whose subscribers have connected persistent sessions',
+  'persistent-shared': 'all publishers to one $share group whose members have persistent sessions',
   latency: 'pairs at a fixed rate, with latency from the scheduled send time',
   flood: 'pairs that saturate the broker; reports its event loop delay',
   'persistent-offline': 'queue messages for offline persistent sessions, then drain them',

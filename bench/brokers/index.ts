@@ -70,7 +70,7 @@ export function unsupported(name: BrokerName, spec: Spec): string | null {
   if (spec.tls && (!['flockmq', 'external'].includes(name) || ['start', 'restart'].includes(spec.scenario))) {
     return 'TLS needs FlockMQ or an external broker, and is not supported by start and restart'
   }
-  if (name === 'aedes' && spec.scenario === 'shared') return 'aedes has no shared subscriptions'
+  if (name === 'aedes' && spec.scenario.endsWith('shared')) return 'aedes has no shared subscriptions'
   if (name === 'aedes' && spec.version === 5) return 'aedes does not speak MQTT 5.0'
   if (
     name === 'ceiling' &&

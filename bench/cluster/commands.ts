@@ -49,6 +49,18 @@ const scenarios: Scenario[] = [
     defaults: { placing: 'spread', connections: 300, warmup: 3 },
   },
   {
+    name: 'persistent-online',
+    about: 'QoS 1 pairs with persistent sessions, each subscriber on another node than its publisher',
+    scenario: 'persistent-online',
+    defaults: { placing: 'spread', inFlight: 16, warmup: 3 },
+  },
+  {
+    name: 'persistent-shared',
+    about: 'QoS 1 from publishers on all nodes to one $share group of 4 persistent members',
+    scenario: 'persistent-shared',
+    defaults: { placing: 'spread', inFlight: 16, warmup: 3 },
+  },
+  {
     name: 'offline-acks',
     about: 'QoS 1 to offline persistent sessions, replicated to three nodes',
     scenario: 'offline-acks',

@@ -7,7 +7,14 @@ import { setOnLost } from '../../src/loadgen/link.ts'
 import { Meter } from '../../src/loadgen/meter.ts'
 import { runPersistentOffline } from '../../src/loadgen/offline.ts'
 import { runRetained } from '../../src/loadgen/retained.ts'
-import type { Measured, Progress, ScenarioName, Spec, Target } from '../../src/loadgen/spec.ts'
+import {
+  type Measured,
+  onlineSessionScenarios,
+  type Progress,
+  type ScenarioName,
+  type Spec,
+  type Target,
+} from '../../src/loadgen/spec.ts'
 import { runSteady } from '../../src/loadgen/steady.ts'
 import { runLong } from './long.ts'
 import { runOfflineAcks } from './offline-acks.ts'
@@ -56,8 +63,8 @@ async function start({ spec, target, run }: Order): Promise<Measured> {
     report: (line) => send({ type: 'progress', line }),
   }
   const measured = await scenario(context)
-  // The subscribers of `persistent-online` are still connected, and the cleanup would take over their sessions.
-  const remaining = spec.scenario === 'persistent-online' ? null : await cleanUp(context)
+  // The cleanup would take over the sessions of subscribers that are still connected.
+  const remaining = onlineSessionScenarios.includes(spec.scenario) ? null : await cleanUp(context)
   if (remaining !== null) throw remaining.error
   return measured
 }

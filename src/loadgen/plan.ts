@@ -33,6 +33,7 @@ export function planTraffic(spec: Spec, run: string): Plan {
     case 'fan-in':
       return { publishers: topics, subscribers: [[`${root}/+`]], reach: 'one' }
     case 'shared':
+    case 'persistent-shared':
       return {
         publishers: topics,
         subscribers: range(spec.group).map(() => [`$share/g${run}/${root}/+`]),

@@ -9,6 +9,7 @@ export const trafficScenarios = [
   'shared',
   'wildcard',
   'persistent-online',
+  'persistent-shared',
   'latency',
   'flood',
 ] as const
@@ -32,6 +33,9 @@ export const brokerNames = ['flockmq', 'mosquitto', 'aedes', 'external', 'ceilin
  */
 export const sharingScenarios: readonly (typeof scenarioNames)[number][] = ['offline-acks', 'offline-fan-out', 'long']
 
+/** The scenarios whose subscribers have persistent sessions and stay connected. */
+export const onlineSessionScenarios: readonly ScenarioName[] = ['persistent-online', 'persistent-shared']
+
 export type TrafficScenario = (typeof trafficScenarios)[number]
 export type ScenarioName = (typeof scenarioNames)[number]
 export type BrokerName = (typeof brokerNames)[number]
@@ -49,7 +53,7 @@ export interface Spec {
    * A connection count whose meaning depends on the benchmark scenario:
    * - `pairs`: pairs of a publisher and a subscriber
    * - `fan-out`: subscribers
-   * - `fan-in`, `shared`, `retained`, `offline-acks` and `long`: publishers
+   * - `fan-in`, `shared`, `persistent-shared`, `retained`, `offline-acks` and `long`: publishers
    * - `idle`: clients
    */
   connections: number
@@ -210,6 +214,7 @@ const special: Partial<Record<ScenarioName, Partial<Spec>>> = {
   shared: { connections: 100 },
   latency: { rate: 5000 },
   'persistent-online': { qos: 1 },
+  'persistent-shared': { qos: 1 },
   'persistent-offline': { qos: 1, messages: 2000 },
   'offline-acks': { qos: 1, connections: 64, inFlight: 16, warmup: 6 },
   'offline-fan-out': { qos: 1, connections: 1, inFlight: 4, payload: 1024, sessions: 10_000, messages: 50 },

@@ -1,9 +1,9 @@
-/** The scenarios with steady traffic: pairs, fan-out, fan-in, shared, wildcard, persistent-online, latency, flood. */
+/** The scenarios with steady traffic, which `trafficScenarios` lists. */
 
 import { PublishRing } from './codec.ts'
 import { type Context, forEachBounded, linkOptions, openAll, openPersistent, sleep, untilDone } from './context.ts'
 import { type Plan, planTraffic } from './plan.ts'
-import type { Measured } from './spec.ts'
+import { type Measured, onlineSessionScenarios } from './spec.ts'
 import { CopyCounter, OrderedTracker, SharedTracker, type Tracker } from './tracker.ts'
 import { account, Flow, Publisher, runSchedule, Subscriber } from './traffic.ts'
 
@@ -97,7 +97,7 @@ function createPublishers(context: Context, plan: Plan, flow: Flow): void {
 
 async function openSubscribers(context: Context, plan: Plan, flow: Flow, trackers: Tracker[][]): Promise<void> {
   const { spec } = context
-  const persistent = spec.scenario === 'persistent-online'
+  const persistent = onlineSessionScenarios.includes(spec.scenario)
   const session = persistent ? { sessionExpirySeconds } : {}
   const subscribers = plan.subscribers.map((_, i) => {
     const streams = trackers[plan.reach === 'all' ? i : 0]!
