@@ -171,10 +171,8 @@ function OptionField(props: FieldsProps & { option: Option; path: string; isBrie
   const value = valueAt(definition, path)
   const set = (next: unknown) => onChange(withValue(definition, path, next))
   const isList = type === 'list'
-  const common = {
-    label: labelOf(option),
-    hint: !isBrief && `${option.sentence.replaceAll('`', '')}${isList ? ' One per line.' : ''}`,
-  }
+  const notes = [option.sentence, isList && 'One per line.', option.absent && `Default: ${option.absent}.`]
+  const common = { label: labelOf(option), hint: !isBrief && notes.filter(Boolean).join(' ').replaceAll('`', '') }
   if (type === 'boolean') return <Checkbox {...common} value={(value ?? option.default) === true} onChange={set} />
   if (type === 'choice') {
     const texts = choices!.map(String)
@@ -188,14 +186,14 @@ function OptionField(props: FieldsProps & { option: Option; path: string; isBrie
     )
   }
   const text = formatOption(option, value)
-  const fallback = formatOption(option, option.default).replaceAll('\n', ', ') || option.absent?.replaceAll('`', '')
+  const fallback = formatOption(option, option.default).replaceAll('\n', ', ')
   return (
     <TextField
       {...common}
       mono
       required={required}
       type={type === 'secret' ? 'password' : 'text'}
-      placeholder={EXAMPLES[`${definition.type} ${path}`] ?? fallback ?? ''}
+      placeholder={EXAMPLES[`${definition.type} ${path}`] ?? fallback}
       {...(isList && { rows: Math.min(text.split('\n').length, 6) })}
       value={text}
       // Null removes a stored secret, whereas a missing key would keep it.

@@ -1,7 +1,7 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import { call, caller, can, useLoad, usePoll } from '../../api/index.ts'
-import { formatRate } from '../../format.ts'
+import { formatRate, UNKNOWN } from '../../format.ts'
 import { href, navigate, useRoute } from '../../router.ts'
 import {
   Badge,
@@ -131,13 +131,12 @@ function TenantList(): VNode {
       header: 'Fullest quota',
       cell: (row) => {
         const fullest = fullestOf(quotas.data?.get(row.tenant) ?? [])
+        if (fullest === undefined) return UNKNOWN
         return (
-          fullest && (
-            <>
-              <QuotaShare quota={fullest} />
-              <small>{labelOf(fullest)}</small>
-            </>
-          )
+          <>
+            <QuotaShare quota={fullest} />
+            <small>{labelOf(fullest)}</small>
+          </>
         )
       },
     },

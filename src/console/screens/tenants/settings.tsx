@@ -100,7 +100,7 @@ export function Settings({ tenant }: { tenant: string | null }): VNode {
               onChange={setShow}
               options={[
                 ['all', 'All'],
-                ['changed', 'Not built-in'],
+                ['changed', 'Customized'],
               ]}
             />
             {!can('PUT /settings') && <span class="muted">Changes need a cluster-wide token with the admin role.</span>}
