@@ -15,6 +15,7 @@ import { scrapeCommand } from './api/scrape.ts'
 import { sessionsCommand } from './api/sessions.ts'
 import { usersCommand } from './api/users.ts'
 import { backupCommand } from './backup/command.ts'
+import { caseNames, compareWithBaseline } from './baseline.ts'
 import type { BrokerOptions } from './brokers/index.ts'
 import { clusterCommands } from './cluster/commands.ts'
 import { compare } from './compare.ts'
@@ -31,6 +32,7 @@ interface Given extends Partial<Omit<Spec, 'scenario'>> {
   broker?: BrokerName
   brokers?: BrokerName[]
   rounds?: number
+  baseline?: string
   host: string
   port: number
   pid: number
@@ -55,6 +57,7 @@ const about: Record<ScenarioName, string> = {
   'offline-acks': 'PUBLISH to PUBACK for offline persistent sessions; reports CPU, fdatasyncs and disk bytes',
   'offline-fan-out': 'each message goes to many offline persistent sessions',
   long: 'queues that fill and drain for minutes: rate, latency, memory and disk over time',
+  'queue-fill': 'fill queues with --queue-bytes, then drain them: disk writes per byte, memory and reclaimed space',
   retained: 'store retained messages, then read them all through a wildcard',
   connect: 'connects per second',
   idle: 'memory of idle connections',
@@ -90,12 +93,29 @@ brokerOptions(loadOptions(program.command('compare').argument('[scenario...]', s
       .choices(brokerNames)
       .default(['flockmq', 'mosquitto', 'aedes']),
   )
-  .option('--rounds <n>', 'runs per scenario and broker; the median is reported', positive, 1)
+  .option(
+    '--rounds <n>',
+    'runs per scenario and broker; the median is reported (default: 1, or 5 with --baseline)',
+    positive,
+  )
+  .option(
+    '--baseline <directory>',
+    `compare with the FlockMQ built in this checkout, in the scenarios ${caseNames.join(', ')}`,
+  )
   .action(async (names: string[], given: Given) => {
+    if (given.baseline !== undefined) {
+      const { baseline, rounds = 5 } = given
+      const broker = brokerOf('flockmq', given)
+      const { results, text } = await compareWithBaseline({ baseline, names, rounds, broker, load: loadOf(given), log })
+      process.stdout.write(`${text}\n`)
+      writeJson(given, results)
+      if (results.some(({ problems }) => problems.length > 0)) process.exitCode = 1
+      return
+    }
     const scenarios = names.length > 0 ? names.map(scenarioName) : scenarioNames.filter((name) => name !== 'flood')
     const brokers = given.brokers!.map((name) => brokerOf(name, given))
     const specs = scenarios.map((name) => specOf(name, given))
-    const { results, text } = await compare({ brokers, specs, rounds: given.rounds!, log })
+    const { results, text } = await compare({ brokers, specs, rounds: given.rounds ?? 1, log })
     process.stdout.write(`${text}\n`)
     writeJson(given, results)
   })
@@ -166,7 +186,7 @@ function loadOptions(command: Command): Command {
       positive,
     )
     .option('--sessions <n>', 'offline sessions (offline-acks, offline-fan-out, long, restart)', positive)
-    .option('--queue-bytes <n>', 'queued payload bytes at which the sessions reconnect (long)', positive)
+    .option('--queue-bytes <n>', 'queued payload bytes at which the sessions reconnect (long, queue-fill)', positive)
     .option('--will', 'CONNECT with a will')
     .option('--tls', 'connect with TLS (FlockMQ or an external broker); requires openssl')
 }
@@ -184,6 +204,11 @@ function brokerOptions(command: Command): Command {
 }
 
 function specOf(scenario: ScenarioName, given: Given): Spec {
+  return completeSpec(scenario, loadOf(given))
+}
+
+/** Returns the load options that the command line sets. */
+function loadOf(given: Given): Partial<Spec> {
   const { version, qos, payload, connections, inFlight, rate, seconds, warmup } = given
   const { onePerSegment, group, filters, messages, sessions, queueBytes, will, tls } = given
   const all = {
@@ -204,7 +229,7 @@ function specOf(scenario: ScenarioName, given: Given): Spec {
     will,
     tls,
   }
-  return completeSpec(scenario, Object.fromEntries(Object.entries(all).filter(([, value]) => value !== undefined)))
+  return Object.fromEntries(Object.entries(all).filter(([, value]) => value !== undefined))
 }
 
 function brokerOf(name: BrokerName, given: Given): BrokerOptions {

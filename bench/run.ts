@@ -20,6 +20,8 @@ const generator = fileURLToPath(new URL('./generator/main.js', import.meta.url))
 const rssEveryMs = 200
 /** Extra time allowed for connecting, draining and other phases that `--seconds` does not limit. */
 const spareMs = 120_000
+/** `queue-fill` fails if it fills and drains its queues more slowly than this. */
+const slowestFillBytesPerMs = 500
 
 export async function runOnce(options: BrokerOptions, spec: Spec, onLine: (line: Line) => void): Promise<Result> {
   const reason = unsupported(options.name, spec)
@@ -59,7 +61,8 @@ export function generate(
     yields,
   })
   // `long` needs extra time to drain its queues at the end.
-  const limit = spareMs + (spec.warmup + spec.seconds * (spec.scenario === 'long' ? 3 : 1)) * 1000
+  const fillMs = spec.scenario === 'queue-fill' ? spec.queueBytes / slowestFillBytesPerMs : 0
+  const limit = spareMs + fillMs + (spec.warmup + spec.seconds * (spec.scenario === 'long' ? 3 : 1)) * 1000
   return new Promise<Measured>((resolve, reject) => {
     const fail = (why: string) => reject(new Error(`Run "${spec.scenario}" failed: ${why}`))
     const timer = setTimeout(() => fail(`not done after ${limit / 1000} s`), limit)

@@ -1,19 +1,22 @@
 /** Launches the built FlockMQ program, as users run it. Requires `npm run build`. */
 import { existsSync } from 'node:fs'
+import { resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { NODE_FLAGS } from '../../deploy/node-flags.ts'
 import { brokerCore, freePort, startPinned } from './child.ts'
 import type { Launch, Launched } from './index.ts'
 
 /** Path of the built program, relative to build/dev/bench/brokers. */
-const program = fileURLToPath(new URL('../../../main.js', import.meta.url))
+const ownProgram = fileURLToPath(new URL('../../../main.js', import.meta.url))
 
-export function flockmqProgram(): string {
+/** Returns the path of the program that is built in `checkout`, or by default in this checkout. */
+export function flockmqProgram(checkout?: string): string {
+  const program = checkout === undefined ? ownProgram : resolve(checkout, 'build/main.js')
   if (existsSync(program)) return program
   throw new Error(`Cannot start broker "flockmq": no ${program}; run "npm run build" first`)
 }
 
-export async function launchFlockmq({ port, directory, set, allCores, first }: Launch): Promise<Launched> {
+export async function launchFlockmq({ port, directory, set, allCores, first, checkout }: Launch): Promise<Launched> {
   const [apiPort, wsPort] = [await freePort(), await freePort()]
   const settings = [
     `mqtt.listeners.tcp.port=${port}`,
@@ -27,7 +30,7 @@ export async function launchFlockmq({ port, directory, set, allCores, first }: L
   // Use the same Node flags as `npm start` and the `flockmq` command.
   const args = [
     ...NODE_FLAGS,
-    flockmqProgram(),
+    flockmqProgram(checkout),
     'start',
     '--data',
     directory,

@@ -25,11 +25,14 @@ export interface BrokerOptions {
   allCores?: boolean
   /** Run FlockMQ at the highest priority. Default false. */
   first?: boolean
+  /** The directory of another built FlockMQ checkout to run instead of this one. */
+  checkout?: string | undefined
 }
 
 export interface Launch {
   allCores: boolean
   first: boolean
+  checkout?: string | undefined
   port: number
   directory: string
   set: string[]
@@ -91,8 +94,8 @@ export async function launch(options: BrokerOptions, kept?: string): Promise<Run
   }
   const directory = kept ?? temporaryDirectory(options.name)
   const port = await freePort()
-  const { allCores = false, first = false, set, mosquittoConf } = options
-  const { child, apiPort } = await launcher({ port, directory, allCores, first, set, mosquittoConf })
+  const { allCores = false, first = false, set, mosquittoConf, checkout } = options
+  const { child, apiPort } = await launcher({ port, directory, allCores, first, set, mosquittoConf, checkout })
   const stop = async () => {
     await child.stop()
     if (kept === undefined) removeDirectory(directory)

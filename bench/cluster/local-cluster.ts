@@ -13,6 +13,8 @@ export interface LocalClusterOptions {
   set: readonly string[]
   /** Extra command-line options for Node.js. */
   nodeOptions: readonly string[]
+  /** The directory of another built FlockMQ checkout to run instead of this one. */
+  checkout?: string | undefined
 }
 
 export interface LocalClusterNode {
@@ -103,10 +105,9 @@ export class LocalCluster {
 
   /** Starts nodes until the cluster has `nodes` of them, and waits until all are ready. */
   async grow(nodes: number): Promise<void> {
-    const { set, nodeOptions } = this.#options
     const seed = this.#seed
     for (let i = this.nodes.length; i < nodes; i++)
-      this.nodes.push(await launch(i, i === 0 ? null : seed, { port: seed, set, nodeOptions }))
+      this.nodes.push(await launch(i, i === 0 ? null : seed, { ...this.#options, port: seed }))
     await until('all nodes are ready', async () => {
       const ready = await Promise.all(
         this.nodes.map(({ target }) => fetch(`http://${target.host}:${target.apiPort}/readyz`).catch(() => null)),
@@ -137,7 +138,7 @@ export class LocalCluster {
 async function launch(
   index: number,
   seed: number | null,
-  { port: own, set, nodeOptions }: { port: number; set: readonly string[]; nodeOptions: readonly string[] },
+  { port: own, set, nodeOptions, checkout }: LocalClusterOptions & { port: number },
 ): Promise<LocalClusterNode> {
   const name = `n${index + 1}`
   const [port, apiPort] = [await freePort(), await freePort()]
@@ -148,7 +149,7 @@ async function launch(
     ...set,
   ]
   const args = [
-    ...[...NODE_FLAGS, ...nodeOptions, flockmqProgram(), 'start', '--data', directory],
+    ...[...NODE_FLAGS, ...nodeOptions, flockmqProgram(checkout), 'start', '--data', directory],
     ...settings.flatMap((setting) => ['--set', setting]),
     ...(seed === null ? [] : ['--seed', `127.0.0.1:${seed}`]),
   ]

@@ -79,6 +79,52 @@ export async function runLong(context: Context): Promise<Measured> {
   return { ...window, sent, ...queues.account(), extra, series: minutes(seconds) }
 }
 
+/**
+ * The `queue-fill` scenario: one cycle of `long`, of a given size instead of a given duration. It fills the queues as
+ * fast as the broker acknowledges, drains them, and then waits `seconds` for the disk space to be reclaimed.
+ */
+export async function runQueueFill(context: Context): Promise<Measured> {
+  const { spec, meter, target } = context
+  if (spec.qos === 0) throw new Error('Scenario "queue-fill" needs --qos 1 or 2: QoS 0 is not queued')
+  await createSessions(context, spec.sessions)
+  const flow = createAckedPublishers(context)
+  const queues = new Queues(context, flow)
+  await openAll(flow.publishers)
+  const diskCost = new DiskCostMeter(target)
+  await diskCost.open()
+  const writesPerByte = async () => {
+    const { diskBytesPerMessage = Number.NaN } = await diskCost.metrics(meter.received)
+    return diskBytesPerMessage / spec.payload
+  }
+  const until = (done: () => boolean) => untilDone(done, () => meter.received + queues.received, stallMs)
+  const stopProgress = meter.progress(context.report)
+  meter.open()
+  flow.running = true
+  for (const publisher of flow.publishers) publisher.pump()
+  const extra: Record<string, number> = {}
+  for (const percent of [25, 50, 100]) {
+    const reached = await until(() => meter.received * spec.payload >= (spec.queueBytes * percent) / 100)
+    if (!reached) throw new Error(`The broker stopped acknowledging after ${meter.received} messages`)
+    extra[`rssMibAt${percent}Percent`] = rssMib(target.pid) ?? 0
+  }
+  const window = meter.close()
+  flow.running = false
+  stopProgress()
+  await until(() => flow.publishers.every((publisher) => publisher.done))
+  extra.writesPerByte = await writesPerByte()
+  extra.diskFullMib = directoryMib(target.directory)
+  const drainBegan = performance.now()
+  await queues.online()
+  await until(() => queues.queued <= 0)
+  extra.drainedPerSecond = (queues.received * 1000) / (performance.now() - drainBegan)
+  await sleep(spec.seconds * 1000)
+  await queues.offline()
+  extra.writesPerByteWithDrain = await writesPerByte()
+  extra.diskAfterDrainMib = directoryMib(target.directory)
+  const sent = flow.publishers.reduce((sum, publisher) => sum + publisher.sent, 0)
+  return { ...window, sent, ...queues.account(), extra: { ...extra, ...anomalyCounts(flow) } }
+}
+
 /** The subscribers' sessions, which are switched between online and offline. */
 class Queues {
   readonly subscribers: Subscriber[]

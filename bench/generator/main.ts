@@ -16,7 +16,7 @@ import {
   type Target,
 } from '../../src/loadgen/spec.ts'
 import { runSteady } from '../../src/loadgen/steady.ts'
-import { runLong } from './long.ts'
+import { runLong, runQueueFill } from './long.ts'
 import { runOfflineAcks } from './offline-acks.ts'
 import { runOfflineFanOut } from './offline-fan-out.ts'
 
@@ -35,6 +35,7 @@ export type Report =
 const scenarios: Partial<Record<ScenarioName, Scenario>> = {
   'persistent-offline': runPersistentOffline,
   long: runLong,
+  'queue-fill': runQueueFill,
   'offline-acks': runOfflineAcks,
   'offline-fan-out': runOfflineFanOut,
   retained: runRetained,

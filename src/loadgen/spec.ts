@@ -19,6 +19,7 @@ export const scenarioNames = [
   'offline-acks',
   'offline-fan-out',
   'long',
+  'queue-fill',
   'retained',
   'connect',
   'idle',
@@ -31,7 +32,12 @@ export const brokerNames = ['flockmq', 'mosquitto', 'aedes', 'external', 'ceilin
  * The benchmark scenarios in which the broker may also use the load generator's CPU core, because it does disk and CPU
  * work in parallel. In these scenarios the generator sleeps when it is idle.
  */
-export const sharingScenarios: readonly (typeof scenarioNames)[number][] = ['offline-acks', 'offline-fan-out', 'long']
+export const sharingScenarios: readonly (typeof scenarioNames)[number][] = [
+  'offline-acks',
+  'offline-fan-out',
+  'long',
+  'queue-fill',
+]
 
 /** The scenarios whose subscribers have persistent sessions and stay connected. */
 export const onlineSessionScenarios: readonly ScenarioName[] = ['persistent-online', 'persistent-shared']
@@ -87,7 +93,7 @@ export interface Spec {
    * The number of offline persistent sessions in the scenarios `offline-acks`, `offline-fan-out`, `long` and `restart`.
    */
   sessions: number
-  /** In the `long` scenario, the offline sessions reconnect once this many payload bytes are queued. */
+  /** In `long` and `queue-fill`, the offline sessions reconnect once this many payload bytes are queued. */
   queueBytes: number
   /** CONNECT carries a will (`connect`, `idle`). */
   will: boolean
@@ -230,6 +236,7 @@ const special: Partial<Record<ScenarioName, Partial<Spec>>> = {
     warmup: 6,
     sessions: 2048,
   },
+  'queue-fill': { version: 5, qos: 1, connections: 64, inFlight: 16, payload: 1024, sessions: 2048, seconds: 30 },
   restart: { qos: 1, connections: 50, sessions: 100_000, messages: 1_000_000 },
   retained: { qos: 1, connections: 10 },
   connect: { connections: 1 },

@@ -1,0 +1,207 @@
+/**
+ * `compare --baseline`: runs device-like traffic against this build and the build of another checkout. The builds
+ * alternate and every goal is a ratio of medians within one run, so the speed of the machine cancels out.
+ */
+import { setTimeout as delay } from 'node:timers/promises'
+import { cpuMicros } from '../src/loadgen/proc.ts'
+import { completeSpec, type Result, type ScenarioName, type Spec } from '../src/loadgen/spec.ts'
+import { flockmqProgram } from './brokers/flockmq.ts'
+import type { BrokerOptions } from './brokers/index.ts'
+import { LocalCluster } from './cluster/local-cluster.ts'
+import { load } from './cluster/workloads.ts'
+import { formatNumber, table } from './report.ts'
+import { runOnce } from './run.ts'
+
+type Build = 'current' | 'baseline' | 'mosquitto'
+
+/** The table heading of each metric. */
+const METRICS = {
+  perSecond: 'per second',
+  cpuMicros: 'CPU us/msg',
+  p50Micros: 'p50 us',
+  cpuPercent: 'CPU %',
+  rssMib: 'RSS MiB',
+  writesPerByte: 'writes/byte',
+} as const
+type Metric = keyof typeof METRICS
+type Sample = Partial<Record<Metric, number | undefined>>
+
+interface Case {
+  /** Null measures a cluster without clients. */
+  scenario: ScenarioName | null
+  load?: Partial<Spec>
+  /** Runs three nodes, with each publisher and its subscriber on different ones. */
+  cluster?: boolean
+  mosquitto?: boolean
+}
+
+const single = { qos: 1, connections: 500, onePerSegment: true } as const
+
+const CASES = {
+  persistent: { scenario: 'persistent-online', load: { inFlight: 16 } },
+  group: { scenario: 'persistent-shared', load: { inFlight: 16 } },
+  'persistent-single': { scenario: 'persistent-online', load: single },
+  'clean-single': { scenario: 'pairs', load: single },
+  'clean-qos1': { scenario: 'pairs', load: { qos: 1 } },
+  'clean-qos0': { scenario: 'pairs' },
+  connects: { scenario: 'connect', mosquitto: true },
+  'cluster-persistent': { scenario: 'persistent-online', load: { inFlight: 16 }, cluster: true },
+  'cluster-group': { scenario: 'persistent-shared', load: { inFlight: 16 }, cluster: true },
+  'cluster-2000': { scenario: 'persistent-online', load: { rate: 2000 }, cluster: true },
+  'cluster-100': { scenario: 'persistent-online', load: { rate: 100 }, cluster: true },
+  'cluster-idle': { scenario: null, cluster: true },
+  'queue-fill': { scenario: 'queue-fill' },
+} satisfies Record<string, Case>
+type CaseName = keyof typeof CASES
+export const caseNames = Object.keys(CASES) as CaseName[]
+
+/** A bound on a metric of the current build, divided by that of another build or case. Without `over`, it is absolute. */
+type Goal = { name: CaseName; metric: Metric; over?: Build | CaseName } & ({ min: number } | { max: number })
+
+const GOALS: Goal[] = [
+  { name: 'group', metric: 'perSecond', over: 'persistent', min: 0.8 },
+  { name: 'cluster-group', metric: 'perSecond', over: 'cluster-persistent', min: 0.8 },
+  { name: 'persistent-single', metric: 'cpuMicros', over: 'clean-single', max: 1.4 },
+  { name: 'persistent', metric: 'perSecond', over: 'baseline', min: 2 },
+  { name: 'cluster-persistent', metric: 'perSecond', over: 'baseline', min: 2 },
+  { name: 'cluster-2000', metric: 'cpuMicros', over: 'baseline', max: 1 / 2 },
+  { name: 'cluster-2000', metric: 'p50Micros', over: 'baseline', max: 1 / 2 },
+  { name: 'cluster-100', metric: 'cpuMicros', over: 'baseline', max: 1 / 3 },
+  { name: 'cluster-idle', metric: 'cpuPercent', over: 'baseline', max: 1 / 3 },
+  { name: 'clean-qos1', metric: 'perSecond', over: 'baseline', min: 1.5 },
+  { name: 'clean-qos0', metric: 'perSecond', over: 'baseline', min: 0.95 },
+  { name: 'connects', metric: 'perSecond', over: 'mosquitto', min: 0.6 },
+  { name: 'queue-fill', metric: 'writesPerByte', max: 5 },
+]
+
+/** The default warm-up, which is long enough for V8 to optimize the broker's hot paths. */
+const WARMUP_SECONDS = 3
+
+export interface BaselineOptions {
+  /** The directory of the other checkout. */
+  baseline: string
+  /** The cases to run. Empty means all. */
+  names: readonly string[]
+  rounds: number
+  /** Its `set` applies only to the current build, because the baseline may not know the keys. */
+  broker: BrokerOptions
+  /** Overrides the load of every case. */
+  load: Partial<Spec>
+  log(text: string): void
+}
+
+export interface Series {
+  name: CaseName
+  build: Build
+  runs: Sample[]
+  /** Why runs failed. A failed run has no sample. */
+  problems: string[]
+}
+
+export async function compareWithBaseline(options: BaselineOptions): Promise<{ results: Series[]; text: string }> {
+  const { rounds, log } = options
+  const names = options.names.length === 0 ? caseNames : options.names.map(caseName)
+  // Fail before the first run if either build is missing.
+  for (const checkout of [undefined, options.baseline]) flockmqProgram(checkout)
+  const results = names.flatMap((name) => {
+    const { mosquitto }: Case = CASES[name]
+    const builds: Build[] = mosquitto ? ['current', 'baseline', 'mosquitto'] : ['current', 'baseline']
+    return builds.map((build): Series => ({ name, build, runs: [], problems: [] }))
+  })
+  // Each round runs every case, because some goals compare two cases.
+  for (let round = 1; round <= rounds; round++) {
+    for (const { name, build, runs, problems } of results) {
+      const label = `${round}/${rounds} ${name} ${build}`
+      try {
+        runs.push(await measure(CASES[name], build, options))
+        log(
+          `${label}: ${JSON.stringify(runs.at(-1), (_, value) => (typeof value === 'number' ? +formatNumber(value) : value))}`,
+        )
+      } catch (error) {
+        problems.push(error instanceof Error ? error.message : String(error))
+        log(`${label}: ${problems.at(-1)}`)
+      }
+    }
+  }
+  return { results, text: baselineText(results) }
+}
+
+function caseName(name: string): CaseName {
+  const found = caseNames.find((known) => known === name)
+  if (!found) throw new Error(`Unknown scenario "${name}": with --baseline, use ${caseNames.join(', ')}`)
+  return found
+}
+
+async function measure(each: Case, build: Build, options: BaselineOptions): Promise<Sample> {
+  const placing = each.cluster ? 'spread' : 'one'
+  const spec = completeSpec(each.scenario ?? 'idle', { warmup: WARMUP_SECONDS, placing, ...each.load, ...options.load })
+  const own = build === 'baseline' ? { checkout: options.baseline, set: [] } : { set: options.broker.set }
+  const quiet = () => {}
+  if (!each.cluster) {
+    const name = build === 'mosquitto' ? build : 'flockmq'
+    return sampleOf(await runOnce({ ...options.broker, ...own, name }, spec, quiet))
+  }
+  const cluster = { ...own, nodes: 3, nodeOptions: [] }
+  if (each.scenario === null) return await measureIdle(await LocalCluster.start(cluster), spec)
+  return sampleOf(await load({ ...cluster, spec, spread: false, killAfterSeconds: null }, quiet, quiet))
+}
+
+/** Measures the CPU use of all nodes together, and stops them. */
+async function measureIdle(cluster: LocalCluster, { warmup, seconds }: Spec): Promise<Sample> {
+  const used = () => cluster.nodes.reduce((sum, { target }) => sum + (cpuMicros(target.pid) ?? Number.NaN), 0)
+  try {
+    await delay(warmup * 1000)
+    const before = used()
+    await delay(seconds * 1000)
+    return { cpuPercent: (used() - before) / seconds / 10_000 }
+  } finally {
+    await cluster.stop()
+  }
+}
+
+function sampleOf(result: Result): Sample {
+  if (result.lost > 0) throw new Error(`${result.lost} of ${result.sent} messages were lost`)
+  return {
+    perSecond: result.receivedPerSecond,
+    cpuMicros: result.cpuMicrosPerMessage ?? undefined,
+    p50Micros: result.latency?.p50,
+    cpuPercent: result.brokerCpuPercent ?? undefined,
+    rssMib: result.rssMib?.peak,
+    writesPerByte: result.extra.writesPerByte,
+  }
+}
+
+/** Formats the median of each metric, and then the goals whose cases were run. */
+export function baselineText(results: readonly Series[]): string {
+  const metrics = Object.keys(METRICS) as Metric[]
+  const median = (name: string, build: string, metric: Metric) => {
+    const runs = results.find((series) => series.name === name && series.build === build)?.runs ?? []
+    const sorted = runs.flatMap((run) => run[metric] ?? []).sort((a, b) => a - b)
+    return (sorted[Math.floor((sorted.length - 1) / 2)]! + sorted[Math.floor(sorted.length / 2)]!) / 2
+  }
+  const cell = (value: number) => (Number.isNaN(value) ? '' : formatNumber(value))
+  const rows = results.map(({ name, build, runs, problems }) => [
+    name,
+    build,
+    `${runs.length}/${runs.length + problems.length}`,
+    ...metrics.map((metric) => cell(median(name, build, metric))),
+  ])
+  const goals = GOALS.flatMap((goal) => {
+    const { name, metric, over } = goal
+    const of = (build: Build) => {
+      const value = median(name, build, metric)
+      if (over === undefined) return value
+      return value / (over in CASES ? median(over, build, metric) : median(name, over, metric))
+    }
+    const value = of('current')
+    if (Number.isNaN(value)) return []
+    const [bound, met] =
+      'min' in goal ? [`>= ${cell(goal.min)}`, value >= goal.min] : [`<= ${cell(goal.max)}`, value <= goal.max]
+    const title = `${name}: ${METRICS[metric]}${over === undefined ? '' : `, relative to ${over}`}`
+    return [[title, cell(of('baseline')), cell(value), bound, met ? 'met' : 'missed']]
+  })
+  return [
+    table(['scenario', 'build', 'runs', ...Object.values(METRICS)], rows),
+    table(['goal', 'baseline', 'current', 'bound', 'result'], goals),
+  ].join('\n\n')
+}
