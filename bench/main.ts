@@ -27,6 +27,7 @@ import { rangesCommands } from './kv/commands.ts'
 import { overheadCommand } from './overhead.ts'
 import { describeSpec, progressLine, resultText } from './report.ts'
 import { runOnce } from './run.ts'
+import { workersCommand } from './workers.ts'
 
 interface Given extends Partial<Omit<Spec, 'scenario'>> {
   broker?: BrokerName
@@ -149,6 +150,7 @@ sessionsCommand(program)
 usersCommand(program)
 isolationCommand(program)
 overheadCommand(program)
+workersCommand(program)
 connectorCommands(program)
 backupCommand(program)
 consoleCommand(program)

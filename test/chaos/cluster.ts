@@ -1,7 +1,8 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { Ranges } from '../../bench/cluster/ranges.ts'
 import type { Api } from '../../bench/connectors/api.ts'
-import { rssMib } from '../../src/loadgen/proc.ts'
+import type { Health } from '../../src/base/health.ts'
+import { childrenOf, rssMib } from '../../src/loadgen/proc.ts'
 import { runCli } from '../cli/run-cli.ts'
 import { eventually, Fleet, type NodeProcess } from '../cluster/node/fleet.ts'
 import { Network } from '../cluster/node/network.ts'
@@ -27,6 +28,8 @@ const CUTS = { clientIds: ['flapper4', 'sleeper3'], topics: ['p/5', 't/b'] }
 
 export interface ClusterOptions {
   nodes: number
+  /** `node.workers` of every node. Default 1. */
+  workers?: number
   /** Extra settings for all nodes. */
   set: readonly string[]
   /** Whether to inject network faults, if this machine supports that. */
@@ -56,14 +59,18 @@ export class Cluster {
   /** Processes that exited unexpectedly, with their last output. */
   readonly crashes: string[] = []
   #expected = new WeakSet<object>()
+  #workers = 1
+  /** The `kill` faults that hit only one worker, and the `stop` faults that hit only the main process. */
+  readonly #partial = new WeakSet<Fault['deed']>()
 
-  static async start({ nodes, set, network }: ClusterOptions): Promise<Cluster> {
+  static async start({ nodes, workers = 1, set, network }: ClusterOptions): Promise<Cluster> {
     const reason = network ? Network.unavailableReason() : 'disabled with --no-network'
     const opened = reason === null ? Network.open(nodes) : null
     const noSlow = opened === null ? reason : await opened.enableDelays()
     const cluster = new Cluster(nodes, opened, { cuts: opened !== null, slows: noSlow === null }, noSlow)
+    cluster.#workers = workers
     try {
-      await cluster.#begin(set)
+      await cluster.#begin([`node.workers=${workers}`, ...set])
       return cluster
     } catch (error) {
       await cluster.end()
@@ -173,6 +180,7 @@ export class Cluster {
   }
 
   async end(): Promise<void> {
+    for (const index of this.nodes.keys()) this.#signalWorkers(index, 'SIGCONT')
     await this.#fleet.end()
     this.#network?.end()
   }
@@ -195,6 +203,7 @@ export class Cluster {
     await this.#fleet.waitUntilFormed()
     await this.#fleet.replicated(this.size)
     const names = this.nodes.map(({ name }) => name)
+    if (this.#workers > 1) await this.whole()
     await new Ranges(this.nodes[0]!.api, TOKEN).spread(CUTS, names)
   }
 
@@ -210,6 +219,12 @@ export class Cluster {
   #begins({ deed }: Fault): void {
     for (const node of touchedBy(deed)) this.#touches[node]!++
     if ('ways' in deed) return this.#route(deed.ways)
+    const turn = this.counts.get(deed.kind)!
+    if (this.#workers > 1 && deed.kind !== 'restart' && turn % 2 === 1) this.#partial.add(deed)
+    if (deed.kind === 'kill' && this.#partial.has(deed)) {
+      for (const node of deed.nodes) this.#signalWorkers(node, 'SIGKILL', turn >> 1)
+      return
+    }
     for (const node of deed.nodes) {
       if (deed.kind === 'stop') this.#stills[node]!++
       else this.#downs[node]!++
@@ -219,7 +234,7 @@ export class Cluster {
 
   async #ends({ deed }: Fault): Promise<void> {
     if ('ways' in deed) this.#route(deed.ways)
-    else {
+    else if (deed.kind !== 'kill' || !this.#partial.has(deed)) {
       await Promise.all(
         deed.nodes.map((node) => {
           if (deed.kind === 'stop') this.#stills[node]!--
@@ -242,13 +257,31 @@ export class Cluster {
       if (down && node.up) await this.#kill(index, node, signal)
       if (!down && !node.up) await this.#start(node)
       if (node.up) node.signal(this.#stills[index]! > 0 ? 'SIGSTOP' : 'SIGCONT')
+      const stopsAll = ({ deed }: Fault) =>
+        deed.kind === 'stop' && deed.nodes.includes(index) && !this.#partial.has(deed)
+      this.#signalWorkers(index, [...this.#faults].some(stopsAll) ? 'SIGSTOP' : 'SIGCONT')
     }).catch((error: unknown) => void this.crashes.push(String(error)))
     return this.#chains[index]!
   }
 
-  async #kill(_index: number, node: NodeProcess, signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
+  /** Signals all workers of a node, or the one that `choice` selects. */
+  #signalWorkers(index: number, signal: NodeJS.Signals, choice?: number): void {
+    const node = this.nodes[index]!
+    const pids = this.#workers > 1 && node.up ? childrenOf(node.pid) : []
+    for (const pid of pids.filter((_, i) => choice === undefined || i === choice % pids.length)) {
+      try {
+        process.kill(pid, signal)
+      } catch (error) {
+        if ((error as NodeJS.ErrnoException).code !== 'ESRCH') throw error
+      }
+    }
+  }
+
+  async #kill(index: number, node: NodeProcess, signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
     if (!node.up) return
     this.#expected.add(node.ended)
+    // A paused worker could not exit with its node.
+    this.#signalWorkers(index, 'SIGCONT')
     await node.kill(signal)
   }
 
@@ -274,6 +307,6 @@ function touchedBy(deed: Fault['deed']): Set<number> {
 
 async function isReady(node: NodeProcess): Promise<boolean> {
   const answer = await fetch(`${node.api}/readyz`)
-  await answer.arrayBuffer()
-  return answer.ok
+  const { reasons } = (await answer.json()) as Health
+  return answer.ok && !reasons.some(({ part }) => part === 'workers')
 }

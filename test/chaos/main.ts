@@ -17,6 +17,7 @@ interface Given {
   minutes: number
   seed: number
   nodes: number
+  workers: number
   rate: number
   round: number
   network: boolean
@@ -40,6 +41,7 @@ const given = new Command('chaos')
   .option('--minutes <n>', 'start no new round after this many minutes', positive, 1)
   .option('--seed <n>', 'seed of the fault plan', positive, 1)
   .option('--nodes <n>', 'number of nodes', positive, 3)
+  .option('--workers <n>', 'node.workers of every node', positive, 1)
   .option('--rate <n>', 'total publishes per second', positive, 200)
   .option('--round <seconds>', 'length of the part of each round in which faults start', positive, 40)
   .option('--no-network', 'inject no network faults, and run the nodes on loopback')

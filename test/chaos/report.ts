@@ -12,6 +12,7 @@ export function markdown(report: ChaosReport): string {
     '# Chaos',
     '',
     `Seed ${seed}, ${nodes} nodes, ${minutes} minutes, ${rate} publishes per second. **${verdict(report)}**`,
+    `Workers per node: ${options.workers ?? 1}.`,
     `Connectors: ${options.connectors?.join(', ') || 'none'}.`,
     ...(without.length > 0 ? [`Not checked: ${without.join(', ')}.`] : []),
     ...(noNetwork === null ? [] : [`No network faults were injected: ${noNetwork}.`]),

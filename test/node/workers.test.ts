@@ -1,10 +1,13 @@
 /** Runs real nodes with workers, and real clients. */
+import { execFile } from 'node:child_process'
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { join } from 'node:path'
+import { promisify } from 'node:util'
 import { connectAsync, type IClientOptions, MqttClient } from 'mqtt'
 import { afterAll, expect, onTestFinished, test, vi } from 'vitest'
 import { childrenOf, rssMib } from '../../src/loadgen/proc.ts'
+import { builtMain } from '../build.ts'
 import { ANY_PORTS, type CliProcess, spawnCli } from '../cli/run-cli.ts'
 import { Authority } from '../mqtt/listener/harness.ts'
 
@@ -180,4 +183,21 @@ test('rebalance, drain and shutdown reach the clients of all workers', async () 
   expect(last).toEqual(Array(2).fill(['disconnect 0x8b']))
   expect(pids.map(rssMib)).toEqual([null, null])
   expect(b.cli.stdout).not.toMatch(/ ERROR /)
+})
+
+test('startBroker runs workers, and leaves no process when it stops', async () => {
+  const program = `
+    import { readFileSync } from 'node:fs'
+    import { connectAsync } from 'mqtt'
+    import { startBroker } from '${(await builtMain()).replace('main.js', 'index.js')}'
+    const children = () => readFileSync('/proc/self/task/' + process.pid + '/children', 'utf8').match(/\\d+/g) ?? []
+    const broker = await startBroker({ node: { workers: 2 }, log: { level: 'error' } })
+    const client = await connectAsync(broker.url)
+    await broker.subscribe('t', ({ payload }) => console.log(String(payload), children().length), { qos: 1 })
+    await client.publishAsync('t', 'received', { qos: 1 })
+    await client.endAsync()
+    await broker.stop()
+    console.log('stopped', children().length)`
+  const { stdout } = await promisify(execFile)(process.execPath, ['--input-type=module', '--eval', program])
+  expect(stdout).toBe('received 2\nstopped 0\n')
 })
