@@ -41,7 +41,16 @@ function problems(given: Given): string[] {
 test('without any input, every option has its default', () => {
   const { config, origins } = load()
   const roles = ['mqtt', 'dist', 'inbox', 'retain', 'api']
-  expect(config.node).toEqual({ name: 'box', zone: null, tags: [], roles, data: './data', stopSecondsMax: 10 })
+  expect(config.node).toEqual({
+    name: 'box',
+    zone: null,
+    tags: [],
+    roles,
+    data: './data',
+    stopSecondsMax: 10,
+    workers: 1,
+    workerPortsFrom: null,
+  })
   expect(config.cluster).toEqual({
     name: 'flockmq',
     host: '127.0.0.1',
