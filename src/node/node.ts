@@ -59,8 +59,8 @@ const DRAIN_MS_MAX = 3_000
  * responds.
  */
 const REST_MS_MAX = 4_000
-/** Time that a worker has for those steps, during which the main process waits. */
-const WORKER_REST_MS_MAX = 1_500
+/** A worker must end within the time that its node has for clients. It may use this share of it for its own clients. */
+const WORKER_CLIENTS_SHARE = 2 / 3
 
 /**
  * At start-up, the MQTT listeners wait at most this long for the configured connectors and the first user, so that no
@@ -177,7 +177,8 @@ async function serve(
   let stopApi = async () => {}
   stops.push(() => stopApi())
   stops.push(async () => {
-    await Promise.all([mqtt?.stop(clientsMsMax(config)), workers?.stop(clientsMsMax(config) + WORKER_REST_MS_MAX)])
+    const msMax = clientsMsMax(config) * (isWorker ? WORKER_CLIENTS_SHARE : 1)
+    await Promise.all([mqtt?.stop(msMax), workers?.stop(msMax)])
   })
   workers?.start()
   plugins.serve(brokerAccess(services.parts, clock))

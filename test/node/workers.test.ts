@@ -193,7 +193,7 @@ test('startBroker runs workers, and leaves no process when it stops', async () =
     const children = () => readFileSync('/proc/self/task/' + process.pid + '/children', 'utf8').match(/\\d+/g) ?? []
     const broker = await startBroker({ node: { workers: 2 }, log: { level: 'error' } })
     const client = await connectAsync(broker.url)
-    await broker.subscribe('t', ({ payload }) => console.log(String(payload), children().length), { qos: 1 })
+    await broker.subscribe('t', ({ payload }) => console.log(String(payload), children().length))
     await client.publishAsync('t', 'received', { qos: 1 })
     await client.endAsync()
     await broker.stop()

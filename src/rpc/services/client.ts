@@ -93,7 +93,10 @@ export class ClusterServiceClient<Server> implements ServiceClient<Server> {
           result.answers.push({ node, answer })
         } catch (error) {
           if (!(error instanceof BrokerError)) throw error
-          result.silent.push({ node: node.name, error: error.message.replaceAll(node.id, node.name) })
+          const silent = { node: node.name, error: error.message.replaceAll(node.id, node.name) }
+          // The workers of an unreachable node would each repeat its entry.
+          const isListed = result.silent.some((each) => each.node === silent.node && each.error === silent.error)
+          if (!isListed) result.silent.push(silent)
         }
       }),
     )
