@@ -7,6 +7,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { recordingLogger } from '../plugin/helpers.ts'
 import { startBroker, TEST_AUTH, type TestBroker } from '../support/broker.ts'
 import { type Operation, operationsOf, requestsOf, type Sent } from './requests.ts'
+import { fetchOperations, ResponseSchemas } from './response-schemas.ts'
 
 const OWNER = 'owner-9b1deb4d3b7d'
 const ACME = 'acme-1b9d6bcd0bb5'
@@ -38,6 +39,7 @@ const ORDER = ['GET', 'PUT', 'POST', 'DELETE']
 const log = recordingLogger()
 let broker: TestBroker
 let operations: Operation[]
+let schemas: ResponseSchemas
 
 beforeAll(async () => {
   const tokens = [`api.token=${OWNER}`, `api.tokens.acme.token=${ACME}`, 'api.tokens.acme.tenant=acme']
@@ -45,6 +47,7 @@ beforeAll(async () => {
   broker = await startBroker({ set, log })
   const document = await ask(OWNER, 'GET', { path: '/api/docs/openapi.json', body: null })
   operations = operationsOf(JSON.parse(document.text)).sort((a, b) => rankOf(a) - rankOf(b))
+  schemas = new ResponseSchemas(await fetchOperations(broker.api))
   for (const tenant of ['acme', 'other']) {
     const options = { clientId: 'c1', username: `${tenant}/u`, clean: false, protocolVersion: 4 } as const
     const client = await connectAsync(`mqtt://127.0.0.1:${broker.port}`, options)
@@ -68,6 +71,7 @@ const rankOf = ({ method, path }: Operation) => ORDER.indexOf(method) + (path.en
 
 /** Fuzzes every operation. `check` throws if a response is wrong. */
 async function askAll(token: string, check: (answer: { status: number; text: string }, sent: Sent) => void) {
+  const mismatches: string[] = []
   for (const operation of operations) {
     const { method, streams } = operation
     const property = fc.asyncProperty(requestsOf(operation, KNOWN), async (sent) => {
@@ -75,6 +79,7 @@ async function askAll(token: string, check: (answer: { status: number; text: str
       const busy = answer.status === 503 ? BUSY[`${method} ${operation.path}`] : undefined
       if (busy === undefined) expect(answer.status, answer.text).toBeLessThan(500)
       else expect(JSON.parse(answer.text)).toMatchObject(busy)
+      if (answer.status === 200) mismatches.push(...schemas.mismatchesOf(method, sent.path, answer.text))
       check(answer, sent)
       for (const secret of SECRETS) expect(answer.text).not.toContain(secret)
     })
@@ -83,6 +88,7 @@ async function askAll(token: string, check: (answer: { status: number; text: str
     const numRuns = isRefused ? 2 : operation.path.endsWith('/top') ? RUNS_OF_TOP : RUNS
     await fc.assert(property, { seed, numRuns })
   }
+  expect([...new Set(mismatches)], 'responses that differ from their schemas').toEqual([])
 }
 
 test("a token restricted to a tenant can neither read nor change another tenant's data", async () => {
@@ -100,7 +106,7 @@ test("a token restricted to a tenant can neither read nor change another tenant'
   expect(await state()).toEqual(before)
 })
 
-test('no request causes an internal error or leaks a secret', async () => {
+test('no request causes an internal error, leaks a secret or gets an undocumented response', async () => {
   await askAll(OWNER, () => {})
   expect((await ask(OWNER, 'GET', { path: '/readyz', body: null })).status).toBe(200)
   const told = JSON.stringify(log.lines, (_key, value) => (value instanceof Error ? value.stack : value))
