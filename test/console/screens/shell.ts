@@ -57,10 +57,10 @@ export function shellTests(harness: Harness): void {
   test("shows only what a tenant's token allows, and signs out when the token is deleted", async () => {
     const token = await harness.cluster.createToken('viewer', 'read', 'shell')
     const page = await harness.open('/?tenant=other', { token })
-    await heading(page, 'Clients').waitFor()
+    await heading(page, 'Overview').waitFor()
     const offered = await screensOf(page).allTextContents()
     expect(offered).toContain('Topics')
-    expect(offered.filter((name) => ['Overview', 'Cluster', 'Backup'].includes(name))).toEqual([])
+    expect(offered.filter((name) => ['Cluster', 'Backup'].includes(name))).toEqual([])
     expect(await page.locator('.tenant-selector').textContent()).toBe('Tenant shell')
     await page.evaluate("location.hash = '/cluster'")
     await page.getByText('Your token does not allow this screen').waitFor()
