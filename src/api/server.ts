@@ -63,7 +63,8 @@ export function createServer(callers: ApiAuthenticator, tls: TlsFiles | null, lo
     request.setDecorator<ApiCaller>('caller', caller)
     takeParamsFromQuery(request)
     if (guard !== undefined) checkAllowed(caller, guard, request.params as ApiRequest['params'])
-    // Event streams and downloads must not outlive their token. Other methods finish, so a token can delete itself.
+    // Abort a GET response when its API token stops being valid, because event streams and downloads can run for long.
+    // Requests with other HTTP methods run to completion, so that a caller can delete its own token.
     const cancel = request.method === 'GET' ? callers.watch(authorization, () => reply.raw.destroy()) : null
     if (cancel !== null) finished(reply.raw, cancel)
   })
@@ -80,7 +81,7 @@ export function createServer(callers: ApiAuthenticator, tls: TlsFiles | null, lo
   return server
 }
 
-/** The senders of the responses that are not JSON, and the audit log. */
+/** What API routes need besides JSON responses: the senders of event streams and downloads, and the audit log. */
 interface Responders {
   streams: Streams
   downloads: Downloads

@@ -26,7 +26,10 @@ type Digest = keyof typeof DIGEST_BYTES
 export const HASH_MEMORY_BYTES_MAX = 256 * 1024 * 1024
 const TEXT_LENGTH_MAX = 1_024
 const PARALLEL_MAX = 16
-/** Maximum PBKDF2 iterations, summed over the blocks of the hash. */
+/**
+ * Maximum total PBKDF2 iterations for one password check. A hash longer than one digest repeats the iterations for each
+ * digest-sized block, and all of them count.
+ */
 const PBKDF2_ITERATIONS_MAX = 10_000_000
 const BCRYPT_LOG2_COST_MAX = 14
 /** Maximum product of Argon2's memory in KiB and its passes. */
@@ -37,7 +40,10 @@ const BCRYPT_BASE64 = './ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz012
 
 type Parsed = [parameters: HashParameters, salt: Buffer | null, hash: Buffer | null]
 
-/** The pattern of each format, and the function that converts its groups. */
+/**
+ * The supported password hash formats. Each has a regular expression, and a function that builds the parsed hash from
+ * its capture groups.
+ */
 const FORMATS: readonly [RegExp, (...groups: string[]) => Parsed][] = [
   [
     /^\$scrypt\$ln=(\d{1,2}),r=(\d{1,2}),p=(\d{1,2})\$([^$]+)\$([^$]+)$/,
@@ -50,7 +56,7 @@ const FORMATS: readonly [RegExp, (...groups: string[]) => Parsed][] = [
   [/^\$7\$(\d{1,8})\$([^$]+)\$([^$]+)$/, (count, salt, hash) => [pbkdf2('sha512', count), base64(salt), base64(hash)]],
   [
     /^\$pbkdf2(?:-(sha1|sha256|sha512))?\$(?:i=)?(\d{1,8})(?:,l=\d{1,3})?\$([^$]+)\$([^$]+)$/,
-    // Passlib writes `.` for `+`.
+    // The Python library Passlib uses a base64 variant with `.` in place of `+`.
     (digest, count, salt, hash) => [
       pbkdf2(digest || 'sha1', count),
       base64(salt.replaceAll('.', '+')),
@@ -139,7 +145,7 @@ function isWithinLimits(stored: StoredPassword): boolean {
       return stored.log2Cost >= 4 && stored.log2Cost <= BCRYPT_LOG2_COST_MAX
     case 'argon2id': {
       const { memoryKiB, passes, parallel, salt } = stored
-      // The lower limits are those of RFC 9106, section 3.1, and of the reference implementation.
+      // Enforce the minimum Argon2 parameters of RFC 9106, section 3.1, and of the Argon2 reference implementation.
       if (passes < 1 || parallel < 1 || memoryKiB < 8 * parallel || salt.length < 8) return false
       return (
         parallel <= PARALLEL_MAX && memoryKiB * 1024 <= HASH_MEMORY_BYTES_MAX && memoryKiB * passes <= ARGON2_WORK_MAX

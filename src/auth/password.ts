@@ -40,7 +40,8 @@ async function derive(stored: StoredPassword, password: Uint8Array): Promise<Uin
     case 'argon2id': {
       const { hashOnThread } = await import('./hash-threads/threads.ts')
       const { text: _text, hash: _hash, ...parameters } = stored
-      // Copy the buffers, because sending a view to a thread would copy all the memory behind it.
+      // Copy the password and salt into their own buffers. Sending a view to a worker thread would copy its whole
+      // underlying ArrayBuffer.
       const bytes = { password: new Uint8Array(password), salt: new Uint8Array(salt) }
       return hashOnThread({ ...parameters, ...bytes, hashBytes: hash.length })
     }

@@ -21,7 +21,7 @@ export class Progress {
     this.#shownMs = nowMs
     this.#hasLine = this.#isTerminal
     const text = describe()
-    // A line that wraps could not be rewritten.
+    // On a terminal, truncate the text to one line, because a wrapped line cannot be overwritten by the next update.
     process.stderr.write(
       this.#isTerminal ? CLEAR_LINE + text.slice(0, (process.stderr.columns || 80) - 1) : `${text}\n`,
     )

@@ -23,7 +23,9 @@ export interface Member {
   incarnation: number
   /** True for the local node. */
   self: boolean
-  /** Only for a worker: the id of its node. `name` is then that node's name. */
+  /**
+   * Set only if this member is a worker process: the id of the node that started it. `name` is then that node's name.
+   */
   parent?: NodeId
 }
 

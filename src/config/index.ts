@@ -22,7 +22,10 @@ export type { Source }
 export interface ConfigRequest {
   /** Path of a YAML file, or null for none. */
   file: string | null
-  /** Configurations that a program passes as objects. Later ones override earlier ones, and the file. */
+  /**
+   * Configuration objects passed by a program that embeds the broker. They override the configuration file, and later
+   * objects override earlier ones.
+   */
   objects?: readonly object[]
   /** `--set` arguments such as `a.b=c`. Later ones override earlier ones. */
   settings: readonly string[]
@@ -59,9 +62,12 @@ export interface InspectedConfig extends LoadedConfig {
  */
 const TLS_PROCESSES = 2
 const PREFIX = 'FLOCKMQ_'
-/** The environment variable for `--config`. It is not a configuration key. */
+/**
+ * The environment variable that names the configuration file, like the `--config` flag. It does not map to a
+ * configuration key.
+ */
 export const CONFIG_FILE_VARIABLE = 'FLOCKMQ_CONFIG'
-/** The environment variable for `--api`. It is not a configuration key. */
+/** The environment variable that sets the API URL, like the `--api` flag. It does not map to a configuration key. */
 export const API_URL_VARIABLE = 'FLOCKMQ_API_URL'
 
 /**
@@ -104,8 +110,8 @@ export function inspectConfig(request: ConfigRequest): InspectedConfig {
 }
 
 /**
- * Returns a filter for errors from checks that compare several options. It drops errors about a configuration section
- * that already has an invalid value, because that value may be their only cause.
+ * Returns a predicate that hides follow-up errors. If a configuration section has an invalid value, checks that compare
+ * several options may fail only because of that value. Their errors about that section are dropped.
  */
 function independentOf(problems: readonly string[]): (message: string) => boolean {
   const sections = problems.map((problem) => /^\w*/.exec(problem)![0])

@@ -3,7 +3,10 @@ import type { Config } from './schema.ts'
 
 export interface LoadedConfig {
   config: Config
-  /** Where each configuration value came from, by its dotted key. `log-level` is the command of that name. */
+  /**
+   * The source of each configuration value, by dotted key. The source `log-level` means that the `flockmq log-level`
+   * command set the value.
+   */
   origins: Map<string, Source | 'log-level'>
   /** The configuration keys whose values were read from secret files. Those values are never printed. */
   hidden: ReadonlySet<string>

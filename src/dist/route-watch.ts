@@ -4,9 +4,12 @@ import type { Receiver, RouteChange, RouteWatch } from './contract.ts'
 
 /** Maximum number of route watches (streams of subscription route changes) open on one node. */
 export const WATCHES_MAX = 64
-/** Maximum size of the changes that one watch holds for its reader. Above it, the watch fails. */
+/**
+ * Maximum bytes of subscription route changes buffered for one watcher that has not read them yet. Above it, the watch
+ * fails.
+ */
 export const WATCH_BYTES_MAX = 2 * 1024 * 1024
-/** Estimated memory of a buffered change in addition to its names. */
+/** Estimated memory in bytes of one buffered route change, not counting its strings. */
 const CHANGE_BYTES = 200
 
 /** Notifies watchers of each subscription route change that this node applies. */
@@ -30,7 +33,10 @@ export class RouteWatches {
     for (const watch of this.#watches) for (const change of changes) watch.add(change)
   }
 
-  /** Fails all watches. Called when a replica opens or closes, because it may then skip changes. */
+  /**
+   * Ends all route watches with an error. Called when a replica of the route table opens or closes, because watchers
+   * could otherwise miss changes.
+   */
   interrupt(): void {
     for (const watch of this.#watches) {
       watch.fail(new BrokerError('UNAVAILABLE', 'The route watch ended: the node is stopping or reloading its routes'))

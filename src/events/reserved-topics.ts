@@ -2,7 +2,10 @@ import type { TenantId } from '../base/ids.ts'
 import { topicMatches } from '../base/topic.ts'
 import type { TopicSink } from './sinks/topic.ts'
 
-/** mosquitto bridges publish their state here, also as a will. The broker does not use this topic. */
+/**
+ * The one `$SYS` topic filter that clients may publish to. mosquitto bridges report their connection state there, also
+ * by will message, and FlockMQ itself does not use it.
+ */
 const BRIDGE_STATE = '$SYS/broker/connection/+/state'
 
 /**

@@ -43,7 +43,7 @@ export interface GroupMemberGcOptions {
   defer: (callback: () => void) => void
   ranges: InboxRanges
   led: () => readonly LedRange[]
-  /** Called for a member whose session has ended or no longer subscribes to the group. */
+  /** Called for each stale member of a shared subscription: one whose session has ended or has unsubscribed. */
   found: (session: InboxKey, incarnation: number, group: GroupKey) => Promise<void>
 }
 

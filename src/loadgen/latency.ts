@@ -3,7 +3,8 @@
  * equal values are counted and recorded together, which is exact and much cheaper.
  */
 import type { Histogram } from 'hdr-histogram-js'
-// The package's entry point also loads WebAssembly and calls `eval`, which the bundle does not need.
+// Import this internal file instead of the package's entry point, which would add unneeded WebAssembly and an `eval`
+// call to the bundle.
 import { constructorFromBucketSize } from 'hdr-histogram-js/dist/JsHistogramFactory.js'
 import type { Latency } from './spec.ts'
 
@@ -45,7 +46,9 @@ export class LatencyRecorder {
     this.#interval ??= createHistogram()
   }
 
-  /** Returns the percentiles since the previous call. `reset` does not affect them. */
+  /**
+   * Returns the latency percentiles for the period since the previous call. `reset` does not clear this period's data.
+   */
   takeInterval(): Latency | null {
     if (this.#interval === null) return null
     this.#take()

@@ -1,4 +1,7 @@
-/** The first phase of the scenarios that measure stored messages: publish them all and wait for the acknowledgements. */
+/**
+ * The first phase of the benchmarks for stored messages. It publishes all messages and waits for their
+ * acknowledgements.
+ */
 import { PublishRing } from './codec.ts'
 import { type Context, linkOptions, untilDone } from './context.ts'
 import { type Flow, Publisher } from './traffic.ts'
@@ -6,7 +9,10 @@ import { type Flow, Publisher } from './traffic.ts'
 /** How long the broker may make no progress before a scenario stops waiting for it. */
 export const stallMs = 5000
 
-/** Adds one publisher for each list of topics. A retained message is sent once per topic, others `spec.messages` times. */
+/**
+ * Adds one publisher for each list of topics. With `retain`, each publisher sends one message per topic. Otherwise it
+ * sends `spec.messages` messages.
+ */
 export function addPublishers(context: Context, flow: Flow, topicLists: readonly string[][], retain: boolean): void {
   const { version, qos, payload, inFlight, onePerSegment, messages } = context.spec
   const slotsMin = retain ? 1 : inFlight

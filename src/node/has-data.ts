@@ -13,7 +13,10 @@ const FAMILIES = [
   { family: 'retain', start: undefined },
 ] as const
 
-/** The tables that hold what an operator has created. Audit entries and markers alone are not worth keeping. */
+/**
+ * The tables whose records count as user data, because an operator created them. Audit entries and internal markers do
+ * not count.
+ */
 const TABLES = ['users', 'roles', 'tokens', 'bans'] as const
 
 /**

@@ -5,7 +5,7 @@ import { type Config, type LoadedConfig, maskConfig, planReload, printConfig } f
 import type { LeveledLogger } from '../telemetry/logging.ts'
 import type { ConfigSource } from './contract.ts'
 
-/** The running modules of a node, as a reload sees them. */
+/** The interface through which a configuration reload validates and applies changes to a running node. */
 export interface ReloadTarget {
   /** Returns why a configuration cannot be used, one line per problem. It changes nothing. */
   check(config: Config): Promise<string[]>
@@ -43,7 +43,10 @@ export class ConfigReloader implements NodeConfiguration {
     return { node: config.node.name, ...maskConfig(shown), yaml: printConfig(shown, 'yaml'), restartRequired }
   }
 
-  /** Reloads run one at a time. All calls that arrive during a reload share the next one. */
+  /**
+   * Reloads the configuration. Only one reload runs at a time. Calls that arrive meanwhile are all served by a single
+   * further reload.
+   */
   reload(): Promise<ReloadResult> {
     if (this.#queued !== null) return this.#queued
     const queued = this.#last.then(() => {
@@ -63,7 +66,8 @@ export class ConfigReloader implements NodeConfiguration {
     const { effective, applied, restartRequired, problems } = planReload(previous, next)
     const { config } = effective
     problems.push(...(await this.#target.check(config)))
-    // A file with which the node could not restart is invalid too, even if its reloadable keys are not.
+    // Some changed keys take effect only after a restart. Validate those too, and reject the reload if the node could
+    // not restart with the new file.
     if (restartRequired.length > 0) problems.push(...(await this.#target.check(next.config)))
     if (problems.length > 0) throw new BrokerError('CONFIG_INVALID', [...new Set(problems)].join('\n'))
 

@@ -35,7 +35,10 @@ export class RetainRestorer {
     })
   }
 
-  /** Predicts the outcomes of restoring these unexpired messages without replacing any. */
+  /**
+   * Dry run: returns the outcome that restoring each message would have with `replace` off. The messages must not have
+   * expired.
+   */
   async preview(messages: readonly Retained[]): Promise<RestoreOutcome[]> {
     const keys = messages.map(({ tenant, message }) => topicKey(tenant, message.topic))
     const outcomes: RestoreOutcome[] = []

@@ -20,11 +20,14 @@ export interface RetainedLevel {
 
 export interface RetainedLevels {
   levels: RetainedLevel[]
-  /** The `from` value for the next page, or null after the last. A page may be short and still have a next one. */
+  /**
+   * The `from` value for the next page, or null on the last page. Even a page with fewer entries than requested may
+   * have a next page.
+   */
   next: string | null
 }
 
-/** Lists the retained topics level by level. */
+/** Browses the topics that have retained messages as a tree, one topic level at a time. */
 export class RetainedTree {
   readonly #ranges: Pick<RetainRanges, 'query'>
 
@@ -33,10 +36,12 @@ export class RetainedTree {
   }
 
   /**
-   * Lists the levels directly below `parents` whose names start with `stem` and do not sort before `from`.
+   * Lists the topic levels directly below the path `parents`. Only names that have the prefix `stem` are listed,
+   * starting at `from`.
    *
-   * A range leader of an earlier release ignores the query's `levels` flag and returns every message below the parent.
-   * The result is the same, except for top-level `$` topics, because the next query also skips the last subtree.
+   * The query's `levels` flag asks the range to skip deeper topics. A leader on an earlier release ignores the flag and
+   * returns them too. This method still gives the same result, because each further query starts after the last subtree
+   * seen. Only top-level `$` topics may differ.
    */
   async list(
     tenant: TenantId,
@@ -49,7 +54,8 @@ export class RetainedTree {
     const matcher = new LevelMatcher(tenant, filter)
     const keyOf = (name: string) => Buffer.concat([matcher.start, levelBytes(name)])
     const first = compareUtf8(from, stem) > 0 ? from : stem
-    // The byte 0xff never occurs in UTF-8, so this key follows all names that start with the stem.
+    // The end key of the scan. It sorts after every name with the prefix `stem`, because the byte 0xff never occurs in
+    // UTF-8.
     const end = keyOf(stem).fill(0xff, keyOf(stem).length - 1)
     const levels: RetainedLevel[] = []
     let position: Uint8Array = keyOf(first)
@@ -79,11 +85,15 @@ export class RetainedTree {
   }
 }
 
-/** Ends a page whose scan ran out of queries within the level `reached`, such as among many tombstones. */
+/**
+ * Ends a page of topic levels early, because the scan has used up its storage queries, for example on many tombstones.
+ * `reached` is the name of the level at which the scan stopped.
+ */
 function cutOff(levels: RetainedLevel[], first: string, reached: string): RetainedLevels {
   if (compareUtf8(reached, first) > 0) {
     return { levels: levels.filter(({ name }) => compareUtf8(name, reached) < 0), next: reached }
   }
-  // The scan did not get past its first level. List that level as one that may have children, so that paging advances.
+  // The scan stopped inside the subtree of the first topic level. Return that level as if it had children, so that the
+  // next page can start after it.
   return { levels: [{ name: first, message: levels[0]?.message ?? null, hasChildren: true }], next: `${first}\x01` }
 }

@@ -7,17 +7,22 @@ import { RECORD_LIMITS, type RecordAppend, recordBytes } from '../../kv/records/
 import { entryOf, logsOf, OPERATORS_LOG, OTHERS_LOG } from './entries.ts'
 
 export const AUDIT_LIMITS = {
-  /** Entries kept in each of the two cluster-wide logs. */
+  /**
+   * Number of entries kept in each of the two cluster-wide audit logs: one for operators, and one for other callers.
+   */
   clusterKept: 100_000,
   tenantKept: 10_000,
-  /** Maximum entries that wait in memory for a quorum: for the operators' log, the other one, and all tenants. */
+  /**
+   * Maximum audit entries in each in-memory queue, where they wait to be stored. Each of the two cluster-wide audit
+   * logs has a queue, and all tenants' logs share a third.
+   */
   pendingMax: 5_000,
-  /** Maximum calls per second that a node records although they failed authentication. */
+  /** Maximum number of unauthenticated API calls per second that a node writes to the audit log. */
   unauthenticatedPerSecond: 10,
 } as const
 
 const RETRY_MS = 1_000
-/** A download that is read in pages gets one entry for its first page, and then one per interval. */
+/** Minimum interval between audit entries for one paginated download. Its first page is always recorded. */
 const CONTINUATION_MS = 60_000
 const DOWNLOADS_MAX = 1_000
 
@@ -45,7 +50,7 @@ export class AuditWriter {
   readonly #tenants: Queue = { kept: AUDIT_LIMITS.tenantKept, entries: [] }
   readonly #queues = [this.#operators, this.#others, this.#tenants]
   readonly #unauthenticated: TokenBucket
-  /** The monotonic time of the last entry of each recent download. */
+  /** For each recent download, the monotonic time at which it was last written to the audit log. */
   readonly #downloads = new Map<string, number>()
   #flushing: Promise<void> | null = null
   #cancelRetry = () => {}

@@ -1,4 +1,4 @@
-/** Lists the options of each connector type, so that a client can build a form for a definition. */
+/** Lists the options of each connector type, so that an API client can generate a form for configuring a connector. */
 import { entryOptions, type OptionTable } from '../../base/option.ts'
 import { CONNECTORS_OPTION } from '../../connectors/definition.ts'
 

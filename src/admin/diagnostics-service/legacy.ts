@@ -1,6 +1,6 @@
 /**
- * Translates between the Diagnostics service and the JSON control requests of nodes that predate it, in both
- * directions. The fields have the same names in both. Only the events of a trace differ.
+ * Translates between the gRPC Diagnostics service and the JSON requests that older releases use instead, in both
+ * directions. Both formats have the same field names. Only trace events need to be converted.
  */
 
 import type { DiagnosticsRpc, ReadTraceResponse } from '../../rpc/generated/diagnostics.ts'

@@ -2,18 +2,21 @@ import { ACK_LATENCY_BOUNDS } from '../../mqtt/index.ts'
 import type { Sample } from '../../rpc/generated/monitor.ts'
 import { SAMPLE_FIELDS, type SampleField } from '../../telemetry/history.ts'
 
-/** The cluster's traffic as columns of equal length, one entry per slot. */
+/** The cluster's traffic over time. Each array has one entry per sampling interval (slot). */
 export interface MergedHistory extends Record<SampleField, number[]> {
   slots: number[]
-  /** Quantiles of the acknowledgement latency in ms. Null for a slot in which no publish was acknowledged. */
+  /**
+   * Quantiles of the acknowledgement latency in ms, per sampling interval. Null for an interval in which no publish was
+   * acknowledged.
+   */
   latencyP50: (number | null)[]
   latencyP99: (number | null)[]
   drops: { reason: string; rates: number[] }[]
 }
 
 /**
- * Adds up the samples of all nodes for the slots from `fromSlot` to `toSlot`. The newest slot is left out while a node
- * has yet to sample it, because a partial sum would look like a drop in traffic.
+ * Sums the traffic samples of all nodes for each sampling interval from `fromSlot` to `toSlot`. The newest interval is
+ * omitted until all nodes have sampled it, because a partial sum would look like a drop in traffic.
  */
 export function mergeHistories(nodes: readonly (readonly Sample[])[], fromSlot: number, toSlot: number): MergedHistory {
   const bySlot = new Map<number, Sample[]>()
@@ -41,7 +44,10 @@ export function mergeHistories(nodes: readonly (readonly Sample[])[], fromSlot: 
   }
 }
 
-/** Interpolates linearly within a bucket, as Prometheus does. A value above all bounds counts as the last bound. */
+/**
+ * Estimates a latency quantile from histogram buckets. It interpolates linearly within a bucket, as Prometheus does.
+ * Latencies above the highest bucket bound count as that bound.
+ */
 function quantileMs(buckets: readonly number[], quantile: number): number | null {
   let rank = sum(buckets) * quantile
   if (!(rank > 0)) return null

@@ -34,7 +34,10 @@ export interface NodeOverview extends JudgedNode, Pick<Member, 'address' | 'stat
   /** Why the node did not respond, or null if it did. */
   error: string | null
   connections: number | null
-  /** Null if the node did not respond or runs a release that does not report them. */
+  /**
+   * The statistics that the node reports about itself. Null if it did not respond, or if its release does not report
+   * them.
+   */
   vitals: Omit<Vitals, 'unreachable'> | null
   store: (Pick<StoreInfo, 'full' | 'freeBytes' | 'sizeBytes' | 'replicas' | 'leaders'> & DiskSize) | null
 }
@@ -52,12 +55,12 @@ export interface ClusterOverview extends Verdict {
 
 export interface ClusterHistory extends Omit<MergedHistory, 'slots'> {
   intervalSeconds: number
-  /** The end of each interval, in ms since 1970. */
+  /** For each sample of the traffic history, the end of the time interval that it covers, in ms since 1970. */
   times: number[]
   silent: SilentNode[]
 }
 
-/** A hung node delays the overview by at most this long. */
+/** Timeout for each node's response when collecting the cluster overview, so that a hung node cannot block it. */
 const DEADLINE_MS = 1_500
 
 /** Collects the state and the traffic history of the whole cluster. */

@@ -30,19 +30,24 @@ export class EventHistory {
     this.#clock = clock
   }
 
-  /** Returns a page of events, newest first. The cursor holds each node's position. */
+  /**
+   * Returns a page of the events of all nodes, newest first. The cursor `after` records how far each node's events have
+   * been read.
+   */
   async list({ after, ...query }: Omit<ListRecentEventsRequest, 'before'> & { after: string }): Promise<HistoryPage> {
     const before = readCursor(after)
     const { answers, silent } = await this.#nodes.all((stub) => stub.listRecentEvents({ ...query, before }))
     const merged = answers.flatMap(({ node, answer: { events, more } }) => {
-      // Events that a node records from now on must not appear on a later page.
+      // Fix this node's position in the paging cursor now, so that events that it records afterwards do not appear on
+      // later pages.
       before[node.id] ??= (events[0]?.event.sequence ?? -1) + 1
       return events.map(({ tenant, event }, index) => {
         return { node, tenant, event: fromTraceEvent(event), isCut: more && index === events.length - 1 }
       })
     })
     merged.sort((a, b) => b.event.timeMs - a.event.timeMs)
-    // The page ends with the first incomplete response, because that node's next event may be newer than the rest.
+    // A node may have more events than it returned. End the page at the last returned event of such a node, because its
+    // remaining events may be newer than the other nodes' events that follow.
     const cut = merged.findIndex(({ isCut }) => isCut)
     const page = merged.slice(0, cut === -1 ? query.limit : Math.min(query.limit, cut + 1))
     const events = page.map(({ node, tenant, event: { sequence, timeMs, ...event } }): HistoryEvent => {

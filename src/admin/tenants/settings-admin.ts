@@ -34,7 +34,7 @@ export type SettingInfo = (typeof SETTINGS)[SettingName] & {
   name: SettingName
   value: string | number | boolean
   source: SettingSource
-  /** Absent in responses of older nodes. */
+  /** The group under which the setting is listed. Nodes of older releases omit it. */
   group?: SettingGroup
 }
 

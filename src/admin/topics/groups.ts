@@ -16,13 +16,19 @@ export interface GroupMemberView {
   persistent: boolean
   /** The node that the member is connected to, or null if it is offline. */
   node: string | null
-  /** Queued messages that are assigned to a persistent member and not acknowledged. */
+  /**
+   * The number of unacknowledged messages assigned to this member of the shared subscription. Applies only to members
+   * with a persistent session.
+   */
   inFlight: number | null
 }
 
 export interface GroupView extends SharedFilter {
   subscription: string
-  /** The number of members, or null if the persistent ones are unknown. `members` lists only the first few. */
+  /**
+   * The number of members of the shared subscription. Null if the members with persistent sessions could not be read.
+   * `members` lists only the first few.
+   */
   total: number | null
   online: number | null
   members: GroupMemberView[]
@@ -92,7 +98,10 @@ export class SharedGroups {
     }
   }
 
-  /** Returns null if the queue's range is unavailable, so that the other subscriptions are still listed. */
+  /**
+   * Reads the state of a shared subscription's queue. Returns null instead of throwing if the queue is unavailable, so
+   * that the other shared subscriptions can still be listed.
+   */
   async #queue(tenant: TenantId, shared: SharedFilter) {
     const key = { tenant, inbox: groupInbox({ tenant, ...shared }) }
     try {

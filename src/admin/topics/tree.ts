@@ -33,9 +33,9 @@ export interface TopicLevel {
 export interface TopicLevels {
   levels: TopicLevel[]
   next: string | null
-  /** False if a node has left out live topics. */
+  /** False if a node reported only some of the topics on which it has seen recent traffic. */
   complete: boolean
-  /** Why the retained topics are missing, or null. */
+  /** The error that prevented listing the topics with retained messages, or null on success. */
   retainedError: string | null
   silent: UnreachableNode[]
 }
@@ -79,7 +79,8 @@ export class TopicTree {
       level.live.messages += topic.messages
       level.live.messagesPerSecond += Math.round(topic.messagesPerSecond * 100) / 100
     }
-    // The page ends where the first source's page ends, because that source's later names are unknown.
+    // The names are merged from several paginated lists: the retained store's and each node's. Stop at the lowest name
+    // at which any list was cut off, because beyond it the merged result could have gaps.
     const names = [...merged.keys()].sort(compareUtf8)
     const ends = [retained.next, names[limit] ?? null, ...answers.map(({ answer }) => answer.next)]
     const next = ends.filter((end) => end !== null).sort(compareUtf8)[0] ?? null
@@ -92,7 +93,10 @@ export class TopicTree {
     }
   }
 
-  /** Live topics remain visible while a range of retained messages is unavailable. */
+  /**
+   * Lists the topic levels that have retained messages. A failure is returned instead of thrown, so that topics with
+   * live traffic can still be shown while the retained store is unavailable.
+   */
   async #listRetained(tenant: TenantId, query: LevelQuery): Promise<RetainedLevels & { error: string | null }> {
     try {
       const page = await this.#retained.list(tenant, ...splitPrefix(query.prefix), query.from, query.limit)

@@ -5,7 +5,7 @@ export const PAGE_DEFAULT = 100
 /** Selects one page of a tenant's users or roles. */
 export interface NameQuery {
   prefix?: string | undefined
-  /** The last name of the previous page. */
+  /** List only names after this one. Pass the name that ended the previous page. */
   after?: string | undefined
   limit: number
 }

@@ -4,7 +4,10 @@ import type { RecordStore } from '../../kv/client/record-store.ts'
 import { type NameQuery, scanOf } from './paging.ts'
 
 export interface RoleInfo extends Role {
-  /** True for a default role that has not been defined, and so grants full access within the tenant. */
+  /**
+   * True if this is the default role and no operator has defined it yet. Until then, it grants full access within the
+   * tenant.
+   */
   initial: boolean
 }
 
@@ -23,7 +26,10 @@ export class RoleAdmin {
     this.#records = records
   }
 
-  /** The first page begins with the default role, which exists even if it is not stored, and is not counted in `limit`. */
+  /**
+   * Lists a page of a tenant's roles. The first page starts with the default role, even if that role is not stored. The
+   * default role does not count towards `limit`.
+   */
   list(tenant: string, query: NameQuery): RoleList {
     const { records, next } = this.#records.scan(scanOf('roles', tenant, query))
     const roles = records

@@ -2,7 +2,10 @@ import { encodeUser } from '../../auth/builtin/records.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { DEFAULT_TENANT } from '../../base/ids.ts'
 
-/** A user as an operator gives it. An omitted field keeps its stored value, or gets its default in a new user. */
+/**
+ * The input for creating or updating a user. An omitted field keeps its stored value, or gets its default if the user
+ * is new.
+ */
 export interface UserInput {
   name: string
   password?: string

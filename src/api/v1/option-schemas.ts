@@ -1,8 +1,11 @@
-/** The response schema of an option's definition. Tenant settings and connector options share it. */
+/**
+ * The JSON schema with which the API describes a configurable option. Used for both tenant settings and connector
+ * options.
+ */
 import type { Schema } from '../routes.ts'
 import { field, list, TEXT } from './session-schemas.ts'
 
-/** Returns the schema of an option that also has the given required fields. */
+/** Returns the JSON schema that describes a configurable option, extended with `fields` as required properties. */
 export function optionSchema(fields: Readonly<Record<string, Schema>>): Schema {
   return {
     type: 'object',

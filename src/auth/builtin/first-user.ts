@@ -11,17 +11,20 @@ import { splitUserName } from '../identity.ts'
 import { encodeUser } from './records.ts'
 
 export interface FirstUserOptions {
-  /** `NAME` or `TENANT/NAME`, or null for no first user. */
+  /** The name of the user to create in a new cluster, as `NAME` or `TENANT/NAME`. If null, no user is created. */
   name: string | null
   passwordHash: string | null
 }
 
 const MARKER: RecordKey = { table: 'markers', tenant: '', name: 'first-user' }
 const RETRY_MS = 100
-/** The interval between warnings. The first one is delayed too, because a cluster needs time to form. */
+/**
+ * Interval between warnings that the first user cannot be created yet. The first warning also waits this long, because
+ * a cluster needs time to form.
+ */
 const WARN_MS = 30_000
 
-/** Returns the problems of the options, one line each. */
+/** Validates the configuration of the first user. Returns one line per problem. */
 export function checkFirstUser({ name, passwordHash }: FirstUserOptions): string[] {
   if ((name === null) !== (passwordHash === null)) return ['set both name and passwordHash, or neither']
   try {
@@ -52,11 +55,15 @@ export class FirstUser {
     this.#warnMs = clock.monotonic() + WARN_MS
   }
 
-  /** Resolves when the cluster has the marker, or after `waitMsMax`. Attempts continue until {@link stop}. */
+  /**
+   * Starts creating the configured first user. Resolves when the cluster has recorded that step as done, or after
+   * `waitMsMax`. Attempts continue in the background until {@link stop}.
+   */
   async start(waitMsMax: number): Promise<void> {
     const { name } = this.#options
     if (name === null) return
-    // The records are replaced when this node abandons a cluster that it founded, in order to join an older one.
+    // Create the first user again if all stored records are replaced. That happens when this node abandons a cluster
+    // that it founded, in order to join an older one.
     this.#unwatch = this.#records.watch((changed) => {
       if (changed === null) this.#retry(name)
     })
@@ -101,7 +108,8 @@ export class FirstUser {
     const user = userWrite(name, this.#options.passwordHash, Math.floor(this.#clock.now()))
     const { conflicts } = await this.#records.write([marker, { ...user, expected: 0 }])
     if (conflicts.length === 0) this.#log.info({ user: user.name, tenant: user.tenant }, 'Created the first user')
-    // A user of that name already exists. It is kept, and must not be created after its deletion either.
+    // A user with this name already exists, so keep it. Store only the marker that the first user was created, so that
+    // the user does not come back if it is deleted later.
     else if (!conflicts.includes(0)) await this.#records.write([marker])
   }
 }

@@ -27,8 +27,8 @@ const TABS = 'tabs are not allowed as indentation; use spaces'
 const QUOTE_IT = 'put the value in straight quotes'
 
 /**
- * Clearer texts for the YAML parser's errors that quote the file, which may hold secrets, or that do not name the usual
- * cause.
+ * Replacements for some error messages of the YAML parser. The originals either quote the file, which may hold secrets,
+ * or do not name the usual cause.
  */
 const MESSAGES: Partial<Record<ErrorCode, string>> = {
   BAD_DQ_ESCAPE: "invalid backslash escape in double quotes; use 'single quotes'",
@@ -73,7 +73,10 @@ export function parseYaml(text: string, options: SchemaOptions = {}): YamlDocume
   return { document, problems: [...problems.values()].sort((a, b) => a.line - b.line), lineAt }
 }
 
-/** Finds layout mistakes that confuse the YAML parser, whose own errors would then name the wrong line and cause. */
+/**
+ * Finds tab indentation and Markdown code fences in YAML text. The YAML parser would report these with the wrong line
+ * and cause.
+ */
 function findLayoutProblems(text: string): YamlProblem[] {
   return text.split('\n').flatMap((line, index) => {
     if (line.startsWith('```')) return [{ line: index + 1, message: 'remove the Markdown code fence' }]

@@ -97,7 +97,10 @@ function scopePath({ allTenants, tenant }: BanFlags): string {
   return `${allTenants ? '' : tenantPath(tenant)}/bans`
 }
 
-/** The value goes in the query, because a client id such as `..` cannot be a path segment. */
+/**
+ * Returns the API path of a ban. The banned value is passed as a query parameter, because a client id such as `..`
+ * cannot be a path segment.
+ */
 function pathOf(kind: BanKind, given: string, flags: BanFlags): string {
   if (given === '') throw new CommandError(EXIT.usage, 'The value of a ban must not be empty')
   const value = kind === 'certificate' && !/^[\da-f:]+$/i.test(given) ? fingerprintOf(given) : given

@@ -13,7 +13,7 @@ import { printFailure } from '../report-error.ts'
 const DAMAGE_MAX = 1_000
 /** Interval in ms between the progress lines of `flockmq check`, and the delay before the first one. */
 const PROGRESS_MS = 2_000
-/** To decide whether a progress line is due, the clock is read once per this many records. */
+/** Number of records checked between two reads of the clock. The clock decides whether to print a progress line. */
 const PROGRESS_STEPS = 10_000
 
 interface Damage {

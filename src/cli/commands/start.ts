@@ -157,7 +157,10 @@ function announce(node: RunningNode, config: Config, facts: StartFacts): void {
   process.stdout.write(`${lines.join('\n')}\n`)
 }
 
-/** A browser cannot open a wildcard address, so the URL then names this machine. */
+/**
+ * Returns the URL of the web console. A wildcard listen address is replaced with `localhost`, because a browser cannot
+ * open it.
+ */
 function consoleUrl(apiAddress: string): string {
   return `${apiAddress.replace(/\/\/(0\.0\.0\.0|\[::\]):/, '//localhost:')}/console/`
 }

@@ -34,13 +34,17 @@ const CONFIG_FILE = 'flockmq.yml'
 const BACKUP_FILE = 'data.backup'
 const NOTES_FILE = 'import-notes.txt'
 
-/** Converts the files of another broker. Exits with 1 if the configuration that results needs a fix. */
+/**
+ * Runs `flockmq import`, which converts another broker's files. Returns exit code 1 if the resulting configuration
+ * needs a manual fix.
+ */
 export async function runImport(origin: Origin, file: string, flags: ImportFlags): Promise<number> {
   const { out } = flags
   if (out === '') throw new CommandError(EXIT.usage, '--out needs the path of a directory')
   if (existsSync(out) && !statSync(out).isDirectory())
     throw new CommandError(EXIT.usage, `--out: "${out}" is not a directory`)
-  // mosquitto resolves relative paths against its working directory, and BifroMQ against that of its configuration.
+  // mosquitto resolves relative paths against its working directory. BifroMQ resolves them against the directory of its
+  // configuration file.
   const disk = sourceFiles(flags.root, origin === 'mosquitto' ? ['.', dirname(file)] : [dirname(file)])
   const inputs = new Set<string>()
   const source: SourceFiles = {
@@ -65,8 +69,10 @@ export async function runImport(origin: Origin, file: string, flags: ImportFlags
 }
 
 /**
- * Returns the commands that finish the move. A bridge that ran before the restore would deliver to sessions that do not
- * exist yet. With `holdsBridges`, the node therefore first runs without the `mqtt` role, which runs the connectors.
+ * Returns the commands that the user runs after an import, to start the node and restore the imported data.
+ *
+ * Bridges must not run before the restore, because they would deliver to sessions that do not exist yet. So if
+ * `holdsBridges` is set, the node is first started without the `mqtt` role, which runs the bridges.
  */
 function nextCommands(out: string, hasBackup: boolean, holdsBridges: boolean): string[] {
   const config = `-c ${shellQuote(join(out, CONFIG_FILE))}`
@@ -102,7 +108,10 @@ function assertReplaceable(path: string, inputs: ReadonlySet<string>, { force }:
   if (!force) throw new CommandError(EXIT.usage, `"${path}" already exists; use --force to overwrite it`)
 }
 
-/** A pipe, such as `/dev/stdin`, has no real path. */
+/**
+ * Resolves symbolic links in a path. Falls back to the absolute path if that fails, as it does for a pipe such as
+ * `/dev/stdin`.
+ */
 function realPathOf(path: string): string {
   try {
     return realpathSync(path)
@@ -116,7 +125,8 @@ export function formatConfig(origin: Origin, { config }: Conversion): string {
   const document = new Document(config, { aliasDuplicateObjects: false })
   visit(document, {
     Scalar(_key, node) {
-      // The other broker's values are plain text, so `${NAME}` must not become a reference to a variable or a file.
+      // Escape `${` in imported values. The other broker treats it as plain text, but FlockMQ would expand it as a
+      // reference to a variable or file.
       if (typeof node.value === 'string') node.value = node.value.replaceAll('${', () => '$${')
     },
   })
@@ -124,7 +134,10 @@ export function formatConfig(origin: Origin, { config }: Conversion): string {
   return document.toString({ lineWidth: 0 })
 }
 
-/** Writes the backup first, so that a damaged database leaves the files of an earlier import as they are. */
+/**
+ * Writes the files of an import. The backup file, converted from the other broker's database, is written first. If that
+ * database is damaged, the import then fails before it overwrites any earlier output.
+ */
 async function writeOutput(
   conversion: Conversion,
   files: Map<string, string>,
@@ -135,7 +148,7 @@ async function writeOutput(
     const backup = await writeData(conversion, join(out, BACKUP_FILE))
     files.set(NOTES_FILE, formatNotes(conversion.notes).join('\n'))
     for (const [name, content] of files) {
-      // Remove the old file first, because the mode applies only to a new one.
+      // Remove any existing file first, because `writeFileSync` sets the permissions only when it creates a file.
       rmSync(join(out, name), { force: true })
       writeFileSync(join(out, name), content, { mode: 0o600, flag: 'wx' })
     }

@@ -77,7 +77,7 @@ function parseNodes(lists: readonly string[] | undefined): { host: string; port:
     if (endpoint === null) throw usage(`--cluster: "${text}" is not allowed; must be host, host:port or [ip6]:port`)
     const node = { host: checkedHost('--cluster', endpoint.host), port: endpoint.port }
     const address = addressOf(node.host, node.port)
-    // A cluster that expects more nodes than exist would never form.
+    // Reject a duplicate address. The cluster would wait for more nodes than exist, and never form.
     if (nodes.has(address)) throw usage(`--cluster: "${text}" is listed twice`)
     nodes.set(address, node)
   }
@@ -111,7 +111,7 @@ function ownHosts(): string[] {
   )
 }
 
-/** Creates the files and returns their paths. Only the certificate is readable by other users. */
+/** Creates the files and returns their paths. All files except the TLS certificate are readable only by their owner. */
 function createFiles(directory: string, files: ReadonlyMap<string, string>): string[] {
   const created: string[] = []
   let path = directory

@@ -1,7 +1,9 @@
 /**
- * Connections to a Kafka cluster. @platformatic/kafka provides the sockets, SASL, version negotiation and wire format.
- * Its Producer and message stream are not used: they fail a whole request for one bad topic or record, and the stream's
- * filter lets records of aborted transactions through. A client is discarded after its first failure.
+ * A client for a Kafka cluster, which is discarded after its first failure.
+ *
+ * The library @platformatic/kafka provides the sockets, SASL, version negotiation and wire format. The library's
+ * Producer and message stream are not used, because they fail a whole request for one bad topic or record. The stream
+ * also delivers records of aborted transactions.
  */
 import { isIP } from 'node:net'
 import type { ConnectionOptions } from 'node:tls'
@@ -200,7 +202,7 @@ export class KafkaClient<Library extends Base = Base> {
     this.#connections.add(connection)
     // Ignore the connection's error events: the Kafka library also fails the affected requests with the same errors.
     connection.on('error', () => {})
-    // The Kafka library has not created the socket yet, so defer the rest to a microtask.
+    // The Kafka library has not created the connection's socket yet, so attach the socket listeners in a microtask.
     queueMicrotask(() => {
       const { socket } = connection
       socket?.once('close', () => this.#connections.delete(connection)).on('error', () => {})

@@ -9,7 +9,7 @@ import type { Inbox, InboxKey } from '../../inbox/index.ts'
 import type { Router } from '../../mqtt/index.ts'
 import type { Connector } from '../contract.ts'
 
-/** The services of a node on which the connectors' queues are built. */
+/** The node components that the connectors' message queues depend on. */
 export interface QueueParts {
   inbox: Pick<Inbox, 'connectors' | 'open' | 'detach' | 'insert' | 'lease'>
   dist: Pick<Dist, 'change'>

@@ -7,7 +7,10 @@ export type Operation = keyof Operations
 export type Input<Name extends Operation> = Operations[Name]['input']
 /** The JSON response of an operation. For an event stream, the data of each event by event name. */
 export type Result<Name extends Operation> = Operations[Name]['result']
-/** Makes the input optional for an operation that requires none. */
+/**
+ * The argument list for calling an API operation. The `input` argument is optional if the operation has no required
+ * fields.
+ */
 export type InputArgument<Name extends Operation, Rest extends unknown[], Also = never> =
   Record<never, never> extends Input<Name>
     ? [input?: Input<Name> | Also, ...Rest]
@@ -20,14 +23,17 @@ interface AnyInput {
 }
 
 const TOKEN_KEY = 'flockmq.token'
-/** Time limit of a read. Without it, a node that has stalled would leave old data on the page unmarked. */
+/**
+ * Timeout for API requests that read data. Without it, a stalled node would leave old data on the page with no sign
+ * that it is stale.
+ */
 const READ_TIMEOUT_MS = 15_000
 const WRITE_TIMEOUT_MS = 120_000
 
 export const token = new Store(sessionStorage.getItem(TOKEN_KEY))
 /** False while the node that serves the console does not respond. */
 export const reachable = new Store(true)
-/** The latest response that rejected the token. */
+/** The most recent error with which the server rejected the console's API token, or null. */
 export const rejection = new Store<ApiError | null>(null)
 
 export function setToken(value: string | null): void {
@@ -89,7 +95,8 @@ function urlOf(pattern: string, { params = {}, query = {} }: AnyInput): string {
   const path = pattern.replaceAll(/\{(\w+)\}/g, (_, name: string) => {
     const value = params[name]!
     if (value !== '.' && value !== '..') return encodeURIComponent(value)
-    // Browsers remove dot segments from a path, so the API accepts these names in the query.
+    // Browsers remove `.` and `..` from a URL path. So pass such a value as a query parameter, and put the placeholder
+    // `-` in the path.
     search.set(name, value)
     return '-'
   })
@@ -159,7 +166,7 @@ export async function download<Name extends Operation>(
   const filename = /filename="([^"]+)"/.exec(response.headers.get('content-disposition') ?? '')?.[1] ?? 'flockmq'
   const url = URL.createObjectURL(blob)
   Object.assign(document.createElement('a'), { href: url, download: filename }).click()
-  // The browser reads the blob after the click has returned.
+  // Revoke the URL only after a delay, because the browser starts the download asynchronously after the click.
   setTimeout(() => URL.revokeObjectURL(url), 60_000)
   return { filename, bytes }
 }

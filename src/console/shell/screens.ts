@@ -17,7 +17,7 @@ export interface Screen {
   title: string
   /** The heading that the screen is listed under in the sidebar. */
   group: string
-  /** The screen is offered only to callers who may call this operation. */
+  /** The API operation that this console screen needs. The screen is hidden from users who may not call it. */
   needs: Operation
   /** Whether the screen shows one tenant's data, and so has the tenant selector. */
   perTenant: boolean

@@ -69,7 +69,7 @@ export function Stat({ label, value, hint, tone = 'neutral' }: StatProps): VNode
   )
 }
 
-/** A short state. `ok`, `warn` and `bad` also have an icon, so that colour is not the only signal. */
+/** A small status label. The tones `ok`, `warn` and `bad` also show an icon, so that colour is not the only signal. */
 export function Badge({ tone = 'neutral', children }: { tone?: Tone | undefined; children: ComponentChildren }): VNode {
   return (
     <span class={`badge tone-${tone}`}>
@@ -100,7 +100,8 @@ export function Details({ items }: { items: readonly (readonly [string, Componen
 export function Meter({ label, value, max }: { label: string; value: number; max: number }): VNode {
   const share = max > 0 ? Math.min(value / max, 1) : 0
   const tone = share >= 0.95 ? 'bad' : share >= 0.8 ? 'warn' : 'info'
-  // Browsers do not agree on how to style a meter element, so it serves only screen readers.
+  // Browsers style the `<meter>` element inconsistently. So draw the bar with a `<span>`, and keep a hidden `<meter>`
+  // for screen readers.
   return (
     <span class={`meter tone-${tone}`}>
       <span class="meter-bar" style={{ width: `${share * 100}%` }} />

@@ -27,7 +27,7 @@ export function Notice({ tone = 'info', title, action, children }: NoticeProps):
   )
 }
 
-/** Says that there is nothing to show. Its children say what to do about it. */
+/** The placeholder for a view that has no data. `children` is a hint on what the user can do next. */
 export function Empty(props: Omit<NoticeProps, 'tone'> & { icon?: IconName }): VNode {
   return (
     <div class="empty">

@@ -182,8 +182,8 @@ export class MatchCache {
 
   #end(entry: CachedTopic): void {
     entry.alive = false
-    // Drop the delivery data that the router attached to the entry. It refers to client connections, which a caller
-    // that still holds the stale entry would otherwise keep in memory.
+    // Clear the delivery data that the router attached to this cache entry. That data refers to client connections. A
+    // caller may still hold the stale entry, and would otherwise keep those connections in memory.
     entry.derived = null
     if (this.#ended.push(entry) > 1) return
     this.#defer(() => {

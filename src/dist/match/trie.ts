@@ -52,8 +52,8 @@ export class RouteTrie {
   readonly #buffer = new LevelBuffer()
 
   /**
-   * @param levels the interner of topic levels; the match cache shares it, so that a topic is split into levels only
-   * once
+   * @param levels maps each topic level to an integer id. The match cache uses the same instance, so that a topic is
+   * split into levels only once.
    */
   constructor(levels: Interner, seed: number) {
     this.#levels = levels

@@ -74,7 +74,7 @@ function refuse(txn: InboxTxn, inbox: InboxState, queue: QueueState): boolean {
  */
 function makeSpace(txn: InboxTxn, inbox: InboxState, bytes: number, publisher: string): boolean {
   const queue = inbox.queue.get()!
-  if (inbox.isConnector && queue.limits.dropNewest) return true // Already checked for space by `refuse`.
+  if (inbox.isConnector && queue.limits.dropNewest) return true // `refuse` has already checked that the message fits.
   const { messagesMax, bytesMax } = queue.limits
   const bytesBefore = queue.bytes
   let dropped = 0

@@ -23,8 +23,8 @@ import { fireAgain, numbersOf, settleWill, type WillMoment } from './will.ts'
 const FIRST_CREDIT = 32
 
 /**
- * Returns how many queued messages a connection may reserve for sending in advance. Reserved messages cannot be dropped
- * when the queue is full, so at most a quarter of the queue's limit is reserved.
+ * Returns how many queued messages a connection may reserve before sending them. A full queue cannot drop reserved
+ * messages, so the result is capped at a quarter of the queue's limit.
  * @param credit the connection's limit of unacknowledged messages
  */
 export function lookaheadOf(messagesMax: number, credit: number): number {

@@ -78,13 +78,13 @@ export class ProposalStream<Command, Response> {
   /** Whether this range's pending commands are already scheduled for the range client's next flush. */
   dirty = false
   /**
-   * When sending commands to the range last made progress (a response arrived or a send attempt started), in monotonic
-   * ms.
+   * The monotonic time in ms at which the range last responded or the last attempt to send commands started, whichever
+   * is later.
    */
   progressMs = 0
   /**
-   * Since when the pending commands have waited for the range to respond, in monotonic ms: the time of the last
-   * response, or of the first command after an idle period.
+   * The monotonic time in ms at which the current wait for the range's response began. It is reset by each response,
+   * and by the first command after an idle period.
    */
   answeredMs = 0
   /** The monotonic time in ms of the last response from the range; 0 if there was none. */

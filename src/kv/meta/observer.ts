@@ -12,7 +12,10 @@ export type MetaListener = (change: MetaChange, state: MetaState) => void
  * including those that arrive in a snapshot. If the replica is removed, the last known state is kept.
  */
 export class MetaObserver implements RangeObserver<MetaChange> {
-  /** The records of the local replica. Unlike the metadata, they are unavailable while there is no replica. */
+  /**
+   * Reads stored records, such as users and roles, from this node's replica of the metadata range. Unlike `state`, they
+   * are unavailable while this node has no such replica.
+   */
   readonly records = new LocalRecords()
   #state = new MetaState()
   readonly #listeners = new Set<MetaListener>()

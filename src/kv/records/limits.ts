@@ -9,14 +9,14 @@ export const RECORD_LIMITS = {
   valueBytesMax: 64 * 1024,
   /** Maximum writes or appended entries in one batch. Every node applies a batch in one turn of its event loop. */
   batchMax: 500,
-  /** Maximum total size of the tenants, names and values in one batch. */
+  /** Maximum bytes in one batch of record writes, counting each record's tenant, name and value. */
   batchBytesMax: 512 * 1024,
   pageMax: 1_000,
-  /** A page ends once its values have reached this size. */
+  /** Size limit for one page of scanned records. The page ends once the record values add up to this many bytes. */
   pageBytesMax: 1 << 20,
 } as const
 
-/** Returns the size that a write or an appended entry counts towards `RECORD_LIMITS.batchBytesMax`. */
+/** Returns the size of one record's tenant, name and value. This size counts towards `RECORD_LIMITS.batchBytesMax`. */
 export function recordBytes(record: { tenant: string; name?: string; value: Uint8Array | null }): number {
   return Buffer.byteLength(record.tenant) + Buffer.byteLength(record.name ?? '') + (record.value?.length ?? 0)
 }

@@ -4,11 +4,14 @@ import type { RecordPage, RecordScan, StoredRecord } from './contract.ts'
 import { RECORD_LIMITS } from './limits.ts'
 import { decodeRecord, decodeRecordKey, recordBounds, recordKey } from './schema.ts'
 
-/** Reads one page of records. A position outside the scanned tenant or prefix never widens the scan. */
+/**
+ * Reads one page of records. The scan always stays within `tenant` and `prefix`, even if the cursor `after` points
+ * outside them.
+ */
 export function scanRecords(reader: Reader, { table, tenant, prefix, after, reverse, limit }: RecordScan): RecordPage {
   let { start, end } = recordBounds(table, tenant, prefix)
   if (after) {
-    // Appending U+0000 to a name gives the next possible key.
+    // To start just after `after.name`, append U+0000 to it. That gives the smallest name that sorts later.
     const key = recordKey({ table, tenant: after.tenant, name: reverse ? after.name : `${after.name}\0` })
     if (reverse && compareBytes(key, end) < 0) end = key
     if (!reverse && compareBytes(key, start) > 0) start = key

@@ -98,8 +98,8 @@ export class Inbound implements PublishHandler, PublishOrder {
   /** Tracks the client's failed publishes, to keep later ones in order. Allocated when the first publish fails. */
   #refusals: RefusedPublishes | null = null
   /**
-   * Routing needs a lease that proves this node's routing table is current. This is set when the wait for that lease
-   * fails. New publishes then fail immediately with `error` until `untilMs`.
+   * Set after a failed wait for the lease that proves this node's routing table is current. Until `untilMs`, new
+   * publishes fail immediately with `error` instead of waiting again.
    */
   #noLease: { error: Error; untilMs: number } | null = null
   /** The topic aliases that the client has set. An alias maps to null if its topic name was refused. */
@@ -257,7 +257,10 @@ export class Inbound implements PublishHandler, PublishOrder {
     if (done !== ignore) done(null, fanout.targets.length + fanout.remotes.length)
   }
 
-  /** Loads the packet that was just added to the batch of QoS 0 packets, for the router's tap. */
+  /**
+   * Returns the message of the QoS 0 packet that was batched last. Used when an operator is sampling published
+   * messages.
+   */
   loadPublication(): Publication {
     this.#fill(this.#runSlot!)
     return publication

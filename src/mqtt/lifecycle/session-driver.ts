@@ -296,7 +296,10 @@ export class SessionDriver implements SessionHandler, AttachingClient {
     this.#subscriptionHandler?.enforceAcl()
   }
 
-  /** Closes the connection if a ban or a CRL now applies. A client that has not authenticated is checked when it has. */
+  /**
+   * Closes the connection if the client is now banned or its certificate is revoked. A client that is still
+   * authenticating is skipped, because it is checked when authentication completes.
+   */
   enforceExclusions(): void {
     const { state, identity } = this.#session
     if (identity === null || state === 'closed') return
@@ -418,7 +421,10 @@ export class SessionDriver implements SessionHandler, AttachingClient {
     else pauseUntil(this.#connection, this, loading, () => this.#admit(result))
   }
 
-  /** Passes an identity that the auth plugin has accepted to the session, unless a ban or a CRL applies to it. */
+  /**
+   * Called when the auth plugin has accepted a client. Refuses the client if it is banned or its certificate is
+   * revoked, and otherwise passes its identity to the session.
+   */
   #admit(result: Extract<ExtendedAuthResult, { result: 'accepted' }>): void {
     const { clock, exclusions } = this.#services
     const refusal = exclusions.admit(this, result.identity)

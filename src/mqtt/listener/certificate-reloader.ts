@@ -32,7 +32,7 @@ export class CertificateReloader implements MetricSource {
   #use: (credentials: Credentials) => void = () => {}
   #cancelCheck = () => {}
   #stopped = false
-  /** The credentials whose CRL was last reported as outdated, so that it is logged once. */
+  /** The credentials for which an outdated CRL was last logged. Remembered so that the warning is not repeated. */
   #outdated: Credentials | null = null
 
   private constructor(options: ReloaderOptions, credentials: Credentials) {
@@ -59,7 +59,10 @@ export class CertificateReloader implements MetricSource {
     return this.#current
   }
 
-  /** Polls the files until {@link stop}, and calls `use` after each change that passes validation. */
+  /**
+   * Polls the certificate and key files until {@link stop}. Calls `use` with the new credentials after each valid
+   * change.
+   */
   watch(use: (credentials: Credentials) => void): void {
     this.#use = use
     this.#scheduleCheck()
@@ -88,8 +91,8 @@ export class CertificateReloader implements MetricSource {
   }
 
   /**
-   * Switches to these files, and loads them now if they differ from those last read. Resolves with true if it loaded
-   * them. A failure is logged, and the previous credentials stay in use.
+   * Switches to the given certificate and key files, and loads them if they differ from those last read. Resolves with
+   * true if they were loaded. If loading fails, the error is logged and the previous credentials stay in use.
    */
   refresh(files: PemFiles): Promise<boolean> {
     this.#options = { ...this.#options, files }

@@ -19,9 +19,12 @@ export type PemFiles = Pick<TlsOptions, 'cert' | 'key' | 'ca' | 'crl'>
 export interface Credentials {
   cert: Buffer
   key: Buffer
-  /** Every CA in this bundle is trusted, also an intermediate without its root. */
+  /** The trusted CA certificates. An intermediate CA in this bundle is trusted even if its root CA is not included. */
   ca: Buffer | null
-  /** Absent without `tls.crl`, and in a TLS offload process, because the node checks the CRLs itself. */
+  /**
+   * The certificate revocation lists (CRLs). Absent if `tls.crl` is not set. Also absent in a TLS child process,
+   * because the node checks the CRLs itself.
+   */
   revocations?: Revocations | undefined
   /**
    * TLS session ticket keys, generated per listener at each load. They are shared with the TLS processes, so any of
@@ -51,7 +54,8 @@ export async function loadCredentials(endpoint: string, tls: PemFiles): Promise<
   const privateKey = privateKeyIn(endpoint, `tls.key: "${tls.key}"`, key)
   const authorities = caFile && certificatesIn(endpoint, `tls.ca: "${tls.ca}"`, caFile)
   const leaf = chain[0]!.x509
-  // OpenSSL keeps one certificate and key per algorithm, so it does not compare an RSA certificate with an EC key.
+  // Check explicitly that the key matches the certificate. OpenSSL misses a mismatch if their algorithms differ, such
+  // as an RSA certificate with an EC key.
   if (!leaf.checkPrivateKey(privateKey)) {
     const [keyType, certType] = [privateKey, leaf.publicKey].map((it) => it.asymmetricKeyType?.toUpperCase())
     let detail = keyType === certType ? '' : `: the key is ${keyType} and the certificate is ${certType}`

@@ -11,7 +11,7 @@ import { constants, type KeyObject, verify } from 'node:crypto'
 export interface Crl {
   /** The revoked serial numbers, in the form of {@link canonicalSerial}. */
   serials: string[]
-  /** When the issuer promised the next list, in milliseconds since 1970, or null if it did not. */
+  /** The time by which the issuer will publish the next CRL, in ms since 1970. Null if this CRL does not state it. */
   nextUpdateMs: number | null
   isSignedBy(key: KeyObject): boolean
 }
@@ -25,7 +25,10 @@ interface Element {
 
 const TAG = { INTEGER: 0x02, BIT_STRING: 0x03, OID: 0x06, UTC_TIME: 0x17, GENERALIZED_TIME: 0x18, SEQUENCE: 0x30 }
 const RSA_PSS = '2a864886f70d01010a'
-/** The digests to try for each signature algorithm, by the DER bytes of its object identifier. */
+/**
+ * The hash functions to try when verifying a CRL's signature. Keyed by the signature algorithm's object identifier, as
+ * DER in hexadecimal.
+ */
 const DIGESTS: ReadonlyMap<string, readonly (string | null)[]> = new Map([
   ['2a864886f70d010105', ['sha1']], // RSA
   ['2a864886f70d01010b', ['sha256']],
@@ -67,7 +70,8 @@ export function canonicalSerial(hex: string): string {
 function parseCrl(der: Buffer): Crl {
   const [signed, algorithm, signature] = childrenOf(elementAt(der, 0))
   const fields = [...childrenOf(signed)]
-  // The fields are: an optional version, the algorithm, the issuer, this update, and then the optional ones.
+  // A CRL starts with an optional version, followed by the signature algorithm, the issuer and `thisUpdate`. Skip these
+  // to reach the remaining optional fields.
   const optional = fields.slice(fields[0]?.tag === TAG.INTEGER ? 4 : 3)
   const nextUpdate = optional.find(({ tag }) => tag === TAG.UTC_TIME || tag === TAG.GENERALIZED_TIME)
   const entries = optional.find(({ tag }) => tag === TAG.SEQUENCE)
@@ -84,7 +88,7 @@ function parseCrl(der: Buffer): Crl {
     try {
       return verify(digest, signed!.whole, { key, ...padding }, bits)
     } catch {
-      return false // The key is of another algorithm.
+      return false // The key type does not fit the signature algorithm.
     }
   }
   return {

@@ -1,19 +1,28 @@
 /** Lets one process accept connections and other processes serve them, as the workers of a node do. */
 import type { Handle } from './node-internals.ts'
 
-/** A connection that has passed the connection limits and has not been read. */
+/** A newly accepted connection that is within the connection limits. Nothing has been read from it yet. */
 export interface AcceptedConnection {
   /** The name of the listener that accepted it. */
   listener: string
   handle: Handle
   /** Serves the connection in this process. */
   serve(): void
-  /** Stops counting the connection as open. Call it once when the connection has closed, unless `serve` was called. */
+  /**
+   * Removes the connection from the count of open connections. If it was passed to another process, call this once when
+   * it has closed. Do not call it after `serve`.
+   */
   release(): void
 }
 
 export type Handoff =
-  /** The listeners bind their ports and apply the connection limits. `dispatch` decides where a connection is served. */
+  /**
+   * Used in a node's main process. Its listeners bind the ports and apply the connection limits. `dispatch` then
+   * chooses the process that serves each connection.
+   */
   | { role: 'accepts'; dispatch(connection: AcceptedConnection): void }
-  /** The listeners bind no port and get their connections through `adopt`. `released` reports each closed one. */
+  /**
+   * Used in a worker process. Its listeners bind no port, and receive accepted connections through `adopt`. `released`
+   * is called when such a connection closes.
+   */
   | { role: 'adopts'; released(listener: string): void }

@@ -176,8 +176,9 @@ export class RetainedStream {
       if (isSkipped) feed.acknowledge(sequence)
       return !isSkipped
     })
-    // Check again whether all retained messages have been sent. When another node leads the session's queue, the last
-    // message can be read back after its write was confirmed. The check made at that confirmation was then too early.
+    // Check again whether all retained messages have been sent. The same check runs when a write to the session's queue
+    // is confirmed. But if another node leads that queue, the last message may be read for delivery only after that
+    // confirmation.
     this.#idle()
     return left
   }
@@ -186,8 +187,8 @@ export class RetainedStream {
    * Called when a retained message is read from the session's queue for delivery. Returns true if this connection
    * queued the message.
    *
-   * The queue delivers in order, so earlier retained messages that are still awaited must have been dropped from a full
-   * queue. They are no longer awaited.
+   * Also stops waiting for any retained messages that were queued before this one. The queue delivers in order, so
+   * those must have been dropped because it was full.
    */
   #arrived(name: string): boolean {
     const at = this.#waiting.findIndex((queued) => queued.name === name)

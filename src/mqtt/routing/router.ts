@@ -86,7 +86,10 @@ export interface MessageTap {
 }
 
 export class Router {
-  /** Set only while an operator watches topics. A caller that bypasses {@link publish} must call the tap itself. */
+  /**
+   * The observer of published messages, set only while an operator watches topics. Code that delivers a message without
+   * {@link publish} must call this observer itself.
+   */
   tap: MessageTap | null = null
   readonly #parts: RouterParts
   readonly #topics: TopicCache
@@ -404,8 +407,8 @@ export class Router {
     const message = publication.message()
     const received = waiter.early ? () => void settle(null) : undefined
     const { inboxes, groups } = entry
-    // Apply storage backpressure to the publisher only if its message is written to the Raft log. QoS 0 messages
-    // normally are not, so an unavailable range does not block their publisher.
+    // Apply storage backpressure only for messages that are written to the Raft log. QoS 0 messages are normally not
+    // written there, so an unavailable range does not block a QoS 0 publisher.
     const isLogged = message.qos > 0 || this.#parts.settings.of(tenant).queueQos0
     const stored = isLogged ? waiter.storing(this.#backlog, tenant, targets.length, publication.payloadBytes) : null
     const { receipts } = this.#parts
@@ -459,8 +462,8 @@ export class Router {
   }
 
   /**
-   * Reports a failed write to a persistent session's queue. A publisher that waits gets the error and can resend.
-   * Otherwise the message is counted as dropped.
+   * Reports a failed write to a persistent session's queue. If the publisher is waiting for the result, it gets the
+   * error and can resend. If not, the message is counted as dropped.
    */
   #notQueued(tenant: TenantId, message: Message, count: number, publisherWaits: boolean, error: Error): void {
     const { events } = this.#parts

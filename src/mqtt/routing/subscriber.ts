@@ -35,8 +35,8 @@ export interface Subscriber {
    */
   dropped(count: number, reason: 'slow-consumer' | 'too-large' | 'quota', topic: string, qos: number): void
   /**
-   * Delivers a message to this subscriber. The exception is a QoS 0 message that needs no per-subscriber encoding,
-   * which the caller writes directly to `output`.
+   * Delivers a message to this subscriber. It is not called for QoS 0 messages that need no per-subscriber encoding,
+   * because the caller writes those directly to `output`.
    */
   deliver(publication: Publication, target: LocalTarget): void
   /** How many more messages the subscriber can take now. Used to choose a shared group's member. */
@@ -54,7 +54,7 @@ export interface LocalTarget {
   noLocal: boolean
   retainAsPublished: boolean
   subscriptionIds: number[]
-  /** The options of each of the subscriber's matching subscriptions if more than one matched, and null otherwise. */
+  /** If several of the client's subscriptions match the topic, the options of each. Null if only one matches. */
   overlapping: SubscriptionOptions[] | null
   /** The shared group through which the subscriber gets the message, or null for a normal subscription. */
   readonly group: GroupKey | null

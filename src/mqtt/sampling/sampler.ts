@@ -7,27 +7,36 @@ import type { MessageTap } from '../routing/router.ts'
 import { LiveTree } from './live-tree.ts'
 import { Reservoir } from './reservoir.ts'
 
-/** Maximum tenants whose topics one node counts at a time. */
+/** Maximum number of tenants for which one node counts messages by topic at the same time. */
 const TREES_MAX = 8
-/** Maximum samples that one node collects at a time. Each message is matched against those of its tenant. */
+/**
+ * Maximum number of topic filters for which one node samples messages at a time. Every published message is matched
+ * against its tenant's sampled filters.
+ */
 const SAMPLES_MAX = 32
-/** How long counting and sampling continue after the last read. */
+/**
+ * How long a node keeps counting a tenant's topics after an operator last read the counts. The next constant is the
+ * same for message samples.
+ */
 const TREE_LEASE_MS = 60_000
 const SAMPLE_LEASE_MS = 5_000
 const TICK_MS = 1_000
 
 interface Lease<Value> {
   tenant: TenantId
-  /** The tenant of a tree; the reader's id and filter of a sample. */
+  /**
+   * Identifies what is observed. For a tree of topic counters, it is the tenant. For a message sample, it is the
+   * reader's id and topic filter.
+   */
   key: string
   value: Value
   untilMs: number
 }
 
 /**
- * Observes the messages that are published on this node, for operators who watch topics. Readers poll, and each read
- * renews a lease, so nothing is left behind by a reader that crashes. Without a lease, the router does not call the
- * sampler.
+ * Counts and samples the messages published on this node, for operators who watch topics. Observation stops on its own
+ * unless a reader keeps polling, so a crashed reader leaves nothing behind. While nothing is observed, the router does
+ * not call the sampler.
  */
 export class MessageSampler implements MessageTap {
   readonly #router: { tap: MessageTap | null }
@@ -49,7 +58,10 @@ export class MessageSampler implements MessageTap {
     for (let i = 0; i < samples.length; i++) if (samples[i]!.tenant === tenant) samples[i]!.value.offer(topic, source)
   }
 
-  /** Returns the tenant's live topics. At the limit, the tree that has not been read for longest is discarded. */
+  /**
+   * Returns the tree that counts a tenant's messages by topic, creating it if needed. If the node already has the
+   * maximum number of trees, the least recently read one is discarded.
+   */
   tree(tenant: TenantId): LiveTree {
     return this.#renew(this.#trees, tenant, tenant, TREE_LEASE_MS, () => {
       if (this.#trees.length >= TREES_MAX) this.#trees.sort((a, b) => b.untilMs - a.untilMs).pop()
@@ -57,7 +69,10 @@ export class MessageSampler implements MessageTap {
     })
   }
 
-  /** Returns a reader's sample. At the limit, the tenant with the most samples loses one. */
+  /**
+   * Returns the messages sampled for one reader and topic filter, starting a new sample if needed. If the node already
+   * has the maximum number of samples, one is evicted from the tenant that has the most.
+   */
   sample(tenant: TenantId, id: string, filter: string): Reservoir {
     return this.#renew(this.#samples, tenant, `${id}\0${filter}`, SAMPLE_LEASE_MS, () => {
       if (this.#samples.length >= SAMPLES_MAX) this.#evictSampleFor(tenant)

@@ -19,7 +19,10 @@ export class AclRevocation {
   readonly #services: Services<'auth' | 'defer' | 'exclusions'>
   #generation: number
   #exclusionsGeneration: number
-  /** Whether the scan in progress also checks the ACL, which costs much more than bans and CRLs. */
+  /**
+   * Whether the current scan of all connections also rechecks their ACL permissions. That costs much more than checking
+   * only for bans and revoked certificates.
+   */
   #checksAcl = false
   #rest: Iterator<AclSubject> | null = null
 

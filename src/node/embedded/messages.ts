@@ -58,7 +58,7 @@ export class EmbeddedMessages {
   readonly #path: MessagePath
   readonly #log: Logger
   readonly #publisher: ApiPublisher
-  /** Rejects a call that is still pending. */
+  /** The `reject` functions of the calls that are still pending. */
   readonly #pending = new Set<(error: Error) => void>()
   #isClosed = false
 
@@ -69,12 +69,12 @@ export class EmbeddedMessages {
     this.#publisher = new ApiPublisher({ router, settings, traffic, quotas: table.quotas, hlc, clock, packetBytesMax })
   }
 
-  /** Rejects all further calls, and stops calling the handlers. */
+  /** Makes all further publish and subscribe calls fail, and stops delivering messages to subscription handlers. */
   close(): void {
     this.#isClosed = true
   }
 
-  /** Rejects the calls that the stopped node has left unanswered. */
+  /** Rejects the calls that are still pending after the node has stopped. */
   rejectPending(): void {
     for (const reject of this.#pending)
       reject(new BrokerError('CLOSED', 'The broker stopped before the call completed'))
@@ -109,12 +109,14 @@ export class EmbeddedMessages {
     const { table } = this.#path
 
     let isActive = true
-    // The handler runs in a microtask, so that it never re-enters the router or throws into it.
+    // Run the application's handler in a microtask, so that it can neither re-enter the message router nor throw an
+    // exception into it.
     const deliver = (message: Message) =>
       Promise.resolve(toReceived(message))
         .then((received) => isActive && !this.#isClosed && handler(received))
         .catch((error: unknown) => this.#log.error({ err: error, filter }, 'Subscription handler failed'))
-    // A retained message must not follow a newer live message on its topic.
+    // Record the timestamp of the latest live message on each topic, so that an older retained message is not delivered
+    // after it.
     let liveTimestamps: Map<string, number> | null = new Map()
     const subscriber = new InternalSubscriber((message) => {
       if (liveTimestamps !== null && liveTimestamps.size < LIVE_TOPICS_MAX) {

@@ -1,4 +1,7 @@
-/** Wires both sides of `node.workers`: the main process, which supervises, and the node that runs in a worker. */
+/**
+ * Sets up worker processes (`node.workers`). Covers both the main process, which supervises the workers, and the broker
+ * node inside each worker.
+ */
 import type { LogLevels } from '../../admin/maintenance/log-levels.ts'
 import type { Health } from '../../base/health.ts'
 import type { NodeId } from '../../base/ids.ts'
@@ -14,16 +17,18 @@ import { WorkerPool } from '../workers/pool.ts'
 import type { NodeParts } from './parts.ts'
 
 export interface NodeWorkers {
-  /** Null in a node without workers, and in a worker. */
+  /** The node's worker processes. Null if none are configured, or if this process is itself a worker. */
   pool: WorkerPool | null
   handoff: Handoff | undefined
-  /** Returns the workers that this node must have the cluster remove. */
+  /** Returns the ids of former worker processes that must still be removed from the cluster's membership. */
   retired(): NodeId[]
 }
 
 /**
- * Retires the workers that the node no longer has, and creates the pool of the others without starting it.
- * @param lossy true if the disk has lost writes. A worker's copies may then be ahead of the node's ranges.
+ * Creates the pool of worker processes without starting it. Workers beyond the configured number are marked for removal
+ * from the cluster.
+ * @param lossy true if the disk has lost writes. All earlier workers are then removed, because their data may be newer
+ * than the node's own.
  */
 export function openWorkers(
   parts: Omit<NodeParts, 'mqtt' | 'workers'>,
@@ -77,7 +82,7 @@ export interface WorkerParts extends NodeParts {
   usage(): WorkerReport['usage']
 }
 
-/** Returns what a worker's program needs from the node that it runs. */
+/** Returns the interface through which a worker process controls the broker node that runs inside it. */
 export function workerControl(parts: WorkerParts): WorkerControl {
   const { mqtt, listening, logLevels, services } = parts
   let started = false

@@ -107,7 +107,7 @@ class DescriptorBuilder {
     return { name: this.#named(service, path), method }
   }
 
-  /** Records the comment of a definition, and returns its name. */
+  /** Returns the name of a protobuf definition, and adds the definition's comment to the descriptor's source info. */
   #named({ name, comment }: { name: string; comment: string | null }, path: number[]): string {
     if (comment) this.comments.push({ path, span: [0, 0, 0], leadingComments: `${comment.replaceAll(/^/gm, ' ')}\n` })
     return name
@@ -119,7 +119,10 @@ function typeOf({ type, resolvedType }: protobuf.FieldBase): object {
   return { type: resolvedType instanceof protobuf.Enum ? 'TYPE_ENUM' : 'TYPE_MESSAGE', typeName: resolvedType.fullName }
 }
 
-/** A map is described as a repeated message with a key and a value. */
+/**
+ * Builds the entry type of a protobuf map field. Descriptors represent a map as a repeated message with the fields
+ * `key` and `value`.
+ */
 function mapEntryOf(field: protobuf.MapField): object {
   return {
     name: entryNameOf(field),

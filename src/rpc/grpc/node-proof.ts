@@ -1,7 +1,9 @@
 import type { NodeId } from '../../base/ids.ts'
 import type { Authenticator } from '../link/core/index.ts'
 
-/** The metadata keys with which nodes authenticate their service calls. The README draws the exchange. */
+/**
+ * The gRPC metadata keys with which nodes authenticate calls to each other. The README has a diagram of the exchange.
+ */
 export const NODE_AUTH = {
   node: 'flockmq-node',
   challenge: 'flockmq-challenge',
@@ -9,7 +11,7 @@ export const NODE_AUTH = {
   proof: 'flockmq-proof',
 } as const
 
-/** The local node, and its means to prove that it belongs to the cluster. */
+/** This node's identity, and the authenticator with which it proves to other nodes that it belongs to the cluster. */
 export interface NodeIdentity {
   cluster: string
   node: NodeId
@@ -29,8 +31,8 @@ export interface Claim {
    */
   challenge: string
   /**
-   * Binds the signature to one use. The calling node signs the method's path here. The called node signs the caller's
-   * nonce.
+   * Ties the signature to a single use. It is the gRPC method's path when the caller signs, and the caller's nonce when
+   * the called node signs.
    */
   subject: string
 }

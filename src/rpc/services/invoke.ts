@@ -38,7 +38,8 @@ export async function* invokeStream(invocation: Invocation): AsyncGenerator<obje
     for (let result = await call.wait(next); !result.done; result = await call.wait(next)) yield result.value
   } finally {
     call.end()
-    // Not awaited, because a generator handles `return` only after its pending `next` has settled.
+    // Close the response generator without awaiting it. A generator handles `return` only after its pending `next` has
+    // settled, so waiting could hang.
     responses?.return?.().catch(() => {})
   }
 }

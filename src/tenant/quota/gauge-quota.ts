@@ -104,9 +104,9 @@ export class GaugeQuota {
   }
 
   /**
-   * Releases quota reservations after the reported usage has grown by `grown`. Newly accepted data is reserved until a
-   * usage report includes it. The same amount of reservations is now released, oldest first, so that the data is not
-   * counted twice.
+   * Called when the tenant's reported usage has grown by `grown`. Quota is reserved for newly accepted data until a
+   * usage report includes that data. So release `grown` of the reserved quota, oldest first, to avoid counting the data
+   * twice.
    */
   #settle(grown: number): void {
     if (grown <= 0) return

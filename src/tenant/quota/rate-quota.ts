@@ -1,6 +1,6 @@
 import { Fifo } from '../../base/fifo.ts'
 
-/** A token bucket holds the tokens for this many seconds, at the rate that this node may use of the tenant's limit. */
+/** The capacity of a rate quota's token bucket, in seconds of traffic at the rate that this node allows the tenant. */
 const BURST_SECONDS = 0.25
 /** Maximum number of requests that wait for a rate quota. Further ones are refused immediately. */
 const WAITERS_MAX = 10_000

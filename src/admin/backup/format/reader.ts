@@ -28,8 +28,8 @@ export type BackupPart =
   | { type: 'end'; summary: BackupSummary }
 
 /**
- * Reads a backup, holding one block in memory at a time. Only the part `end` proves that the backup is complete, so
- * call {@link verifyBackup} before acting on any record.
+ * Reads a backup, holding one block in memory at a time. A truncated backup is detected only at the end, so call {@link
+ * verifyBackup} before acting on any record.
  * @throws BackupFormatError
  */
 export async function* readBackup(source: BackupSource): AsyncGenerator<BackupPart> {

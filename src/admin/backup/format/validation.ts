@@ -1,4 +1,4 @@
-/** The rules that the records of a backup must follow, each by itself and as a sequence. */
+/** Validates the records of a backup: the content of each record, and their order. */
 import { isTenantName } from '../../../auth/identity.ts'
 import { asBuffer } from '../../../base/binary.ts'
 import type { Message } from '../../../base/message.ts'
@@ -18,7 +18,10 @@ import {
   type SessionRecord,
 } from './records.ts'
 
-/** The MQTT properties that a stored message may have. They are sent to subscribers without another check. */
+/**
+ * The MQTT properties allowed in a message from a backup. They must be validated here, because they are later sent to
+ * subscribers unchecked.
+ */
 const FORWARDED_PROPERTIES = [
   'payloadFormatIndicator',
   'contentType',
@@ -29,7 +32,10 @@ const FORWARDED_PROPERTIES = [
 const STRING_BYTES_MAX = 65_535
 const PACKET_ID_MAX = 65_535
 const SUBSCRIPTION_ID_MAX = 268_435_455
-/** The number of packet ids that a session's queue uses in turn. */
+/**
+ * The number of packet ids that a session's queue cycles through. A queued message's packet id is 1 plus its sequence
+ * number modulo this value.
+ */
 export const SESSION_PACKET_IDS = 32_767
 /** The latest time that a JavaScript Date can represent. */
 const TIME_MS_MAX = 8.64e15
@@ -63,7 +69,10 @@ export function problemOf(record: BackupRecord): string | null {
   }
 }
 
-/** Returns the tenant that a record names. A cluster-wide record and a queue entry name none. */
+/**
+ * Returns the tenant that a backup record belongs to. Returns null for cluster-wide records and queued messages, which
+ * have no tenant field.
+ */
 function tenantOf(record: BackupRecord): string | null {
   if (record.type === 'setting') return record.section === 'tenants' ? record.name : null
   if (record.type === 'queued' || (record.type === 'row' && record.tenant === '')) return null
@@ -126,12 +135,15 @@ function isTime(ms: number): boolean {
   return isWhole(ms) && ms <= TIME_MS_MAX
 }
 
-/** Counts the records of one backup, and checks their order and that they are within the header's scope. */
+/**
+ * Counts the records of one backup and checks their order. If the backup is for a single tenant, also checks that no
+ * record belongs to another.
+ */
 export class RecordSequence {
   readonly counts = noRecords()
   readonly #tenant: string | null
   #owner: QueueOwner | null = null
-  /** The sequence number of the owner's last queue entry, or 0 before the first. */
+  /** The sequence number of the last message read for the current session or queue, or 0 before its first message. */
   #sequence = 0
 
   constructor({ id, createdAtMs, tenant }: BackupHeader) {

@@ -2,23 +2,29 @@
 import { type BackupRecord, type QueueOwner, RecordEncoder } from '../format/index.ts'
 
 export interface RestoreBatch {
-  /** A batch must not be sent before all earlier batches of another stage have been restored. */
+  /**
+   * The kind of records in this restore batch. Before sending a batch, wait until all earlier batches of other kinds
+   * have been restored.
+   */
   stage: 'setting' | 'row' | 'connector' | 'session' | 'shared' | 'retained' | 'token'
   block: Uint8Array
   /** The number of the backup's records in the batch. */
   records: number
-  /** True if the batch continues a session or queue, and must therefore follow the previous batch. */
+  /**
+   * True if this batch holds the rest of a session or queue that began in an earlier batch. It must be restored after
+   * the previous batch.
+   */
   continued: boolean
   unfinished: boolean
 }
 
 /**
- * A batch ends before the next session or other independent record once it has this size. At twice the size, it ends
- * within a queue.
+ * Target size of a restore batch. A batch of this size ends before the next session or other independent record. A long
+ * queue is split across batches only when the batch reaches twice this size.
  */
 const BATCH_RECORDS = 2_000
 const BATCH_BYTES = 512 * 1024
-/** Each connector takes several Raft commits. */
+/** Maximum connectors in one restore batch. It is low because restoring a connector takes several Raft commits. */
 const BATCH_CONNECTORS = 10
 
 export class RestoreBatcher {
@@ -29,12 +35,12 @@ export class RestoreBatcher {
   /** API tokens are restored last, because they can change whether the restore's own requests are authorized. */
   #tokens = new RecordEncoder();
 
-  /** Yields the batches that `records` complete. */
+  /** Adds backup records to the current restore batch, and yields each batch as it fills up. */
   *add(records: Iterable<BackupRecord>): Generator<RestoreBatch> {
     for (const record of records) {
       if (record.type === 'row' && record.table === 'tokens') {
         if (isFull(this.#tokens, 4)) yield* this.#cutTokens()
-        // A copy, so that the record does not keep its whole block in memory.
+        // Copy the value, because a view would keep the whole block of the backup file in memory.
         this.#tokens.add({ ...record, value: Buffer.from(record.value) })
         continue
       }

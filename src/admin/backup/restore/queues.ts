@@ -28,7 +28,7 @@ export interface QueueRestoreParts extends ConnectorRestoreParts {
   clock: Clock
 }
 
-/** What one batch contains of a session or queue. */
+/** The part of one session or message queue that a single restore batch contains. */
 interface Queue<Owner = QueueOwner> extends RestorePart {
   owner: Owner
   subscriptions: InboxSubscription[]
@@ -48,7 +48,8 @@ export async function restoreQueues(
     if (session.isFirst) report.add(session.owner, outcomes[at]!)
     countContent(session, outcomes[at]!, report)
   }
-  // A group's queue is created by its members, so it follows the sessions.
+  // Restore the queues of shared subscriptions after the sessions, because restoring a group's member creates the
+  // group's queue.
   await Promise.all(
     queues.map(async (queue) => {
       const { owner, isFirst } = queue
@@ -83,7 +84,10 @@ function restoreSessions(
   sessions: readonly Queue<SessionRecord>[],
   options: RestoreOptions,
 ): Promise<Outcome[]> {
-  /** Lets the queue of a restored member's shared subscription accept the backup's messages. */
+  /**
+   * If a restored session's subscription is shared, allows the backup's messages to be restored into that group's
+   * queue.
+   */
   const admitGroup = async (tenant: TenantId, { filter }: InboxSubscription) => {
     const group = groupQueueOf(tenant, filter)
     if (group !== null) await inbox.restore(group, admission(options))
@@ -101,7 +105,8 @@ function restoreSessions(
         isRouted = true
         return Promise.all(all.map((each) => addRoute(key, incarnation, each)))
       })
-      // A client that connected after an interrupted restore has added its routes itself, but has admitted no group.
+      // The client connected after an interrupted restore, and so has already added its own subscription routes. The
+      // queues of its shared subscriptions must still be told to accept the backup's messages.
       if (outcome === 'restored' && !isRouted) {
         await Promise.all(part.subscriptions.map((each) => admitGroup(key.tenant, each)))
       }
@@ -132,7 +137,10 @@ function groupQueueOf(tenant: TenantId, filter: string): InboxKey | null {
   return shared === null ? null : { tenant, inbox: groupInbox({ tenant, ...shared }) }
 }
 
-/** Collects each session's or queue's records. The caller has checked their order. */
+/**
+ * Groups a batch's records by the session or queue that they belong to. The caller has already validated the record
+ * order.
+ */
 function queuesOf({ settings }: QueueRestoreParts, records: readonly BackupRecord[], options: RestoreOptions): Queue[] {
   const { backup, replace } = options
   const queues: Queue[] = []

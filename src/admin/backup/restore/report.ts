@@ -4,21 +4,25 @@ import { type BackupRecord, noRecords, type RecordCounts } from '../format/index
 export interface RestoreOptions {
   /** The id in the backup's header. */
   backup: string
-  /** Whether to overwrite what the cluster has under the same name. Otherwise the backup's record is skipped. */
+  /** Whether a backup record overwrites existing data with the same name. If false, such a record is skipped. */
   replace: boolean
-  /** If true, the outcomes are only predicted. */
+  /** If true, nothing is written, and the report shows what a real restore would do. */
   dryRun: boolean
   /** If false, restored connectors are paused, whatever their state in the backup. */
   startConnectors: boolean
-  /** True if the first record repeats the session or queue that the previous batch ended in. */
+  /**
+   * True if the previous batch ended in the middle of a session or queue. This batch then starts with a repeat of that
+   * session's or queue's record.
+   */
   continued: boolean
-  /** True if the next batch continues the last session or queue. */
+  /** True if this batch ends in the middle of a session or queue, whose remaining records follow in the next batch. */
   unfinished: boolean
 }
 
 /**
- * - `present`: the cluster already has the record, typically from an earlier run.
- * - `skipped`: the cluster has something else under that name, or the record cannot be used there.
+ * The possible results of restoring one backup record.
+ * - `present`: the cluster already has the record, typically from an earlier restore.
+ * - `skipped`: the cluster has different data with the same name, or cannot use the record.
  */
 export const OUTCOMES = ['restored', 'replaced', 'present', 'skipped', 'expired'] as const
 export type Outcome = (typeof OUTCOMES)[number]
@@ -29,12 +33,17 @@ const EXAMPLE_CHARS_MAX = 400
 
 export class RestoreReport {
   readonly counts = Object.fromEntries(OUTCOMES.map((each) => [each, noRecords()])) as Record<Outcome, RecordCounts>
-  /** The number of records that were skipped or replaced because the cluster has something else under their name. */
+  /**
+   * The number of backup records that conflicted with different data of the same name in the cluster. Each was either
+   * skipped or replaced that data.
+   */
   conflicts = 0
   readonly conflictExamples: string[] = []
   readonly warnings: string[] = []
 
-  /** Counts a record that has a name of its own, and can therefore conflict. */
+  /**
+   * Counts the outcome of restoring a named record. The outcomes `skipped` and `replaced` also count as name conflicts.
+   */
   add(record: BackupRecord, outcome: Outcome): void {
     this.counts[outcome][record.type]++
     if (outcome !== 'skipped' && outcome !== 'replaced') return
@@ -42,7 +51,7 @@ export class RestoreReport {
     addExample(this.conflictExamples, describe(record))
   }
 
-  /** Counts a record that is skipped for another reason than a conflict. */
+  /** Counts a backup record that was skipped for a reason other than a name conflict, and adds a warning. */
   leaveOut(record: BackupRecord, reason: string): void {
     this.counts.skipped[record.type]++
     addExample(this.warnings, `Skipped ${describe(record)}: ${reason}`)
@@ -59,7 +68,10 @@ export class RestoreReport {
   }
 }
 
-/** Converts an outcome that was predicted without replacing to the outcome under `options`. */
+/**
+ * Adjusts a dry run's outcome for the `replace` option. A record that would be skipped as a conflict is replaced if
+ * that option is set.
+ */
 export function predicted(outcome: Outcome, { replace }: RestoreOptions): Outcome {
   return outcome === 'skipped' && replace ? 'replaced' : outcome
 }

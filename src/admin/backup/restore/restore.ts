@@ -49,7 +49,7 @@ export async function restoreBatch(
 function checkCluster({ meta: { state } }: BackupRestoreParts): void {
   if (state.cluster === null) throw new BrokerError('UNAVAILABLE', 'Cannot restore: the node is not in a cluster yet')
   if (state.isOpen(BACKUP_GATE)) return
-  // In a new cluster, the gate opens just after the node has started, so the caller may retry.
+  // A new cluster opens the feature gate shortly after the node has started, so throw a retryable error.
   const advice = 'upgrade all nodes and release the gates (see `flockmq gates`)'
   throw new BrokerError('UNAVAILABLE', `Cannot restore while the feature gate "${BACKUP_GATE}" is closed: ${advice}`)
 }

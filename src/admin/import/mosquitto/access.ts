@@ -14,7 +14,10 @@ interface Policy {
   acl: Directive | undefined
   /** The directive that names the JSON file of the dynamic-security plugin. */
   dynamicSecurity: Directive | undefined
-  /** Any other plugin, which may restrict clients in unknown ways. */
+  /**
+   * The directive that loads a mosquitto plugin other than dynamic-security. Such a plugin may restrict clients in
+   * unknown ways.
+   */
   plugin: Directive | undefined
 }
 
@@ -85,7 +88,10 @@ function isOpen({ anonymous, passwords, acl, dynamicSecurity }: Policy): boolean
   return anonymous && !passwords && !acl && !dynamicSecurity
 }
 
-/** Compares the chosen policy with a listener's own. `other` means that the chosen one may allow more. */
+/**
+ * Compares the access policy chosen for the whole node with one listener's original mosquitto policy. Returns `other`
+ * if the chosen policy may allow something that the original did not.
+ */
 function compare(chosen: Policy, own: Policy, certificateLogin: boolean): 'same' | 'stricter' | 'other' {
   const same = (key: 'passwords' | 'acl' | 'dynamicSecurity') => chosen[key]?.value === own[key]?.value
   const sameRules = same('acl') && same('dynamicSecurity')
@@ -115,7 +121,8 @@ function useDynamicSecurity(policy: Policy, conversion: Conversion): void {
 function useFiles({ anonymous, passwords, acl, plugin }: Policy, listener: Listener, conversion: Conversion): void {
   const users = [...(passwords ? readPasswords(passwords, conversion) : [])]
   conversion.set('plugins.auth', 'file')
-  // The line format loads much faster, but only YAML can allow anonymous clients.
+  // Write the users file as YAML only if anonymous clients must be allowed. mosquitto's password file format cannot
+  // express that, but loads much faster.
   const path =
     anonymous && !plugin
       ? conversion.addFile(
@@ -136,13 +143,17 @@ function useFiles({ anonymous, passwords, acl, plugin }: Policy, listener: Liste
   if (acl === undefined) return
   const file = pathOf(acl, conversion)
   const text = conversion.read(acl, file)
-  // An ACL file without rules denies everything. It needs a rule to be recognized as mosquitto's.
+  // An ACL file without rules denies everything. FlockMQ recognizes mosquitto's format only if the file has a rule, so
+  // add one that denies all topics.
   const rules = /^[ \t]*[^#\s]/m.test(text) ? text : `${text}\ntopic deny #\n`
   parseAclFile(rules, file)
   conversion.set('plugins.authFile.acl', conversion.addFile('mosquitto.acl', rules))
 }
 
-/** Returns the hashes by user name. Lines that FlockMQ would reject or read differently are reported and left out. */
+/**
+ * Reads a mosquitto password file, and returns the password hashes by user name. Lines that FlockMQ would reject or
+ * interpret differently are reported and skipped.
+ */
 function readPasswords(directive: Directive, conversion: Conversion): Map<string, string> {
   const file = pathOf(directive, conversion)
   const users = new Map<string, string>()

@@ -8,9 +8,15 @@ import { type DefaultAccess, type Grants, isPlaceholder, toRules } from './dynam
 
 export const SLASH_IN_NAME = 'FlockMQ reads the text before a / as a tenant; rename the user'
 
-/** Maximum ACLs and pairs of ACLs that are examined for a whole file. It bounds the time and memory of a conversion. */
+/**
+ * Limits the time and memory needed to convert one mosquitto file. Each ACL rule that is examined counts 1, and so does
+ * each pair of rules that is compared.
+ */
 const WORK_MAX = 5_000_000
-/** The list of each ACL type. mosquitto checks a role's literal subscriptions before its patterns. */
+/**
+ * Maps each mosquitto ACL type to the list of grants that it is added to. mosquitto checks a role's literal
+ * subscription rules before its pattern rules.
+ */
 const ACL_TYPES = new Map<string, keyof Grants>([
   ['publishclientsend', 'send'],
   ['publishclientreceive', 'receive'],
@@ -67,13 +73,19 @@ class Entry implements Subject {
   }
 }
 
-/** A client's role or group, or a group's role. */
+/**
+ * A reference to a role or group in mosquitto's dynamic-security file, with its priority. Clients refer to roles and
+ * groups, and groups refer to roles.
+ */
 interface Link {
   name: string
   priority: number
 }
 
-/** Converts the JSON file of mosquitto's dynamic-security plugin to users and roles. Groups dissolve into their roles. */
+/**
+ * Converts the JSON file of mosquitto's dynamic-security plugin to users and roles. FlockMQ has no user groups, so each
+ * user gets the roles of its groups directly.
+ */
 export function convertDynamicSecurity(file: string, text: string, conversion: Conversion): void {
   const root = new Entry(file, '$', parseJson(file, text))
   const roles = new RoleConverter(root, conversion)
@@ -158,15 +170,21 @@ function problemOf(validate: () => unknown): string | null {
   }
 }
 
-/** Creates a role for each role of the file, and one for each combination whose ACLs depend on each other. */
+/**
+ * Converts mosquitto roles to FlockMQ roles, one for one. If a user has several roles whose ACLs affect each other, it
+ * also creates one role that combines them.
+ */
 class RoleConverter {
   readonly #file: string
   readonly #conversion: Conversion
   readonly #defaults: DefaultAccess
   readonly #grants = new Map<string, Grants>()
-  /** The name of the role that was created for a list of mosquitto's roles, by that list as JSON. */
+  /** Maps each list of mosquitto role names, encoded as JSON, to the name of the FlockMQ role created for that list. */
   readonly #created = new Map<string, string>()
-  /** The roles of mosquitto that mean the same alone and next to others. */
+  /**
+   * The mosquitto roles whose ACLs do not interact with those of other roles. A user with several of them needs no
+   * combined role.
+   */
   readonly #independent = new Set<string>()
   readonly #names = new Set([DEFAULT_ROLE])
   readonly #missing = new Set<string>()
@@ -184,7 +202,7 @@ class RoleConverter {
     }
     this.#defaults = defaults
     if (!allows('unsubscribe')) conversion.note('permissive', access, 'clients may always unsubscribe')
-    // Without this role, a user that is later added without roles would have full access.
+    // Define the default role with no rules. Otherwise a user who is later added without roles would have full access.
     conversion.roles.push({ tenant: DEFAULT_TENANT, name: DEFAULT_ROLE, rules: [] })
     for (const [name, role] of root.index('roles', 'rolename')) {
       const grants = readGrants(role, { where: root.where, name: `role ${name}` }, conversion)
@@ -195,7 +213,10 @@ class RoleConverter {
     }
   }
 
-  /** Returns a user's roles, given its own roles in mosquitto and those of each of its groups. */
+  /**
+   * Returns the FlockMQ roles for a mosquitto user. `lists` holds the user's own mosquitto roles and the roles of each
+   * group that the user is in.
+   */
   assign(lists: readonly string[][]): string[] {
     this.#spend(lists.reduce((sum, list) => sum + list.length, 0))
     const named = [...new Set(lists.flat())]
@@ -235,7 +256,8 @@ class RoleConverter {
 
 function readGrants(role: Entry, subject: Subject, conversion: Conversion): Grants {
   const grants: Grants = { send: [], subscribe: [], receive: [] }
-  // mosquitto 2.1 writes this field for every role. It is also the first version that substitutes %u and %c.
+  // The presence of this field identifies a file from mosquitto 2.1 or later, which writes it for every role. Earlier
+  // versions do not substitute %u and %c in ACL topics.
   const wildcards = role.optional('allowwildcardsubs', 'boolean')
   if (wildcards === false) conversion.note('permissive', subject, 'wildcard subscriptions are allowed within its rules')
   const acls = role.list('acls').map((acl) => ({

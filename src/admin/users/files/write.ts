@@ -4,7 +4,8 @@ import { OMITTED, type UserFormat } from './formats.ts'
 
 /** Formats pages of users as a file that `readUsers` reads back. */
 export async function* writeUsers(pages: AsyncIterable<User[]>, format: UserFormat): AsyncGenerator<Uint8Array> {
-  // The header is sent with the first page, so that a failure to read that page can still become an error response.
+  // Send the CSV header together with the first page of users. If reading that page fails, nothing has been sent yet,
+  // so the API can still return an HTTP error.
   let header = CSV_HEADER
   for await (const users of pages) {
     if (format === 'csv') yield Buffer.from(header + formatCsv(users))

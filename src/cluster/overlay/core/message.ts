@@ -17,8 +17,8 @@ export interface Position {
    */
   readonly version: number
   /**
-   * 0 unless the sender is fetching a node's gossiped entries again from scratch. During that fetch, its partial copy
-   * already reflects all deletions up to this version.
+   * Normally 0. Nonzero while the sender is fetching all of a node's gossiped entries again. The sender's partial copy
+   * then already reflects all deletions up to this version.
    */
   readonly resetTo: number
 }

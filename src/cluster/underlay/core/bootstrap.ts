@@ -300,8 +300,8 @@ export class ClusterBootstrap {
     let { echo } = hello
     if (known !== undefined && known.generation === header.generation) {
       // Ignore a discovery message that arrived out of order.
-      // `echo` acknowledges this node's own discovery messages by sequence number. Keep the highest value, because a
-      // message sent to another address of this node may carry none.
+      // `echo` is the sequence number of the last discovery message that the sender received from this node. Keep the
+      // highest value seen, because a message sent to another address of this node may have no `echo`.
       if (known.hello.seq > hello.seq) return
       echo = Math.max(echo, known.hello.echo)
     }

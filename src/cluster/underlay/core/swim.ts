@@ -264,8 +264,8 @@ export class Swim {
   }
 
   /**
-   * Starts a push/pull with a member that came back from dead. After a partition, it may know other members that we
-   * lost.
+   * Starts a full state exchange (push/pull) with a member that was considered dead and is alive again. After a network
+   * partition, that member may know others that this node has lost contact with.
    */
   #syncWithReturned(now: number): void {
     this.#rejoinSyncAtMs = now + REJOIN_SYNC_MS

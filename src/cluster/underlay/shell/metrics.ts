@@ -13,7 +13,7 @@ export function collectUnderlay(core: Underlay, shell: ShellCounters, sink: Metr
 
 function collectHosts(core: Underlay, sink: MetricSink): void {
   const { counters } = core
-  // A member with a parent is a worker of another member, and is not counted.
+  // Count only nodes. Worker processes also gossip as members, and are recognized by their `parent` metadata.
   const states = core
     .members()
     .filter(({ metadata }) => !metadata.has('parent'))

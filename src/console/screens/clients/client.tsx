@@ -26,7 +26,10 @@ import { Trace } from './trace.tsx'
 
 const NEVER_EXPIRES = 0xffff_ffff
 
-/** A client without a session has a page too, because its events and a trace show why it cannot connect. */
+/**
+ * The console page for one client. It also works for a client without a session, because the events and trace help to
+ * find out why that client cannot connect.
+ */
 export function ClientPage({ client }: { client: string }): VNode {
   const tenant = useTenant()
   const of = { tenant, client }
@@ -73,7 +76,7 @@ export function ClientPage({ client }: { client: string }): VNode {
   )
 }
 
-/** Says why a client is not connected, if a node remembers it. */
+/** Shows why a client is not connected, based on its latest disconnect or refusal among the recent events. */
 function Absence({ of: { tenant, client }, hasSession }: { of: ClientKey; hasSession: boolean }): VNode {
   const recent = usePoll('GET /tenants/{tenant}/events', { params: { tenant }, query: { client, limit: 20 } })
   const last = recent.data?.events.find(({ type }) => type === 'client.disconnected' || type === 'client.refused')

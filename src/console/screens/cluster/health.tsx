@@ -12,7 +12,7 @@ const LEVELS = {
   degraded: ['warn', 'Degraded'],
   unavailable: ['bad', 'Data unavailable'],
 } as const
-/** Maximum nodes in the banner. Those with a problem come first. */
+/** Maximum number of nodes shown in the cluster health banner. Nodes with a problem are shown first. */
 const CHIPS_MAX = 12
 
 export function stateOf(node: ClusterNode): [Tone, string] {

@@ -11,7 +11,8 @@ export function ConnectorsScreen(): VNode {
   const { path, query } = useRoute()
   const [, name, view] = path
   const mayEdit = can('POST /tenants/{tenant}/connectors')
-  // Any word is a valid connector name, so the form for a new connector is selected by the query.
+  // The form for a new connector is selected by a query parameter. A path such as `/new` would collide with a connector
+  // named `new`.
   if (name === undefined) return query.new !== undefined && mayEdit ? <EditorPage name={null} /> : <ConnectorList />
   return view === 'edit' && mayEdit ? <EditorPage key={name} name={name} /> : <ConnectorPage key={name} name={name} />
 }

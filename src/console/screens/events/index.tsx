@@ -53,7 +53,7 @@ export function EventsScreen(): VNode {
   const { path, query } = useRoute()
   const tab = path[1] === 'audit' ? 'audit' : 'events'
   const mayWiden = can('GET /events')
-  // The audit log starts with the whole cluster, because node and range operations belong to no tenant.
+  // By default, show the audit log for the whole cluster, because operations on nodes and ranges belong to no tenant.
   const scope = query.scope ?? (tab === 'audit' ? 'all' : 'tenant')
   const only = mayWiden && scope === 'all' ? null : tenant
   const scopes = mayWiden && (

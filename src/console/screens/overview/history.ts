@@ -4,12 +4,15 @@ import { call, type Resource, type Result, useLoad } from '../../api/index.ts'
 export type History = Result<'GET /history'>
 
 export const HOUR_SECONDS = 3600
-/** Each poll also reads this much of what it already has, because a node may have sampled late. */
+/**
+ * Consecutive polls of the traffic history overlap by this many seconds, because a node may have recorded a sample
+ * late.
+ */
 const OVERLAP_SECONDS = 10
 
 /**
- * Polls the last hour of a tenant's traffic, or of all traffic. After the first response it requests only the new
- * samples. The page therefore keeps what a node contributed before it failed, although the node's own history is lost.
+ * Polls the last hour of traffic, for one tenant or for all. Later polls fetch only new samples and append them. So if
+ * a node fails and loses its history, its earlier traffic stays on the page.
  */
 export function useHistory(tenant: string | null): Resource<History> {
   const known = useRef<{ tenant: string | null; history: History; loadedAt: number; completeAt: number } | null>(null)
@@ -19,7 +22,7 @@ export function useHistory(tenant: string | null): Resource<History> {
       const old = known.current?.tenant === tenant ? known.current : null
       const loadedAt = Date.now()
       let fresh = await load(tenant, old?.loadedAt ?? 0, signal)
-      // Once all nodes respond again, the samples that lacked one of them are read again.
+      // While a node was not responding, the samples lacked its traffic. All nodes respond now, so reload that period.
       if (old?.history.silent.length && fresh.silent.length === 0) fresh = await load(tenant, old.completeAt, signal)
       const history = lastSeconds(old === null ? fresh : append(old.history, fresh), HOUR_SECONDS)
       const completeAt = fresh.silent.length === 0 ? loadedAt : (old?.completeAt ?? 0)
@@ -49,14 +52,15 @@ function append(old: History, fresh: History): History {
   const halfMs = fresh.intervalSeconds * 500
   const afterOld = (old.times.at(-1) ?? 0) + halfMs
   const beforeFresh = (fresh.times[0] ?? Number.POSITIVE_INFINITY) - halfMs
-  // Sums that lack a node must not replace those that may include it.
+  // If a node did not respond to this poll, the fresh totals lack its traffic. Where old and fresh samples overlap,
+  // keep the old ones in that case, because they may include that node.
   const cutMs = fresh.silent.length > 0 ? afterOld : beforeFresh
   const countBefore = ({ times }: History) => times.filter((time) => time < cutMs).length
   const [kept, skipped] = [countBefore(old), countBefore(fresh)]
   return combine(old, fresh, (before, after) => [...before.slice(0, kept), ...after.slice(skipped)])
 }
 
-/** Builds each column from the same column of two histories. */
+/** Combines two traffic histories by applying `join` to each pair of corresponding data series. */
 function combine(a: History, b: History, join: <Value>(a: Value[], b: Value[]) => Value[]): History {
   const { intervalSeconds, silent, drops, ...columns } = b
   const names = Object.keys(columns) as (keyof typeof columns)[]

@@ -63,7 +63,10 @@ export function OverviewScreen(): VNode {
   )
 }
 
-/** Names the nodes that started during the span, because a node's history does not survive a restart. */
+/**
+ * Lists the nodes that started during the period shown in the charts. A node loses its traffic history when it
+ * restarts, so the charts may lack its earlier traffic.
+ */
 function LateStarts({ overview, history: { times } }: { overview: Overview; history: History }): VNode | null {
   const seconds = ((times.at(-1) ?? 0) - (times[0] ?? 0)) / 1000
   const late = overview.nodes.filter(({ vitals }) => vitals !== null && vitals.uptimeSeconds < seconds - START_SECONDS)

@@ -36,7 +36,7 @@ function parseJson(text: string | undefined): unknown {
   try {
     return JSON.parse(text ?? '')
   } catch {
-    // Most payloads are not JSON.
+    // A parse error is expected here, because most payloads are not JSON.
     return undefined
   }
 }

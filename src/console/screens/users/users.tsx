@@ -30,7 +30,7 @@ import { ImportDialog } from './import.tsx'
 
 type User = Result<'GET /tenants/{tenant}/users/{name}'>
 
-/** Maximum roles that the user form offers at a time. Above it, the form has a search box. */
+/** Maximum number of roles listed in the form for editing a user. If there are more, the form shows a search box. */
 const OFFERED_ROLES_MAX = 200
 
 export function Users(): VNode {

@@ -21,11 +21,11 @@ import type { ReplicaHandle } from './replica-handle.ts'
 import { ScheduledCommands } from './scheduled-commands.ts'
 
 /**
- * Maximum uncommitted log entries per Raft group. It is used when enough commands are queued to fill an entry, or when
- * a client wants an early acknowledgement (bench: `cluster offline-acks`).
+ * Maximum uncommitted log entries per Raft group. This limit applies when enough commands are queued to fill an entry,
+ * or when a client wants an early acknowledgement (bench: `cluster offline-acks`).
  *
- * Otherwise only one entry is in flight, and new commands are batched into the next. The reason is overhead: an entry
- * costs each replica a network frame, a write and a response, about as much as 30 commands.
+ * Otherwise the limit is one entry, and new commands are batched into the next. Each entry costs every replica a
+ * network frame, a write and a response, which is about as expensive as 30 commands.
  */
 const ENTRIES_IN_FLIGHT_MAX = 4
 

@@ -17,18 +17,19 @@ export class ScheduledCommands {
   readonly #range: ErasedRange
   readonly #group: RaftGroup
   /**
-   * True if the service reported a deadline in the past but had no commands to run for it. Used to avoid a busy loop.
+   * True if the state machine reported an overdue deadline, but then returned no commands to run. The next check is
+   * then delayed, to avoid a busy loop.
    */
   #idle = false
   #polledMs = Number.NEGATIVE_INFINITY
   /**
-   * Says what happens at `dueMs`. If true, the state machine is only polled for its next deadline. If false, a timed
-   * command is known to be due.
+   * True if `dueMs` is only the time at which to ask the state machine for its next deadline. False if a time-triggered
+   * command, such as an expiry, is known to be due then.
    */
   #pollPending = false
   /**
-   * True if timed commands, such as expiries, have just been proposed. More may already be due. So the state machine is
-   * polled for its next deadline as soon as a log entry is applied.
+   * True if time-triggered commands, such as expiries, have just been proposed. Since more may already be due, the next
+   * applied log entry triggers an immediate check for the next deadline.
    */
   #inFlight = false
   #takenMs = 0
