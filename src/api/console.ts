@@ -6,7 +6,10 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify'
 import { BrokerError } from '../base/errors.ts'
 import { guarded } from './server.ts'
 
-/** The media type of each file that the build writes to build/console, both plain and gzipped. */
+/**
+ * The web console's files with their media types. The build writes each of them to build/console, both plain and
+ * gzipped.
+ */
 const FILES = {
   'index.html': 'text/html; charset=utf-8',
   'console.js': 'text/javascript; charset=utf-8',

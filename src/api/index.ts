@@ -120,7 +120,10 @@ export async function startApi(options: ApiOptions): Promise<Api> {
   }
 }
 
-/** Whether a token was removed or changed, or the first token ends access without authentication. */
+/**
+ * True if changing the API tokens from `before` to `after` may take access away from a caller. That is the case if a
+ * token was removed or changed. Adding the first token also counts, because it ends unauthenticated access.
+ */
 function revokesAccess(before: readonly ApiToken[], after: readonly ApiToken[]): boolean {
   if (before.length === 0) return after.length > 0
   return before.some((token) => !after.some((other) => isDeepStrictEqual(token, other)))

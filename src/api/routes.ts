@@ -32,7 +32,7 @@ interface RouteMetadata {
    * that a tenant cannot raise its own limits.
    */
   overTenant?: true
-  /** Set if a token that is restricted to a tenant may call the route, although it is not under `/tenants/:tenant`. */
+  /** If set, a tenant-restricted token may call this route even though its path is not under `/tenants/:tenant`. */
   anyTenant?: true
   /** Whether calls are recorded in the audit log. By default, downloads and all methods but GET are. */
   audited?: boolean
@@ -91,7 +91,7 @@ export interface Download {
   filename?: string
 }
 
-/** A route that responds with bytes. Its `result` only describes them. */
+/** An API route that responds with a binary download. Its `result` field is only documentation. */
 interface DownloadRoute extends RouteMetadata {
   method: 'GET'
   /** A BrokerError that is thrown before the body's first chunk becomes an HTTP error response. */

@@ -16,7 +16,7 @@ export interface AuditedCall {
   outcome: 'ok' | 'refused' | 'failed'
   /** The error code, or null if the call succeeded. */
   error: string | null
-  /** True for a later page of a download. */
+  /** True if the call fetches a further page of a download that has already started. */
   isContinuation?: boolean
 }
 

@@ -17,8 +17,8 @@ const LOOP_LENGTH_MAX = 48
 /** Maximum size of a write buffer that {@link BinaryWriter.clear} keeps for reuse. */
 const KEPT_BYTES_MAX = 8 * 1024 * 1024
 /**
- * From this many bytes on, {@link BinaryWriter.finish} hands over its buffer instead of copying it, because large
- * allocations trigger garbage collection.
+ * For output of at least this many bytes, {@link BinaryWriter.finish} returns the writer's own buffer instead of a
+ * copy. Allocating a large copy would trigger garbage collection.
  */
 const LARGE_BYTES = 16 * 1024
 const NO_BYTES = Buffer.alloc(0)
@@ -241,8 +241,9 @@ export interface BinaryFormat {
   /** Names the data in error messages, for example "a snapshot message". */
   readonly name: string
   /**
-   * The code of the BrokerError that malformed input throws. If null, the reader does not throw: it sets
-   * {@link BinaryReader.bad} and returns zero or empty values, so that the caller checks only once, at the end.
+   * The code of the BrokerError that is thrown on malformed input. If null, the reader sets {@link BinaryReader.bad}
+   * and returns zero or empty values instead of throwing. The caller then checks that flag once, after reading
+   * everything.
    */
   readonly errorCode: ErrorCode | null
   readonly varintBytesMax: number

@@ -75,8 +75,8 @@ const OFFSET_NOISE_MS = 10
  */
 function suspendMeter(): () => number {
   if (process.platform !== 'linux') return () => 0
-  // Read the monotonic clock before the uptime, so that a pause between the two readings can only lower the measured
-  // suspend time.
+  // The suspend time is derived from the uptime minus the monotonic clock. Read the monotonic clock first for this
+  // baseline, so that a pause between the two readings cannot inflate the result.
   const baseMs = -performance.now() + uptime() * 1_000
   let offsetMs = Date.now() - performance.now()
   let totalMs = 0

@@ -18,8 +18,8 @@ export interface ClockSample {
 }
 
 /**
- * Converts timestamps of the cluster-wide clock to wall clock times for display: add `offsetMs` to a timestamp up to
- * `untilMs`. Each earlier boot of the machine has its own offset.
+ * The offset between the cluster-wide clock and the wall clock during one earlier boot of the machine. To display a
+ * timestamp that is at most `untilMs` as a wall clock time, add `offsetMs` to it.
  */
 export interface WallOffset {
   untilMs: number
@@ -168,9 +168,9 @@ export class ClusterClock implements Clock {
   }
 
   /**
-   * Declares this node's time to be the cluster's authoritative time, which reconnecting nodes must adopt. This only
-   * affects a time that came from the wall clock or from an estimate. Called when this node leads the metadata range,
-   * because a leader has compared clocks with a quorum.
+   * Makes this node's time the cluster's authoritative time, which reconnecting nodes must adopt. Called when this node
+   * leads the metadata range, because a leader has compared its clock with a quorum. The call matters only if this
+   * node's time so far came from its wall clock or from an estimate after a reboot.
    */
   establish(): void {
     this.countSuspend()
@@ -194,9 +194,8 @@ export class ClusterClock implements Clock {
     // Leave the clock untouched if it already shows this time, because setting it would drop the fraction of the
     // current millisecond.
     if (jumpMs !== 0 || this.#rank === 0) this.#baseMs = timeMs - this.system.monotonic()
-    // Reset the hybrid logical clock if its timestamps may be ahead of the new time. That is possible when the time
-    // moves back. It is also possible when this node has so far followed its own wall clock (rank 0), which may have
-    // run ahead.
+    // Reset the hybrid logical clock if it may have issued timestamps later than the new time. That can happen in two
+    // cases: the time moves backwards, or this node has so far followed its own wall clock (rank 0).
     if (this.#rank === 0 || jumpMs < 0) this.hlc.forgetAfter(timeMs + TOLERANCE_MS)
     this.#rank = rank
     if (isNew || Math.abs(jumpMs) > TOLERANCE_MS) for (const listener of this.#listeners) listener()

@@ -3,7 +3,10 @@ import type { Command, Option } from 'commander'
 export const SHELLS = ['bash', 'zsh', 'fish'] as const
 export type Shell = (typeof SHELLS)[number]
 
-/** A command with its path. The path of the program itself is empty. */
+/**
+ * A CLI command with the sequence of subcommand names that selects it. For the top-level command, that sequence is
+ * empty.
+ */
 interface CommandPath {
   /** Command names separated by spaces, such as `ranges split`. */
   path: string

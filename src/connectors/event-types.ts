@@ -1,7 +1,7 @@
 import { globMatches } from '../auth/glob.ts'
 import type { EventType } from '../events/index.ts'
 
-/** The events that a connector can carry. The pattern `client.*` selects all of them. */
+/** The types of client events that a connector can forward. The pattern `client.*` selects all of them. */
 export const CLIENT_EVENT_TYPES: readonly EventType[] = [
   'client.connected',
   'client.disconnected',

@@ -58,8 +58,8 @@ export interface DistService extends Dist {
  */
 const COMMAND_BYTES = 300
 /**
- * Timeout of one attempt to add or remove a route. After a leader change, the new leader may delay its response by 1.5
- * s until the old leader's leases expire, so retrying sooner would not help.
+ * Timeout of one attempt to add or remove a route. A newly elected leader may wait 1.5 s for its predecessor's leases
+ * to expire before it responds. A shorter timeout would therefore only cause useless retries.
  */
 const ATTEMPT_MS = 2_000
 

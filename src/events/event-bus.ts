@@ -34,7 +34,10 @@ const DROP_REASON_CODES: { readonly [Reason in DropReason]?: number } = {
 export class EventBus implements MetricSource {
   readonly drops: DropCounters
   readonly queueDrops = new QueueDrops()
-  /** True if any per-message event has a listener. Hot paths check only this field. */
+  /**
+   * True if there is a listener for any event type that is emitted for individual MQTT messages. Hot paths check only
+   * this field.
+   */
   messages = false
   readonly #clock: Clock
   readonly #logger: Logger

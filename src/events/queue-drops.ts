@@ -1,11 +1,11 @@
-/** Maximum sessions that are counted, over all tenants. */
+/** Maximum number of sessions, across all tenants, for which dropped messages are counted. */
 const SESSIONS_MAX = 10_000
-/** Longer client ids are not counted, so that the counters stay small. */
+/** Dropped messages are not counted for client ids longer than this, which limits the memory of the counters. */
 const CLIENT_ID_LENGTH_MAX = 256
 
 /**
- * Counts, for each session, the messages that this node dropped because the session's queue was full. The counters are
- * not stored. At the limit, the tenant with the most counters loses them all.
+ * Counts, for each session, the messages that this node dropped because the session's queue was full. The counters
+ * exist only in memory. When `SESSIONS_MAX` is reached, all counters of the tenant that has the most are discarded.
  */
 export class QueueDrops {
   readonly #tenants = new Map<string, Map<string, number>>()

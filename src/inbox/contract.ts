@@ -204,7 +204,7 @@ export interface ConnectorInboxSetup {
    * (backpressure) instead of dropping them.
    */
   limits: InboxLimits
-  /** The wanted subscriptions, each filter once. */
+  /** The subscriptions that the connector should have. Each topic filter occurs at most once. */
   subscriptions: readonly InboxSubscription[]
   /** True if the routing table has already been updated to match `subscriptions`. */
   routed: boolean
@@ -214,7 +214,8 @@ export interface ConnectorInboxState {
   version: number
   incarnation: number
   /**
-   * The stored subscriptions. A subscription that the connector no longer wants stays here until its route is removed.
+   * The connector's stored subscriptions. One that was removed from the connector stays in this list until it is also
+   * removed from the routing table.
    */
   subscriptions: InboxSubscription[]
 }
@@ -352,7 +353,10 @@ export interface DetachRequest {
    * delay.
    */
   discardWill: boolean
-  /** Sequence of the last entry written to the socket. Later entries were never sent, so they get DUP=0 on resume. */
+  /**
+   * The sequence number of the last queued message that was written to the client's socket. Later messages were never
+   * sent, so they get DUP=0 when the session resumes.
+   */
   sentUpTo: number
 }
 
@@ -536,7 +540,10 @@ export interface GroupKey extends SharedFilter {
 export interface QueueSize {
   messages: number
   bytes: number
-  /** Absent unless requested, and if the range's leader runs a release that cannot list members. */
+  /**
+   * The shared group's members, if they were requested. Also absent if the range's leader runs an older release that
+   * cannot list them.
+   */
   members?: PersistentMembers
 }
 
@@ -544,7 +551,10 @@ export interface QueueSize {
 export interface PersistentMembers {
   total: number
   online: number
-  /** The first few members. `node` is the id of the node that one is connected to, or null if it is offline. */
+  /**
+   * The first few members of the shared group. `node` is the id of the node that the member is connected to, or null if
+   * the member is offline.
+   */
   listed: { client: string; node: string | null; inFlight: number }[]
 }
 
@@ -693,7 +703,7 @@ export interface InboxStats {
   /** Number of times that this node learned that it had been fenced, that is, had lost its lease on its sessions. */
   selfFenced: number
   /**
-   * `fences` counts the nodes whose lease on their sessions ended, in the ranges that this node led. `fencedSessions`
+   * `fences` counts how often a node lost its lease on the sessions of a range that this node led. `fencedSessions`
    * counts the sessions that were marked offline as a result.
    */
   fences: number

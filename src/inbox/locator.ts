@@ -9,8 +9,8 @@ export interface Lookup extends InboxRef {
    */
   reading(): void
   /**
-   * Called once with the nodes that a persistent session's client, or a shared group's members, are connected to. Gets
-   * null if the range that stores them did not respond in time.
+   * Called once with the result of the lookup: the node that the session's client is connected to, or the nodes of a
+   * shared group's members. `location` is null if the session store did not respond in time.
    */
   located(location: Location | null): void
 }
@@ -24,10 +24,12 @@ const BATCH_MAX = 256
 const DEADLINE_MS = 1_000
 
 /**
- * Finds the nodes that sessions and group members are connected to. Each result comes from a linearizable read that started
- * after the request, and nothing is cached. The lookups of one event loop turn share one query per range.
+ * Finds the node that a session's client or a shared group's member is connected to. Nothing is cached: each result
+ * comes from a linearizable read that starts after the request. The lookups of one event loop turn share one query per
+ * range.
  *
- * If that read times out, as during an election or a slow merge, a second one accepts the state of the nearest replica.
+ * The linearizable read can time out during an election or a slow merge. The lookup then falls back to the possibly
+ * stale state of the nearest replica.
  */
 export class Locator {
   readonly #ranges: InboxRanges
@@ -83,8 +85,8 @@ export class Locator {
           // The response has no result for this session, so query it separately. Either a split moved it to another
           // range, or the leader runs an earlier release that looks up only one session per query.
           if (location === null) this.#query([lookup], linearizable)
-          // A lagging replica may report that a new session does not exist. The caller would then wrongly remove the
-          // session's subscriptions from the routing table. So trust that result only from a linearizable read.
+          // Trust "session does not exist" only from a linearizable read. A lagging replica may not know a new session
+          // yet, and the caller would then wrongly remove that session's subscriptions from the routing table.
           else lookup.located(location === 'absent' && !linearizable ? null : location)
         }
         this.#onResponse()

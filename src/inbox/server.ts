@@ -13,7 +13,7 @@ import type { Inbox, InboxHead, InboxKey } from './contract.ts'
 import { groupInbox, isSessionName } from './store/schema.ts'
 
 const PAGE_MAX = 1_000
-/** The size at which a page ends, even if it has fewer items than requested. */
+/** Maximum bytes in one page of results. A page ends at this size even if it has fewer items than requested. */
 const PAGE_BYTES = 1024 * 1024
 /** Maximum sessions that one ExpireSessions call checks, so that it responds in time. */
 const EXPIRE_MAX = 2_000
@@ -21,7 +21,10 @@ const EXPIRE_MAX = 2_000
 const EXPIRE_SLICE = 200
 const SUBSCRIPTION_ID_MAX = 268_435_455
 
-/** Changes the subscriptions of an offline session together with their routes, under the tenant's rules. */
+/**
+ * Adds and removes the subscriptions of an offline session, and updates the routing table to match. It enforces the
+ * tenant's settings and quotas.
+ */
 export interface SubscriptionEditor {
   subscribe(
     session: InboxHead,
@@ -48,7 +51,10 @@ interface OfSession {
   clientId: string
 }
 
-/** Implements `flockmq.inbox.v1.Inbox` on the ranges that store persistent sessions, wherever they are led. */
+/**
+ * Implements the gRPC service `flockmq.inbox.v1.Inbox`, which manages persistent sessions. It works on any session,
+ * whichever node leads the range that stores it.
+ */
 export class InboxServer implements proto.InboxRpc {
   readonly #parts: InboxServerParts
 

@@ -151,8 +151,8 @@ export class InboxUsageScan {
   /** The id of the range whose per-tenant totals receive this scan's counts, or null if that range has been closed. */
   #range: string | null
   /**
-   * The id of the parent range if the scanned range was just split off from it, and otherwise null. The usage that the
-   * scan finds is subtracted from the parent's totals.
+   * If the scanned range was just created by a split, the id of the range that it was split from. Otherwise null. The
+   * usage that the scan finds is subtracted from that original range's totals.
    */
   #from: string | null
   #more: boolean
@@ -177,8 +177,8 @@ export class InboxUsageScan {
   }
 
   /**
-   * Notifies this tenant usage scan that `range` no longer exists. `to` is the range that it was merged into, which now
-   * receives the counts, or null if it was closed.
+   * Notifies this usage scan that `range` no longer exists.
+   * @param to the range that absorbed `range` in a merge and now receives the scan's counts; null if `range` was closed
    */
   moved(range: string, to: string | null): void {
     if (this.#range === range) this.#range = to

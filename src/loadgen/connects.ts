@@ -31,8 +31,8 @@ export async function runConnect(context: Context): Promise<Measured> {
   meter.enter('warm-up')
   const clients = Promise.all(Array.from({ length: spec.inFlight }, client))
   const stopProgress = meter.progress(context.report)
-  // The promise `clients` rejects if a client fails, and otherwise runs until the end. Racing the sleep against it ends
-  // the benchmark on the first error.
+  // Race each sleep against `clients`, so that the benchmark ends on the first error. That promise rejects when a
+  // client fails, and otherwise stays pending until the run ends.
   await Promise.race([sleep(spec.warmup * 1000), clients])
   meter.open()
   await Promise.race([sleep(spec.seconds * 1000), clients])
@@ -89,7 +89,8 @@ async function timedOpen(context: Context, link: Link): Promise<void> {
 function newLink(context: Context, i: number): Link {
   const { will } = context.spec
   const options = linkOptions(context, `c${i}`, 'publisher', i)
-  // Only Linux has all of 127.0.0.0/8 on its loopback interface.
+  // Use multiple loopback source addresses only on Linux. Other systems do not assign all of 127.0.0.0/8 to the
+  // loopback interface.
   const isLoopback = process.platform === 'linux' && /^127(\.\d+){3}$/.test(options.host)
   const local = isLoopback ? { localAddress: `127.0.1.${1 + (i % sourceAddresses)}` } : {}
   return new Link({ ...options, will, ...local })

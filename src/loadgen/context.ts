@@ -19,7 +19,7 @@ export interface Context {
    * added here before it is created.
    */
   leftovers: { sessions: { clientId: string; node: number }[]; retained: (readonly string[])[] }
-  /** Aborted when the run has ended, to stop a scenario that is still publishing. */
+  /** Signals that the benchmark run has ended, so that a scenario stops publishing. */
   signal?: AbortSignal
   report(line: Progress): void
 }

@@ -8,7 +8,10 @@ export const PAGE_DEFAULT = 100
 /** A page ends once its strings reach this size, because a client id or a filter can have 65,535 bytes. */
 const PAGE_BYTES = 1024 * 1024
 
-/** Returns the first items that fit a page, by count and by the size of `textOf`. */
+/**
+ * Returns the leading items that fit in one page. A page ends after `limit` items, or once the strings that `textOf`
+ * returns total `PAGE_BYTES`.
+ */
 export function firstPage<Item>(items: readonly Item[], limit: number, textOf: (item: Item) => string): Item[] {
   const page: Item[] = []
   let bytes = 0

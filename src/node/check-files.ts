@@ -39,7 +39,10 @@ export async function checkFiles(config: Config): Promise<string[]> {
   ]
 }
 
-/** Like {@link checkFiles}, but for a reload: it creates no plugin from a module, which may have side effects. */
+/**
+ * Checks the files that a configuration refers to, before that configuration is reloaded. Unlike {@link checkFiles}, it
+ * does not instantiate plugin modules, because that may have side effects.
+ */
 export async function checkReloadedFiles(config: Config): Promise<string[]> {
   const hasAuthFiles = config.plugins.auth === 'file' || config.plugins.auth === 'jwt'
   return [
@@ -194,8 +197,8 @@ async function checkUsersAndAcl({ path, acl }: Config['plugins']['authFile'], lo
     rules.push(...(await attempt('plugins.authFile.acl', async () => parseAclFile(await readText(acl), acl))))
   }
   if (users.length + rules.length > 0 || path === null || acl === null) return [...users, ...rules]
-  // Each authentication file is valid by itself. Loading the plugin checks that the files are consistent with each
-  // other.
+  // The authentication files have passed their individual checks. Now load the plugin, which checks that they are
+  // consistent with each other.
   return await attempt('plugins.authFile', load)
 }
 

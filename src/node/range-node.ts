@@ -65,7 +65,7 @@ export interface RangeNodeOptions {
   defer?: (callback: () => void) => void
 }
 
-/** The features that this version supports. A feature gate opens once every node has its feature. */
+/** The features that this release supports. A feature is enabled only once every node in the cluster supports it. */
 const FEATURES: readonly string[] = [SHORT_LOGS, LOAD_BALANCING, ...INBOX_FEATURES, CONNECTORS_GATE, USERS_GATE]
 /** The services that store user data. The bootstrapping node creates their first ranges. */
 const SERVICES = STATEFUL_ROLES
@@ -276,12 +276,14 @@ export class RangeNode implements MetricSource {
     )
   }
 
-  /** Transfers this store's leaderships to other nodes where possible. */
+  /** Transfers the leadership of the ranges that this node leads to other nodes, where possible. */
   async drain(msMax: number): Promise<void> {
     await this.balanceController.drain(msMax)
   }
 
-  /** Discards the ranges that this node bootstrapped, before it joins an older cluster. */
+  /**
+   * Deletes the ranges that this node created when it founded its own cluster, so that it can join an older cluster.
+   */
   async dissolve(): Promise<void> {
     this.#mayBootstrap = false
     await this.store.reset()
@@ -431,8 +433,8 @@ export class RangeNode implements MetricSource {
   }
 
   /**
-   * Returns the balancer rules with valid `preSplit` keys. These are range boundaries that the operator configured. A
-   * service cannot be split at every key, so each one is moved to a nearby key where it can.
+   * Returns the balancer rules with their `preSplit` keys adjusted. These keys are range boundaries that the operator
+   * configured. A service's data can be split only at certain keys, so each boundary is moved to a valid key nearby.
    */
   #withValidSplitKeys(rules: Rules): Rules {
     const services = Object.entries(rules.services).map(([service, own]) => {
@@ -459,8 +461,8 @@ function rolesOf(host: MemberRecord): readonly string[] {
 }
 
 /**
- * Whether this node may create the cluster's first ranges. That is safe only if no other node can have created them:
- * this node is still founding the cluster, or has always been its only member.
+ * Whether this node may create the cluster's first ranges. No other node must have created them already. That is
+ * certain only if this node is still founding the cluster, or has always been its only member.
  */
 function mayBootstrap({ underlay }: RangeCluster): boolean {
   return underlay.cluster?.founding === true || underlay.cluster?.lonely === true

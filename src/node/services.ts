@@ -138,7 +138,10 @@ export interface RangeLayer extends MetricSource {
     observer: RangeObserver<Effect>,
     options?: ServeOptions<Command>,
   ): RangeClient<Command, Response, Query, QueryResult>
-  /** The ranges of a service that this node leads. If absent, all local ranges count. */
+  /**
+   * Returns the ranges of a service that this node leads. If this method is absent, the node is assumed to lead all its
+   * local ranges.
+   */
   led?(service: ServiceName): readonly RangeDescriptor[]
   /** Whether a feature gate is open. If this method is absent, all gates are open, because there are no other nodes. */
   isOpen?(gate: string): boolean

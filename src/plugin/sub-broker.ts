@@ -12,8 +12,8 @@ const WAITING_MAX = 50_000
 const WAITING_BYTES_MAX = 64 * 1024 * 1024
 
 /**
- * Delay before a failed `start()` of the plugin is retried, doubled each time. It can fail while the cluster is still
- * forming.
+ * Delay before retrying the plugin's `start()` after a failure, doubled on each retry. `start()` can fail while the
+ * cluster is still forming.
  */
 const START_PAUSE_MS = 1_000
 const START_PAUSE_MS_MAX = 60_000
@@ -60,8 +60,8 @@ export class SubBrokerDispatcher implements MetricSource {
   }
 
   /**
-   * Starts the sub-broker plugin once the broker is running. Does not wait for the start, because the plugin's
-   * subscriptions need other nodes.
+   * Starts the sub-broker plugin in the background, once the broker is running. Startup does not wait for the plugin,
+   * because adding its subscriptions requires other nodes to be up.
    */
   serve(broker: BrokerAccess): void {
     this.#broker = broker

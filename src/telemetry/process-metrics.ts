@@ -35,7 +35,8 @@ function openFiles(): Gauge {
         // directory must be listed, which itself opens one.
         this.set((await stat(DESCRIPTORS)).size || (await readdir(DESCRIPTORS)).length - 1)
       } catch {
-        // The process has no file descriptor left to count the open ones with, so the metric keeps its previous value.
+        // Counting the open files needs a free file descriptor, and the process has none left. Keep the metric's
+        // previous value.
       }
     },
   })

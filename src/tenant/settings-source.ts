@@ -19,8 +19,8 @@ export interface SettingsSourceOptions {
 }
 
 /**
- * The sources of a setting, from lowest to highest precedence. A value for one tenant overrides a value for all
- * tenants, so raising a default never lifts the limit of a specific tenant.
+ * The sources of a setting, from lowest to highest precedence. A value set for one tenant overrides a value set for all
+ * tenants. Raising the limit for all tenants therefore never raises a tenant's own limit.
  */
 export const SETTING_SOURCES = ['default', 'configured-for-all', 'set-for-all', 'configured', 'set', 'plugin'] as const
 export type SettingSource = (typeof SETTING_SOURCES)[number]

@@ -2,7 +2,9 @@ import type { SettingTable } from './settings-table.ts'
 
 const GIB = 1024 ** 3
 
-/** Tenant settings that apply to all clients together: totals, fan-out, shared subscriptions and durability. */
+/**
+ * Settings that apply to a tenant as a whole, not to each client: quotas, fan-out, shared subscriptions and durability.
+ */
 export const TENANT_SETTINGS = {
   connectionsMax: {
     type: 'integer',

@@ -3,7 +3,10 @@ import { BinaryReader, BinaryWriter, binaryFormat } from '../../base/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { ExportPosition } from '../../inbox/index.ts'
 
-/** The stages of a backup, in order. Groups follow sessions, because a group is restored through its members. */
+/**
+ * The stages of a backup, in order. Shared subscription groups come after sessions, because restoring a group requires
+ * its members' sessions.
+ */
 export const STAGES = [
   'settings',
   'roles',
@@ -20,7 +23,10 @@ export interface BackupCursor {
   /** The id of the cluster that issued the cursor. */
   cluster: string
   stage: (typeof STAGES)[number]
-  /** Null at the start of the stage. Only the stages that read inboxes use `inside`. */
+  /**
+   * Where the backup continues within the current stage, or null at the start of the stage. The position's `inside`
+   * field is used only by stages that read inboxes.
+   */
   position: ExportPosition | null
 }
 

@@ -34,10 +34,16 @@ export interface BanTerms {
   seconds?: number | null | undefined
 }
 
-/** Maximum expired bans that one new ban deletes. So many of the longest names still fit one batch. */
+/**
+ * Maximum number of expired bans that are deleted when a new ban is created. This many deletions fit in one write
+ * batch, even with the longest names.
+ */
 const PRUNED_MAX = RECORD_LIMITS.batchMax / 2
 
-/** Creates, lists and deletes bans. An expired ban is invisible, and a later ban of the same tenant deletes it. */
+/**
+ * Creates, lists and deletes bans. Expired bans are hidden, and are deleted the next time a ban is created for the same
+ * tenant.
+ */
 export class BanAdmin {
   readonly #records: RecordStore
   readonly #bans: BanList

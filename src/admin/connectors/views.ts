@@ -1,4 +1,7 @@
-/** Merges a connector's stored definition, its backlogs and the nodes' reports into what the API returns. Pure. */
+/**
+ * Pure functions that build the API's view of a connector from its stored definition, its queue sizes and the status
+ * that each node reports.
+ */
 import type { NodeId } from '../../base/ids.ts'
 import type { Backlog, ConnectorView } from '../../connectors/contract.ts'
 import type { ConnectorPartition } from '../../rpc/generated/connectors.ts'

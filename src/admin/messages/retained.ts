@@ -14,8 +14,8 @@ export interface RetainedQuery {
 }
 
 /**
- * Presents the Retain service in the JSON form of the HTTP API. The service rejects a topic with a wildcard, whereas
- * the API treats it as a topic without a retained message.
+ * Adapts the gRPC service for retained messages to the JSON form of the HTTP API. The two differ for a topic that
+ * contains a wildcard: the service rejects it, but the API reports that it has no retained message.
  */
 export class RetainedAdmin {
   readonly #retain: RetainClient

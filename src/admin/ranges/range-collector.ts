@@ -21,7 +21,10 @@ import {
 export interface RangeCollectorOptions {
   nodes: { replicas(node: NodeId, query: RangeQuery): Promise<ReplicaReportPage> }
   members(): readonly Member[]
-  /** Whether a store belongs to a worker. Its copy of the routes and the metadata is not listed as a replica. */
+  /**
+   * Whether a store belongs to a node's worker process. A worker's copies of the subscription routes and cluster
+   * metadata are not listed as replicas.
+   */
   isWorker?(store: string): boolean
   names: NodeNames
   /** Returns the statistics of this store's replicas. */
@@ -82,7 +85,9 @@ export class RangeCollector {
     return { range, nodes, sentences: sentences.map((sentence) => names.replaceIds(sentence)) }
   }
 
-  /** Returns one page of this node's replicas. A page size that is out of bounds means the maximum. */
+  /**
+   * Returns one page of this node's replicas. If the requested page size is below 1 or too large, the maximum is used.
+   */
   localReplicas(query: RangeQuery): ReplicaReportPage {
     const limit = query.limit >= 1 ? Math.min(PAGE_MAX, Math.floor(query.limit)) : PAGE_MAX
     return pageOf(this.#options.ranges(), { ...query, limit })

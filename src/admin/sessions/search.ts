@@ -35,16 +35,19 @@ export interface SearchQuery {
 }
 
 interface FoundSession extends SessionInfo {
-  /** Messages dropped on the current connection, plus those that did not fit into the stored queue. */
+  /**
+   * The number of messages dropped for this client: those dropped on its current connection, plus those that did not
+   * fit into its stored queue.
+   */
   dropped: number
-  /** Measured only for the order `rate`. */
+  /** The client's traffic rate. Measured only when the results are sorted by `rate`. */
   bytesPerSecond: number | null
 }
 
 interface Found {
   sessions: FoundSession[]
   next: string | null
-  /** False if a ranking covers only part of the sessions, because its scan reached a limit. */
+  /** False if the scan reached its limit, so that the results were chosen from only some of the sessions. */
   complete: boolean
 }
 
@@ -54,15 +57,18 @@ export interface SearchResult extends Found {
   silent: UnreachableNode[]
 }
 
-/** A scan of the stored sessions ends at either limit. */
+/** A scan of the stored sessions stops after this many sessions or this many ms, whichever comes first. */
 const SCAN_SESSIONS_MAX = 250_000
 const SCAN_MS_MAX = 8_000
-/** Maximum searches with a scan that this node runs at a time, in total and for one tenant. */
+/** Maximum number of session scans that this node runs concurrently: in total, and per tenant. */
 const SCANS_MAX = 8
 const TENANT_SCANS_MAX = 4
-/** A result is reused for this multiple of the time that its scan took, so that polling keeps a node mostly idle. */
+/**
+ * A search result is cached for this many times the duration of its scan. A client that polls the same search therefore
+ * cannot keep the node busy.
+ */
 const REUSE_FACTOR = 5
-/** The result of a shorter scan is not reused. */
+/** A search result is cached only if its scan took at least this many ms. */
 const REUSE_SCAN_MS_MIN = 250
 const REUSED_MAX = 16
 const HEAD_MS = 1_000
@@ -76,8 +82,9 @@ const ORDERS: Record<SearchQuery['sort'], ClientOrder> = {
 }
 
 /**
- * Searches and ranks the sessions of a tenant across the cluster. There is no index, because it would slow down every
- * CONNECT and message. Instead, each node scans its connections and this node scans the stored sessions, in slices.
+ * Searches and ranks the sessions of a tenant across the cluster. It uses no index, because maintaining one would slow
+ * down every CONNECT and message. Instead, each node scans its own connections, and this node scans the stored sessions
+ * in small batches.
  */
 export class SessionSearch {
   readonly #options: SessionSearchOptions
@@ -139,7 +146,10 @@ class Search {
     this.#nodeId = query.node === null ? null : options.names.find(query.node)
   }
 
-  /** Whether the search must look at sessions that it does not return. */
+  /**
+   * True if the search must scan sessions to filter or sort them. False if it only looks up one client id or lists
+   * sessions in id order.
+   */
   get scans(): boolean {
     const { client, sort, filter } = this.#query
     return client === null && (sort !== 'client' || Object.values(filter).some((each) => each !== null && each !== ''))
@@ -159,13 +169,17 @@ class Search {
     return await (sort === 'client' ? this.#filter() : this.#rank())
   }
 
-  /** Returns a page of the plain listing, which nodes of every release serve. */
+  /**
+   * Returns a page of sessions from the basic session listing. Unlike a search, that listing is also supported by nodes
+   * of older releases.
+   */
   async #list(): Promise<Found> {
     const { state, node, after, limit } = this.#query
     const page = await this.#options.sessions.list(this.#tenant, { state, node, after, limit, prefix: '' })
     const listed = firstPage(page.sessions, limit, ({ client }) => client)
     const { queueDrops } = await this.#lookUp(listed, false)
-    // Only the listing's unreachable nodes are reported. A node of an older release lacks only the queue drop counts.
+    // Report a node as unreachable only if it failed to list its sessions. A node of an older release cannot return
+    // queue drop counts, but its sessions are still listed.
     this.#silent.clear()
     for (const each of page.silent) this.#silent.set(each.node, each)
     const next = listed.length < page.sessions.length ? listed.at(-1)!.client : page.next
@@ -217,7 +231,7 @@ class Search {
     return { sessions: ranking.finish().map(({ session }) => session), next: null, complete: until === null }
   }
 
-  /** Returns the matching sessions among those whose stored queues dropped the most messages. */
+  /** Finds the sessions that lost the most messages to a full stored queue, and returns those that match the query. */
   async #overflowing(): Promise<FoundSession[]> {
     const { limit } = this.#query
     const answers = this.#answersOf(
@@ -255,7 +269,8 @@ class Search {
       for (const head of heads) if (this.#accepts(head) && !visit(head)) return head.inbox
       scanned += heads.length
       after = next
-      // A local range responds without I/O, so the scan must yield to the event loop itself.
+      // Yield to the event loop explicitly between pages. Reading a local range involves no I/O, so the scan would
+      // otherwise block other work.
       if (after !== null) await new Promise<void>((resolve) => clock.after(0, resolve))
     }
     return after
@@ -265,13 +280,19 @@ class Search {
     return this.#isPlaced(node) && this.#matches({ client, user, address, protocol, persistent: true })
   }
 
-  /** Tests the filters `state` and `node`. `node` is null for an offline session. */
+  /**
+   * Whether a session passes the query's `state` and `node` filters.
+   * @param node the node that the client is connected to, or null if the client is offline
+   */
   #isPlaced(node: string | null): boolean {
     const { state } = this.#query
     return (state === null || (state === 'online') === (node !== null)) && (this.#nodeId ?? node) === node
   }
 
-  /** Returns the current state of some sessions, without those that are gone or do not match the query. */
+  /**
+   * Looks up the current state of the given clients' sessions. Sessions that no longer exist or do not match the query
+   * are left out.
+   */
   async #describe(clients: readonly { client: string; head?: InboxHead | null }[]): Promise<FoundSession[]> {
     const { inbox, names, clock } = this.#options
     const { connections, queueDrops } = await this.#lookUp(clients, true)
@@ -281,7 +302,8 @@ class Search {
         const known: CollectedSession = { client, open, node: node?.name ?? null, head }
         const key = keyOf(this.#tenant, client)
         if (open === null) known.head ??= await inbox.head(key)
-        // If the session's range has no quorum, only the queue size of a connected client remains unknown.
+        // Ignore a failed read of the stored session, as when its range has no quorum. The client is connected, so
+        // everything except its queue size is already known.
         else if (open.persistent) known.head ??= await inbox.head(key, HEAD_MS).catch(() => null)
         const matches =
           open === null
@@ -321,7 +343,10 @@ function sumByClient(drops: readonly { clientId: string; count: number }[]): Map
   return sums
 }
 
-/** The queue of a clean session is part of its connection, so `lost` already includes its overflow. */
+/**
+ * Adds the total number of dropped messages to a session. Queue overflows are added only for a persistent session,
+ * because a clean session already counts them in `lost`.
+ */
 function withDrops(session: SessionInfo, queueDrops: ReadonlyMap<string, number>): FoundSession {
   const overflow = session.persistent ? (queueDrops.get(session.client) ?? 0) : 0
   return { ...session, dropped: (session.lost ?? 0) + overflow, bytesPerSecond: null }

@@ -80,7 +80,7 @@ export class Trace implements EventPlugin {
   }
 }
 
-/** Estimates the memory that an event takes. */
+/** Estimates the memory size of a trace event, in bytes. */
 export function bytesOf({ clientId, detail }: Pick<BrokerEvent, 'clientId' | 'detail'>): number {
   let bytes = EVENT_BYTES + clientId.length
   for (const value of Object.values(detail)) bytes += typeof value === 'string' ? value.length : 8

@@ -75,12 +75,12 @@ export interface Pages {
 }
 
 /**
- * Merges the pages of connected clients from all nodes with the page of stored sessions. If some sources have more
- * pages, the result stops where the first of their pages ends. Clients beyond that point could be missing or
- * incomplete.
+ * Merges one page of connected clients from each node with one page of stored sessions. A source may have more clients
+ * than fit its page, so data after that page's last client id could be incomplete. The result therefore ends at the
+ * lowest such last client id.
  *
- * The cursor is a client id. Clients that connect or disconnect between pages therefore do not cause others to be
- * repeated or skipped.
+ * The pagination cursor is a client id. Clients that connect or disconnect between pages therefore do not cause others
+ * to be repeated or skipped.
  */
 export function mergePages({ open, stored }: Pages, limit: number): { known: CollectedSession[]; next: string | null } {
   const known = new Map<string, CollectedSession>()
@@ -119,8 +119,9 @@ export interface TenantList {
 }
 
 /**
- * Merges all nodes' pages of the tenant list and sums each tenant's counts. If some nodes have more pages, the result
- * stops where the first of their pages ends. Tenants beyond that point could have partial counts.
+ * Merges one page of the tenant list from each node, and sums each tenant's counts. A node may have more tenants than
+ * fit its page, so counts after that page's last tenant could be incomplete. The result therefore ends at the
+ * alphabetically first such last tenant.
  */
 export function mergeTenants(pages: readonly TenantParts[], limit: number): Omit<TenantList, 'silent'> {
   const sums = new Map<string, TenantInfo>()

@@ -43,7 +43,8 @@ export class MessageSamples {
       previousMs = nowMs
       const { answers, silent } = await this.#nodes.all((stub) => stub.readSample({ tenant, id, filter }))
       const matched = answers.reduce((sum, { answer }) => sum + answer.matched, 0)
-      // Each node contributes in proportion to its traffic, and at least one message.
+      // Each node's share of the combined sample is proportional to its number of matching messages. Rounding up gives
+      // every node with traffic at least one message.
       const share = Math.min(1, SAMPLE_MESSAGES_MAX / matched)
       const sampled = answers.flatMap(({ answer }) => spread(answer.messages, Math.ceil(answer.matched * share)))
       sampled.sort((a, b) => a.acceptedAtMs - b.acceptedAtMs)

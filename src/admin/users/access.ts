@@ -12,9 +12,12 @@ export const ACCESS_ACTIONS = ['publish', 'subscribe'] as const
 
 export interface AccessQuery {
   action: (typeof ACCESS_ACTIONS)[number]
-  /** A topic name, or a topic filter for `subscribe`. */
+  /** The topic name to test. If the action is `subscribe`, this is a topic filter instead. */
   topic: string
-  /** Default: the client id that the user is bound to, or else the user's name. */
+  /**
+   * The client id to test with. Defaults to the only client id that the user may use, or to the user's name if there is
+   * no such restriction.
+   */
   clientId?: string | undefined
 }
 
@@ -37,7 +40,10 @@ export interface AccessResult {
 const MATCHES_MAX = 100
 const FILTERED = 'The subscription is granted, but receives only the topics that the rules allow.'
 
-/** Tests what a user may do. The decision comes from the ACL that its connections use; the matches explain it. */
+/**
+ * Tests whether a user may publish or subscribe to a topic. The decision comes from the same ACL that real connections
+ * use. The result also lists the matching rules, to explain the decision.
+ */
 export function testAccess(records: RecordReader, roles: RoleAdmin, user: UserInfo, query: AccessQuery): AccessResult {
   const { action, topic, clientId = user.clientId ?? user.name } = query
   const filter = action === 'subscribe' && isShared(topic) ? (parseSharedFilter(topic)?.filter ?? '') : topic
@@ -53,7 +59,10 @@ export function testAccess(records: RecordReader, roles: RoleAdmin, user: UserIn
   const policy = new TenantPolicies(records, user.tenant).of(user.roles)
   const allowed = policy === null || policy.compile(subject).acl[action](topic)
   const matches: AccessMatch[] = []
-  /** Whether the first matching pattern allows every topic of the filter. */
+  /**
+   * True if the first matching ACL pattern is an allow rule that covers the whole tested filter, not just some of its
+   * topics.
+   */
   let isWhole = false
   for (const name of user.roles.length === 0 ? [DEFAULT_ROLE] : user.roles) {
     for (const [index, rule] of (roles.find(user.tenant, name)?.rules ?? []).entries()) {

@@ -34,17 +34,20 @@ export interface CreatedToken extends TokenInfo {
 }
 
 const RANDOM_BYTES = 32
-/** Maximum tokens of one tenant, and maximum cluster-wide tokens. */
+/** Maximum number of API tokens per tenant. The same limit applies to the cluster-wide tokens. */
 const TOKENS_MAX = 1_000
-/** Excludes `.`, so that a stored token cannot pass for `api.token` or `cluster.secret` in a log. */
+/**
+ * The valid names of stored API tokens. A `.` is not allowed, so that logs cannot confuse a stored token with the
+ * configured credentials `api.token` and `cluster.secret`.
+ */
 const NAME = /^[\p{L}\p{N}_@-]{1,64}$/u
 const RECHECK_MS = 500
 
 /**
  * Manages and authenticates the API tokens that are stored in the cluster.
  *
- * A secret is the prefix and, in base64url, 32 random bytes followed by `tenant/name`. It therefore names its own
- * record, and authentication is one read of the local replica, with no cache to keep current.
+ * A token's secret is a fixed prefix followed by base64url data: 32 random bytes, then `tenant/name`. The secret thus
+ * identifies the token's stored record. Authentication is a single read of the local replica and needs no cache.
  */
 export class Tokens implements StoredTokens {
   readonly #records: RecordStore
@@ -75,7 +78,10 @@ export class Tokens implements StoredTokens {
     return () => cancel()
   }
 
-  /** @param tenant null lists the cluster-wide tokens, followed by those of all tenants */
+  /**
+   * Lists one page of API tokens.
+   * @param tenant the tenant whose tokens to list; null lists the cluster-wide tokens and then those of all tenants
+   */
   list(tenant: string | null, { after, limit }: { after?: string | undefined; limit: number }): TokenList {
     const position = after === undefined ? null : parsePosition(after)
     if (after !== undefined && (position === null || (tenant !== null && position.tenant !== tenant))) {

@@ -41,7 +41,7 @@ export function rebalanceRoutes(rebalance: Rebalance): ApiRoute[] {
   ]
 }
 
-/** Reads the parameters from a query or a body that has passed the route's schema. */
+/** Extracts the rebalance parameters from a request's query or body, which has already been validated. */
 function parseParameters(given: unknown): RebalanceParameters {
   const { spreadPercent, perSecond } = (given ?? {}) as Record<string, unknown>
   const number = (value: unknown) => (value === undefined ? null : Number(value))

@@ -158,7 +158,8 @@ class Reader {
   }
 
   async #reportDropped(): Promise<void> {
-    // Wait for the send buffer to drain, or the event that reports the dropped messages would be dropped too.
+    // Wait for the send buffer to drain before reporting the dropped messages. Otherwise the report itself would be
+    // dropped.
     await this.#sink.waitForDrain()
     if (!this.gone) this.#sink.send('dropped', { count: this.#dropped })
     this.#dropped = 0

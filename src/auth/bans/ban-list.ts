@@ -10,39 +10,46 @@ import {
 import { formatRange, parseAddress, parseRange } from './addresses.ts'
 import { type BanKind, banName, canonicalFingerprint, decodeBan, isExpired } from './records.ts'
 
-/** What bans can match about a client. */
+/** The attributes of a client that are compared with the bans. */
 export interface BanSubject {
   clientId: string
-  /** Empty for a unix socket. */
+  /** The client's IP address. Empty if it connected over a unix socket. */
   address: string
   fingerprint: string | null
-  /** Null before authentication, when only the cluster-wide bans apply. */
+  /** The client's tenant and user. Null before authentication, in which case only the cluster-wide bans are checked. */
   identity: { tenant: string; user: string } | null
 }
 
-/** The gossiped keys of all nodes, including this one. */
+/** Access to the key-value entries that nodes gossip. `entries` returns those of all nodes, including this one. */
 export interface BanGossip {
   set(key: string, value: Uint8Array): void
   delete(key: string): void
   entries(prefix: string): readonly unknown[]
 }
 
-/** A node gossips this key while the last replica that it has seen contains a ban. */
+/**
+ * The gossip key with which a node announces that the cluster has bans. The node sets it if there was a ban when it
+ * last read its replica of the ban records.
+ */
 const HAS_BANS_KEY = 'bans'
 
 /**
- * Matches clients against the bans in this node's replica of the records. A tenant's bans are loaded into memory on
- * first use, and a match costs one lookup per kind and per prefix length in use.
+ * Checks clients against the bans in this node's replica of the ban records. A tenant's bans are loaded into memory on
+ * first use. A check costs one lookup for each kind of ban, and one for each CIDR prefix length that the address bans
+ * use.
  */
 export class BanList {
-  /** Increases whenever a ban may have been added, so that open connections must be checked again. */
+  /**
+   * A counter that increases whenever a ban may have been added. A change tells the broker to check its open
+   * connections again.
+   */
   generation = 0
   readonly #records: RecordReader
   readonly #clock: Clock
   readonly #gossip: BanGossip
   /** The loaded bans by tenant, with '' for the cluster-wide ones. A tenant without bans has no entry. */
   readonly #scopes = new Map<string, Scope>()
-  /** Whether the cluster had any ban when this node last had a replica. */
+  /** Whether the cluster had any bans when this node could last read its replica of the ban records. */
   #hasBans = false
   readonly #waiting = new Set<() => void>()
 
@@ -55,14 +62,14 @@ export class BanList {
   }
 
   /**
-   * True if the cluster is known to have bans, but this node has no replica to read them from. A node that knows of no
-   * ban admits clients without a replica. They are checked when the replica arrives.
+   * True if gossip reports that the cluster has bans, but this node's replica of the ban records is not loaded yet. If
+   * gossip reports no bans, the node admits clients without waiting for the replica, and checks them once it is loaded.
    */
   get missing(): boolean {
     return !this.#records.loaded && this.#gossip.entries(HAS_BANS_KEY).length > 0
   }
 
-  /** Resolves when the replica is loaded, or after `msMax`. */
+  /** Resolves when this node's replica of the ban records is loaded, or after `msMax` at the latest. */
   whenLoaded(msMax: number): Promise<void> {
     return new Promise((resolve) => {
       const done = () => {
@@ -85,7 +92,10 @@ export class BanList {
     return this.#scope(subject.identity.tenant)?.match(subject, nowMs) ?? null
   }
 
-  /** Returns conditional deletes for the expired bans of a tenant, or for '' the cluster-wide ones. */
+  /**
+   * Returns the writes that delete a tenant's expired bans. Each write applies only if the ban has not changed
+   * meanwhile. Pass '' as the tenant for the cluster-wide bans.
+   */
   expired(tenant: string): RecordWrite[] {
     const nowMs = this.#clock.now()
     return [...(this.#scope(tenant)?.bans ?? [])]
@@ -138,9 +148,12 @@ export class BanList {
 
 /** The bans of one tenant, or the cluster-wide ones. */
 class Scope {
-  /** By record name. */
+  /** The bans, keyed by the name of their stored record. */
   readonly bans = new Map<string, { expiresMs: number | null; version: number }>()
-  /** The prefix lengths of the address bans. A length stays after its last ban is deleted, which costs one lookup. */
+  /**
+   * The CIDR prefix lengths that the address bans use. Lengths are never removed from these sets, because an unused one
+   * costs only one extra lookup.
+   */
   readonly #prefixes = { ipv4: new Set<number>(), ipv6: new Set<number>() }
 
   add(record: StoredRecord): void {

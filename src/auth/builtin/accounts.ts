@@ -43,7 +43,7 @@ export class Account {
   readonly #tenant: string
   readonly #name: string
   #rules = DELETED
-  /** The policies that the rules were made from, or null once the user has been deleted. */
+  /** The tenant's access policies from which this user's rules were built. Null once the user has been deleted. */
   #policies: TenantPolicies | null = null
 
   constructor(accounts: Accounts, tenant: string, name: string) {
@@ -54,15 +54,19 @@ export class Account {
   }
 
   /**
-   * Hot path: this is read for every permission check. While the records are not loaded, the last rules stay in effect,
-   * so that installing a snapshot disconnects no client.
+   * Returns the user's current access rules. Hot path: called for every permission check. The user records are
+   * unavailable while a Raft snapshot is being installed. The previous rules then stay in effect, so that no client is
+   * disconnected.
    */
   get rules(): UserRules {
     if (this.#policies?.stale && this.#accounts.records.loaded) this.reload()
     return this.#rules
   }
 
-  /** A deletion is final for the account's connections, even if a user of the same name is created immediately. */
+  /**
+   * True once the user has been deleted. Existing connections never regain access, even if a user of the same name is
+   * created immediately.
+   */
   get deleted(): boolean {
     return this.#policies === null
   }
@@ -75,14 +79,17 @@ export class Account {
 }
 
 /**
- * Keeps the accounts of connected users in step with the records. Only those users are held in memory, and a change of
- * any other user costs one lookup.
+ * Keeps the accounts of connected users up to date with the stored user records. Only connected users are held in
+ * memory. A change to any other user's record costs just one map lookup.
  */
 export class Accounts {
   readonly records: RecordReader
   /** Increases whenever the rules of a connected user may have changed. */
   generation = 0
-  /** Weak references, because an auth plugin is not told when a connection ends. */
+  /**
+   * The accounts in use. They are held weakly, because an auth plugin is not notified when a connection ends and so
+   * cannot release them.
+   */
   readonly #accounts = new Map<string, WeakRef<Account>>()
   readonly #collected = new FinalizationRegistry<string>((key) => {
     if (this.#accounts.get(key)?.deref() === undefined) this.#accounts.delete(key)
@@ -101,7 +108,10 @@ export class Accounts {
     return record && decodeUser(record)
   }
 
-  /** Returns the account of a user. It follows changes for as long as the caller keeps it. */
+  /**
+   * Returns a user's account. The account stays up to date with changes to the user for as long as the caller holds a
+   * reference to it.
+   */
   open(tenant: string, name: string): Account {
     const key = userKey(tenant, name)
     const known = this.#accounts.get(key)?.deref()

@@ -6,7 +6,7 @@ import type { HashJob } from './contract.ts'
 /** A thread ends after this long without work, which frees its memory. */
 const IDLE_MS = 10_000
 
-/** The threads without work, each with the timer that ends it. */
+/** The idle worker threads, each with the timer that will terminate it. */
 const idle = new Map<Worker, NodeJS.Timeout>()
 
 /**
@@ -28,7 +28,7 @@ export async function hashOnThread(job: HashJob): Promise<Uint8Array> {
   return hash
 }
 
-/** Takes the thread that was used last, so that the others can end. */
+/** Takes the most recently used idle thread, so that surplus threads stay idle and time out. */
 function takeIdle(): Worker | undefined {
   const worker = [...idle.keys()].at(-1)
   if (worker === undefined) return undefined

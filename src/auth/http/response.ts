@@ -26,9 +26,10 @@ const KEYS: ReadonlySet<string> = new Set<keyof ConnectResponse>([
 ])
 
 /**
- * Converts the webhook's response to a CONNECT into an {@link AuthResult}. Throws if the response is invalid.
+ * Converts the authentication webhook's response for a CONNECT into an {@link AuthResult}. Throws if the response is
+ * invalid.
  *
- * @param checks creates the permissions if the response has none; null if the response must have them
+ * @param checks creates the client's permissions if the response lists none. If null, the response must list them.
  */
 export function readConnectResponse(
   { status, outcome, body }: HttpClientResponse,

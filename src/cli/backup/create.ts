@@ -54,7 +54,7 @@ export async function createBackup(file: string, flags: BackupFlags): Promise<nu
       summary = complete
     },
   })
-  // Stopping through the signal lets the temporary file be removed.
+  // On a stop signal, abort the backup instead of exiting immediately, so that its temporary file is removed.
   const stop = () => stopped.abort()
   if (file !== '-') for (const signal of STOP_SIGNALS) process.once(signal, stop)
   try {

@@ -60,7 +60,10 @@ export function checkHeaders(lines: readonly string[]): DefinitionProblem[] {
   })
 }
 
-/** Compiles the templates of a valid definition. Every placeholder is percent-encoded, in headers as in the URL. */
+/**
+ * Compiles the URL and header templates of an HTTP connector, which must already be validated. The values of
+ * placeholders are percent-encoded in both the URL and the headers.
+ */
 export function compileTarget(
   tenant: string,
   url: string,

@@ -75,7 +75,7 @@ interface Membership {
   assignments: { topic: string; partitions: number[] }[]
 }
 
-/** The library's consumer, used for group membership only. */
+/** The Kafka library's consumer. It is used only to take part in the consumer group, not to fetch records. */
 class GroupMember extends Consumer {
   /**
    * The Kafka library calls this without a broker when the group coordinator has left the Kafka cluster. Report an
@@ -195,8 +195,9 @@ export class KafkaConsumer {
   }
 
   async #readLeader(membership: Membership, leader: BrokerAddress, positions: Position[]): Promise<void> {
-    // A partition without a committed offset starts at `startFrom`. Commit that starting offset too. Otherwise, with
-    // `latest`, a consumer that fails would skip the records that arrive before it restarts.
+    // A Kafka partition without a committed offset starts at the position set by `startFrom`. Commit that offset right
+    // away. Otherwise, with `startFrom: latest`, a restarted consumer would skip the records that arrived while it was
+    // down.
     let moved = positions.filter(({ offset }) => offset < 0n)
     for (const position of moved) await this.#seek(position, this.#settings.startFrom)
     for (;;) {

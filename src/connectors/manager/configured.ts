@@ -35,7 +35,10 @@ export class ConfiguredConnectors {
     this.replace(definitions)
   }
 
-  /** Replaces the definitions. Only the new and changed ones are written to the cluster again. */
+  /**
+   * Replaces the connector definitions from the configuration file. Only new and changed definitions are then written
+   * to the cluster.
+   */
   replace(definitions: Readonly<Record<string, ConnectorDefinition>>): void {
     const before = this.#declarations
     this.#declarations = new Map()
@@ -62,13 +65,13 @@ export class ConfiguredConnectors {
   }
 
   /**
-   * Returns the keys of the connectors for which this node's configuration file has not yet been copied to the cluster
-   * metadata.
+   * Returns the keys of the connectors whose record in the cluster must still be updated from this node's configuration
+   * file.
    */
   pending(): string[] {
     const { records } = this.#catalog
-    // Also include connectors that were saved earlier but whose record has disappeared. That happens when this node
-    // abandons a cluster that it founded, in order to join an older one.
+    // Also include connectors that were saved earlier but whose record has disappeared. Records disappear when this
+    // node abandons the cluster that it founded and joins an older cluster.
     const unstored = [...this.#declarations].filter(([key, declaration]) => {
       const outcome = this.#outcomes.get(declaration)
       return outcome === undefined || (outcome === 'stored' && !records.has(key))

@@ -45,8 +45,8 @@ export class RetryState {
 type Outcome = SendResult | Error
 
 /**
- * The cached settings for forwarding one local topic to the remote broker. `mark` is the user property value that
- * detects forwarding loops.
+ * The cached settings for forwarding one local topic to the remote broker. `mark` is sent as a user property value, so
+ * that a message that loops back can be recognized.
  */
 interface Route {
   topic: Buffer
@@ -152,8 +152,8 @@ export class Sender {
   }
 
   /**
-   * Returns the send results of a batch. If a message failed, records what the retry needs and throws that error. Runs
-   * only after all earlier batches have succeeded.
+   * Returns the send results of a batch. If a message failed, saves the state needed to retry the batch and throws the
+   * message's error. Runs only after all earlier batches have succeeded.
    */
   #finish(batch: readonly OutboundMessage[], outcomes: readonly Outcome[]): SendResult[] {
     const retry = this.#retry

@@ -11,8 +11,8 @@ import { type DeadLetterOptions, DeadLetters } from './dead-letters.ts'
 import { RateLimit } from './rate-limit.ts'
 
 /**
- * When an inbound message has an invalid topic, its dead letter includes at most this many characters of that topic.
- * That many always fit into an MQTT string.
+ * Maximum characters of an invalid topic that are quoted in the dead letter for an inbound message. A text of this
+ * length always fits into an MQTT string.
  */
 const REJECTED_TOPIC_LENGTH_MAX = 16_000
 

@@ -5,7 +5,10 @@ import type { Connector, PartitionStatus } from '../contract.ts'
 import { maskSecrets } from '../definition.ts'
 
 const ERROR_LENGTH_MAX = 1_000
-/** Each distinct log message of a partition is written in a burst of at most 3, and then once a minute. */
+/**
+ * The log rate limit of a connector partition: each distinct message is logged up to 3 times in a burst, and then once
+ * a minute.
+ */
 const LOG_BURST = 3
 const LOGS_PER_SECOND = 1 / 60
 

@@ -12,7 +12,7 @@ import { theme, toggleTheme } from './theme.ts'
 
 interface FrameProps {
   caller: Caller
-  /** Null on a node that requires no token. */
+  /** Signs the user out. Null if the node requires no API token. */
   onSignOut: (() => void) | null
 }
 

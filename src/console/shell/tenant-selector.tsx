@@ -6,7 +6,10 @@ import { FormDialog, Select, Text, TextField } from '../ui/index.ts'
 
 const LISTED_MAX = 200
 const REFRESH_MS = 30_000
-/** The value of the option that asks for a name. No tenant has an empty name. */
+/**
+ * The value of the "Other…" option, which lets the user type a tenant name. It is empty, so it cannot collide with a
+ * real name.
+ */
 const OTHER = ''
 
 /** Selects the tenant whose data the screen shows. A tenant that is not listed can be entered by name. */
@@ -22,7 +25,8 @@ export function TenantSelector(): VNode {
       </div>
     )
   }
-  // The rest of the route names things of the previous tenant, so only the screen is kept.
+  // When switching tenants, keep only the first segment of the URL path, which selects the screen. The other segments
+  // refer to objects of the previous tenant.
   const choose = (name: string) => navigate(route.value.path.slice(0, 1), { tenant: name })
   const names = [...new Set(['default', tenant, ...(listed.data?.tenants ?? []).map((each) => each.tenant)])].sort()
   return (

@@ -15,7 +15,10 @@ interface DialogProps {
   children?: ComponentChildren
 }
 
-/** A modal dialog, which is open while it is rendered. The browser traps the focus, and restores it afterwards. */
+/**
+ * A modal dialog that stays open for as long as this component is mounted. The browser keeps the keyboard focus inside
+ * the dialog, and restores it when the dialog closes.
+ */
 export function Dialog({ title, wide, onClose, children }: DialogProps): VNode {
   const element = useRef<HTMLDialogElement>(null)
   const id = useId()
@@ -80,12 +83,12 @@ interface Confirmation {
   /** For an action that cannot be undone: a name that the user must type first. */
   typed?: string
   run(): Promise<unknown>
-  /** The toast after success. */
+  /** The notification text to show after the action has succeeded. */
   done?: string
 }
 
 const pending = new Store<Confirmation | null>(null)
-// A question about one view must not stay open over another.
+// Close any open confirmation dialog when the user navigates to another view.
 route.subscribe(() => pending.set(null))
 
 /** Asks before it runs a destructive action. */

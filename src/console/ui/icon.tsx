@@ -1,6 +1,6 @@
 import type { VNode } from 'preact'
 
-/** Outlines on a grid of 24 by 24. */
+/** The SVG path of each icon's outline, drawn on a 24 by 24 grid. */
 const PATHS = {
   overview: 'M3 12h4l3-8 4 16 3-8h4',
   cluster: 'M4 4h16v6H4zM4 14h16v6H4zM8 7h.01M8 17h.01',

@@ -34,8 +34,8 @@ export interface Incarnations {
 }
 
 /**
- * The state of the node's leases, which a connection checks before it processes input, so that a paused node cannot act
- * on sessions that it has lost.
+ * The state of this node's leases on stored sessions. A connection checks it before processing input. This keeps a node
+ * that was stalled from acting on sessions whose lease has expired meanwhile.
  */
 export interface LeaseWatch {
   /**

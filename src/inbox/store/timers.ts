@@ -53,8 +53,9 @@ export function disarm(txn: InboxTxn, timer: Timer): void {
 }
 
 /**
- * Returns an incarnation number for a new session, above all earlier ones in this range. It is based on the time in
- * units of 1/1024 ms, so that it also increases after a session was removed or has moved to another range.
+ * Returns an incarnation number for a new session, higher than all earlier ones in this range. The number is at least
+ * the current time in units of 1/1024 ms. It therefore keeps increasing even if the client's previous session was
+ * removed or stored in another range.
  */
 export function nextIncarnation(txn: InboxTxn): number {
   const head = readHead(txn)
@@ -87,8 +88,8 @@ export function indexSlice(txn: InboxTxn): 'done' {
 }
 
 /**
- * Returns the writes that update the indexes of session timers when this range absorbs the range `right`. The index of
- * `right` is deleted. Its timers are added to this range's index later.
+ * Each range has an index of its session timers. Returns the writes that update these indexes when this range absorbs
+ * the range `right` in a merge. The index of `right` is deleted, and its timers are added to this range's index later.
  */
 export function mergeIndexes(reader: Reader, { start }: Bounds, right: Bounds): Write[] {
   const [own, other] = [start, right.start].map((each) => {

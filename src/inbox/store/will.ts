@@ -92,8 +92,8 @@ export function settleWill(
   }
   inbox.will.set(null)
   if (decision !== 'fire') return
-  // The will is published only if `user` still has permission to publish it. After a lost connection, the client's node
-  // has just checked that permission. In that case, `user` is null so that the check is not repeated.
+  // `user` is the user whose permission is checked before the will is published. After a lost connection, the client's
+  // node has just made that check, so pass null to skip it.
   const user = given.moment === 'lost' ? null : inbox.session.get()!.user
   fire(txn, inbox, incarnation, { user, ...will })
 }
@@ -160,8 +160,9 @@ export function fired(txn: InboxTxn, inbox: InboxState, number: number): 'done' 
 }
 
 /**
- * Returns the counter that numbers a client id's QoS 2 publishes and wills, so that duplicates can be detected. If no
- * counter is stored, a new one starts at the session's incarnation number. That number is higher than any used before.
+ * Returns the counter that numbers a client's QoS 2 publishes and wills for duplicate detection. If no counter is
+ * stored, a new one starts at the session's incarnation number, which is higher than any number that the client id has
+ * used.
  */
 export function numbersOf(inbox: InboxState, incarnation: number): PublishNumbers {
   return inbox.numbers.get() ?? { next: incarnation, received: [], firing: [] }

@@ -101,7 +101,10 @@ export class ClusterView implements MergeView {
     return this.stays(id) && !this.misplaced(id, descriptor.service)
   }
 
-  /** True if the store is alive but lacks the service's role, so that its voters must move away. */
+  /**
+   * True if the store is alive, but its node lacks the role that is required to host this service. The service's voters
+   * must then move to other stores.
+   */
   misplaced(id: string, service: string): boolean {
     const store = this.#stores.get(id)
     return store?.alive === true && !store.roles.includes(service) && isEnabled(this.rules, 'replica-count')
@@ -169,9 +172,9 @@ export class ClusterView implements MergeView {
   }
 
   /**
-   * True if the placement rules require a replica of the range on this store, as a voter or a learner. In a cluster
-   * that is too small for the configured voter count, the stores without a voter get a learner. For example, a two-node
-   * cluster has one voter and one learner.
+   * True if the placement rules require a replica of the range on this store, as a voter or a learner. If the cluster
+   * is too small for the configured number of voters, each store without a voter holds a learner. For example, a
+   * two-node cluster has one voter and one learner.
    */
   wanted(range: RangeView, id: string): boolean {
     const { learnersOn, voters } = this.service(range)
@@ -190,8 +193,7 @@ export class ClusterView implements MergeView {
   }
 
   /**
-   * True if the store `id` is not meant to keep a learner of this range permanently. A learner there is about to be
-   * promoted or removed.
+   * True if a learner of this range on store `id` is only temporary: it is about to be promoted to voter or removed.
    */
   isTransitionalLearner(range: RangeView, id: string): boolean {
     return !this.wanted(range, id) || !this.stays(id)
@@ -327,7 +329,8 @@ export class ClusterView implements MergeView {
   }
 
   /**
-   * Returns the number of the service's stores that are expected to stay, including those that are only briefly dead.
+   * Returns the number of stores that host the service and are expected to stay in the cluster. A store that has been
+   * dead only briefly still counts.
    */
   #live(service: string): number {
     return this.#storesWhere(this.#liveCounts, service, (store) => this.stays(store.id))
@@ -352,7 +355,7 @@ export class ClusterView implements MergeView {
 
   /**
    * Chooses the stores that should hold each range's voters. Ranges that need no change keep their stores. The other
-   * ranges are placed one by one, in two passes. The second pass revises each choice with all others known, so that the
+   * ranges are placed one by one. A second pass then revisits each placement, now knowing all the others, so that the
    * next planning round does not undo it.
    */
   #setGoals(): void {

@@ -64,8 +64,9 @@ function canFollow(view: MergeView, left: RangeView, right: RangeView): boolean 
 }
 
 /**
- * Two ranges can merge only if their replicas are on the same stores. This plans the next move of a replica of `right`
- * to a store of `left`, and returns the resulting voter stores of `right`. The leader's replica is moved last.
+ * Two ranges can merge only if their replicas are on the same stores. This function plans one step towards that: moving
+ * a replica of `right` to a store that holds `left`. Returns the stores that hold the voters of `right` after the move.
+ * The leader's replica is moved last.
  */
 export function votersTowards(view: MergeView, left: RangeView, right: RangeView): readonly string[] {
   const [target, now] = [storesOf(left, 'voter'), storesOf(right, 'voter')]

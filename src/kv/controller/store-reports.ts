@@ -43,7 +43,7 @@ const STORE = 'store'
  */
 const REPORT_INTERVAL_MS = 10_000
 /**
- * How long a range's load is still being measured after a split, a merge or an election. The balancers wait for that
+ * After a split, a merge or an election, measuring a range's load takes this long. The balancers wait for the
  * measurement, so the range's status is reported more often during this time.
  */
 const MEASURING_MS = 10_000

@@ -19,13 +19,15 @@ interface Tracked {
 }
 
 /**
- * The leader's side of node leases for one term of an `inbox` range. It decides which nodes may serve the range's
- * sessions, and which are fenced. Fencing a node detaches its sessions, publishes their wills and removes its routes.
+ * Grants the leases that allow nodes to serve the persistent sessions of one `inbox` range. It runs on the range's
+ * leader, for one Raft term.
  *
- * A node is fenced once all its leases have expired on the leader's clock, by which time it has closed the connections
- * that depended on them. A new incarnation of a node fences the old one immediately. A fence is a Raft entry: the
- * driver proposes what {@link toFence} returns until it calls {@link fenced}, and later leaders read it from the
- * range's state.
+ * A node that loses its lease is fenced: its sessions are detached, their wills are published and its routes are
+ * removed. This happens once all of the node's leases have expired on the leader's clock. By then, the node has closed
+ * the affected connections. A node's new incarnation fences its old one immediately.
+ *
+ * Each fence is recorded in a Raft entry, so later leaders find it in the range's state. The driver proposes an entry
+ * for each node that {@link toFence} returns, and calls {@link fenced} once that entry is applied.
  */
 export class NodeLeader {
   readonly #options: LeaseOptions

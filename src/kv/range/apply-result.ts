@@ -15,9 +15,7 @@ export interface RunResult<Response> {
   responses: readonly (Response | typeof LOST)[]
 }
 
-/**
- * Everything that applying one entry produces. The replica acts on the fields in the order in which they are declared.
- */
+/** The result of applying one Raft log entry. The replica processes these fields in declaration order. */
 export interface ApplyResult<Response, Effect> {
   index: number
   nowMs: number

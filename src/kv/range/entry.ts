@@ -107,8 +107,8 @@ export interface Run {
   first: number
   count: number
   /**
-   * The client has received the responses to all its commands up to this sequence number, so the range can drop them
-   * from its retry cache.
+   * The client has received the responses to all its commands up to this sequence number. The range no longer needs to
+   * cache those responses for retries.
    */
   answered: number
   /**
@@ -290,8 +290,8 @@ function decodeApart(reader: BinaryReader, runs: Run[]): void {
 }
 
 /**
- * Returns the commands of a log entry that must be applied: those that are neither duplicates nor rejected. If that is
- * all of them, the entry's own array is returned without copying.
+ * Returns the commands of a log entry that must be applied, leaving out duplicates and rejected commands. If none is
+ * left out, returns the entry's own array without copying it.
  */
 export function freshCommands<Command>(
   entry: CommandsEntry<Command>,

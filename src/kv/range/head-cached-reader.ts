@@ -14,8 +14,8 @@ export class HeadCachedReader implements Reader {
   readonly below: Reader
   #start: Uint8Array | undefined
   /**
-   * The first key at or after `#start`, as far as earlier scans have shown. No key exists between `#start` and this
-   * one. Undefined if unknown.
+   * The cached first key at or after `#start`, found by an earlier scan. No key exists between `#start` and this key.
+   * Undefined if unknown.
    */
   #head: Uint8Array | undefined
   /** True if the cached first key (`#head`) is known to exist in storage. */
@@ -30,8 +30,8 @@ export class HeadCachedReader implements Reader {
   }
 
   /**
-   * Opens a cursor. Its first key comes from the cache, and it takes a storage snapshot only when it moves on. It may
-   * therefore see writes made after this call. Use it only within one event loop iteration.
+   * Opens a cursor whose first key comes from the cache. The cursor takes its storage snapshot only when it moves past
+   * that key, so it may see writes made after this call. Use the cursor only within one event loop iteration.
    */
   cursor(bounds: Bounds = {}): Cursor {
     const { start, end } = bounds

@@ -21,7 +21,10 @@ const RECORD = 0x12
 
 export const revisionKey = Buffer.from([REVISION])
 
-/** Returns what a key of the meta range holds, or null if it lies outside the key space of the records. */
+/**
+ * Classifies a key of the cluster metadata range by the kind of value that it stores. Returns null if the key does not
+ * belong to the record store.
+ */
 export function kindOfKey(key: Uint8Array): 'revision' | 'count' | 'record' | null {
   return key[0] === RECORD ? 'record' : key[0] === COUNT ? 'count' : key[0] === REVISION ? 'revision' : null
 }

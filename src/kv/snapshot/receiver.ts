@@ -34,8 +34,8 @@ export interface ReceiverOptions {
    */
   firstWrites: readonly FamilyWrite[]
   /**
-   * The Raft state that the driver wants written with the snapshot's last batch. It keeps the term and vote, and moves
-   * the commit index and the start of the log to the snapshot's index.
+   * The Raft state to write together with the snapshot's last batch. These writes move the commit index and the start
+   * of the log to the snapshot's index. The term and vote stay unchanged.
    */
   lastWrites: readonly FamilyWrite[]
   limits: SnapshotLimits
@@ -44,12 +44,14 @@ export interface ReceiverOptions {
 }
 
 /**
- * The receiving side of one snapshot. It turns incoming chunks into batches, which the driver writes one at a time:
+ * Receives one Raft snapshot. It turns the incoming chunks into write batches, which the driver writes one at a time:
  *
- *     marker and deletions (synced) -> one batch per chunk -> final records, marker deleted (synced)
+ * 1. A synced batch deletes the old data and writes a marker, which records that the range is incomplete.
+ * 2. Each chunk becomes one batch.
+ * 3. A synced batch writes the range's final metadata records and deletes the marker.
  *
- * Until the last batch is written, the marker shows that the range is incomplete, and the replica must neither serve
- * nor vote. After any failure, the driver restarts it as an uninitialized replica.
+ * While the marker exists, the replica must neither serve requests nor vote. After any failure, the driver restarts the
+ * replica as uninitialized.
  */
 export class SnapshotReceiver {
   /**

@@ -19,8 +19,8 @@ export interface StoreLimits {
    */
   logBytesGroup: number
   /**
-   * Maximum log size that a leader keeps for followers that have not acknowledged it. The limit is four times higher
-   * while a follower receives a snapshot and catches up after it. Default 64 MiB.
+   * Maximum bytes of Raft log that a leader keeps for lagging followers. The limit is four times higher while a
+   * follower is receiving a snapshot or catching up after one. Default 64 MiB.
    */
   logBytesMax: number
 }

@@ -48,8 +48,8 @@ import { RESPONSE_CODEC } from './transport/response-codec.ts'
 const LOSS = 'the disk has lost writes'
 const FULL: Bounds = {}
 /**
- * Maximum number of key spans that are remembered as holding partial data from interrupted snapshot installs. The next
- * install must clear these spans. The limit exists because their on-disk record has little space.
+ * An interrupted snapshot install leaves partial data in a key span, which the next install must clear. At most this
+ * many such spans are remembered, because the on-disk record that lists them has little space.
  */
 const BOUNDARIES_KEPT_MAX = 3
 
@@ -163,8 +163,9 @@ export class ReplicaSet implements ReplicaOwner {
   }
 
   /**
-   * Handles a range descriptor from another store. If it says that this store should have a replica, an uninitialized
-   * one is created. Returns 0, or the replica's id if that replica has already been destroyed here.
+   * Handles a range descriptor received from another store. If the descriptor lists a replica on this store that does
+   * not exist yet, creates it uninitialized. If the listed replica has already been destroyed here, returns its id.
+   * Otherwise returns 0.
    */
   handleDescriptor(descriptor: RangeDescriptor): ReplicaId | 0 {
     const { engine, storeId } = this.#context
@@ -239,12 +240,12 @@ export class ReplicaSet implements ReplicaOwner {
   }
 
   /**
-   * Finds the local replica of the range that `by` absorbs in a merge. That range must first be frozen by an entry in
-   * its own log.
+   * Finds the local replica of the right-hand range that the replica `by` absorbs in a merge. The right-hand range must
+   * first be frozen by an entry in its own Raft log.
    *
-   * - Returns the frozen range once its replica has applied that entry.
-   * - Returns 'waits' until then. `by` is woken whenever the replica makes progress.
-   * - Returns null if this store has no replica of the range.
+   * - Returns the right-hand range once its replica has applied that entry.
+   * - Returns 'waits' until then. `by` is woken whenever that replica makes progress.
+   * - Returns null if this store has no replica of the right-hand range.
    */
   rightOf(by: ReplicaHandle, { right, index, term }: MergeCommitEntry): FrozenRange | 'waits' | null {
     const localReplica = this.#initialized.get(right.id)
@@ -252,10 +253,12 @@ export class ReplicaSet implements ReplicaOwner {
       return this.replica(right.id) === undefined && !this.#isInstalling(right.id) ? null : 'waits'
     const isFrozen = localReplica.range.merge.frozen?.index === index
     if (isFrozen && localReplica.applier.settled && localReplica.range.settled) return localReplica.range
-    // A merge waits for the absorbed range to apply its freeze entry. That entry is already on disk, so tell the
-    // range's replica that it is committed. This is safe, because a merge commits only after every replica has it.
+    // The merge cannot finish until the absorbed range has applied the log entry that freezes it. Tell that range's
+    // local replica that the entry is committed. This is safe, because a merge commits only after every replica has
+    // persisted the entry.
     localReplica.group.step({ type: 'committed', index, term })
-    // Wake that replica only once. It wakes the absorbing replica in turn, so repeated wake-ups would never end.
+    // Wake the absorbed range's replica only once. It wakes the absorbing replica in turn, so otherwise the two would
+    // wake each other forever.
     if (localReplica.awaitedBy !== by) this.#context.runQueue.wake(localReplica)
     localReplica.awaitedBy = by
     return 'waits'
@@ -295,14 +298,15 @@ export class ReplicaSet implements ReplicaOwner {
       return { refused: 'the snapshot predates the target replica' }
     }
     if (!localReplica.group.wants(snapshot, term)) {
-      // An uninitialized replica may already have deleted its data to install a newer snapshot. It still needs a
-      // snapshot, just not this one. So it responds "too old" instead of "not needed".
+      // An uninitialized replica may have deleted its data to install a newer snapshot. Responding "not needed" would
+      // be wrong, because the replica still needs a snapshot. Respond "too old" instead.
       return localReplica instanceof UninitializedReplica ? { refused: 'the snapshot is too old' } : 'needless'
     }
     if (localReplica instanceof Replica && !localReplica.applier.settled)
       return { refused: 'the replica is still writing applied entries' }
-    // Refuse a snapshot that was taken before the range split. The snapshot's keys may overlap another local replica in
-    // only one case: that replica's range was merged into this one. That replica is then obsolete.
+    // Refuse a snapshot that was taken before the range split, because its keys overlap another local replica. An
+    // overlap is allowed only if the other replica's range has since been merged into this range, which makes that
+    // replica obsolete.
     if (isOutgrown(descriptor, this.#uninitialized.values())) return { refused: 'the snapshot predates a split' }
     const absorbed = absorbedBy(this.#initialized.values(), descriptor, [localReplica])
     if (this.#covering(descriptor, [localReplica, ...absorbed]).length > 0) {

@@ -96,8 +96,8 @@ export class StoreLoop implements BatchListener {
     if (this.#state.phase === 'closed') return
     for (const callback of callbacks) callback()
     this.#batches.follow()
-    // A disk write has just completed. Process the replicas' Raft output now, so that the requests that waited for this
-    // write need not also wait for the next loop iteration. New commands are proposed later.
+    // A disk write has just completed. Process the replicas' Raft output now instead of in the next loop iteration, to
+    // lower the latency of requests that waited for the write. New commands are proposed later.
     this.#advance(this.#options.clock.now(), false)
     this.#afterIteration()
   }

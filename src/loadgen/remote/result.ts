@@ -10,7 +10,7 @@ export interface BenchResult {
   settings: Record<string, string | number>
   topicPrefix: string
   clientIdPrefix: string
-  /** The length of the measured window. `received`, its rate and the latency cover this window. */
+  /** The duration of the measurement. `received`, `receivedPerSecond` and the latency cover only this period. */
   seconds: number
   /** Messages that subscribers received, or connections that were accepted in `connect` and `idle`. */
   received: number

@@ -31,7 +31,7 @@ const scenarios: Partial<Record<ScenarioName, Scenario>> = {
 export interface LoadTest {
   spec: Spec
   endpoints: readonly Endpoint[]
-  /** Most new connections per second, or 0 for no limit. */
+  /** Maximum new connections per second, or 0 for no limit. */
   connectRate: number
   /** Ends the run early. The cleanup still runs. */
   signal: AbortSignal

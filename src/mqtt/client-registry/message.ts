@@ -5,8 +5,8 @@ import { BinaryReader, BinaryWriter, NON_THROWING } from '../../base/binary.ts'
  * arrive in order but may be lost, which the periodic `digest` checksums detect.
  */
 export type ClientMessage =
-  // The following client registry messages go from the node that holds a client's connection to the node that tracks
-  // its client id (the owner).
+  // Each client id is tracked by one node, its owner. The node that a client is connected to sends the following
+  // messages to that owner.
   /**
    * Claims the client id `key` for a connection. `fresh` is true for a new connection whose CONNECT is still waiting
    * for the outcome.
@@ -15,8 +15,8 @@ export type ClientMessage =
   /** Removes a client id from the cluster-wide registry of connected clients, because its connection has closed. */
   | { type: 'withdraw'; key: string; time: number }
   /**
-   * A checksum for detecting lost messages: the count and the XOR of the hashes of all client ids that the sending node
-   * has registered with the receiving node.
+   * A checksum of the client ids that the sending node has registered with the receiving node. It consists of their
+   * count and the XOR of their hashes. A mismatch reveals a lost registry message.
    */
   | { type: 'digest'; count: number; hash: number }
   /**
@@ -31,8 +31,8 @@ export type ClientMessage =
   /** A later CONNECT with the same client id has taken over, so this connection must be closed. */
   | { type: 'close'; key: string; time: number }
   /**
-   * Rejects a new connection's claim to a client id. Because of clock skew, an older connection has the later timestamp
-   * `by`. The receiving node must repeat the claim with a timestamp after `by`.
+   * Rejects a new connection's claim to a client id, because clock skew gave an older connection a later timestamp.
+   * `by` is that timestamp. The receiving node must repeat the claim with a timestamp after `by`.
    */
   | { type: 'behind'; key: string; time: number; by: number }
   /**

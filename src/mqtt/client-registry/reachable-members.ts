@@ -6,8 +6,9 @@
 const BROKEN_MS = 400
 
 /**
- * Tracks which cluster members this node can reach. Gossip takes seconds to declare a node dead, but its link breaks
- * immediately, and no client registry message can reach it from then on. Times are monotonic milliseconds.
+ * Tracks which cluster members this node can send client registry messages to. A failed node's RPC link breaks
+ * immediately, while gossip takes seconds to declare the node dead. This class therefore watches the links too. Times
+ * are monotonic milliseconds.
  */
 export class ReachableMembers {
   #members: readonly string[] = []

@@ -52,8 +52,8 @@ const SLOW_SHARE = 0.9
 const TRANSPORT_VIOLATION = /^(WS_ERR_|ERR_SSL_)/
 
 /**
- * Maximum time in ms to search a closed connection's unread input for a DISCONNECT. If the client reconnects, it must
- * wait for this search. The wait for its old connection's pending publishes has the same limit.
+ * Maximum time in ms to search a closed connection's unread input for a DISCONNECT packet. The limit is short because a
+ * reconnecting client must wait for the search. It also limits the wait for the closed connection's pending publishes.
  */
 const DISCONNECT_SEARCH_MS = 1_000
 
@@ -235,9 +235,9 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
       transport.onClose = () => done(false)
       scan()
       if (this.#transportClosed) done(false)
-      // Decide when to stop searching for a DISCONNECT. If reads were not paused, the event loop's next I/O poll
-      // delivers all remaining input, and deferring twice waits for that poll. If reads were paused, the kernel and the
-      // client may hold much more input, so keep searching.
+      // If reads were not paused, all remaining input arrives with the event loop's next I/O poll. Defer twice to wait
+      // for that poll, then end the search for a DISCONNECT. If reads were paused, the search continues, because the
+      // kernel and the client may hold much more input.
       else if (!this.paused) defer(() => defer(() => done(this.#skipToDisconnect() ?? false)))
     })
   }

@@ -1,13 +1,13 @@
 import { TenantFairQueue } from '../../base/fair-queue.ts'
 
 /**
- * A new connection is handled immediately only during the first FRESH_MS of an event loop turn. This is shorter than it
- * takes to process one CONNECT.
+ * A new connection is handled immediately only if the current event loop turn started less than this many ms ago.
+ * Processing a single CONNECT takes longer than this.
  */
 const FRESH_MS = 0.1
 /**
- * The time spent on new connections in one event loop turn, as a fraction of the time spent on other work. At least one
- * new connection is always handled. A burst of connections is thus spread over many turns instead of stalling one.
+ * Limits the time that one event loop turn spends on new connections to this fraction of the time spent on other work.
+ * This spreads a burst of connections over many turns. Each turn still handles at least one new connection.
  */
 const OPENING_SHARE = 0.25
 const OPENING_MS_MAX = 1
@@ -86,7 +86,7 @@ export class ReadScheduler {
     if (this.#waiting.count + this.#opening.count === 0) return
     const sinceMs = Math.max(this.#startMs, this.#openedAtMs)
     this.begin()
-    // A connection that has to wait for parsing time again goes to the back of the queue.
+    // Resume the paused connections in order. One that runs out of parsing time again moves to the back of the queue.
     for (let left = this.#waiting.count; left > 0 && !this.exhausted(); left--) this.#waiting.take().resume()
     if (this.#opening.count > 0) this.#openSome(sinceMs)
   }

@@ -216,8 +216,8 @@ export class PeerSender {
   gone(): void {
     this.state = 'gone'
     if (!this.#batch.empty) this.#discard(this.#batch.take())
-    // Free the batch buffer, although the target node may return. In a cluster whose nodes are often replaced, most
-    // never do.
+    // Free the batch buffer instead of keeping it for the target node's return. In a cluster whose nodes are often
+    // replaced, most dead nodes never return.
     this.#batch.freeBuffer()
     for (const batch of this.#unsent) this.#discard(batch)
     this.#unsent = []

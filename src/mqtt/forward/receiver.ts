@@ -229,8 +229,8 @@ export class Receiver {
   }
 
   /**
-   * Redelivers or drops a shared subscription message that another node sent here before it learned that the group's
-   * last member on this node had left.
+   * Redelivers or drops a forwarded shared subscription message whose group has no member left on this node. This
+   * happens when the sending node has not yet learned that the last member left.
    */
   #redeliver({ tenant, names }: ReceivedTopic): void {
     const { qos, force } = reader

@@ -36,8 +36,8 @@ interface Refusal {
   /** The sequence number of the refused publish among all publishes of its connection. */
   readonly position: number
   /**
-   * True while this refusal makes new publishes on the same topic fail. That lasts until the negative acknowledgement
-   * is sent. A refusal that was itself caused by an earlier refusal never has this effect.
+   * True while new publishes on the refused publish's topic must fail too, which lasts until the negative
+   * acknowledgement is sent. Always false if this publish was refused only because an earlier one was.
    */
   blocksNew: boolean
   /**
@@ -53,8 +53,8 @@ export class RefusedPublishes {
   /** All remembered refused publishes of the connection by packet id, oldest first. */
   readonly #all = new Map<number, Refusal>()
   /**
-   * For each topic, the client's refused publishes that it may still retransmit, and that later publishes on the topic
-   * must therefore not overtake.
+   * The refused publishes that the client may still retransmit, by topic. Later publishes on the same topic must not
+   * overtake them.
    */
   readonly #blocking = new Map<string, Set<Refusal>>()
   /**
@@ -93,8 +93,8 @@ export class RefusedPublishes {
   }
 
   /**
-   * Whether this publish may have to fail because the broker refused an earlier one with the same packet id or topic.
-   * If so, call {@link store} and {@link errorFor} before routing this publish.
+   * True if the broker refused an earlier publish with this packet id or topic. The new publish may then have to fail
+   * too, to keep messages in order. In that case, call {@link store} and {@link errorFor} before routing it.
    */
   affects(packetId: number, topic: string): boolean {
     return this.#retransmitted.has(packetId) || this.#blocking.has(topic)
@@ -130,9 +130,8 @@ export class RefusedPublishes {
 
   failed(packetId: number, topic: string, position: number, error: Error): void {
     const written = this.#retransmitted.delete(packetId)
-    // To keep the order, a failed publish blocks its topic: later publishes on the topic fail too. Only the original
-    // failure may do this. If each resulting failure also did, a client that publishes steadily would never succeed
-    // again.
+    // To keep messages in order, a failed publish makes later publishes on its topic fail too. Those follow-up failures
+    // must not block the topic themselves. Otherwise a client that publishes steadily would never succeed again.
     const blocksNew = !written && this.errorFor(packetId, topic, position) !== error
     const refusal: Refusal = { packetId, topic, error, position, blocksNew, written }
     const earlier = this.#all.get(packetId)

@@ -5,7 +5,8 @@ import type { Inbox, InboxKey } from '../../inbox/index.ts'
 const PENDING_MAX = 10_000
 const RETRY_MS = 5_000
 /**
- * Number of old sessions that one retry round tries to delete. These are sessions that a Clean Start failed to delete.
+ * When Clean Start fails to delete a client's old session, the deletion is retried. This is the maximum number of
+ * deletions per retry round.
  */
 const SLICE = 64
 
@@ -16,8 +17,8 @@ interface PendingDeletion {
 }
 
 /**
- * Retries deleting the old sessions of clients that connected with Clean Start while the session store had no quorum. A
- * session that a client has connected to since then is kept.
+ * Clean Start cannot delete a client's old session while the session store has no quorum. This class retries those
+ * deletions later. It keeps a session if a client has connected to it in the meantime.
  */
 export class DeferredCleanStarts {
   readonly #inbox: Inbox

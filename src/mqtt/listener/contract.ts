@@ -71,11 +71,14 @@ export interface CertificateInfo {
   subject: Record<string, string>
   /** The certificate's SHA-256 fingerprint, in hexadecimal with colons. */
   fingerprint: string
-  /** Set only on a listener with a CRL. Null if the certificate's issuer is not in `tls.ca`. */
+  /**
+   * The issuer and serial number for revocation checks. Set only on a listener with a certificate revocation list. Null
+   * if the issuer is not in `tls.ca`.
+   */
   issuance?: Issuance | null
 }
 
-/** What a CRL identifies a certificate by. */
+/** The issuer and serial number by which a certificate revocation list (CRL) identifies a certificate. */
 export interface Issuance {
   /** A digest of the issuing CA's public key. */
   issuer: string

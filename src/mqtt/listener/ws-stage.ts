@@ -56,7 +56,7 @@ export class WsStage {
       clientTracking: false,
       perMessageDeflate: false,
       autoPong: false,
-      // WebSocket text messages are refused without being decoded.
+      // Skip UTF-8 validation. It applies to WebSocket text messages, which the broker refuses anyway.
       skipUTF8Validation: true,
       handleProtocols: (offered) => SUBPROTOCOLS.find((name) => offered.has(name)) ?? false,
       closeTimeout: LINGER_MS,
@@ -94,7 +94,10 @@ export class WsStage {
     handshake.remotePort = 0
   }
 
-  /** Returns the status line and the reason of a refusal, or null if the request is acceptable. */
+  /**
+   * Validates a WebSocket upgrade request. Returns null if it is acceptable, and otherwise the HTTP status and the
+   * reason for refusing it.
+   */
   #check(request: IncomingMessage): { status: string; reason: string } | null {
     // Strip the query string from the URL. It may hold a token, so it must not appear in the logged reason for a
     // refusal.

@@ -89,7 +89,8 @@ export class ClientEvents {
         connectedMs: Math.round(this.#services.clock.monotonic() - openedAtMs),
       })
     }
-    // For a persistent session, the session store emits `session.stopped` itself when the session ends.
+    // Emit `session.stopped` only for a clean session. For a persistent session, the session store emits that event
+    // when the session ends.
     if (client.owner === null && events.enabled('session.stopped')) {
       events.report('session.stopped', tenant, clientId, 0, { reason: 'disconnected' })
     }
@@ -171,8 +172,8 @@ export interface PublishedMessage {
 }
 
 /**
- * The disconnect reason in events when the broker did not close the connection. The reason code of a client's own
- * DISCONNECT is not used, because it does not describe a decision of the broker.
+ * The reason that a disconnect event reports when the client or the network ended the connection. The reason code in a
+ * client's DISCONNECT is ignored, because it does not describe a decision of the broker.
  */
 const REASON_BY_INITIATOR = { client: 'by-client', network: 'connection-lost' } as const
 

@@ -28,7 +28,7 @@ export class Template {
 const NO_BUFFER = Buffer.alloc(0)
 const out = new PublishOut()
 
-/** Provides the message being routed on demand, so that a caller that skips most messages pays nothing for those. */
+/** Loads the message being routed only on demand, so that skipping a message costs nothing. */
 export interface PublicationSource {
   loadPublication(): Publication
 }

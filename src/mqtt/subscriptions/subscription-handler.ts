@@ -28,8 +28,8 @@ export type SubscriptionServices = PersistentServices &
   Services<'auth'> & { clientEvents: Pick<ClientEvents, 'subscribed' | 'unsubscribed'> }
 
 /**
- * A client as the subscription handler sees it. `step` passes the results of SUBSCRIBE and UNSUBSCRIBE to the client's
- * session state machine.
+ * The part of a client that the subscription handler uses. `step` passes the results of SUBSCRIBE and UNSUBSCRIBE to
+ * the client's session state machine.
  */
 interface SubscribingClient extends Client {
   step(input: Extract<Input, { type: 'subscribe' | 'subscribed' | 'unsubscribed' }>): void
@@ -70,7 +70,8 @@ export class SubscriptionHandler {
     this.#reads = reads
     this.#sender = sender
     this.#services = services
-    // A stored queue may hold denied messages even if the session has no subscription left.
+    // Check permissions at delivery even if the persistent session has no subscriptions left. Its queue may still hold
+    // messages that the client is no longer allowed to receive.
     if (client.persistent) sender.filtersDeliveries = client.session.identity!.permissions.filtersDeliveries === true
     this.subscriptions = client.persistent
       ? new PersistentSubscriptions(client, sender, services, resumed)
@@ -194,7 +195,10 @@ export class SubscriptionHandler {
     this.enforceAcl()
   }
 
-  /** Turns on filtering at delivery if the client's permissions may grant a partly allowed subscription. */
+  /**
+   * The client's permissions may allow a subscription while denying some of the topics that it matches. If so, this
+   * turns on a permission check for each delivered message.
+   */
   #startFilteringIfNeeded(): void {
     if (this.#sender.filtersDeliveries || this.#client.session.identity!.permissions.filtersDeliveries !== true) return
     this.#sender.filtersDeliveries = true

@@ -20,8 +20,9 @@ const ENTRIES_MAX = 512
 const CONNECT_MS_MAX = 2_000
 
 /**
- * Records the other nodes' names and addresses in the data directory. `flockmq recover` runs on a stopped node and uses them
- * to find out which replicas are still running. Returns a function that stops recording.
+ * Keeps a file in the data directory up to date with the other nodes' names and addresses. `flockmq recover`, which
+ * runs while this node is stopped, reads the file to find out which other replicas are still running. Returns a
+ * function that stops the updates.
  */
 export function recordAddresses(underlay: UnderlayPort, dataPath: string, log: Logger): () => void {
   const path = join(dataPath, FILE)

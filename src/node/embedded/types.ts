@@ -56,17 +56,17 @@ export interface MessageProperties {
 }
 
 export interface PublishOptions extends MessageProperties {
-  /** Default: 0. */
+  /** The QoS to publish with. Defaults to 0. */
   qos?: QoS
   retain?: boolean
   /** By default, the message never expires. */
   expirySeconds?: number
-  /** Default: `default`. */
+  /** The tenant to publish in. Defaults to the tenant named `default`. */
   tenant?: string
 }
 
 export interface SubscribeOptions {
-  /** Default: `default`. */
+  /** The tenant to subscribe in. Defaults to the tenant named `default`. */
   tenant?: string
 }
 

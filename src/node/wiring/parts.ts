@@ -29,7 +29,10 @@ export function connectionsOf({ mqtt, workers }: Pick<NodeParts, 'mqtt' | 'worke
   return (mqtt?.connections ?? 0) + (workers?.connections ?? 0)
 }
 
-/** Returns what redirects the clients of all processes of this node, or null if it has no mqtt role. */
+/**
+ * Returns the component that redirects MQTT clients to other nodes. It covers the clients of this node's worker
+ * processes too. Returns null if this node has no mqtt role.
+ */
 export function redirectorOf({ mqtt, workers }: NodeParts): RedirectControl | null {
   if (mqtt === null) return null
   return workers === null ? mqtt.redirector : new NodeRedirector(mqtt, workers)

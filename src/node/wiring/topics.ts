@@ -8,7 +8,10 @@ import { systemRandom } from '../../base/clock.ts'
 import { MessageSampler } from '../../mqtt/sampling/sampler.ts'
 import type { NodeParts } from './parts.ts'
 
-/** Serves Topics on a node with MQTT clients, and returns the routes for browsing topics, which any node has. */
+/**
+ * Returns the HTTP API routes for browsing topics, which every node offers. On a node that accepts MQTT clients, it
+ * also starts the Topics gRPC service.
+ */
 export function wireTopics({ cluster, services, mqtt, clock }: NodeParts): ApiRoute[] {
   const { router, table, dist, inbox, retain } = services.parts
   if (mqtt !== null) {

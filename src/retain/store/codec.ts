@@ -20,16 +20,22 @@ export interface SetCommand extends RetainLimits {
   slot: Uint8Array
 }
 
-/** Stores a message from a backup. It is sent only while the feature gate `backup` is open. */
+/**
+ * A command that restores one retained message from a backup. It may be used only once the feature gate `backup` is
+ * enabled.
+ */
 export interface RestoreCommand {
   type: 'restore'
   key: Uint8Array
   slot: Uint8Array
-  /** Whether to overwrite a different message, whatever its timestamp. */
+  /** If true, a different retained message on the same topic is overwritten, even if it is newer. */
   replace: boolean
 }
 
-/** `present`: the topic already has this message. `skipped`: it has another one. */
+/**
+ * The result of restoring a retained message from a backup. `present` means that the topic already has this message.
+ * `skipped` means that the topic has a different message, which was kept.
+ */
 export type RestoreOutcome = 'restored' | 'replaced' | 'present' | 'skipped' | 'expired'
 
 export interface ClearCommand {

@@ -5,9 +5,9 @@ import { afterSubtree, tenantStart, topicKey } from './schema.ts'
 const LEVEL_END = 0x01
 
 /**
- * Guides a scan that lists one level of the topic tree. For each child of a parent topic, the scan returns the child's
- * own message and the first message below it, and then seeks past the child's subtree. Its cost therefore does not
- * depend on the size of the subtrees. Unlike a filter, it includes topics that begin with `$`.
+ * Guides a scan of retained messages that lists the direct children of one topic. For each child, the scan returns the
+ * child's own message and the first message in the child's subtree. It skips the rest of the subtree, so large subtrees
+ * cost nothing extra. Unlike a wildcard filter, the scan includes topics that begin with `$`.
  */
 export class LevelMatcher {
   readonly start: Buffer

@@ -13,10 +13,11 @@ const DOLLAR = 0x24
 const PLUS = null
 
 /**
- * Matches a filter against topic keys in sorted order, and tells the cursor where to continue. It seeks directly to
- * literal levels, and skips subtrees that are too deep and `$` topics. It keeps no topics in memory.
+ * Matches a topic filter against the sorted keys of retained messages, and tells the storage cursor where to continue.
+ * The cursor seeks directly to the filter's literal levels. It skips topics with too many levels, and `$` topics that a
+ * wildcard must not match. No topics are kept in memory.
  *
- * It must agree with `topicMatches` in `base/topic.ts`.
+ * The results must agree with `topicMatches` in `base/topic.ts`.
  */
 export class TopicMatcher {
   /** The key range [start, end) that contains all topics that can match the filter. */
@@ -57,8 +58,9 @@ export class TopicMatcher {
     if (key[at] === DOLLAR && levels[0] === (levels.length === 0 ? undefined : PLUS)) return this.#skipDollar()
     for (let i = 0; i < levels.length; i++) {
       const level = levels[i]!
-      // This key's topic has fewer levels than the filter, but the topics below it may match. They directly follow it
-      // in key order, and most topics have none, so step to the next key instead of seeking.
+      // The current topic has fewer levels than the filter, so it does not match, but its subtopics may. Subtopics
+      // directly follow their parent in key order, and most topics have none. So step to the next key instead of
+      // seeking.
       if (at === key.length) return 'next'
       if (level === PLUS) {
         at = key.indexOf(LEVEL_END, at) + 1

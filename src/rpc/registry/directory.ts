@@ -10,8 +10,8 @@ export interface TrafficRule {
   prefix: string
   tag: string
   /**
-   * What to do if a client cannot be redirected to a service instance with the tag that its tenant's rule requires:
-   * serve it on any instance, or refuse it.
+   * The fallback for when no service instance with the rule's tag can take a client. `any` serves the client on any
+   * instance, and `none` refuses the client.
    */
   otherwise: 'any' | 'none'
 }

@@ -39,7 +39,10 @@ export function encodeBlock(kind: number, body: Uint8Array): Buffer {
   return seal(bytes, BLOCK_HEAD_BYTES)
 }
 
-/** Whether a preamble or a block's head ends with the checksum of its other bytes. */
+/**
+ * Verifies the header of a backup file or of one of its blocks. True if the last four bytes are the CRC-32 of the
+ * preceding bytes.
+ */
 export function isSealed(head: Buffer): boolean {
   return crc32(head.subarray(0, -4)) === head.readUInt32BE(head.length - 4)
 }

@@ -49,7 +49,8 @@ function urlsOf(address: Directive, scheme: string): string[] {
   const words = wordsOf(address)
   const comment = words.findIndex((word) => word.startsWith('#'))
   return words.slice(0, comment < 0 ? undefined : comment).map((word) => {
-    // As in mosquitto, the last colon always starts the port, which is 1883 by default even with TLS.
+    // Parse the address as mosquitto does: the text after the last colon is always the port. The default port is 1883,
+    // even with TLS.
     const colon = word.lastIndexOf(':')
     const host = (colon < 0 ? word : word.slice(0, colon)).replace(/^\[(.*)\]$/, '$1')
     if (!/^[\w.:-]+$/.test(host)) throw invalidSource(address, 'expected HOST or HOST:PORT')
@@ -58,7 +59,10 @@ function urlsOf(address: Directive, scheme: string): string[] {
   })
 }
 
-/** Converts the lines `topic PATTERN [DIRECTION [QOS [LOCAL-PREFIX REMOTE-PREFIX]]]`. */
+/**
+ * Converts the `topic` lines of a mosquitto bridge into forwarding rules. Their syntax is `topic PATTERN [DIRECTION
+ * [QOS [LOCAL-PREFIX REMOTE-PREFIX]]]`.
+ */
 function convertTopics(section: Section, conversion: Conversion): { out: Rule[]; in: Rule[] } {
   const rules: { out: Rule[]; in: Rule[] } = { out: [], in: [] }
   const clearsRetain = section.flag('bridge_outgoing_retain') === false

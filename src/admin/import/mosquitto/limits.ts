@@ -5,7 +5,10 @@ const TENANT = 'tenants.default'
 const NEVER_EXPIRES = 0xffffffff
 const UNIT_SECONDS: Readonly<Record<string, number>> = { h: 3600, d: 86_400, w: 604_800, m: 2_592_000, y: 31_536_000 }
 
-/** Limits for which 0 means "no limit" in mosquitto, with the key and the range of each in FlockMQ. */
+/**
+ * The mosquitto limits for which 0 means "no limit". Each row has the mosquitto directive, the equivalent FlockMQ
+ * setting and that setting's allowed values.
+ */
 const LIMITS: readonly (readonly [directive: string, key: string, range: readonly [number, number]])[] = [
   ['max_inflight_messages', `${TENANT}.sendMaximum`, [1, 65_535]],
   ['max_inflight_messages', `${TENANT}.receiveMaximum`, [1, 65_535]],
@@ -14,7 +17,10 @@ const LIMITS: readonly (readonly [directive: string, key: string, range: readonl
   ['global_max_connections', 'mqtt.limits.connectionsMax', [1, 10_000_000]],
 ]
 
-/** Converts the limits. Where FlockMQ's default would refuse or drop more than mosquitto's, mosquitto's is set. */
+/**
+ * Converts mosquitto's limits to FlockMQ settings. If FlockMQ's default for a limit is stricter than mosquitto's
+ * default, the output sets mosquitto's default explicitly.
+ */
 export function convertLimits(global: Section, conversion: Conversion): void {
   for (const [name, key, range] of LIMITS) {
     const directive = global.take(name)
@@ -59,7 +65,10 @@ function convertPacketSize(global: Section, conversion: Conversion): void {
   conversion.set(`${TENANT}.packetBytesMax`, bytes)
 }
 
-/** Converts a limit that mosquitto sets per listener to the tenant setting `key`. */
+/**
+ * Converts a per-listener mosquitto limit to the tenant setting `key`. The setting applies to all listeners, so it gets
+ * the lowest of their values.
+ */
 function convertLowest(directives: Directive[], key: string, max: number, conversion: Conversion): void {
   if (directives.length === 0) return
   const lowest = directives.reduce((low, directive) => Math.min(low, integerOf(directive, [0, max])), max)

@@ -7,9 +7,10 @@ import type { Line } from './lines.ts'
 const DELIMITERS = [',', ';', '\t', '|']
 
 /**
- * Finds each position at which a spreadsheet could start a formula: at the start of a cell, or after a character that
- * it may take for the delimiter. Export inserts an apostrophe there, and import removes one. Apostrophes that are already
- * there get another one, which makes this reversible. The `escape_formulas` option of csv-stringify is not.
+ * Guards against CSV formula injection. A spreadsheet may start a formula at the start of a cell, or after a character
+ * that it takes for the delimiter. Export inserts an apostrophe before each such formula, and import removes one. A
+ * formula that already has an apostrophe gets another, so import restores the exact text. The `escape_formulas` option
+ * of csv-stringify is not used, because it cannot be reversed.
  */
 const FORMULA = String.raw`(?='*[\s"]*[=+\-@＝＋－＠])`
 const UNGUARDED = new RegExp(`(?<=^|[,;|])${FORMULA}`, 'g')
@@ -26,7 +27,9 @@ export function formatCsv(users: readonly User[]): string {
   return stringify(rows, { quoted_match: /^\s|\s$|[;|]/, record_delimiter: '\r\n' })
 }
 
-/** The columns of a CSV file, and the parser of its rows. A row is one line, because no field contains a line break. */
+/**
+ * Parses the rows of a CSV file according to its header. Each row is one line, because no field contains a line break.
+ */
 export class CsvTable {
   readonly #delimiter: string
   readonly #titles: readonly string[]
@@ -49,7 +52,10 @@ export class CsvTable {
     return null
   }
 
-  /** Splits lines into cells, with null for a malformed line. One call of the parser for all lines is much faster. */
+  /**
+   * Splits each line into cells. A malformed line yields null. All lines are first tried in a single parser call, which
+   * is much faster than parsing them one by one.
+   */
   split(lines: readonly Line[]): (string[] | null)[] {
     const rows = parseRows(lines.map(({ text }) => text).join('\n'), this.#delimiter)
     return rows?.length === lines.length ? rows : lines.map(({ text }) => parseRows(text, this.#delimiter)?.[0] ?? null)
@@ -70,7 +76,8 @@ export class CsvTable {
     const fields: Fields = {}
     for (const [index, field] of columns.entries()) {
       if (field === null) continue
-      // A short row may be the end of a truncated file, and would otherwise lose its roles.
+      // Reject a row with missing cells. The file may be truncated, and the user would otherwise be imported without
+      // its roles.
       const cell = cells[index] ?? refuse(`the row has ${cells.length} cells, but the header has ${columns.length}`)
       fields[field] = field === 'password' || field === 'salt' ? cell : cell.replaceAll(GUARD, '')
     }

@@ -22,7 +22,10 @@ export function invalidLine(number: number, problem: string): BrokerError {
 export async function* readLines(chunks: Chunks): AsyncGenerator<Line[]> {
   let number = 0
   let rest = ''
-  /** Whether the last line ended with a CR, so that a following LF belongs to it. */
+  /**
+   * True if the previous piece of input ended with CR. An LF at the start of the next piece then completes that line
+   * ending.
+   */
   let afterReturn = false
   for await (const piece of decode(chunks)) {
     if (piece === '') continue
@@ -58,7 +61,7 @@ async function* decode(chunks: Chunks): AsyncGenerator<string> {
   }
   for await (const chunk of chunks) {
     const bytes: Uint8Array = head.length === 0 ? chunk : Buffer.concat([head, chunk])
-    // The encoding is known after two bytes.
+    // Detecting the text encoding takes the first two bytes, so hold the input back until both have arrived.
     head = decoder === null && bytes.length < 2 ? bytes : Buffer.alloc(0)
     if (head.length > 0) continue
     for (let at = 0; at < bytes.length; at += PIECE_BYTES) yield next(bytes.subarray(at, at + PIECE_BYTES), true)

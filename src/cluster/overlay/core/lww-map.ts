@@ -24,8 +24,9 @@ export const BUCKETS = 256
 const EVICTION_BATCH = 64
 
 /**
- * The result of merging a write into the map: either why it was ignored (superseded, timestamped in the future, or
- * expired), or the entries that it replaced and evicted.
+ * The result of merging a write into the map. A string says why the write was ignored: it is superseded (`older`),
+ * timestamped in the future (`ahead`) or expired (`late`). An accepted write yields the entries that it replaced and
+ * evicted.
  */
 export type Merged = 'older' | 'ahead' | 'late' | { previous: Hint | undefined; evicted: Hint | null }
 

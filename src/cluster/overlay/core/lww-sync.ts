@@ -6,8 +6,8 @@ import { gossipRounds } from './options.ts'
 import { hintBytes } from './wire.ts'
 
 /**
- * Two nodes' checksums of the gossiped map differ while recent writes are still spreading. During that time, the nodes
- * start to repair the map only after this many consecutive mismatches.
+ * Number of consecutive checksum mismatches after which two nodes repair their copies of the gossiped map, even though
+ * recent writes are still spreading. A few mismatches are normal during that time.
  */
 const DIFFERENCES_MAX = 5
 /** Upper bound on the size of a message that carries map entries, excluding the entries themselves. */
@@ -22,7 +22,10 @@ export class LwwSync {
   readonly map: LwwMap
   readonly #self: NodeId
   readonly #context: Context
-  /** The keys of the shared map whose writes are still being gossiped, each with its remaining gossip rounds. */
+  /**
+   * The recently written keys of the last-writer-wins map, each with the number of gossip rounds in which it will still
+   * be sent.
+   */
   readonly #recentlyChanged = new Map<string, number>()
   #differences = 0
   #sweepAtMs = 0
@@ -104,8 +107,8 @@ export class LwwSync {
       const hints = byBucket.get(bucket) ?? []
       const size = hints.reduce((sum, hint) => sum + hintBytes(hint), 1)
       more = bytes + size > reply.freeBytes
-      // If the first differing hash bucket alone is too large for the reply, send as many of its entries as fit. Do not
-      // list that bucket in `buckets`, because the peer responds to each listed bucket with its own entries.
+      // If even the first differing hash bucket is too large for the reply, send as many of its entries as fit. Leave
+      // that incomplete bucket out of `buckets`: the peer responds to every listed bucket by sending its own entries.
       if (more && buckets.length === 0) bytes += this.#addFitting(hints, reply.freeBytes - bytes, pushed)
       if (more) break
       bytes += size

@@ -72,8 +72,9 @@ export interface Persistent {
 /** The effects that the driver must perform. Only `persist` has an ordering requirement. */
 export interface Ready {
   /**
-   * State to persist, or null if unchanged. A changed cluster identity must be written before the datagrams are sent.
-   * The rest may be written later: losing it in a crash only costs a refutation or a slower rejoin.
+   * The state to persist, or null if it is unchanged. If the cluster identity has changed, write the state before
+   * sending the datagrams. Other changes may be written later, because losing them in a crash only causes a SWIM
+   * refutation or a slower rejoin.
    */
   persist: Persistent | null
   datagrams: Datagram[]
@@ -400,7 +401,8 @@ export class Underlay {
 
   /**
    * Returns the peer addresses to persist: live members first, then dead members and previously persisted addresses.
-   * Dead members are kept because a partitioned node sees all others as dead. Only members that left are dropped.
+   * Dead members are kept because a node cut off by a network partition sees all others as dead. Only members that left
+   * the cluster are omitted.
    */
   #peersNow(): Address[] {
     const addresses = (accept: (state: MemberState) => boolean) =>

@@ -1,4 +1,7 @@
-/** Runs the backup download. Its state is outside the screen, so that the download continues while other screens are open. */
+/**
+ * Downloads a backup. The state is kept outside the UI component, so that the download continues when the user opens
+ * another screen.
+ */
 import { token } from '../../api/client.ts'
 import { download } from '../../api/index.ts'
 import { Store } from '../../store.ts'
@@ -22,7 +25,10 @@ addEventListener('beforeunload', (event) => {
   if (transfer.value?.state === 'running') event.preventDefault()
 })
 
-/** The browser's dialog for a file that the page can stream to. Only Chromium has it, and only on HTTPS or loopback. */
+/**
+ * Returns the browser function that opens a "Save as" dialog and lets the page stream into the chosen file. It exists
+ * only in Chromium, and only on HTTPS or loopback.
+ */
 export function savePicker(): SavePicker | undefined {
   return (window as { showSaveFilePicker?: SavePicker }).showSaveFilePicker?.bind(window)
 }

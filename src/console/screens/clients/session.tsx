@@ -7,7 +7,7 @@ import { Badge } from '../../ui/index.ts'
 export type Found = Result<'GET /tenants/{tenant}/clients'>
 export type Session = Found['sessions'][number]
 
-/** The path parameters of one client's routes. */
+/** Identifies a client in the URL path of an API request. */
 export interface ClientKey {
   tenant: string
   client: string
@@ -19,12 +19,14 @@ export interface Rate {
   out: number
 }
 
-/** Counters that were read closer together than this give no meaningful rate. */
+/**
+ * Minimum time between two readings of a client's byte counters. A shorter interval gives no meaningful traffic rate.
+ */
 const INTERVAL_MS_MIN = 500
 
 export function StateBadge({ state, connectedAt }: Session): VNode {
   if (state === 'offline') return <Badge>Offline</Badge>
-  // The stored session names a node, but that node did not report the connection.
+  // Show "Unknown" if the stored session says that the client is connected, but its node did not report the connection.
   return connectedAt === null ? <Badge tone="warn">Unknown</Badge> : <Badge tone="ok">Online</Badge>
 }
 
@@ -46,7 +48,7 @@ export function useRates(found: Found | undefined): ReadonlyMap<string, Rate> {
       const before = earlier.get(client)
       if (bytesIn === null || before === undefined || before.bytesIn === null) continue
       const rate = { in: ((bytesIn - before.bytesIn) * 1000) / ms, out: ((bytesOut! - before.bytesOut!) * 1000) / ms }
-      // The counters start again when the client reconnects.
+      // Ignore a negative rate. It means that the client has reconnected, which resets its byte counters.
       if (rate.in >= 0 && rate.out >= 0) rates.set(client, rate)
     }
     last.current = { found, rates }

@@ -41,14 +41,17 @@ const COLUMNS: Column<Row>[] = [
   { header: 'Node', wide: true, cell: ({ node }) => <Text value={node} /> },
 ]
 
-/** Shows the client's running trace, also one that was started elsewhere or before a reload. */
+/**
+ * Shows the running diagnostic trace of a client. The trace may have been started elsewhere, or before the page was
+ * reloaded.
+ */
 export function Trace({ of: { tenant, client } }: { of: ClientKey }): VNode {
   const traces = usePoll('GET /tenants/{tenant}/traces', { params: { tenant } })
   const running = traces.data?.traces.findLast(
     (each) =>
       each.client === client && each.topic === null && each.address === null && Date.parse(each.until) > Date.now(),
   )
-  // The events of a trace stay on the page after it has ended.
+  // Remember the id of the last trace, so that its events stay on the page after the trace has ended.
   const [shown, setShown] = useState<string | null>(null)
   if (running !== undefined && running.id !== shown) setShown(running.id)
   const start = async () => {

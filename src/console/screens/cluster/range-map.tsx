@@ -21,7 +21,10 @@ export const SERVICES: Readonly<Record<string, string>> = {
   retain: 'Retained messages',
 }
 
-/** The ranges by node, and their changes. The children are shown beside the map. */
+/**
+ * Shows which nodes hold each range's replicas, and the recent changes to the ranges. `children` are rendered beside
+ * this map.
+ */
 export function RangeMap({ overview, children }: { overview: Overview; children: ComponentChildren }): VNode {
   const { service = '', after } = useRoute().query
   const key = JSON.stringify(['ranges', service, after])
@@ -84,7 +87,8 @@ export function RangeMap({ overview, children }: { overview: Overview; children:
 function RangeTable(props: { ranges: Range[]; nodes: readonly ClusterNode[]; changes: RangeChange[] }): VNode {
   const { ranges, nodes } = props
   const recent = props.changes.filter(({ at }) => Date.now() - at < HIGHLIGHT_MS)
-  // Gossip forgets a node that has been dead for long, although ranges may still list it.
+  // Also show nodes that are known only from the ranges' replica lists. Gossip forgets a node that has been dead for a
+  // long time.
   const names = new Map(nodes.map(({ id, name }) => [id, name]))
   for (const { id, node } of ranges.flatMap(({ replicas }) => replicas)) if (!names.has(id)) names.set(id, node)
   const isDown = (id: string) => !nodes.some((node) => node.id === id && node.health !== null)

@@ -14,7 +14,10 @@ export function valueAt(definition: Definition, key: string): unknown {
   return key.split('.').reduce<unknown>((parent, name) => (parent as Values | null | undefined)?.[name], definition)
 }
 
-/** Returns a copy with one value replaced. Everything else is kept, including keys that the form does not know. */
+/**
+ * Returns a copy of a connector definition with the value at `key` replaced. All other keys are kept, including those
+ * that the editor form does not know.
+ */
 export function withValue(definition: Definition, key: string, value: unknown): Definition {
   const replace = (parent: unknown, [name, ...rest]: string[]): unknown => {
     if (name === undefined) return value
@@ -25,7 +28,9 @@ export function withValue(definition: Definition, key: string, value: unknown): 
   return replace(definition, key.split('.')) as Definition
 }
 
-/** Removes the empty lines that a text area leaves in a list. */
+/**
+ * Removes empty strings from all lists in a connector definition. They come from blank lines in the form's text areas.
+ */
 export function withoutBlanks(definition: Definition): Definition {
   const clean = (_: string, value: unknown) => (Array.isArray(value) ? value.filter((item) => item !== '') : value)
   return JSON.parse(JSON.stringify(definition, clean))

@@ -48,7 +48,7 @@ function Editor({ types, stored, backHref }: { types: Types; stored: Connector |
   const wanted = useRoute().query.new
   const { type, options } = types.find((each) => each.type === (stored?.type ?? wanted)) ?? types[0]!
   const [name, setName] = useState(stored?.name ?? '')
-  // Each type has its own draft, so that looking at another type loses nothing.
+  // Keep a separate draft for each connector type, so that switching the type does not discard the user's input.
   const [drafts, setDrafts] = useState<Readonly<Record<string, Definition>>>({})
   const definition = drafts[type] ?? stored?.definition ?? { type, out: [{}] }
   /** The text of the JSON view, or null while the form is shown. */
@@ -61,7 +61,7 @@ function Editor({ types, stored, backHref }: { types: Types; stored: Connector |
   const setDefinition = (next: Definition) => setDrafts({ ...drafts, [next.type as string]: next })
   const read = () =>
     json === null ? withoutBlanks(definition) : parseDefinition(json, stored ? [type] : types.map((each) => each.type))
-  /** Runs a step, and shows its error above the buttons. */
+  /** Runs an action of the editor. If it throws, the error message is shown above the buttons. */
   const attempt = async (step: () => unknown) => {
     setProblem(null)
     try {
@@ -87,7 +87,8 @@ function Editor({ types, stored, backHref }: { types: Types; stored: Connector |
     return result
   }
   const save = async () => {
-    // After a failed test, a second submit saves anyway, because the external system may only be down for now.
+    // Test the connector before saving it. If the test fails, the user can submit again to save anyway, because the
+    // external system may be down only temporarily.
     if (tested === null && !(await runTest()).ok) return
     const body = { definition: read() }
     if (stored === null)

@@ -22,7 +22,10 @@ import {
 import { Settings } from './settings.tsx'
 import { fullestOf, labelOf, type Quota, QuotaShare, QuotaUsage, Usage } from './usage.tsx'
 
-/** Each listed tenant costs one request for its quotas, so a page is short and is polled slowly. */
+/**
+ * The tenant list needs one quota request per tenant shown. Pages are therefore short, and quotas are polled
+ * infrequently.
+ */
 const PAGE_SIZE = 20
 const QUOTAS_POLL_MS = 10_000
 const QUOTA_REQUESTS_MAX = 3

@@ -23,7 +23,10 @@ import {
 
 type Setting = Result<'GET /settings'>['settings'][number]
 
-/** Unsaved values by setting name, and the version that was shown when the first was entered. Null resets a setting. */
+/**
+ * The user's unsaved edits. `values` maps setting names to new values, where null resets a setting. `version` is the
+ * version of the settings at the time of the first edit.
+ */
 interface Draft {
   version: number
   values: Record<string, string | null>
@@ -190,9 +193,15 @@ function Changes({ settings, draft: { values } }: { settings: readonly Setting[]
 
 interface RowProps {
   setting: Setting
-  /** Whether the value was set at the level that is being edited, and so can be reset. */
+  /**
+   * True if the value is set for the tenant being edited (or, when editing the defaults, for all tenants) instead of
+   * being inherited. Only such a value can be reset.
+   */
   isOwn: boolean
-  /** The unsaved value. Null is a reset, and undefined no change. */
+  /**
+   * The user's unsaved edit of the setting. Null means that the setting will be reset, and undefined that it was not
+   * edited.
+   */
   edited: string | null | undefined
   onEdit(value: string | null | undefined): void
 }

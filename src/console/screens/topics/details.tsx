@@ -20,7 +20,7 @@ export function TopicDetails({ topic }: { topic: string }): VNode {
   const box = useRef<HTMLDivElement>(null)
   const level = page.data?.levels.find((each) => each.topic === topic)
   const isBranch = level?.hasChildren === true && level.latest === null
-  // On a narrow screen, the details are below the tree.
+  // On a narrow screen, the topic's details appear below the topic tree, so scroll them into view.
   useEffect(() => {
     if (level?.latest && box.current!.getBoundingClientRect().top > innerHeight / 2) box.current!.scrollIntoView()
   }, [level === undefined])
@@ -31,7 +31,10 @@ export function TopicDetails({ topic }: { topic: string }): VNode {
   )
 }
 
-/** For a branch, which has no messages of its own, it shows those of the whole subtree. */
+/**
+ * Shows the messages of one topic. A branch of the topic tree has no messages of its own, so the messages of all its
+ * subtopics are shown instead.
+ */
 function Topic({ topic, level, isBranch }: { topic: string; level: Level | undefined; isBranch: boolean }): VNode {
   const params = { tenant: useTenant() }
   const canRead = can('GET /tenants/{tenant}/messages/sample')
@@ -43,7 +46,7 @@ function Topic({ topic, level, isBranch }: { topic: string; level: Level | undef
   const newest = isBranch ? undefined : newestOf([samples.messages.at(-1), retained, level?.latest])
   const shown = useRef(newest)
   if (!isPaused) shown.current = newest
-  // The plot starts with the last message that was known before the stream delivered one.
+  // The plot's first point is the latest message that was known before live messages started to arrive.
   const first = useRef(newest)
   if (samples.messages.length === 0) first.current = shown.current
   const title = (
@@ -94,7 +97,10 @@ function Topic({ topic, level, isBranch }: { topic: string; level: Level | undef
   )
 }
 
-/** Of messages with the same time, the first wins, so the most complete copy must come first. */
+/**
+ * Returns the newest of the messages. On a tie, the first in the list wins, so callers should list the most complete
+ * copy of a message first.
+ */
 function newestOf(messages: readonly (Message | null | undefined)[]): Message | undefined {
   const known = messages.filter((message) => message !== null && message !== undefined)
   return known.find((message) => known.every((other) => other.time <= message.time))
@@ -103,7 +109,8 @@ function newestOf(messages: readonly (Message | null | undefined)[]): Message | 
 function Plot({ first, messages }: { first: Message | undefined; messages: readonly Message[] }): VNode | null {
   const [chosen, choose] = useQueryParam('field')
   const { fields, field, times, values } = useMemo(() => {
-    // An old retained value would squeeze the new ones into a corner of the plot.
+    // Plot the first message only if it is recent. An old retained message would stretch the time axis and squeeze the
+    // new values into a corner.
     const isRecent = first && Date.parse(messages[0]?.time ?? first.time) - Date.parse(first.time) < 60_000
     const all = (isRecent ? [first, ...messages] : [...messages]).sort((a, b) => a.time.localeCompare(b.time))
     const fields = [
@@ -180,7 +187,7 @@ function Actions({ level: { topic, retained, hasChildren } }: { level: Level }):
   )
 }
 
-/** Deletes page by page, and returns the number of deleted messages. */
+/** Deletes the retained messages that match `filter`, one page per request. Returns the number of deleted messages. */
 async function clearMatching(params: { tenant: string }, filter: string): Promise<number> {
   let total = 0
   for (let after: string | null = ''; after !== null; ) {

@@ -19,18 +19,21 @@ export interface Received extends Message {
 }
 
 export interface Samples {
-  /** Oldest first. */
+  /** The sampled messages, oldest first. */
   messages: readonly Received[]
   matched: number
   perSecond: number | null
-  /** Whether messages were recently left out. */
+  /** True if the recent samples contain only some of the matching messages. */
   isSampled: boolean
   silent: Sample['silent']
   status: StreamStatus
   clear(): void
 }
 
-/** Collects sampled messages while `isOn`. The component must be mounted again for another filter. */
+/**
+ * Collects a sample of the messages that match `filter`, while `isOn` is true. To change the filter, remount the
+ * component that uses this hook.
+ */
 export function useSamples(filter: string, isOn: boolean): Samples {
   const tenant = useTenant()
   const empty = { messages: [] as Received[], matched: 0, recent: [] as Sample[] }
@@ -92,7 +95,10 @@ interface MessageTableProps {
   empty: VNode
 }
 
-/** The newest messages first. A message opens in a dialog, where it stays while new ones arrive. */
+/**
+ * A table of messages, newest first. A selected message opens in a dialog, which keeps showing it while new messages
+ * arrive.
+ */
 export function MessageTable({ messages, rowsMax, withTopic, empty }: MessageTableProps): VNode {
   const [opened, setOpened] = useState<Message | null>(null)
   return (

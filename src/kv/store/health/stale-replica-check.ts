@@ -4,12 +4,12 @@ import type { ReplicaRegistry } from '../replica-registry.ts'
 import type { PacketOutbox } from '../transport/outbox.ts'
 
 /**
- * Detects replicas that were removed from their range without learning of it. A replica that has received no message
- * since the previous check asks its peers whether it is still a member. A voter would find out when it campaigns, but a
- * learner or a quiesced or uninitialized replica would remain indefinitely.
+ * Detects replicas that were removed from their range but never notified. A removed voter finds out when it campaigns.
+ * A learner, or a quiesced or uninitialized replica, does not campaign and would remain indefinitely. So a replica that
+ * has received no message since the previous check asks its peers whether it is still a member.
  *
- * A quiesced leader also sends its range descriptor to a peer. If that peer has lost its replica, it reports this
- * before the next request arrives.
+ * A quiesced leader also sends its range descriptor to a peer. A peer that has lost its replica then reports the loss,
+ * without waiting for the range's next request.
  */
 export class StaleReplicaCheck {
   readonly #storeId: string

@@ -102,8 +102,8 @@ export class Merger {
     if (taking === null || this.#proposing || !this.#replica.group.established) return null
     this.#sinceMs ??= nowMs
     const { version, stores, cancelled } = taking
-    // A cancelled merge is over once the right-hand range serves requests again (is unfrozen). A higher `epoch.version`
-    // shows that, because unfreezing increments it.
+    // A cancelled merge is over once the right-hand range has been unfrozen and serves requests again. Unfreezing
+    // increments that range's `epoch.version`, so check for a higher version.
     const isOver = cancelled && right !== undefined && right.range.descriptor.epoch.version > version
     if (isOver) this.#decide('merge-end', '')
     else if (!cancelled && nowMs - this.#sinceMs >= ATTEMPT_MS_MAX) {
@@ -208,8 +208,8 @@ export class Merger {
   }
 
   /**
-   * Returns the merge log entry `step` unchanged, or throws if the range's key bounds are no longer at `version`. They
-   * change if a split was proposed before the merge.
+   * Checks that the range's key boundaries are still at `version`, and returns the merge log entry `step` unchanged.
+   * Throws if the boundaries have changed, which happens when a split was proposed before the merge.
    */
   #ifVersionUnchanged(version: number, left: string, step: MergeProposal): MergeProposal {
     const { id, epoch } = this.#replica.range.latest

@@ -61,9 +61,9 @@ const SENDERS_MAX = 2
 const RECEIVERS_MAX = 4
 const BURST_BYTES = 1 << 20
 /**
- * Time in ms that snapshot senders may spend reading data without a pause, because reading blocks the event loop and
- * delays writes. They always read at least one chunk, and then pause for as long as they have read (bench: `ranges
- * move`).
+ * Maximum time in ms spent reading data for outgoing snapshots without a pause. Reading blocks the event loop and
+ * delays writes. At least one chunk is always read, and the following pause lasts as long as the reading did (bench:
+ * `ranges move`).
  */
 const READ_MS = 2
 const REST_MS_MAX = 100
@@ -205,8 +205,8 @@ export class Snapshots {
   #open(stream: number, { source, to, term }: Outgoing): SnapshotSender | null {
     const { engine, clock } = this.#options
     const snapshot = source.group.leads && source.group.term === term ? source.snapshot() : null
-    // Snapshots are read from disk, where the Raft configuration may not include the recipient yet. In that case,
-    // report the snapshot as failed, so that Raft retries later.
+    // The snapshot is read from disk, and the Raft configuration stored there may not include the recipient yet. In
+    // that case, report the snapshot as failed, so that Raft retries later.
     if (snapshot === null || !source.descriptor.replicas.some(({ replica }) => replica === to)) {
       source.group.step({ type: 'snapshot-report', id: to, arrived: false })
       return null

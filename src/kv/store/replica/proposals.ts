@@ -51,8 +51,8 @@ export class Proposals {
    */
   #waiting = { commands: 0, bytes: 0, early: 0 }
   /**
-   * When the queued timer commands (such as expiries) were found to be due, in ms since 1970. It is the minimum
-   * timestamp of their log entry. With an earlier timestamp, the state machine would treat them as not yet due.
+   * The time at which the queued timer commands, such as expiries, were found to be due, in ms since 1970. Their log
+   * entry must not get an earlier timestamp, or the state machine would treat them as not yet due.
    */
   #dueMs = Number.NEGATIVE_INFINITY
 

@@ -104,8 +104,8 @@ export class RaftRouter implements ReplicaOpenListener {
   }
 
   /**
-   * Handles a Raft message for a replica that is installing a snapshot. Heartbeats are still acknowledged: otherwise a
-   * leader that needs this replica for its quorum would step down and abort the snapshot, and so would each successor.
+   * Handles a Raft message for a replica that is installing a snapshot. The replica still acknowledges heartbeats,
+   * because the leader may need it for a quorum. Without a quorum, every leader would step down and abort the snapshot.
    */
   #onMessageDuringInstall(store: string, range: string, message: Message, snapshotTerm: number): void {
     const { type, from: to, to: from, term } = message
@@ -116,8 +116,8 @@ export class RaftRouter implements ReplicaOpenListener {
       this.#context.snapshots.abortIfSenderSilent(range)
     }
     if (type !== 'heartbeat' || term < snapshotTerm) return
-    // This replica has no data yet, so it must not count towards the quorum that confirms a read or a lease. It
-    // therefore responds with round 0, which confirms no ReadIndex round.
+    // This replica has no data yet, so it must not count towards the quorum for a linearizable read or a lease.
+    // Heartbeat responses confirm ReadIndex rounds by number, so respond with round 0, which confirms nothing.
     this.#outbox.send(store, { type: 'raft', range, message: { type: 'heartbeat-answer', from, to, term, round: 0 } })
   }
 
