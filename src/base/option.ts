@@ -19,8 +19,8 @@ export type OptionSpec =
 export type OptionTable = { readonly [name: string]: OptionSpec }
 
 /**
- * When a configuration reload applies a changed value. With `if-set` it applies one value in place of another, but
- * setting or unsetting the option needs a restart.
+ * Whether an option can be changed by reloading the configuration. `always`: any change is applied. `if-set`: one value
+ * can replace another, but setting or unsetting the option needs a restart.
  */
 export type Reload = 'always' | 'if-set'
 
@@ -36,7 +36,10 @@ interface Described {
 interface Scalar extends Described {
   /** Describes the behaviour when the option is unset. Only for options whose default is null. */
   readonly absent?: string
-  /** True if a connector definition must set the option. Its default is null, or an empty list. */
+  /**
+   * True if a connector definition must set this option. A required option is declared with a default of null or an
+   * empty list.
+   */
   readonly required?: true
 }
 
@@ -119,7 +122,7 @@ export interface MapOption extends Described {
    * apply the defaults itself.
    */
   readonly sparse?: boolean
-  /** Further options of an entry, by the value of its `type` option. */
+  /** The additional options that an entry accepts, for each value of the entry's `type` option. */
   readonly variants?: { readonly [type: string]: OptionTable }
 }
 
@@ -170,7 +173,10 @@ export function isSecret(spec: OptionSpec): boolean {
   return spec.type === 'secret' || (spec.type === 'list' && spec.secret === true)
 }
 
-/** Returns the options of a map's entry whose `type` option has the given value. */
+/**
+ * Returns the options that an entry of a configuration map accepts: the common ones, plus those specific to the entry's
+ * `type`.
+ */
 export function entryOptions(map: MapOption | RecordsOption, type: unknown): OptionTable {
   const variants = map.type === 'map' ? map.variants : undefined
   if (variants === undefined || typeof type !== 'string' || !Object.hasOwn(variants, type)) return map.entries

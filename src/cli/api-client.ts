@@ -31,7 +31,7 @@ export interface CliApiRequest {
   body?: object
   /** Timeout in milliseconds. Default 15,000. */
   msMax?: number
-  /** What to do if the local node rejects the token of the configuration. */
+  /** Advice to show to the user if the local node rejects the API token that was taken from the configuration. */
   tokenHint?: string
 }
 

@@ -63,7 +63,8 @@ export interface Built {
    */
   hidden: Set<string>
   /**
-   * Problems with environment variables and secret files, by configuration key. These keys fall back to their default.
+   * The errors from reading environment variables and secret files, by the configuration key that needed them. Each
+   * affected key gets its default value.
    */
   unresolved: Map<string, string>
 }

@@ -14,8 +14,9 @@ export interface ReloadPlan {
   /** The changed keys that keep their running value until a restart. */
   restartRequired: string[]
   /**
-   * Why the reload must be rejected. Both configurations can be valid while their mix is not: removing the API tokens
-   * and moving the API to loopback would leave it open on its old address.
+   * The reasons to reject the reload. A reload applies only some of the changes, and the result can be invalid even if
+   * the new configuration is valid. Example: the new configuration removes the API tokens and moves the API to
+   * loopback. The move needs a restart, so the API would be unprotected on its old address.
    */
   problems: string[]
 }

@@ -170,7 +170,7 @@ export interface ConnectorQueues {
    * effect. Idempotent.
    */
   ensure(connector: Connector): Promise<void>
-  /** Deletes the queues, with their messages and routes. Idempotent. */
+  /** Deletes all queues of a connector, with their messages and subscription routes. Idempotent. */
   remove(connector: Connector): Promise<void>
   /**
    * Opens the queue of a connector partition for exclusive use, which revokes any previous owner's access. `lost` is

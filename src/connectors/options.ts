@@ -159,7 +159,7 @@ export const TLS_OPTIONS = {
   verify: { type: 'boolean', default: true, sentence: "Whether the server's certificate is verified." },
 } as const satisfies OptionTable
 
-/** A violated rule that involves several options. */
+/** An error in a connector definition that arises from a combination of options. */
 export interface DefinitionProblem {
   /** The dotted key within the definition, such as `out.0.filter`. */
   key: string

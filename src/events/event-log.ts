@@ -29,8 +29,8 @@ interface Cause {
   written: number
   byTenant: Map<string, Window>
   /**
-   * The log rate limit tracks at most {@link TENANTS_MAX} tenants. This counts the events of further tenants, which are
-   * not logged.
+   * The number of events that were not logged because the rate limiter was already tracking {@link TENANTS_MAX} other
+   * tenants.
    */
   suppressedOfOthers: number
 }
@@ -41,8 +41,8 @@ interface Cause {
  */
 const TENANTS_MAX = 100
 /**
- * Each tenant may log `linesMax` lines per period for one event type and reason. All tenants together may log this
- * multiple of `linesMax`. Beyond that, each tenant gets only one line.
+ * Limits the log lines of all tenants together, for one event type and reason in one period. Each tenant may log
+ * `linesMax` lines until the total reaches `linesMax` times this number. After that, each tenant may log only one line.
  */
 const FULL_WINDOWS_MAX = 5
 /** Maximum length of a text field in a log line. A client id, user name or topic can have 65,535 bytes. */
@@ -52,12 +52,12 @@ const LOGIN_FAILURES: readonly unknown[] = ['bad-credentials', 'not-authorized',
 const LEVELS: readonly EventLevel[] = ['debug', 'info', 'warn']
 
 /**
- * Writes events to the log, rate limited by type, reason and tenant, so that a storm of refused clients neither fills
- * the disk nor hides another cause or tenant. A disconnect that the broker caused is logged at `info`, any other at
- * `debug`.
+ * Writes events to the log. Each combination of event type, reason and tenant has its own rate limit. A storm of
+ * refused clients thus neither fills the disk nor hides other events. A disconnect that the broker caused is logged at
+ * `info`, any other at `debug`.
  *
- * Dropped messages are logged from their counters once per period, with a line for those that rose most. Per-message
- * events are never logged, because they would fill the log and slow down delivery.
+ * Events about single messages are never logged, because they would fill the log and slow down delivery. Dropped
+ * messages are instead summarized once per period, with one line for each of the counters that rose most.
  */
 export class EventLog implements EventPlugin {
   readonly name = 'log'

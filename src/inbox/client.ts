@@ -20,7 +20,9 @@ import { isSessionName } from './store/schema.ts'
  * the range's error instead of a timeout.
  */
 const DEADLINE_MS = 15_000
-/** ExpireSessions makes up to ten rounds of range requests. */
+/**
+ * The deadline of the ExpireSessions call. It is long because the call makes up to ten rounds of requests to ranges.
+ */
 const EXPIRE_DEADLINE_MS = 60_000
 
 const READ = { access: 'read', tenantField: 'tenant', idempotent: true, deadlineMs: DEADLINE_MS } as const
@@ -47,8 +49,8 @@ export class InboxClient {
   readonly #inbox: Stub<InboxRpc>
 
   /**
-   * @param standIn handles calls addressed to a node of an older release, which does not have the Inbox gRPC service.
-   * It accesses that node's session ranges directly.
+   * @param standIn replaces the Inbox gRPC service of a node whose older release does not have it. The stand-in sends
+   * its requests directly to the ranges that store the sessions.
    */
   constructor(host: ServiceHost, standIn: InboxRpc) {
     this.#inbox = host.client(INBOX_SERVICE, () => standIn).any

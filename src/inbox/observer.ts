@@ -30,8 +30,9 @@ type Claim = Extract<FeedUpdate, { type: 'attached' }>
 type LeaderEffect = Extract<Effect, { type: 'will' | 'ended' | 'dropped' }>
 
 /**
- * Receives notifications from the state machine of persistent sessions (`inbox`) as log entries are applied. It passes
- * them to the readers that deliver stored queues to this node's clients, and on the leader also to the will publisher.
+ * Receives notifications from the state machine of persistent sessions (`inbox`) as log entries are applied. The
+ * notifications are passed to the objects that deliver queued messages to this node's clients. On the leader, they are
+ * also passed to the component that publishes wills.
  */
 export class InboxObserver implements RangeObserver<Effect> {
   /** The readers that deliver stored queues to the persistent sessions on this node, by queue name. */

@@ -3,13 +3,19 @@ import type { InboxRanges } from './feed/types.ts'
 import type { RestoreCommand, RestoreOutcome, RestoreResponse } from './store/command.ts'
 import { inboxStart } from './store/schema.ts'
 
-/** Some of the subscriptions and entries of a session, a shared group's queue or a connector's queue. */
+/**
+ * One part of a session or queue that is being restored: some of its subscriptions and queued messages. A queue may
+ * belong to a shared subscription or a connector.
+ */
 export type RestorePart = Omit<RestoreCommand, 'type' | 'key'>
 
 /** Maximum sessions in one query, which blocks the event loop. */
 const PREVIEW_KEYS_MAX = 500
 
-/** Writes sessions and queues from a backup. Use it only while the feature gate `backup` is open. */
+/**
+ * Restores sessions and queues from a backup. Use it only once all nodes support backups, which the feature gate
+ * `backup` indicates.
+ */
 export class InboxRestorer {
   readonly #ranges: InboxRanges
 
@@ -18,8 +24,10 @@ export class InboxRestorer {
   }
 
   /**
-   * Stores a part. The calls of one event loop turn share Raft log entries.
-   * @param addRoutes is called after a session's last part, before its client may connect
+   * Restores one part of a session or queue. Calls in the same event loop turn are batched into shared Raft log
+   * entries.
+   * @param addRoutes adds the session's subscriptions to the routing table. It is called after the last part, before
+   * the client may connect.
    */
   async restore(
     { tenant, inbox }: InboxKey,
@@ -36,7 +44,10 @@ export class InboxRestorer {
     return outcome
   }
 
-  /** Predicts the outcomes of restoring these sessions without replacing any. */
+  /**
+   * Returns the outcome that restoring each of these sessions would have, assuming that existing sessions are not
+   * replaced. Writes nothing.
+   */
   async preview(backup: string, sessions: readonly InboxKey[]): Promise<RestoreOutcome[]> {
     const all = sessions.map(({ tenant, inbox }) => inboxStart(tenant, inbox))
     const outcomes: RestoreOutcome[] = []

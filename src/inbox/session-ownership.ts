@@ -187,8 +187,10 @@ export class SessionOwnership {
 
   /**
    * Ends a clean session whose node appears to be dead, without waiting for the cluster to declare that node failed.
-   * Returns true if the session was ended. The evidence is only a refused TCP connection, so a session with stored
-   * subscriptions or an expiry interval is never ended this way.
+   * Returns true if the session was ended.
+   *
+   * The only evidence is that the node refuses TCP connections, which is not proof. A session that has stored
+   * subscriptions or an expiry interval is therefore never ended this way.
    */
   async #endIfAbandoned(key: Uint8Array): Promise<boolean> {
     const { ranges, leases } = this.#options
@@ -247,8 +249,8 @@ class Signal {
 }
 
 /**
- * Builds the command that undoes attaching a session, for a CONNECT that is rejected after its session was attached.
- * The command discards the will.
+ * Builds the command that detaches a connection from its stored session and discards its will. It is used when a
+ * CONNECT is rejected after the connection was already attached.
  */
 function undoAttach({ key, connection }: Pick<AttachCommand, 'key' | 'connection'>): DetachCommand {
   return { type: 'detach', key, incarnation: 0, connection, expirySeconds: null, discardWill: true, sentUpTo: 0 }

@@ -1,4 +1,7 @@
-/** Converts messages and publish results between the gRPC form and the JSON form of the HTTP API and of older nodes. */
+/**
+ * Converts messages and publish results between their gRPC form and their JSON form. The JSON form is used by the HTTP
+ * API and by nodes of older releases.
+ */
 import { isUtf8 } from 'node:buffer'
 import { asBuffer } from '../base/binary.ts'
 import { BrokerError } from '../base/errors.ts'

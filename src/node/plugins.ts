@@ -75,7 +75,7 @@ export interface Plugins extends MetricSource {
    * running.
    */
   serve(broker: BrokerAccess): void
-  /** Gives `auth: builtin` the users and roles of the cluster. */
+  /** Gives the built-in auth plugin (`auth: builtin`) access to the users and roles that are stored in the cluster. */
   attachRecords(records: RecordReader): void
   /** Changes the minimum level of the events that are logged. */
   logEvents(level: EventLevel): void

@@ -5,10 +5,16 @@ import type { RetainRanges } from './ranges.ts'
 import type { ExportResult } from './store/export.ts'
 import { afterSubtree, readSlotMessage, tenantOf, tenantStart } from './store/schema.ts'
 
-/** The keys of all tenants. The first range's usage index precedes them, and 0xff never occurs in UTF-8. */
+/**
+ * The key interval that holds the retained messages of all tenants. It starts after the first range's usage index, and
+ * ends at 0xff, a byte that never occurs in UTF-8.
+ */
 const ALL_TENANTS = { start: Buffer.of(1), end: Buffer.of(0xff) }
 
-/** Reads retained messages in bulk. Use it only while the feature gate `backup` is open. */
+/**
+ * Reads retained messages in bulk, for a backup. Use it only once all nodes support backups, which the feature gate
+ * `backup` indicates.
+ */
 export class RetainExporter {
   readonly #ranges: RetainRanges
 
@@ -17,8 +23,10 @@ export class RetainExporter {
   }
 
   /**
-   * Reads one page of unexpired messages with a linearizable query. It may be empty and still have a next page.
-   * @param tenant null for all tenants; a position outside the tenant never reveals another tenant's data
+   * Reads one page of unexpired retained messages with a linearizable query. An empty page may still be followed by
+   * more pages.
+   * @param tenant the tenant to read, or null for all. If it is set, no value of `position` can reveal another tenant's
+   * data.
    */
   async page(
     tenant: TenantId | null,

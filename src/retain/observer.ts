@@ -28,9 +28,9 @@ export class RetainObserver implements RangeObserver<UsageUpdate> {
   }
 
   /**
-   * Handles a range split by starting to track the new range's retained message usage. The original range recounts its
-   * messages and reports its totals later. If its key span no longer has room for the keys of the usage counters, it is
-   * no longer tracked.
+   * Handles a range split: starts tracking the number and size of the retained messages in the new range. The original
+   * range recounts its own and reports them later. The split may leave the original range too narrow to hold the keys
+   * of its usage counters. It is then no longer tracked.
    */
   split(parent: RangeDescriptor, child: RangeDescriptor, reader: Reader): void {
     if (usageIndexStart(parent) === null) this.closed(parent)

@@ -39,13 +39,13 @@ export interface RpcOptions
 export interface Rpc {
   readonly peers: Peers
   readonly port: number
-  /** Carries calls to the typed services of other nodes. */
+  /** Sends calls to the gRPC services of other nodes. */
   readonly transport: ServiceTransport
-  /** Serves a method of a typed service on the RPC port. */
+  /** Serves a method of a gRPC service on the RPC port. */
   expose(method: Method, handler: Handler): void
-  /** Refuses further calls to the typed services, and ends their streams. */
+  /** Refuses further calls to this node's gRPC services, and ends their open streams. */
   stopServices(): void
-  /** Fails the calls to a node's typed services, and closes the connection to them. */
+  /** Closes the connection to the gRPC services of `node`, and fails the calls in flight to it. */
   disconnect(node: NodeId): void
   /** Sets whether the gRPC health service reports this node as serving. Initially it does not. */
   setServing(serving: boolean): void

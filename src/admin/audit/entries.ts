@@ -47,7 +47,10 @@ export function entryOf(call: AuditedCall, timeMs: number, node: string): AuditE
   }
 }
 
-/** Returns the logs that get an entry. A tenant sees its own tokens' calls, and the allowed calls that concern it. */
+/**
+ * Returns the names of the audit logs to which a call is written. A tenant's log gets all calls made with that tenant's
+ * tokens. It also gets the calls of cluster-wide tokens that concern the tenant, unless they were refused.
+ */
 export function logsOf({ caller, tenant, outcome }: AuditedCall): string[] {
   if (caller?.tenant) return [OTHERS_LOG, caller.tenant]
   if (outcome === 'refused' || caller === null) return [OTHERS_LOG]

@@ -11,7 +11,10 @@ export function toTraceEvent({ detail, ...event }: TracedEvent): TraceEvent {
   return { ...event, detail: fields }
 }
 
-/** Skips a field without a value, which is how a value type of a newer version appears. */
+/**
+ * Converts a trace event from protobuf. A detail field without a value is skipped: it comes from a newer release, and
+ * has a value type that this release does not know.
+ */
 export function fromTraceEvent({ type, detail, ...event }: TraceEvent): TracedEvent {
   const fields = detail.flatMap(({ name, text, number, flag }) => {
     const value = text ?? number ?? flag

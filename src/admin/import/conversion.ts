@@ -25,9 +25,9 @@ export type NoteKind = 'permissive' | 'unconverted' | 'changed' | 'unneeded'
 
 /** What a note or an error refers to. It never includes a value, which could be a secret. */
 export interface Subject {
-  /** The file, with the line if it is known. */
+  /** The imported file that the note refers to, with the line number if it is known. */
   where: string
-  /** The directive, key, user or role. */
+  /** The name of the directive, key, user or role that the note is about. */
   name: string
 }
 

@@ -10,7 +10,7 @@ import { problemOf, SESSION_PACKET_IDS } from '../backup/format/validation.ts'
 import { type ByteSource, type DbClient, type DbEntry, MosquittoDb, unreadable } from './mosquitto-db-file.ts'
 
 export interface MosquittoDbOptions {
-  /** The tenant that gets all the data. */
+  /** The tenant into which all sessions and messages are imported. */
   tenant: TenantId
   nowMs: number
   /** Called at the end, once for each kind of item that was left out or changed. */
@@ -18,7 +18,10 @@ export interface MosquittoDbOptions {
 }
 
 const NEVER = 0xffff_ffff
-/** Leaves space for the rest of the record in a block of the backup. */
+/**
+ * Maximum size of an imported message. It is small enough that the message's whole record fits into one block of a
+ * backup.
+ */
 const MESSAGE_BYTES_MAX = 16 * 1024 * 1024
 const READ_AHEAD_BYTES = 16 * 1024
 /** Maximum number of unfinished QoS 2 publishes that are routed, because each is matched against every subscription. */
@@ -38,7 +41,10 @@ export function convertMosquittoDb(db: MosquittoDb, options: MosquittoDbOptions)
   return new Converter(db, options).records()
 }
 
-/** A QoS 2 publish that awaits PUBREL. mosquitto routes a message only then, and FlockMQ before it sends PUBREC. */
+/**
+ * A QoS 2 publish that mosquitto has not forwarded yet, because it waits for the PUBREL. FlockMQ forwards a message
+ * earlier, before it sends PUBREC, so the import must add the message to the subscribers' queues.
+ */
 interface Unrouted {
   id: bigint
   topic: string
@@ -96,7 +102,7 @@ class Converter {
     }
   }
 
-  /** Returns null if the session has expired. */
+  /** Converts a mosquitto session into a backup record. Returns null if the session has expired. */
   #sessionRecord({ clientId, user, expirySeconds, expiresAt, entries }: DbClient): SessionRecord | null {
     const { tenant, nowMs } = this.#options
     const isCountingDown = expirySeconds !== NEVER && expiresAt !== 0
@@ -108,7 +114,8 @@ class Converter {
       clientId,
       user,
       address: '',
-      // The file does not record the protocol. Only an MQTT 5 client can choose an expiry interval.
+      // `mosquitto.db` does not record the client's MQTT version. Assume MQTT 5 if the session has an expiry interval,
+      // because only MQTT 5 clients can set one.
       protocol: expirySeconds === NEVER ? 4 : 5,
       expirySeconds,
       disconnectedAtMs: isCountingDown ? Math.max(0, expiresAt - expirySeconds) * 1000 : nowMs,
@@ -117,7 +124,10 @@ class Converter {
     }
   }
 
-  /** Returns the queue entries that the unfinished QoS 2 publishes add to a session. */
+  /**
+   * Yields a queue entry for each QoS 2 publish that mosquitto had not forwarded yet and that matches this client's
+   * subscriptions.
+   */
   *#routedTo({ clientId, subscriptions }: DbClient): Generator<DbEntry> {
     for (const { id, topic, publisher, retain } of this.#unrouted) {
       const matches = [...subscriptions.values()].filter(
@@ -132,8 +142,9 @@ class Converter {
   }
 
   /**
-   * Converts the entry that follows the sequence number `previous`, or returns null if there is nothing to deliver. A
-   * session derives packet ids from sequence numbers, so a message in flight gets the next number that keeps its id.
+   * Converts a queued message into a backup record, or returns null if there is nothing to deliver. The record gets a
+   * sequence number above `previous`. FlockMQ derives packet ids from sequence numbers. For a message in flight, the
+   * number is therefore chosen to give the packet id that the message already has.
    */
   #queuedRecord(entry: DbEntry, previous: number): QueuedRecord | null {
     const { stage, qos, retain, subscriptionIds } = entry
@@ -176,7 +187,7 @@ class Converter {
     const { expiresAt, ...fields } = stored
     const leftSeconds = Math.min(Math.max(0, Math.ceil(expiresAt - this.#options.nowMs / 1000)), NEVER - 1)
     if (expiresAt !== 0 && leftSeconds === 0 && !isInFlight) return null
-    // The file does not record when a message was published, so the time of the import stands in for it.
+    // `mosquitto.db` does not record when a message was published, so use the time of the import instead.
     return { ...fields, expirySeconds: expiresAt === 0 ? NO_EXPIRY : leftSeconds, timestamp: ++this.#timestamp }
   }
 

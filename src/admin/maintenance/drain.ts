@@ -23,8 +23,8 @@ export interface DrainInfo {
 export type DrainStatus = Omit<DrainInfo, 'node' | 'id'>
 
 /**
- * What to do about a node's drain: an object with the rate and redirect targets starts it, null cancels it, and
- * undefined only reads its status.
+ * A request about draining a node for maintenance. An object starts the drain, and gives the rate and the nodes to
+ * redirect clients to. Null cancels the drain. Undefined only reads its status.
  */
 export type DrainAction = { perSecond: number | null; to: RedirectRequest['to'] } | null | undefined
 

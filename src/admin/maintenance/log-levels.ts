@@ -58,7 +58,7 @@ export class LogLevels {
     const { names } = this.#options
     const only = node === null ? null : names.find(node)
     const { answers, silent } = await this.#options.nodes.updateLogLevels(set, only)
-    // A worker gets its level from its node.
+    // Leave worker processes out of the result, because each has the log level of its parent node.
     const nodes = answers
       .filter(({ node }) => node.parent === undefined)
       .map(({ node: { id }, answer: { level, configured } }) => ({

@@ -23,8 +23,9 @@ export interface Move extends Omit<RedirectRequest, 'perSecond'> {
 }
 
 /**
- * Nodes with more than `(1 + spreadPercent / 100) * mean` connections move their excess over the mean. Clients are
- * redirected to the nodes below the mean, in proportion to each node's shortfall.
+ * Plans how to even out the nodes' connection counts. A node is overloaded if it exceeds the mean by more than
+ * `spreadPercent` percent, and then sheds its connections above the mean. Those clients are redirected to the nodes
+ * below the mean, in proportion to how far below it each node is.
  */
 export function planMoves(nodes: readonly NodeLoad[], spreadPercent: number): Move[] {
   const total = nodes.reduce((sum, { connections }) => sum + connections, 0)
@@ -45,16 +46,16 @@ export function planMoves(nodes: readonly NodeLoad[], spreadPercent: number): Mo
 }
 
 /**
- * Plans redirect targets for all clients of a node, so that the other nodes end up even. Returns null if there is no
- * other node.
+ * Plans where to redirect all clients of the node `from`, so that the other nodes end up with similar numbers of
+ * connections. Returns null if there is no other node.
  */
 export function planDrainTargets(nodes: readonly NodeLoad[], from: NodeId): RedirectRequest['to'] | null {
   const others = nodes.filter(({ id }) => id !== from)
   if (others.length === 0) return null
   const mean = nodes.reduce((sum, { connections }) => sum + connections, 0) / others.length
   return others.flatMap(({ reference, connections }) => {
-    // Give every target node a weight of at least 1, even one that already has more connections than the mean. The node
-    // being drained needs a target for the clients that connect to it later, too.
+    // Give every target node a weight of at least 1, even if it already has more connections than the mean. Clients may
+    // still connect to the draining node later, and they also need a node to be redirected to.
     return reference === null ? [] : [{ reference, count: Math.max(1, Math.round(mean - connections)) }]
   })
 }

@@ -41,8 +41,8 @@ export type Receiver =
   /** A persistent session that subscribes to the topic. `node` is the node that its client is connected to. */
   | ({ kind: 'session'; filter: string; qos: number; client: string; node: string | null } & Queue)
   /**
-   * A shared subscription, in which one member gets each message. Its `queue` is the stored queue of the members that
-   * have persistent sessions.
+   * A shared subscription, in which one member gets each message. The members that have persistent sessions share one
+   * stored queue, which `queue` describes.
    */
   | ({ kind: 'group'; filter: string; group: string; ordered: boolean; members: GroupPart[] } & Queue)
   | { kind: 'plugin'; filter: string; broker: string; receiver: string }
@@ -52,7 +52,8 @@ export type Receiver =
   | { kind: 'connector'; filter: string; qos: number; connector: string; partition: number }
 
 /**
- * The members of a shared subscription on one node or, if `node` is null, its persistent members, which share a queue.
+ * A subset of a shared subscription's members: those on one node. If `node` is null, it is instead the members with
+ * persistent sessions, which share one queue.
  */
 interface GroupPart {
   node: string | null

@@ -9,23 +9,35 @@ export interface RecentEvent extends TracedEvent {
   tenant: string
 }
 
-/** When either limit is exceeded, events are evicted until half of both is free. */
+/**
+ * Limits on the number and total size of the recorded events. When either is exceeded, events are evicted until both
+ * are at half their limit.
+ */
 const EVENTS_MAX = 10_000
 const BYTES_MAX = 8 * 1024 * 1024
-/** The events of one client that survive an eviction, so that a flapping client does not displace the others. */
+/**
+ * Maximum events per client that are kept when old events are evicted. The limit keeps a client that reconnects
+ * constantly from displacing the events of others.
+ */
 const CLIENT_EVENTS_MAX = 50
 /** A response ends once its events reach this size. */
 const PAGE_BYTES = 1024 * 1024
-/** How long routine events are recorded after the last read, in ms. */
+/** Routine events, such as connects, are recorded for this many ms after an operator last read the recent events. */
 const WATCH_MS = 600_000
 
-/** The events that are always recorded. Most are built for the log anyway. */
+/**
+ * The event types that are always recorded. That costs little, because most of these events are created for the log
+ * anyway.
+ */
 const NOTABLE: readonly EventType[] = [
   ...(Object.keys(EVENTS) as EventType[]).filter((type) => EVENTS[type].level !== 'debug'),
   'client.disconnected',
   'will.published',
 ]
-/** The events that are recorded only while they are being read, because building them would slow down every CONNECT. */
+/**
+ * Routine events, which are recorded only while an operator is reading the recent events. Creating them all the time
+ * would slow down every CONNECT.
+ */
 const ROUTINE: readonly EventType[] = [
   'client.connected',
   'client.authenticated-again',
@@ -38,11 +50,13 @@ export const RECENT_EVENT_TYPES = [...NOTABLE, ...ROUTINE].sort()
 
 /** True for a failure, a refusal, or a disconnect that the client did not request. */
 export function isProblem({ type, detail }: Pick<BrokerEvent, 'type' | 'detail'>): boolean {
-  // A newer node may report a type that this version does not know.
+  // `EVENTS[type]` may be undefined, because a newer node may report an event type that this release does not know.
   return type === 'client.disconnected' ? detail.initiator !== 'client' : EVENTS[type]?.level !== 'debug'
 }
 
-/** The tenant that an event is shown to. */
+/**
+ * Returns the tenant that may see an event. For an unauthenticated client, that is the tenant that the client claimed.
+ */
 export function tenantOfEvent({ tenant, detail }: Pick<RecentEvent, 'tenant' | 'detail'>): string {
   return tenant || String(detail.claimedTenant ?? '')
 }
@@ -53,7 +67,10 @@ export class RecentEvents {
   readonly #clock: Clock
   #events: RecentEvent[] = []
   #bytes = 0
-  /** Starts from the current time in µs, so that it also increases across a restart. */
+  /**
+   * The sequence number of the last recorded event. It starts at the current time in µs, so that numbers keep
+   * increasing across a restart.
+   */
   #sequence: number
   #watchedUntilMs = 0
   #endWatch: (() => void) | null = null
@@ -97,7 +114,8 @@ export class RecentEvents {
       this.#endWatch?.()
       this.#endWatch = null
     }
-    // The end of a clean session only repeats its `client.disconnected`.
+    // Skip the event for a clean session that ended because its client disconnected. It adds nothing to
+    // `client.disconnected`.
     else if (event.detail.reason !== 'disconnected') this.#record(event)
   }
 
@@ -109,8 +127,8 @@ export class RecentEvents {
   }
 
   /**
-   * Keeps an equal share of each tenant's newest events, measured in bytes. Unauthenticated clients count as one
-   * tenant, because they can claim any.
+   * Evicts old events so that each tenant keeps an equal number of bytes of its newest ones. All unauthenticated
+   * clients count as one tenant, because they can claim to belong to any tenant.
    */
   #evict(): void {
     const tenants = new Map<string, { bytes: number; clients: Map<string, number> }>()

@@ -65,7 +65,8 @@ export class QuotaAdmin {
       const used = answers.reduce((sum, { answer }) => sum + (answer[name] ?? 0), 0)
       return { name, kind: RESOURCES[name], used: Math.round(used), limit: limit === Infinity ? null : limit }
     })
-    // The usage of retained messages comes from the ranges that store them, not from the nodes' usage reports.
+    // Most quota usage is reported by the nodes. The number and size of retained messages are instead read from the
+    // ranges that store them.
     const kept = new Map<Resource, number | null>([
       ['retainTopics', retained.topics],
       ['retainBytes', retained.bytes],

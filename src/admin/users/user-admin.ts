@@ -43,10 +43,13 @@ export interface UserAdminOptions {
 
 /** Maximum plaintext passwords in one request, because each takes about 100 ms to hash. */
 const PASSWORDS_MAX = 100
-/** Maximum attempts of a write whose user is changed concurrently. */
+/** Maximum attempts to write a user. A write is retried if another request changed the same user at the same time. */
 const ATTEMPTS_MAX = 5
 const EXPORT_PAGE = 500
-/** A batch is closed at this size, which leaves space for one more record of any size. */
+/**
+ * Once a batch of writes reaches this size, no more are added. It is far enough below the limit that the last record
+ * always fits.
+ */
 const BATCH_BYTES = RECORD_LIMITS.batchBytesMax - 2 * RECORD_LIMITS.valueBytesMax
 
 /** Manages the users of `plugins.auth: builtin`. Reads use the local replica, so they work without a quorum. */
@@ -141,7 +144,10 @@ export class UserAdmin {
     } while (after !== undefined)
   }
 
-  /** Writes users and adds them to `counts`. Returns those that were changed concurrently, and so not written. */
+  /**
+   * Writes users and counts the results in `counts`. Returns the users that were not written because another request
+   * changed them at the same time.
+   */
   async #writeSome(tenant: string, inputs: UserInput[], policy: ConflictPolicy, counts: ImportCounts) {
     const conflicting: UserInput[] = []
     for (let next = 0; next < inputs.length; ) {

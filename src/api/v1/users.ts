@@ -116,7 +116,10 @@ function accountRoutes({ records, users, roles }: UserServices): ApiRoute[] {
   ]
 }
 
-/** These paths are not under `/users`, where they would hide users with the same names. */
+/**
+ * The routes for operations on many users. Their paths are not under `/users`, where they could collide with the path
+ * of a user of the same name.
+ */
 function bulkRoutes(users: UserAdmin): ApiRoute[] {
   const common = { role: 'admin', tag: 'users' } as const
   return [

@@ -28,7 +28,10 @@ export class BuiltinAuth implements AuthPlugin, MetricSource {
   readonly name = 'builtin'
   readonly #options: BuiltinAuthOptions
   readonly #passwords: PasswordChecker
-  /** Checked for unknown users, so that a refusal takes as long as that of a user with a default hash. */
+  /**
+   * A dummy password hash that is checked when the user is unknown. The refusal then takes as long as for a wrong
+   * password with the default hash algorithm.
+   */
   readonly #decoy = decoyPassword([])
   #accounts: Accounts | null = null
 
@@ -41,7 +44,10 @@ export class BuiltinAuth implements AuthPlugin, MetricSource {
     return this.#accounts?.generation ?? 0
   }
 
-  /** Connects the plugin to the records, which are opened after the plugins. Until then, logins get 0x88. */
+  /**
+   * Gives the plugin access to the stored users and roles. Their storage opens after the plugins have started. Until
+   * this call, logins are refused with 0x88 (server unavailable).
+   */
   attach(records: RecordReader): void {
     this.#accounts = new Accounts(records)
   }
@@ -67,7 +73,10 @@ export class BuiltinAuth implements AuthPlugin, MetricSource {
     return this.#checkPassword(accounts, { by: 'password', ...subject }, request.password)
   }
 
-  /** Authorizes the will of an offline client. It is allowed while the records are not loaded, so that it is not lost. */
+  /**
+   * Authorizes the will of an offline client. If the stored users and roles are not loaded yet, the will is allowed
+   * rather than lost.
+   */
   mayPublishWill({ tenant, user, clientId }: AwayClient, { topic }: Pick<Message, 'topic'>): boolean {
     if (!this.#accounts?.records.loaded) return true
     const account = this.#accounts.open(tenant, user)
@@ -99,8 +108,9 @@ export class BuiltinAuth implements AuthPlugin, MetricSource {
   }
 
   /**
-   * Verifies a password. A refusal takes at least as long as the decoy, so that it does not reveal a user with a cheap
-   * hash. A right password is not delayed, so that a large imported fleet can connect quickly.
+   * Verifies a password. If it is wrong and the user's hash is cheap, a dummy hash is checked as well. The refusal then
+   * takes as long as for an unknown user, and does not reveal that the user exists. A correct password is not delayed,
+   * so that many imported devices can connect quickly.
    */
   async #verify(storedHash: string, password: Uint8Array): Promise<boolean> {
     const stored = parseStoredPassword(storedHash)

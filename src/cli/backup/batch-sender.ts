@@ -18,7 +18,10 @@ export interface BatchSenderOptions extends Omit<RestoreOptions, 'continued' | '
 }
 
 const IN_FLIGHT_MAX = 3
-/** A batch takes up to four Raft commits in a row, each with the node's own timeout. */
+/**
+ * The timeout of one restore request. It is long because a batch needs up to four consecutive Raft commits, and the
+ * node may wait for each until its own timeout.
+ */
 const REQUEST_MS_MAX = 60_000
 const RETRY_DELAY_MS = 500
 /** The first retries are not reported, because a node that has just started needs a moment. */
@@ -45,7 +48,7 @@ export class BatchSender {
     else if (this.#inFlight.length >= IN_FLIGHT_MAX) await this.#inFlight.shift()
     this.#stage = batch.stage
     const sent = this.#sendWithRetries(batch)
-    // The failure is thrown when the batch is awaited.
+    // Prevent an unhandled rejection. The error is still thrown later, when `sent` is awaited.
     sent.catch(() => {})
     this.#inFlight.push(sent)
   }
@@ -87,7 +90,8 @@ export class BatchSender {
 
   #mayRetry(error: unknown): boolean {
     const { status, code } = ((error as Error).cause ?? {}) as Partial<Problem>
-    // Of the failures without a problem response, only network errors have a code.
+    // There was no HTTP error response. Retry only a network error, which is recognized by its `code`, and only if the
+    // node was reachable earlier.
     if (status === undefined) return code !== undefined && this.#wasReached
     return status >= 503 || RETRIED_CODES.includes(code ?? '')
   }

@@ -12,20 +12,23 @@ import type { Target } from '../target.ts'
 export interface PageClientOptions {
   /** The selected node, followed by the nodes to continue on if it fails. */
   targets: readonly Target[]
-  /** The path of the pages, relative to `/api/v1`. */
+  /** The API path from which the backup's pages are fetched, relative to `/api/v1`. */
   path: string
-  /** How long one page is retried. */
+  /** How long to keep retrying the request for one page of the backup, in ms. */
   retryMsMax: number
   signal: AbortSignal
   onRetry(message: string): void
 }
 
-/** Longer than a node's own timeout for a range, so that the user gets the node's error. */
+/**
+ * The timeout of a page request. It is longer than the time that the node waits for a range, so that the user sees the
+ * node's error instead of a bare timeout.
+ */
 const REQUEST_MS_MAX = 20_000
 const DISCOVERY_MS_MAX = 3_000
 const RETRY_DELAY_MS = 500
 
-/** Fetches the pages of a backup. It retries a page that fails, on each node in turn. */
+/** Fetches the pages of a backup from the cluster. If a request fails, it is retried on the next node. */
 export class PageClient {
   readonly #options: PageClientOptions
   #current = 0
@@ -53,7 +56,8 @@ export class PageClient {
         if (!reported.has(this.#current)) onRetry(`${errorMessage(error)}; retrying`)
         reported.add(this.#current)
       }
-      // Only a cursor identifies the cluster, so the first page must come from the selected node.
+      // Try the next node, except for the first page. Later requests carry a cursor that identifies the cluster. The
+      // first has none, so another node could belong to the wrong cluster unnoticed.
       if (cursor !== null) this.#current = (this.#current + 1) % targets.length
       await delay(RETRY_DELAY_MS, undefined, { signal })
     }
@@ -62,7 +66,8 @@ export class PageClient {
   #mayRetry(error: unknown, cursor: string | null): boolean {
     if (this.#current > 0) return true
     const { status, code } = ((error as Error).cause ?? {}) as Partial<Problem>
-    // Without a problem response, the node is unreachable. At the start, that is most likely a wrong address.
+    // An error without an HTTP status means that the node is unreachable. Do not retry that for the first page, where
+    // the likely cause is a wrong address.
     if (status === undefined) return cursor !== null
     return status >= 503 || code === 'NOT_LEADER' || code === 'EPOCH_MISMATCH'
   }
@@ -119,7 +124,7 @@ export function reachableUrl(listener: string, gossip: string, selected: string)
   const { protocol, hostname } = new URL(selected)
   const host = gossip.slice(0, gossip.lastIndexOf(':'))
   if (url.hostname === '0.0.0.0' || url.hostname === '[::]') url.hostname = host
-  // A member's loopback address means this machine only if the whole cluster runs here.
+  // A loopback address that another node advertises is usable only if the whole cluster runs on this machine.
   if (isLoopback(url.hostname) && !(isLoopback(host) && isLoopback(hostname))) return null
   return url.protocol === protocol ? url.origin : null
 }

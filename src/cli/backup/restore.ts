@@ -28,7 +28,10 @@ interface Run {
   progress: Progress
 }
 
-/** `validate` is a dry run of only the records that the node can reject: settings, users and connectors. */
+/**
+ * A pass over the backup's records. `validate` is a partial dry run: it sends only the records that the node might
+ * reject, which are settings, users and connectors.
+ */
 type Pass = 'validate' | 'dry-run' | 'write'
 
 const VALIDATED_TYPES: readonly (keyof RecordCounts)[] = ['setting', 'row', 'connector']
@@ -100,7 +103,8 @@ async function send({ backup, target, flags, progress }: Run, pass: Pass): Promi
     },
   })
   try {
-    // An empty batch shows whether the node is reachable and permits the restore, even if there are no records.
+    // Send an empty batch first. This checks that the node is reachable and permits the restore, even if the backup has
+    // no records.
     await sender.send({ stage: 'setting', block: new Uint8Array(0), records: 0, continued: false, unfinished: false })
     const batcher = new RestoreBatcher()
     let left = total

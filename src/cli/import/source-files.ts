@@ -7,7 +7,7 @@ import { readTextFileSync } from '../../base/io/text-file.ts'
 const TEXT_BYTES_MAX = 64 * 1024 * 1024
 
 /**
- * Reads the other broker's files from this machine.
+ * Gives access to the local files of the broker whose configuration is being imported.
  * @param root the directory that stands for `/` in absolute paths
  * @param bases the directories in which a relative path is looked for, in order
  */

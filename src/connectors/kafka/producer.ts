@@ -225,11 +225,11 @@ function settleBatch(
 }
 
 /**
- * Handles a Kafka error. A permanent error rejects the records, and a temporary one is thrown.
+ * Handles a Kafka error. A permanent error marks the records as rejected. A temporary error is thrown, so that the
+ * records are retried.
  *
- * A missing or forbidden Kafka topic is a temporary error if the connector's definition names the topic. If MQTT
- * clients can choose the topic, the error is permanent. Otherwise one client could block the connector with endless
- * retries.
+ * A missing or forbidden Kafka topic is normally a temporary error. It is permanent if MQTT clients can choose the
+ * Kafka topic, because one client could otherwise block the connector with endless retries.
  */
 function rejectOrThrow(records: OutboundRecord[], error: string, detail: Detail, rejections: Rejections): void {
   const isPermanent = SIZE_ERRORS.includes(error) || error === 'INVALID_TOPIC_EXCEPTION' || error === 'INVALID_RECORD'

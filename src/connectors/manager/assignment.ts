@@ -2,9 +2,11 @@ import { hashText, murmurFinish, pickByRendezvous } from '../../base/hash.ts'
 import type { NodeId } from '../../base/ids.ts'
 
 /**
- * Assigns each partition of a connector to a node, or to null if `nodes` is empty. The same `nodes` give the same
- * result on every node. It uses rendezvous hashing in rounds, and each node gets at most one partition per round. This
- * spreads even a few partitions evenly.
+ * Chooses the node that runs each partition of a connector (null if `nodes` is empty). A partition handles a subset of
+ * the connector's topics. The result is deterministic, so all nodes agree on it.
+ *
+ * Partitions are assigned by rendezvous hashing. No node gets a further partition until all nodes have equally many,
+ * which spreads even a few partitions evenly.
  */
 export function assignPartitions(connectorId: string, partitions: number, nodes: readonly NodeId[]): (NodeId | null)[] {
   let free: readonly NodeId[] = []

@@ -100,9 +100,9 @@ export class InboundPublisher {
       this.#throttledSinceMs ??= clock.monotonic()
       if (hasCode(error, 'QUOTA_EXCEEDED') && clock.monotonic() - this.#throttledSinceMs < THROTTLE_MS_MAX) return false
       this.#fail(pending, error as Error)
-      // Reject this message asynchronously, so that the messages published after it in this event loop turn fail too.
-      // This object is discarded as soon as no message is pending, so rejecting now could lose the record of the
-      // failure.
+      // Reject this message in a microtask instead of now, so that the messages published right after it fail too. An
+      // immediate rejection could leave no message pending. This object would then be discarded, and the failure
+      // forgotten.
       queueMicrotask(() => this.#settle())
       return true
     }

@@ -30,7 +30,10 @@ export interface DeadLetterOptions {
 /** Publishes dead letters: reports of messages that a connector's destination has rejected permanently. */
 export class DeadLetters {
   readonly #options: DeadLetterOptions
-  /** For each dead letter that waits for a retry, a function that ends the wait. */
+  /**
+   * One function for each undeliverable-message report (dead letter) whose publish is waiting for a retry. Calling it
+   * ends the wait.
+   */
   readonly #waits = new Set<() => void>()
   #isClosed = false
 
@@ -57,7 +60,10 @@ export class DeadLetters {
     for (const end of this.#waits) end()
   }
 
-  /** Returns false if the dead letter must be published again. */
+  /**
+   * Tries once to publish the report of an undeliverable message (a dead letter). Returns false if the attempt must be
+   * repeated.
+   */
   async #publish(letter: InboundMessage): Promise<boolean> {
     const { connector, queues, status } = this.#options
     try {

@@ -23,7 +23,7 @@ interface ChartProps {
   height?: number
   /** Fits the axis to the values. By default it starts at zero, as suits counts and rates. */
   fit?: boolean
-  /** Charts in the same group share their cursor. */
+  /** Charts with the same group name move their cursors together. */
   group?: string
   /** Shown while there is no value. */
   empty?: string
@@ -153,7 +153,10 @@ function optionsOf(
   }
 }
 
-/** Returns the minute that ends at the only time of a chart, or now if it has none. */
+/**
+ * Returns the time axis for a chart with fewer than two data points. The axis spans one minute, and ends at the only
+ * point or at the current time.
+ */
 function aroundOf(time = Date.now()): [number, number] {
   return [time - 60_000, time]
 }

@@ -29,7 +29,10 @@ const INCARNATION_LOW = 5
 const NEXT = 6
 const PREVIOUS = 7
 const CHAIN = 8
-/** Field of a subscription route record: the number of the last reload from storage in which this route was found. */
+/**
+ * Field of a subscription route record. Each load of routes from storage has a number, and this field holds the number
+ * of the last load that found the route.
+ */
 const STAMP = 9
 const STRIDE = 10
 
@@ -136,7 +139,10 @@ export class RouteLists {
     return this.#records.get(id, NEXT)
   }
 
-  /** Returns the id of the per-filter route list that contains route `id`, or 0 if there is no such route. */
+  /**
+   * Each topic filter has a list of its routes. Returns the id of the list that contains route `id`, or 0 if there is
+   * no such route.
+   */
   list(id: number): number {
     return this.#records.get(id, NAME) === 0 ? 0 : this.#records.get(id, LIST)
   }

@@ -126,8 +126,9 @@ export class RouteTable implements RangeObserver<RouteChange> {
   }
 
   /**
-   * Returns up to `limit` routes of a node that are older than `incarnation`, scanning from route id `from`. `next` is
-   * 0 when the scan is complete. The table may have millions of routes, so await {@link yieldToEventLoop} between calls.
+   * Finds the subscription routes that `node` created before its incarnation `incarnation`. Returns up to `limit` of
+   * them, scanning from route id `from`. `next` is 0 when the scan is complete. The table may have millions of routes,
+   * so await {@link yieldToEventLoop} between calls.
    */
   olderRoutes(node: string, incarnation: number, from: number, limit: number): { routes: Route[]; next: number } {
     const { routes } = this.#trie

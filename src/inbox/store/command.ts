@@ -62,16 +62,22 @@ export type Command =
   /** Deletes the queue of a connector's partition. */
   | { type: 'retire'; key: Uint8Array }
   | RestoreCommand
-  /** Completes a restored session after its routes have been added. */
+  /**
+   * Finishes restoring a session from a backup. It is sent after the session's subscriptions have been added to the
+   * routing table.
+   */
   | { type: 'finish-restore'; key: Uint8Array; incarnation: number }
 
-/** Stores one part of a session or queue from a backup. */
+/** Restores a session or queue from a backup. A large one is split into parts, with one command for each. */
 export interface RestoreCommand {
   type: 'restore'
   key: Uint8Array
   /** The id of the backup. */
   backup: string
-  /** Whether to delete a session of the same client id that did not come from this backup. */
+  /**
+   * What to do if this client id already has a session that did not come from this backup. If true, that session is
+   * deleted and replaced.
+   */
   replace: boolean
   isFirst: boolean
   isLast: boolean
@@ -86,7 +92,7 @@ export interface RestoredSession {
   address: string
   protocol: 3 | 4 | 5
   expirySeconds: number
-  /** Null if the client was connected during the backup. */
+  /** When the client disconnected, or null if it was connected during the backup. */
   disconnectedAtMs: number | null
   limits: InboxLimits
   receivedPacketIds: readonly number[]
@@ -95,22 +101,28 @@ export interface RestoredSession {
 export interface RestoredEntry {
   /** The entry's sequence number in the backup. */
   sequence: number
-  /** The packet id under which the entry may have been sent, or 0. */
+  /** The packet id with which this queued message may already have been sent to a client, or 0 if there is none. */
   packetId: number
-  /** The group member that the packet id belongs to. */
+  /** In the queue of a shared subscription: the member to which the message may have been sent with `packetId`. */
   member: string
   /** The encoded queue entry. */
   value: Uint8Array
 }
 
-/** `present`: this backup has already restored it. `skipped`: the cluster has something else under that name. */
+/**
+ * The result of restoring a session or queue. `present` means that it was already restored from this backup. `skipped`
+ * means that a different one with the same name exists in the cluster.
+ */
 export type RestoreOutcome = 'restored' | 'replaced' | 'present' | 'skipped' | 'expired'
 
 export interface RestoreResponse {
   type: 'restored'
   outcome: RestoreOutcome
   incarnation: number
-  /** After a session's last part: the subscriptions whose routes the caller must add. */
+  /**
+   * The subscriptions that the caller must add to the routing table. They are returned once the last part of a session
+   * has been restored.
+   */
   unrouted: InboxSubscription[]
 }
 
@@ -126,7 +138,7 @@ export interface ConfigureCommand extends ConnectorInboxSetup {
  * - `enter`: this incarnation may serve sessions from now on, and earlier ones are barred (fenced).
  * - `fence`: this incarnation may no longer serve sessions.
  * - `exit`: this incarnation has released all its sessions and is stopping.
- * - `routed`: the subscriptions of the fenced incarnations have been removed from the routing table.
+ * - `routed`: cleanup is done. The subscriptions that the barred incarnations left in the routing table are removed.
  */
 export interface NodeCommand {
   type: 'enter' | 'fence' | 'exit' | 'routed'
@@ -183,8 +195,8 @@ export interface DetachCommand extends Fenced {
   expirySeconds: number | null
   discardWill: boolean
   /**
-   * Set if the client's node has died, so that a surviving node sends this command. The client's permission to publish
-   * its will is then checked again.
+   * Set if another node sends this command because the client's own node has died. Before the client's will is
+   * published, its permission is then checked again.
    */
   abandoned?: true
   sentUpTo: number
@@ -226,15 +238,15 @@ export interface TrimCommand extends Fenced {
   bytes: number
   /** The client has acknowledged all queue entries below this sequence number. */
   floor: number
-  /** The connection asks to send queued messages to its client up to this sequence number. */
+  /** The highest sequence number in the queue that the connection wants permission to send to its client. */
   window: number
 }
 
 export interface MemberOpenCommand extends Member {
   type: 'member-open'
   /**
-   * The incarnation of the member's session. Connections are ordered by this number and then by `attachment`, which
-   * counts the session's connections. The order keeps an old connection from replacing a newer one.
+   * The incarnation of the member's session. Together with `attachment`, which numbers that session's connections, it
+   * shows which of two connections is newer. An older connection cannot replace a newer one.
    */
   incarnation: number
   attachment: number
@@ -287,7 +299,10 @@ export type Response =
   | 'quota'
   /** The requesting node is fenced: it has lost the right to hold sessions, so its commands are rejected. */
   | 'fenced'
-  /** Another node still holds the session and is being notified to close its connection, or it is being restored. */
+  /**
+   * The session is not available yet. Either another node still holds it and is being told to close its connection, or
+   * the session is being restored from a backup.
+   */
   | 'held'
   | AttachResponse
   | RestoreResponse
@@ -342,22 +357,26 @@ export type Location = 'absent' | { receivers: Receiver[]; queue: boolean }
 
 export type Query =
   /**
-   * Reads a session's state. If `wills` is set, the response is `will-pending` while a will of this client id is being
-   * published. Earlier releases ignore `wills`.
+   * Reads a session's state. With `wills`, the query also checks whether a will of this client id is being published,
+   * and responds with `will-pending` if so. Earlier releases ignore `wills`.
    */
   | { type: 'head'; key: Uint8Array; wills?: true }
   | (Fenced & { type: 'open' })
   /** Reads up to `limit` queue entries in [from, to]. The result exceeds `bytesMax` by at most one entry. */
   | { type: 'entries'; key: Uint8Array; incarnation: number; from: number; to: number; limit: number; bytesMax: number }
   /**
-   * Looks up the nodes to which a session's QoS 0 messages must be forwarded. `others` lists more sessions to look up
-   * in the same query, and changes the response type to `locations`. Earlier releases ignore `others`.
+   * Looks up the nodes to which a session's QoS 0 messages must be forwarded. More sessions can be looked up in the
+   * same query by listing them in `others`. The response then has the type `locations`. Earlier releases ignore
+   * `others`.
    */
   | { type: 'qos0'; key: Uint8Array; incarnation: number; others?: InboxRef[] }
   /** Lists the sessions in [from, to), up to the end of the range. */
   | { type: 'list'; from: Uint8Array; to: Uint8Array; limit: number; detached?: boolean }
   | { type: 'filters'; key: Uint8Array }
-  /** `membersMax` also requests a shared group's persistent members. Earlier releases ignore it. */
+  /**
+   * Reads the size of a queue. For a shared subscription, set `membersMax` to also get its members that have persistent
+   * sessions. Earlier releases ignore `membersMax`.
+   */
   | { type: 'queue'; key: Uint8Array; membersMax?: number }
   /** Reads the state of a connector's queue. */
   | { type: 'backlog'; key: Uint8Array }
@@ -420,8 +439,9 @@ export type Effect =
   /** An entry of a shared group's queue was assigned to a member that is connected and reading the queue. */
   | { type: 'assigned'; name: string; member: string; connection: string; entry: FeedEntry }
   /**
-   * A new connection has taken the session, or is waiting to take it. `attachment` is its serial number among the
-   * session's connections. Any other connection with the same or a lower number must release the session.
+   * A new connection has taken over the session, or is waiting to do so. A session's connections are numbered in order,
+   * and `attachment` is the number of the new one. Any other connection with the same or a lower number must release
+   * the session.
    */
   | { type: 'attached'; name: string; incarnation: number; attachment: number; connection: string }
   /** The session was detached from its connection and is now offline. */

@@ -5,8 +5,8 @@ import { after, PART_MARKS, partStart, textKey } from './schema.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
 /**
- * Deduplication keeps this many of a publisher's most recent sequence numbers. This limit applies to publishers that do
- * not report which messages they will never resend.
+ * Number of a publisher's most recent sequence numbers that are kept to detect duplicates. Some publishers report which
+ * messages they will never resend, and this limit does not apply to them.
  */
 const SEEN_MAX = 1_024
 /**

@@ -1,20 +1,27 @@
-/** The request and response of the query in `export.ts`. */
+/** The types of the query that reads sessions and queues for a backup. `export.ts` implements it. */
 import type { InboxSubscription } from '../contract.ts'
 import type { QueueLimits, Session } from './records.ts'
 
-/** `shared` selects the queues of shared groups and connectors. */
+/**
+ * What to export: `sessions` for persistent sessions, or `shared` for the queues of shared subscriptions and
+ * connectors.
+ */
 export type ExportKind = 'sessions' | 'shared'
 
 export interface ExportPosition {
   /** The key at which the page starts. */
   from: Uint8Array
-  /** Set if the previous page ended inside the inbox whose key prefix is `from`. */
+  /**
+   * Where to continue within a session or queue that the previous page contained only in part. `from` is then its key
+   * prefix. Null otherwise.
+   */
   inside: InboxPosition | null
 }
 
 /**
- * A position within one inbox. `tail` and `sentUpTo` are fixed when the inbox is first read. The export of a growing
- * queue therefore ends, and the entries that it reports as sent are at the front.
+ * The progress of exporting one session or queue. The end of the queue (`tail`) and the last message sent (`sentUpTo`)
+ * are recorded at the first read and not updated. The export therefore ends even if the queue keeps growing, and the
+ * messages exported as sent all precede the unsent ones.
  */
 export interface InboxPosition {
   incarnation: number
@@ -22,7 +29,7 @@ export interface InboxPosition {
   sentUpTo: number
   /** The next subscription's filter, or null once all subscriptions have been read. */
   filter: string | null
-  /** The next entry's sequence number. */
+  /** The sequence number of the next queued message to export. */
   sequence: number
 }
 
@@ -39,10 +46,10 @@ export interface ExportResult {
   next: ExportPosition | null
 }
 
-/** What one page contains of an inbox. */
+/** The part of one session or queue that a page of the export contains. */
 export interface InboxPart {
   key: Uint8Array
-  /** Null if an earlier page contained the beginning of the inbox. */
+  /** The state and limits of the session or queue. Null if an earlier page already contained them. */
   start: { session: Session | null; limits: QueueLimits; receivedPacketIds: number[] } | null
   subscriptions: InboxSubscription[]
   entries: [sequence: number, packetId: number, member: string, value: Uint8Array][]

@@ -36,8 +36,8 @@ export interface NodeRecord {
    */
   swept: Uint8Array | null
   /**
-   * True while subscription routes left by the node's fenced incarnations (those treated as failed) still have to be
-   * removed. Only the session range with the lowest keys does this cleanup, on behalf of all ranges.
+   * True while the routing table may still hold subscriptions from failed (fenced) incarnations of this node, which
+   * must be removed. Of all ranges that store sessions, only the first in key order does this cleanup.
    */
   owesRoutes: boolean
 }

@@ -3,8 +3,9 @@ import type { Reader } from '../../kv/range/coprocessor.ts'
 import { inboxEnd, rangeMetadataEnd, startOf } from './schema.ts'
 
 /**
- * Visits each stored session in `bounds`, skipping its queued messages. Returns the session at which `visit` returned
- * false, or null at the end. `visit` receives the cursor at the session's first key and may move it.
+ * Calls `visit` for each stored session in `bounds`, skipping the queued messages. `visit` gets a cursor at the
+ * session's first key, and may move it. If `visit` returns false, the scan stops and returns that session's key.
+ * Otherwise the result is null.
  */
 export function scanInboxes(
   reader: Reader,

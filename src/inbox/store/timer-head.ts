@@ -16,14 +16,11 @@ export interface IndexHead {
    */
   incarnation: number
   /**
-   * The progress of rebuilding the index of session timers, such as expiries. Sessions are indexed in key order, and
-   * this key is the first that is not covered yet. Null if the index is complete.
+   * The index of session timers, such as expiries, is rebuilt in key order. This is the key of the first session that
+   * has not been indexed yet, or null if the index is complete.
    */
   covered: Uint8Array | null
-  /**
-   * True while this range is marking the sessions of a fenced node (one that lost its lease) as offline: see
-   * `fencing.ts`.
-   */
+  /** True while this range is marking sessions as offline because their node has lost its lease. See `fencing.ts`. */
   sweeping: boolean
 }
 

@@ -30,8 +30,8 @@ export interface StoreView {
   /** The node is leaving permanently, after its replicas have moved away. */
   decommissioning: boolean
   /**
-   * The node is about to stop, as after SIGTERM. It transfers its leaderships, keeps its replicas and accepts no new
-   * ones.
+   * The node is about to stop, for example after SIGTERM. It transfers its leaderships and keeps its replicas, but
+   * takes on no new ones.
    */
   draining: boolean
   /** The node's roles: `mqtt`, and the services for which it may hold voters. */

@@ -20,8 +20,9 @@ export function drainStep(view: ClusterView, range: RangeView): Step | null {
 }
 
 /**
- * Balances Raft leadership so that the leaders on each store (node) handle a similar write load. For ranges that are
- * not placed by load, it balances the number of leaders instead: first within each service, then across all services.
+ * Balances Raft leadership, so that the ranges led by each store (node) have a similar total write load. Some ranges
+ * are not placed by load. For those, it evens out the number of leaders per store: first within each service, then
+ * across all services.
  */
 export function leaderStep(view: ClusterView, range: RangeView): Step | null {
   const leader = range.leaderStore

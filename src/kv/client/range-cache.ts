@@ -3,11 +3,11 @@ import { compareEpochs } from '../range/boundary.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 
 /**
- * A client's cache of one service's range descriptors. Updates may be stale. The boundary version at any key only
- * increases, so the descriptor with the higher version wins.
+ * A client's cache of one service's range descriptors. Updates may arrive out of date. Every split or merge increases
+ * the version of the ranges involved, so of two overlapping descriptors, the one with the higher version is kept.
  *
- * If a new descriptor covers only part of an old one, the remainder stays cached, because the old range can redirect to
- * the current owner.
+ * If a new descriptor covers only part of an old one, the rest of the old one stays cached. A request sent to that old
+ * range can still be redirected to the right one.
  */
 export class RangeCache {
   /** Non-overlapping descriptors, sorted by start key. */

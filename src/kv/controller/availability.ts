@@ -68,9 +68,9 @@ interface RatedRange extends RangeState {
 }
 
 /**
- * Computes which ranges each node can use, for the readiness probe. A node reports not ready if another node can use
- * more ranges. Nodes that gossip with each other compute the same ranking, so this rule never makes all of them
- * unready.
+ * Computes which ranges each node can use, for the readiness probe. A node reports that it is not ready if another node
+ * can use more ranges. Nodes that exchange gossip rank each other in the same way, so this rule always leaves one of
+ * them ready.
  */
 export class Availability {
   readonly #view: AvailabilityView
@@ -199,9 +199,9 @@ export class Availability {
   }
 
   /**
-   * True if some range is unavailable and this node may be on the minority side of a network partition. A node cannot
-   * tell whether unreachable nodes have crashed or are serving clients. To be safe, only the side with a majority stays
-   * ready while a range is unavailable.
+   * True if some range is unavailable and this node may be on the minority side of a network partition. Such a node
+   * reports that it is not ready for clients. It cannot tell whether the unreachable nodes have crashed or are still
+   * serving clients, so it assumes the latter.
    */
   #isMinority(): boolean {
     const { nodes, members, gaps } = this.#view

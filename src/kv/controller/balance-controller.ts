@@ -57,8 +57,8 @@ const ACTION_MS_MAX = 30_000
 const DRAIN_POLL_MS = 20
 
 /**
- * The driver of the balancers. Once per second it gossips the state of the ranges that this store leads, runs the
- * balancers, and executes their proposals for those ranges.
+ * Runs the balancers, which are the policies that place, split and merge ranges. It works on the ranges that this store
+ * leads. Once per second it gossips their state, runs the balancers, and executes the changes proposed for them.
  */
 export class BalanceController {
   readonly #options: BalanceControllerOptions

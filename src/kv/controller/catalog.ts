@@ -85,8 +85,8 @@ export class RangeCatalog {
   }
 
   /**
-   * Whether the service's key space has gaps in gossip, and recent splits explain all of them. Such a gap is not a
-   * fault: the new range of a split is advertised only after its first election.
+   * True if some of the service's keys belong to no gossiped range, and all those keys were recently split off. This is
+   * not a fault: the new range of a split is gossiped only after its first election.
    */
   isSplitting(service: ServiceName): boolean {
     const { holes, splitOff } = this.#coverage(service)

@@ -13,7 +13,10 @@ interface Measurement {
   atMs: number
   taken: RangeStats['taken']
   mean: Load
-  /** The load that is reported until the measurement is {@link WARM_UP_MS} old. */
+  /**
+   * An estimate of the load. It is reported instead of the measured load during the first {@link WARM_UP_MS} of the
+   * measurement.
+   */
   estimate: Load
 }
 
@@ -100,8 +103,9 @@ export class LoadMeter {
     const own = this.#histories.get(id)
     if (own !== undefined) return scaled(own, end !== undefined && within(end, own.descriptor) ? 0.5 : 1)
     if (start === undefined) return IDLE
-    // Estimate the load of a range that was just split off as half of its parent's load. A history that still covers
-    // `start` is from before the split, so halve it. One that ends at `start` is already halved.
+    // A range that was just split off has no load history, so assume half the load of the range that it came from. If
+    // that range's history still covers the key `start`, it predates the split and must be halved. If it ends at
+    // `start`, it has been halved already.
     for (const other of this.#histories.values()) {
       const { descriptor } = other
       if (descriptor.service !== service) continue

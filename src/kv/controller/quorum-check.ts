@@ -10,7 +10,7 @@ export function hasMajority({ replicas }: Pick<RangeDescriptor, 'replicas'>, nea
 }
 
 /**
- * True if this node can reach a quorum of none of the given ranges.
+ * True if every one of the given ranges lacks a reachable quorum. False if no ranges are given.
  * @param near the ids of the reachable nodes
  */
 export function isCutOff(ranges: readonly Pick<RangeDescriptor, 'replicas'>[], near: ReadonlySet<string>): boolean {

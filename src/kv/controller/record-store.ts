@@ -21,13 +21,18 @@ import type { MetaRanges } from './bootstrap.ts'
 
 /** The meta range is never split, so any key routes to it. */
 const ANY_KEY = new Uint8Array(1)
-/** Maximum time that a call waits for this node to register, and for its replica to catch up with the leader. */
+/**
+ * Maximum wait of a call, either for this node to register with the cluster or for the local replica to catch up with
+ * the leader.
+ */
 const CATCH_UP_MS_MAX = 5_000
 
 export interface MetaRecordStoreOptions {
   meta: Pick<MetaRanges, 'mutate' | 'query'>
   local: MetaObserver
-  /** Whether this node's replica has applied the node's own registration. */
+  /**
+   * Whether this node's registration with the cluster has been applied to the local replica of the cluster metadata.
+   */
   isRegistered(): boolean
   clock: Clock
 }
@@ -66,8 +71,9 @@ export class MetaRecordStore implements RecordStore {
 
   async sync(): Promise<void> {
     const { meta, local } = this.#options
-    // Older releases do not know the query for the records' revision. This one, which they do know, shows whether the
-    // gate may have opened without this node knowing it yet.
+    // The feature gate `users` is closed on this node, but it may have opened in the cluster. Older releases do not
+    // support the `records-revision` query. So first use a query that they do support to catch up with the leader, and
+    // then check the gate again.
     if (!this.writable) {
       const { revision } = await meta.query(ANY_KEY, { type: 'setting', section: USERS_GATE, name: USERS_GATE })
       if (!(await this.#until(() => this.loaded && local.state.revision >= revision))) throw lagging()
@@ -87,13 +93,13 @@ export class MetaRecordStore implements RecordStore {
 
   async #run(command: RecordCommand): Promise<RecordWriteResult> {
     checkRecordCommand(command)
-    // A replica of an older release would halt on the command, so it must not even be proposed before the gate is open.
-    // In a new cluster the gate opens when the first node registers, just after it has started.
+    // Wait for the feature gate `users` before proposing the command, because a replica of an older release would halt
+    // on it. In a new cluster, that gate opens shortly after startup, when the first node registers.
     if (!this.writable) await this.#until(() => this.writable || this.#options.isRegistered())
     if (!this.writable) throw gateClosed()
     const response = await this.#options.meta.mutate(ANY_KEY, command)
     if (response.type === 'refused' || response.records === undefined) throw gateClosed()
-    // The write is committed, so it succeeds even if the local replica does not catch up in time.
+    // Wait for the local replica to apply the write. Ignore a timeout, because the write is already committed.
     await this.#reach(response.records.version)
     return response.records
   }

@@ -23,9 +23,9 @@ interface Scan {
 }
 
 /**
- * Minimum size of a column family for its ranges to be measured by scanning. In a smaller family, each range is assumed
- * to be as large as the whole family. This overestimate does not block range merges, because twice this size is below
- * the default `mergeBytes`.
+ * Ranges are scanned to measure their size only if their column family is at least this large. In a smaller family,
+ * each range is assumed to be as large as the whole family. That overestimate does not prevent merges: two such ranges
+ * together are still below the default `mergeBytes`.
  */
 const SCAN_BYTES_MIN = 32 * 2 ** 20
 const UNMEASURED: RangeSize = { bytes: 0, middle: null }

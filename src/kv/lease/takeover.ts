@@ -13,26 +13,26 @@ export const FAST_TAKEOVER = 'fast-takeover'
  */
 export const SILENT_MS = 3_000
 /**
- * After a granted lease request, a node may serve its sessions for this many ms, counted from when it sent the request.
- * It then suspends their connections until the next grant. The value is below {@link SILENT_MS} by a margin that covers
- * 2 % of clock drift and 500 ms of undetected machine sleep.
+ * How long a node may serve its sessions after it sent a lease request that was granted, in ms. When this time is up,
+ * the node suspends the sessions' connections until the next grant. The value is below {@link SILENT_MS} by a margin
+ * that covers 2 % of clock drift and 500 ms of undetected machine sleep.
  */
 export const ACTIVE_MS = 2_400
 /**
- * When a client wants to take over a session from a silent node, the leader commits a takeover request. It then waits
- * at least this many ms before it fences that node (treats it as failed).
+ * The minimum wait in ms before the leader treats a node that has stopped renewing its lease as failed (fences it). The
+ * wait starts when the leader commits a client's request to take over one of that node's sessions.
  *
- * The wait protects healthy nodes if the leader itself was cut off. The commit proves that the leader has a quorum
- * again, and a healthy node renews its lease within this time.
+ * The leader itself may have been cut off, in which case the node is healthy. The commit proves that the leader has a
+ * quorum again, and a healthy node then renews its lease within this time.
  */
 const GRACE_MS = 750
 
 /**
- * Decides when a range leader fences a node (treats it as failed) before that node's session lease has expired. An
- * instance covers one Raft term. Times are monotonic ms.
+ * A node needs a lease from a range's leader to serve that range's sessions. This class decides when the leader treats
+ * a node as failed (fences it) before the lease has expired. An instance covers one Raft term. Times are monotonic ms.
  *
- * A silent node is fenced early only if a client wants to take over one of its sessions. Otherwise the node may stay
- * silent until its lease expires, and can resume before then without losing a connection.
+ * A node that stops renewing its lease is fenced early only if a client wants to take over one of its sessions.
+ * Otherwise the node has until the lease expires to recover, and then loses no connection.
  */
 export class Takeovers {
   /**

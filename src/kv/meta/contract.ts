@@ -98,7 +98,10 @@ export type MetaCommand =
   | { type: 'leave'; host: NodeId; leaving: boolean }
   /** Completes the decommissioning of a node that has no replicas left. */
   | { type: 'gone'; host: NodeId }
-  /** Changes records (see `kv/records`). It must not be proposed before the feature gate `users` is open. */
+  /**
+   * Writes to the record store, which holds users, roles and similar data (see `kv/records`). Propose it only once the
+   * feature gate `users` is open.
+   */
   | RecordCommand
 
 export type MetaRefusal =
@@ -130,7 +133,10 @@ export type MetaQuery =
    */
   | { type: 'snapshot'; from: Uint8Array | null; bytesMax: number; unless: number | null }
   | { type: 'setting'; section: string; name: string }
-  /** Requests the revision of the records, which is separate from that of the cluster metadata. */
+  /**
+   * Requests the revision of the record store (users, roles, tokens and so on). It is counted separately from the
+   * revision of the other cluster metadata.
+   */
   | { type: 'records-revision' }
 
 export type MetaQueryResult =

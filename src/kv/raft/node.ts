@@ -323,8 +323,8 @@ export class RaftNode {
   #resolvePreVoteConflict(rival: VoteRequest, own: Campaign): void {
     const lags = !this.#replica.log.isUpToDate(rival.lastIndex, rival.lastTerm)
     if (yieldsToRival(this.#replica, rival)) this.#preVote = null
-    // The other candidate rejected this replica's pre-vote while it still had a leader. Its own campaign shows that it
-    // has since lost that leader, so it would now grant the pre-vote. Start the pre-vote again.
+    // The rival candidate rejected this replica's pre-vote earlier, when the rival still had a leader. The rival is now
+    // campaigning, so it has lost that leader and would grant the pre-vote. Start the pre-vote again.
     else if (lags && own.isRefusedBy(rival.from)) this.#startCampaign(true, false)
   }
 

@@ -17,8 +17,8 @@ export interface StreamLimits {
    */
   answersMax: number
   /**
-   * When a range tracks more than this many client command streams for retry detection, it evicts those idle for
-   * `idleMsMax`. Default 256.
+   * A range remembers each client's applied commands in order to detect retries. Once it has more than this many
+   * clients, it forgets those that have been idle for `idleMsMax`. Default 256.
    */
   streamsMax: number
   /**

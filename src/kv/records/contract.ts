@@ -1,6 +1,6 @@
 /**
- * The tables of the record store. A marker records that something which must happen only once has happened. A table's
- * position in this list is part of its keys on disk.
+ * The tables of the record store, a replicated key-value store for administrative data. `markers` remembers which
+ * one-time actions have been done. A table's position in this list is part of its keys on disk.
  */
 export const RECORD_TABLES = ['users', 'roles', 'tokens', 'bans', 'audit', 'markers'] as const
 export type RecordTable = (typeof RECORD_TABLES)[number]
@@ -48,7 +48,7 @@ export interface RecordWriteResult {
 }
 
 /**
- * An entry for the log that consists of one tenant's records in one table. The store names the entry with the log's
+ * A record to append to a log. A log consists of one tenant's records in one table. The new record's name is the log's
  * next sequence number, padded to 16 digits.
  */
 export interface RecordAppend {
@@ -78,8 +78,9 @@ export interface RecordPage {
 }
 
 /**
- * Receives the keys that were just written or deleted on this node's replica. Null means that any record may have
- * changed, and so may `loaded`: the replica was opened, replaced by a snapshot or removed. It must not throw.
+ * Called with the keys that were just written or deleted on this node's replica. It gets null if the replica was
+ * opened, replaced by a snapshot or removed. In that case any record, and the `loaded` flag, may have changed. The
+ * listener must not throw.
  */
 export type RecordListener = (changed: readonly RecordKey[] | null) => void
 

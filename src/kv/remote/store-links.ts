@@ -34,8 +34,8 @@ const MESSAGE_BYTES_MAX = 4 * 1024 * 1024
 const WARN_INTERVAL_MS = 60_000
 
 /**
- * The feature gate for the packet in which a leader reports the log index that all replicas have reached. It is gated
- * because an older release drops a whole frame that contains an unknown packet.
+ * The feature gate for the packet with which a leader announces the log index that all replicas have reached. Older
+ * releases drop a whole frame if it contains an unknown packet, so this packet is sent only once all nodes support it.
  */
 export const SHORT_LOGS = 'short-logs'
 

@@ -71,7 +71,10 @@ export class Packer {
  */
 export class Unpacker {
   readonly #limits: SnapshotLimits
-  /** Which field of a key-value pair's header is being parsed. The two members below hold the varint read so far. */
+  /**
+   * The index of the header field that is being parsed for the current key-value pair. `#value` and `#scale` hold the
+   * partly read varint.
+   */
   #field = 0
   #value = 0
   #scale = 1

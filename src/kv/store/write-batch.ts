@@ -28,8 +28,9 @@ export interface WriteBatch {
   /** Callbacks that run in order once the batch is readable and, if it was synced, durable. */
   onPersisted: (() => void)[]
   /**
-   * Callbacks for the log entries that this batch applies. They run once the batch's writes are readable, in two
-   * passes. Every `observe` notifies its service of the changes, and then every `answer` responds to its client.
+   * The callbacks of the log entries that this batch applies. They run once the batch's writes are readable. First all
+   * `observe` callbacks run, to notify the services of the changes. Then all `answer` callbacks run, to respond to the
+   * clients.
    */
   completions: Completion[]
 }

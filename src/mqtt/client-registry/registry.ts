@@ -7,8 +7,8 @@ export interface RegistryOptions extends ClaimantOptions, ClientDirectoryOptions
 export const REGISTRY: RegistryOptions = {
   responseTimeoutMs: 3_000,
   digestMs: 1_000,
-  // Client id claims checked per tick after a membership change. At ten ticks per second, up to 25,000 per second move
-  // to their new owner nodes.
+  // Each claimed client id is managed by one node, which may change when the cluster's membership does. This many
+  // claims are then checked per tick. At ten ticks per second, up to 25,000 claims per second move to their new node.
   sweepSlice: 2_500,
   claimsMax: 2_000_000,
   closeMs: 1_500,

@@ -106,8 +106,8 @@ export class Qos2Inbound {
           )
         })
       },
-      // Despite the error, this attempt or an earlier one may have stored a deduplication number for the publish. Keep
-      // the number, so that a retransmission reuses it.
+      // Despite the error, the session may already store a number that identifies this publish for deduplication. Keep
+      // that number, so that a retransmission gets the same one and is recognized as a duplicate.
       (error: Error) => fail(error, true),
     )
   }

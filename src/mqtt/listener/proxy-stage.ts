@@ -31,8 +31,8 @@ export function readProxyHeader(handshake: Handshake, next: (handshake: Handshak
       if (rest.length > 0) socket.unshift(rest)
       next(handshake)
     } else {
-      // Start the next handshake stage before pushing back the bytes after the PROXY header: the socket is in flowing
-      // mode, so they are delivered immediately.
+      // Start the next handshake stage first, and only then push back the bytes that followed the PROXY header. The
+      // socket is in flowing mode, so it delivers those bytes immediately.
       next(handshake)
       if (rest.length > 0) socket.unshift(rest)
     }

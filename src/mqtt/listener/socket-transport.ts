@@ -120,7 +120,10 @@ export class SocketTransport implements Transport {
     else this.#awaitClose()
   }
 
-  /** Once one side has closed, destroys the socket unless it finishes closing within the linger time. */
+  /**
+   * Starts the timer that destroys the socket if it has not finished closing after `LINGER_MS`. Called once either end
+   * has closed the connection.
+   */
   #awaitClose(): void {
     this.ended = true
     if (this.#linger !== null || this.#socket?.destroyed) return

@@ -54,7 +54,10 @@ export class TlsStage {
    */
   readonly #ready = new Fifo<Handshake>()
   #turnScheduled = false
-  /** The CAs in `tls.ca`, or null if the listener has no CRL. */
+  /**
+   * The CA certificates from `tls.ca`, for checking revocation. Null if the listener has no certificate revocation
+   * list.
+   */
   #issuers: Issuers | null
 
   constructor(options: ListenerOptions, context: StageContext, credentials: Credentials, next: Next) {

@@ -64,8 +64,8 @@ export class Fanout {
    */
   readonly transientOnly: boolean
   /**
-   * True if a message on this topic may have to be sent to another node: for a clean session there, a persistent
-   * session or a shared group.
+   * True if a message on this topic may have to be sent to another node. That is the case if its receivers include a
+   * clean session on another node, a persistent session or a shared subscription.
    */
   readonly mayForward: boolean
   /** True if a message on this topic has no receivers at all. */

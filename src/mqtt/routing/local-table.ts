@@ -184,8 +184,10 @@ export class LocalTable {
   }
 
   /**
-   * Discards the cached fan-outs of a filter, because they contain its subscribers' ACL decisions. This happens once per
-   * ACL `generation`, however many clients share the filter. Pass null for a change that concerns only one client.
+   * Discards the cached subscriber lists that involve this filter, because they contain ACL decisions that are now
+   * outdated.
+   * @param generation the ACL's version. The lists are discarded only once per version, however many clients share the
+   * filter. Pass null for a change that concerns only one client.
    */
   aclChanged(tenant: TenantId, filter: string, generation: number | null): void {
     const known = this.#tenants.get(tenant)?.filters.get(filter)
@@ -368,8 +370,9 @@ type NodeRouteName =
   | ({ kind: 'group'; count: number } & SharedGroup)
 
 /**
- * Tracks whether one subscription route has reached the routing table, and holds the callbacks that wait for it. Only
- * the latest request to add the route matters, because changes are applied in call order and the higher version wins.
+ * Tracks whether one subscription route has been added to the routing table, and holds the callbacks that wait for
+ * that. If the route is added several times, only the latest request matters. This is because changes are applied in
+ * call order, and the higher version wins.
  */
 class RouteState {
   #generation = 0

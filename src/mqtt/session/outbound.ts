@@ -218,8 +218,9 @@ export class Outbound {
   }
 
   /**
-   * Removes and returns, in order, the shared subscription messages that are unsent or unacknowledged. `of` selects the
-   * groups. For a closed connection, pass null: this selects all groups and also empties the whole send queue.
+   * Removes the shared subscription messages that are still unsent or unacknowledged, and returns them in order.
+   * @param of selects the shared subscriptions. Pass null when the connection has closed: that selects all of them, and
+   * also empties the whole send queue.
    */
   unfinished(of: ((group: GroupKey) => boolean) | null = null): UnackedSharedMessage[] {
     const unfinished = this.#sharedInFlight?.take(of) ?? []

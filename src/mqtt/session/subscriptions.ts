@@ -13,8 +13,8 @@ import type { Agreement } from './negotiate.ts'
 import { isTemporaryReason } from './refusals.ts'
 
 /**
- * Checks each filter of a SUBSCRIBE against the tenant's settings and the authorization result. A bridge gets No Local
- * and Retain As Published, which prevents message loops.
+ * Checks each filter of a SUBSCRIBE against the tenant's settings and the authorization result. If the client is
+ * another broker's bridge, its subscriptions get No Local and Retain As Published, to prevent message loops.
  * @param allowed the authorization decision for each filter
  */
 export function checkSubscribe(
@@ -50,8 +50,8 @@ export interface AdminSubscription extends Subscription {
 }
 
 /**
- * Checks a subscription that an operator adds for a client against the tenant's settings and the authorization result,
- * as for a SUBSCRIBE. MQTT 5 options apply whatever the client's version.
+ * Checks a subscription that an operator adds on a client's behalf. As for a SUBSCRIBE, it must pass the tenant's
+ * settings and the authorization. MQTT 5 subscription options apply even to an MQTT 3.x client.
  */
 export function checkAdminSubscription(
   request: AdminSubscription,

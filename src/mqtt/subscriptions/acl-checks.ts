@@ -71,8 +71,8 @@ export function reportDenied(
 }
 
 /**
- * True if this user must not resume the stored session, because it belongs to another user and has subscriptions that
- * this user's ACL denies. Otherwise knowing a client id would be enough to read its queued messages.
+ * True if the stored session belongs to another user and has subscriptions that this user's ACL denies. This user must
+ * not resume such a session. Otherwise, knowing a client id would be enough to read that client's queued messages.
  *
  * Rejects if the authorizer is unavailable. The session must then be neither resumed nor deleted.
  */

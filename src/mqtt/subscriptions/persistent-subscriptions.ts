@@ -339,7 +339,8 @@ export class PersistentSubscriptions implements Subscriptions {
     if (this.#client.session.state !== 'open') return
     const kept = this.#sender.withoutStaleRetained(feed, entries)
     if (feed !== this.#feed) return this.#sender.deliverEntries(feed, kept, 'shared')
-    // The session keeps a subscription that the ACL has withdrawn, so its own queue is checked under every kind of ACL.
+    // A subscription stays in the session even if the ACL no longer allows it. So every queued message must be checked
+    // against the ACL, here unless the sender already does it.
     const isFiltered = this.#sender.filtersDeliveries
     const allowed = isFiltered ? kept : withoutDenied(this.#client, this.#services.events, feed, kept)
     this.#sender.deliverEntries(feed, allowed, 'own')

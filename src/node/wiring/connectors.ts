@@ -19,7 +19,10 @@ export interface NodeConnectors {
   /** The connectors' routes, and the route that restores backups, which creates connectors too. */
   routes: ApiRoute[]
   metrics: MetricSource
-  /** Call it after the clients have left, so that their last events are queued, and before the services stop. */
+  /**
+   * Stops the connectors. Call it after the clients have disconnected, so that their last events are queued, but before
+   * the node's services stop.
+   */
   close(): Promise<void>
 }
 

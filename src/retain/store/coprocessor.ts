@@ -52,11 +52,17 @@ export type RetainQuery =
       from: Uint8Array
       messagesMax: number
       bytesMax: number
-      /** Skips subtrees as {@link LevelMatcher} describes. Earlier releases ignore this field. */
+      /**
+       * Lets the scan skip topic subtrees that cannot match the filter: see {@link LevelMatcher}. Earlier releases
+       * ignore this field.
+       */
       levels?: true
     }
   | { type: 'usage'; tenant: TenantId }
-  /** Identifies the messages of these topics. The result stops at the first key of another range. */
+  /**
+   * Requests a digest of the retained message under each of these keys. The result stops at the first key that belongs
+   * to another range.
+   */
   | { type: 'digests'; keys: readonly Uint8Array[] }
   | ExportQuery
 
@@ -194,7 +200,8 @@ class Entry {
     const exists = stored !== undefined && isLive(stored, nowMs)
     if (exists && haveSameMessage(stored, slot)) return 'present'
     if (exists && !replace) return 'skipped'
-    // The slot's timestamp must not go back, or lie in the future, so that it still orders the publishes in flight.
+    // A topic's timestamp decides whether a publish in flight replaces its retained message. So the restored message
+    // must not get a timestamp that is older than the stored one, or that lies in the future.
     const floor = stored === undefined ? 0 : readSlot(stored).timestamp
     const timestamp = Math.max(floor, Math.min(own.timestamp, lastTimestamp(nowMs)))
     this.#put(key, stored, timestamp === own.timestamp ? slot : slotOf(slot, timestamp))
@@ -206,8 +213,9 @@ class Entry {
     if (stored === undefined) return this.#response(key, 'unchanged')
     const before = readSlot(stored)
     if (before.timestamp > timestamp) return this.#response(key, 'unchanged')
-    // Deleting a retained message leaves a tombstone, which the range's expiry index later removes. A range with a very
-    // narrow key span cannot hold that index. Such a range writes no tombstone, because nothing would remove it.
+    // Deleting a retained message normally leaves a tombstone, which is later removed through the range's expiry index.
+    // A range with a very narrow key span has no space for the keys of that index. Such a range writes no tombstone,
+    // because nothing would remove it.
     const tombstone =
       this.#usageIndex.start === null ? undefined : tombstoneSlot(timestamp, this.#context.nowMs + TOMBSTONE_MS)
     this.#put(key, stored, tombstone)

@@ -1,4 +1,7 @@
-/** The query that reads retained messages in bulk, for a backup. Unlike a match, it covers `$` topics and all tenants. */
+/**
+ * The query that reads retained messages in bulk, for a backup. Unlike a query by topic filter, it covers `$` topics
+ * and all tenants.
+ */
 import { compareBytes, earlierEnd, laterStart } from '../../kv/engine/bytes.ts'
 import type { Scan } from '../../kv/engine/engine.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'

@@ -43,7 +43,10 @@ export class CallAuthenticator {
   readonly #throttle: AuthThrottle
   /** The identity of a caller who sends no token, or null if a token is required. */
   #withoutToken: ApiCaller | null = null
-  /** One check for each open stream that the configuration authenticated. They run when its tokens are replaced. */
+  /**
+   * One callback for each open stream that was not authenticated by a token stored in the cluster. When the configured
+   * tokens are replaced, each callback checks whether its stream is still authorized.
+   */
   readonly #rechecks = new Set<() => void>()
   readonly #challenges = new WeakMap<Http2Session, string>()
 
@@ -60,21 +63,27 @@ export class CallAuthenticator {
       (token): ApiToken => ({ token, name: 'cluster.secret', role: 'admin', tenant: null }),
     )
     this.#tokens = new TokenTable([...tokens, ...secretTokens])
-    // Without a cluster secret, a TLS certificate alone lets a node join. A certificate holder thus already has full
-    // access, and needs no API token.
+    // With TLS but no cluster secret, a certificate is all that is needed to join the cluster as a node. Any
+    // certificate holder therefore has full access already, and needs no API token.
     if (tls !== null && secrets.length === 0) this.#withoutToken = CERTIFICATE_HOLDER
     else this.#withoutToken = this.#tokens.isEmpty && isLoopback(host) ? ANONYMOUS : null
     for (const recheck of this.#rechecks) recheck()
   }
 
-  /** Returns the operator who makes the call, or null for a node. Throws a {@link Refusal} if it is neither. */
+  /**
+   * Authenticates a call. Returns the calling operator, or null if the caller is a node of the cluster. Throws a {@link
+   * Refusal} for any other caller.
+   */
   identify(session: Http2Session, headers: IncomingHttpHeaders): ApiCaller | null {
     if (headers[NODE_AUTH.node] === undefined) return this.#operator(session.socket.remoteAddress ?? '', headers)
     this.#checkNode(session, headers)
     return null
   }
 
-  /** Reports that an operator's token was revoked or changed. Returns a function that cancels, or null for a node. */
+  /**
+   * Calls `onRevoked` if the API token of this call is later revoked or changed. Returns a function that stops
+   * watching, or null if the caller is a node.
+   */
   watch(headers: IncomingHttpHeaders, onRevoked: () => void): (() => void) | null {
     if (headers[NODE_AUTH.node] !== undefined) return null
     const stored = storedTokenOf(headers.authorization)
@@ -124,8 +133,8 @@ export class CallAuthenticator {
   }
 
   /**
-   * Verifies that a call comes from a node of this cluster. A caller that has not completed the two-step handshake gets
-   * a {@link Refusal}, which carries the reply to its current step.
+   * Verifies that a call comes from a node of this cluster. Nodes authenticate with a two-step handshake. Until that is
+   * complete, this throws a {@link Refusal} that carries what the caller needs for its next step.
    */
   #checkNode(session: Http2Session, headers: IncomingHttpHeaders): void {
     const { identity, admits } = this.#options

@@ -82,7 +82,7 @@ export interface BroadcastResult<Response> {
 export interface BroadcastOptions {
   /** Restricts the call to this node. Null means all nodes. */
   only?: NodeId | null
-  /** Whether `only` also selects the workers of that node. Default false. */
+  /** If `only` restricts the call to one node: whether that node's worker processes are called too. Default false. */
   withWorkers?: boolean
   /** How long to wait for each node before reporting it as unreachable, in ms. Default: 1,500. */
   deadlineMs?: number
@@ -93,8 +93,8 @@ export interface ServiceClient<Server> {
   /** The id of the local node. */
   readonly self: NodeId
   /**
-   * Calls the service on this node if it runs here. Otherwise it calls another node that is not draining, and fails
-   * over to the next.
+   * Calls the service on this node if the service runs here. Otherwise calls another node, and tries the next one on
+   * failure. Nodes that are being drained for maintenance are skipped.
    */
   readonly any: Stub<Server>
   /** Like {@link any}, but always calls another node. A server uses it to forward a call. */

@@ -14,7 +14,10 @@ export interface ServiceTransport {
   stream(node: Member, method: Method, request: object, limits: CallLimits): AsyncIterable<object>
 }
 
-/** The call failed before its method ran, so any call may be repeated on another instance. */
+/**
+ * The call failed before the server ran the method. It is therefore safe to repeat on another node, even if the method
+ * is not idempotent.
+ */
 export class NotExecutedError extends BrokerError {
   constructor(message: string) {
     super('UNAVAILABLE', message)

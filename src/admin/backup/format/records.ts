@@ -6,7 +6,10 @@ import type * as proto from '../../../rpc/generated/backup.ts'
 export type BackupHeader = proto.Header
 export type BackupLimits = proto.Limits
 
-/** Adds the record's type to a protobuf message, and narrows some of its fields. */
+/**
+ * The type of a backup record: the protobuf message `Fields` plus a `type` tag. The fields in `Narrowed` get more
+ * specific types.
+ */
 type Typed<Type extends string, Fields, Narrowed = { tenant: TenantId }> = { type: Type } & Narrowed &
   Omit<Fields, keyof Narrowed>
 
@@ -23,7 +26,7 @@ export type ConnectorQueueRecord = Typed<'connectorQueue', proto.ConnectorQueue>
 export type QueuedRecord = Typed<'queued', proto.Queued, { message: Message | null; qos: QoS }>
 export type RetainedRecord = Typed<'retained', proto.Retained, { tenant: TenantId; message: Message }>
 
-/** A record that the entries of its queue follow. */
+/** A backup record for something that has a message queue. The queued messages follow this record in the backup. */
 export type QueueOwner = SessionRecord | GroupRecord | ConnectorQueueRecord
 
 export type BackupRecord =

@@ -29,7 +29,10 @@ const ANY_KEY = new Uint8Array(1)
 /** Maximum settings that are read or written at the same time. */
 const SETTINGS_IN_FLIGHT_MAX = 100
 
-/** For each table that a backup may contain: returns the value that the API would have stored, or throws. */
+/**
+ * A validator for each table that a backup may contain. It throws if a row is invalid, and otherwise returns the row's
+ * value encoded as the API would store it.
+ */
 const ROW_CHECKS = new Map<string, (row: RowRecord) => { value: Uint8Array }>([
   ['users', (row) => encodeUser(decodeUser(row))],
   ['roles', (row) => encodeRole(decodeRole(row))],
@@ -127,7 +130,7 @@ function checkedValue(row: RowRecord): Uint8Array {
   try {
     return check(row).value
   } catch (error) {
-    // The message of a JSON syntax error would quote the value, which may contain a password hash.
+    // Do not pass on the message of a JSON syntax error. It quotes the value, which may contain a password hash.
     throw invalid(row, error instanceof BrokerError ? errorMessage(error) : 'its value is malformed')
   }
 }

@@ -12,7 +12,7 @@ export interface Directive extends Subject {
   handled: boolean
 }
 
-/** Earlier names of directives. */
+/** Maps the old names of mosquitto directives to their current names. */
 const ALIASES = new Map([
   ['addresses', 'address'],
   ['auth_plugin', 'plugin'],
@@ -94,7 +94,10 @@ export class Section {
     return directives
   }
 
-  /** Returns the last directive of a name, which overrides earlier ones, and marks them all as handled. */
+  /**
+   * Returns the last directive with this name, because it overrides earlier ones. All directives with the name are
+   * marked as handled.
+   */
   take(name: string): Directive | undefined {
     return this.all(name).at(-1)
   }
@@ -147,7 +150,8 @@ export function caFileOf(
 ): string | undefined {
   if (directory === undefined) return file && pathOf(file, conversion)
   const path = pathOf(directory, conversion)
-  // OpenSSL trusts only the entries that are named after the hash of their subject.
+  // In a CA directory, OpenSSL uses only the files that are named after the hash of the certificate's subject. Copy
+  // only those.
   const entries = conversion.list(directory, path).filter((entry) => /^[0-9a-f]{8}\.\d+$/.test(entry))
   const texts = entries.sort().map((entry) => conversion.read(directory, join(path, entry)))
   if (file !== undefined) texts.push(conversion.read(file, pathOf(file, conversion)))

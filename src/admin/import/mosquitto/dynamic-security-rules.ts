@@ -37,7 +37,10 @@ export function toRules({ send, subscribe, receive }: Grants, defaults: DefaultA
   return [...merge('publish', [...send, ...everything(defaults.send ? ['#'] : [])]), ...merge('subscribe', readable)]
 }
 
-/** Joins consecutive grants with the same effect into one rule, and drops patterns that an earlier grant decides. */
+/**
+ * Converts an ordered list of allowed and denied topic patterns into rules. Consecutive patterns with the same effect
+ * share one rule. A repeated pattern is dropped, because its first occurrence decides.
+ */
 function merge(action: RoleRule['action'], grants: readonly Grant[]): RoleRule[] {
   const rules: RoleRule[] = []
   const seen = new Set<string>()
@@ -52,9 +55,11 @@ function merge(action: RoleRule['action'], grants: readonly Grant[]): RoleRule[]
 }
 
 /**
- * Returns the pattern of the topics that match both `a` and `b`, or null if there are none. Whether a placeholder equals
- * another level depends on the client, so the result errs towards denying: it is empty if `b` allows, and has `b`'s
- * level if `b` denies.
+ * Returns a pattern for the topics that match both `a` and `b`, or null if there are none.
+ *
+ * A placeholder has a different value for each client, so it cannot be compared with another topic level. The result
+ * then errs towards denying access. If `b` is an allow rule, the levels are taken not to match. If `b` is a deny rule,
+ * they are taken to match, and the level of `b` is used.
  */
 function intersect(a: string, b: string, allows: boolean): string | null {
   if ((a[0] === '$' && /^[+#]/.test(b)) || (b[0] === '$' && /^[+#]/.test(a))) return null

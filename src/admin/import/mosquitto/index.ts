@@ -10,18 +10,24 @@ import { convertListener, type Listener } from './listeners.ts'
 
 const LISTENERS_MAX = 256
 
-/** Directives that apply to the last `listener` before them. */
+/** The mosquitto directives that configure a listener. Each belongs to the preceding `listener` line. */
 const OF_LISTENER =
   /^(bind_interface|ca(file|path)|certfile|crlfile|enable_proxy_protocol|keyfile|listener_allow_anonymous|max_connections|mount_point|plugin_use|protocol|proxy_protocol_\w+|psk_hint|require_certificate|socket_domain|tls_(engine|version)|use_\w+|websockets_origin)$/
-/** Directives that apply to the last `listener` before them if `per_listener_settings` is true. */
+/**
+ * The mosquitto directives for authentication and access control. If `per_listener_settings` is true, each belongs to
+ * the preceding `listener` line.
+ */
 const OF_POLICY = /^(acl_file|allow_anonymous|password_file|plugin|plugin_opt_config_file)$/
-/** Directives that apply to the last `connection` before them. */
+/** The mosquitto directives that configure a bridge. Each belongs to the preceding `connection` line. */
 const OF_BRIDGE =
   /^(address|bridge_\w+|cleansession|keepalive_interval|notification\w+|remote_\w+|restart_timeout|start_type|topic)$/
 
 interface Sections {
   global: Section
-  /** The listener directives before the first `listener`, which belong to mosquitto's default listener. */
+  /**
+   * The directives of mosquitto's default listener: those listener directives that come before the first `listener`
+   * line.
+   */
   defaultListener: Section
   listeners: { start: Directive; section: Section }[]
   bridges: Bridge[]

@@ -11,7 +11,10 @@ export interface Listener {
   certificateLogin: boolean
 }
 
-/** Directives that restrict a listener's clients in a way that FlockMQ cannot. Such a listener is disabled. */
+/**
+ * The mosquitto directives that restrict a listener in a way that FlockMQ does not support, each with advice for the
+ * user. The import disables a listener that has one of them.
+ */
 const BLOCKERS: Readonly<Record<string, string>> = {
   mount_point: 'FlockMQ has no mount points; put these clients in a tenant of their own',
   psk_hint: 'FlockMQ has no TLS-PSK; use certificates or passwords',
@@ -99,7 +102,7 @@ function convertTls(listener: Listener, conversion: Conversion): ConfigTree {
   if (version && wordsOf(version)[0] === 'tlsv1.3') conversion.note('permissive', version, 'TLS 1.2 is accepted too')
   else if (version && wordsOf(version)[0] !== 'tlsv1.2') conversion.note('changed', version, 'the minimum is TLS 1.2')
   if (!section.flag('require_certificate')) {
-    // mosquitto asks for no client certificate here, so the CAs and the CRL have no effect.
+    // This mosquitto listener does not ask for client certificates, so its CA and CRL directives have no effect.
     for (const unused of ['cafile', 'capath', 'crlfile'].flatMap((each) => section.all(each))) {
       conversion.note('unneeded', unused, 'the listener does not ask for client certificates')
     }

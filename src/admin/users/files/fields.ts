@@ -18,7 +18,10 @@ const NAMES = {
   roles: ['roles', 'role'],
   disabled: ['disabled'],
   clientId: ['clientid'],
-  /** EMQX's flag for bypassing its ACL. It is accepted and has no effect, because roles decide here. */
+  /**
+   * EMQX's flag that exempts a user from its ACL. The flag is accepted but ignored, because FlockMQ grants access only
+   * through roles.
+   */
   ignored: ['issuperuser'],
 }
 export type Field = keyof typeof NAMES
@@ -35,8 +38,8 @@ export function fieldOf(title: string): Field | undefined {
 }
 
 /**
- * Returns the field of each title. An unknown title is an error, because a misspelled `roles` would grant full access.
- * With `ignoreUnknown`, it gets a field that has no effect.
+ * Maps the column titles or JSON keys of a user file to user fields. An unknown title is an error, because a misspelled
+ * `roles` would give users full access. With `ignoreUnknown`, unknown titles are ignored instead.
  */
 export function fieldsOf(titles: readonly string[], what: 'column' | 'field', ignoreUnknown = false): Field[] {
   const fields = titles.map((title) => {
@@ -79,7 +82,10 @@ function parseRoles(text: string): string[] {
   }
 }
 
-/** A hexadecimal SHA-256 or SHA-512 digest is EMQX's format. Any other hash describes itself. */
+/**
+ * Converts an imported password hash to the stored form. A bare hexadecimal SHA-256 or SHA-512 digest is taken to come
+ * from EMQX. Any other hash already names its algorithm, and is returned unchanged.
+ */
 function hashOf(hash: string, salt: unknown, saltPosition: SaltPosition | undefined): string {
   if (!/^(?:[0-9a-f]{64}){1,2}$/i.test(hash)) return hash
   const saltText = isGiven(salt) ? textOf('salt', salt) : ''

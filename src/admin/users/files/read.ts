@@ -7,7 +7,7 @@ import type { SaltPosition, UserFormat } from './formats.ts'
 import { type Chunks, invalidLine, LINE_CHARS_MAX, type Line, readLines } from './lines.ts'
 
 export interface ReadOptions {
-  /** Default: detected from the content. */
+  /** The format of the file. By default it is detected from the content. */
   format?: UserFormat | undefined
   saltPosition?: SaltPosition | undefined
   /** Skips unknown columns and fields instead of refusing the file. */
@@ -37,7 +37,7 @@ export async function* readUsers(chunks: Chunks, options: ReadOptions = {}): Asy
   let array = ''
   for await (let lines of readLines(chunks)) {
     if (format === null) {
-      // A comment says nothing about the format.
+      // Detect the file's format from its first line that is not a comment.
       const first = lines.findIndex(({ text }) => !isComment(text))
       if (first < 0) continue
       lines = lines.slice(first)
@@ -107,7 +107,10 @@ function rowOf(place: string, read: () => Fields | null, { saltPosition }: ReadO
   })
 }
 
-/** As in a login, `acme/alice` is the user `alice` of tenant `acme`. */
+/**
+ * Parses a `NAME:HASH` line of a mosquitto password file. The name may include a tenant: `acme/alice` is the user
+ * `alice` of tenant `acme`, as in a login.
+ */
 function readMosquittoLine(text: string): Fields {
   const colon = text.indexOf(':')
   const passwordHash = text.slice(colon + 1).trim()

@@ -123,8 +123,8 @@ export class AntiEntropy {
   }
 
   /**
-   * Returns the versions of the nodes whose entries changed recently, up to `bytes`, for this gossip round. Those that
-   * do not fit go first in the next round.
+   * Selects the nodes whose entries changed recently, and returns their versions for this gossip round. The result is
+   * limited to `bytes`. Nodes that do not fit are selected first in the next round.
    */
   nextGossip(bytes: number): Position[] {
     const chosen: Position[] = []

@@ -40,9 +40,9 @@ export class LocalMember {
   }
 
   /**
-   * Refutes a report that this node is suspect or dead, or another process's record with our node id, by raising our
-   * incarnation above the reported one. Returns false if ours is already higher, in which case the sender only needs
-   * our current record.
+   * Refutes a false report about this node by raising our incarnation above the reported one. The report either calls
+   * this node suspect or dead, or describes another process with our node id. Returns false if our incarnation is
+   * already higher: the sender then only needs our current member record.
    */
   refute(incarnation: number, by: NodeId): boolean {
     if (incarnation < this.record.incarnation) return false

@@ -32,8 +32,8 @@ export interface Member {
   /** The time at which this member is next pinged while it is dead, to detect that it has come back. */
   reprobeAtMs: number
   /**
-   * When this node last sent this member a notice about the member's own status: a suspicion, a death notice or its
-   * stored record. At most one such notice is sent per second.
+   * When this node last told this member what the cluster believes about it: that it is suspect, that it is dead, or
+   * its stored record. Each member is told at most once per second.
    */
   notifiedAtMs: number
 }
@@ -144,8 +144,8 @@ export class MemberTable {
     const member = this.#members.get(id)
     if (member === undefined) return false
     if (!overrides({ incarnation, state: 'dead' }, member)) {
-      // A member's announcement that it stopped cleanly can arrive after it has already been marked dead, so record the
-      // clean stop anyway.
+      // The member is already marked dead, but this may be its own late announcement of a clean stop. If so, record
+      // that it stopped cleanly.
       if (by === id && member.state === 'dead' && member.incarnation === incarnation) member.stopped = true
       return false
     }

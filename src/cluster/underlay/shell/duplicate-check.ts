@@ -19,8 +19,8 @@ import { DATAGRAM_BYTES_MAX, Transport } from './transport.ts'
 
 const RESEND_MS = 250
 /**
- * The search for a node with the same id ends after this many rounds of pings that reveal no new address. A duplicate
- * that is detected after startup is still stopped.
+ * The startup check for another node with this node's id ends after this many rounds of pings that reveal no new
+ * address. If the check misses a duplicate, the duplicate is still stopped when it is detected later.
  */
 const QUIET_ROUNDS = 3
 const ADDRESSES_MAX = 128

@@ -177,7 +177,7 @@ function Status({ connector }: { connector: Connector }): VNode {
   )
 }
 
-/** Describes each rule by the topics on both sides. */
+/** Returns the direction, source, destination and QoS of each of the connector's forwarding rules. */
 function routesOf(connector: Connector): { direction: string; from: string; to: string; qos: string }[] {
   const { type, definition } = connector
   const local = (rule: Rule) => `${rule.mqttTopic ?? `${rule.localPrefix ?? ''}${rule.filter}`}`
@@ -198,7 +198,8 @@ function routesOf(connector: Connector): { direction: string; from: string; to: 
 }
 
 function confirmDelete({ tenant, name, backlog }: Connector): void {
-  // Without `force`, the API refuses if messages have been queued since the user was shown an empty backlog.
+  // If the user was shown an empty backlog, delete without `force`. The API then refuses if messages have been queued
+  // in the meantime.
   const force = backlog?.messages !== 0
   const lost =
     backlog === null ? 'Its backlog cannot be read, and' : `Its backlog of ${plural(backlog.messages, 'message')}`

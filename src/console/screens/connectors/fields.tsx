@@ -17,7 +17,10 @@ const CONNECTION: Readonly<Record<Connector['type'], readonly string[]>> = {
   kafka: ['brokers', 'tls.enabled', 'sasl.mechanism', 'sasl.username', 'sasl.password'],
   http: ['url', 'headers', 'signingSecret'],
 }
-/** Each option is in the first section that matches its key. */
+/**
+ * The sections of the form, each with a pattern for option keys. An option is shown in the first section whose pattern
+ * matches.
+ */
 const SECTIONS: readonly (readonly [string, RegExp])[] = [
   ['TLS', /^tls\./],
   ['Broker events', /^events\./],
@@ -164,7 +167,10 @@ function Rules({ option: { key, sentence, max }, ...props }: FieldsProps & { opt
   )
 }
 
-/** The field of one option. An empty field stands for the option's default, and the API validates the rest. */
+/**
+ * The form field for one connector option. Leaving it empty selects the option's default. Any other input is validated
+ * by the API.
+ */
 function OptionField(props: FieldsProps & { option: Option; path: string; isBrief?: boolean }): VNode {
   const { option, path, definition, onChange, isBrief } = props
   const { type, choices, required = false } = option
@@ -196,7 +202,8 @@ function OptionField(props: FieldsProps & { option: Option; path: string; isBrie
       placeholder={EXAMPLES[`${definition.type} ${path}`] ?? fallback}
       {...(isList && { rows: Math.min(text.split('\n').length, 6) })}
       value={text}
-      // Null removes a stored secret, whereas a missing key would keep it.
+      // Send null for an emptied field. The API removes a stored secret that is set to null, but keeps one whose key is
+      // missing.
       onChange={(next) => set(next === '' ? null : isList ? next.split('\n') : next)}
     />
   )

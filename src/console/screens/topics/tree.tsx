@@ -10,7 +10,10 @@ export type Level = Levels['levels'][number]
 
 const POLL_MS = 2000
 const PAGE_SIZE = 100
-/** Maximum expanded topics, because each one is polled. Expanding another collapses the oldest. */
+/**
+ * Maximum number of expanded topics in the tree, because the console polls each one. Expanding a further topic
+ * collapses the one that was expanded first.
+ */
 const OPEN_MAX = 24
 
 interface TreeProps {
@@ -34,7 +37,8 @@ export function useLevels(prefix: string, from: string, limit: number): Resource
 /** The topic tree. Only expanded levels are loaded, one page at a time. */
 export function Tree(props: TreeProps): VNode {
   const [open, setOpenTopics] = useState<readonly string[]>([])
-  // Ancestors are added last, so that the limit collapses other topics first.
+  // Above `OPEN_MAX` expanded topics, those at the start of the list are collapsed. A topic's ancestors are added after
+  // it, so that they stay expanded longest.
   const expand = (topics: readonly string[]) =>
     setOpenTopics((old) => [...old.filter((each) => !topics.includes(each)), ...topics].slice(-OPEN_MAX))
   const setOpen = (topic: string, isOpen: boolean) => {
@@ -49,7 +53,7 @@ export function Tree(props: TreeProps): VNode {
   )
 }
 
-/** Returns the nearest ancestor first. */
+/** Returns a topic's ancestors, nearest first: `a/b` and `a` for `a/b/c`. */
 function ancestorsOf(topic: string): string[] {
   const names = topic.split('/', OPEN_MAX + 1).slice(0, -1)
   return names.map((_, index) => names.slice(0, index + 1).join('/')).reverse()
@@ -130,7 +134,8 @@ function Row(props: BranchProps & { level: Level }): VNode {
   const { topic, hasChildren, latest, live, retained } = level
   const isOpen = hasChildren && open.includes(topic)
   const name = depth === 0 ? topic : level.name
-  // The arrow only expands or collapses. The rest of the row selects, and collapses only if it was selected already.
+  // A click on the arrow only expands or collapses the topic. A click elsewhere in the row selects and expands it, or
+  // collapses it if it was already selected and expanded.
   const click = ({ target }: Event) => {
     if (hasChildren && (target as Element).closest('.topics-toggle')) return setOpen(topic, !isOpen)
     if (hasChildren) setOpen(topic, !isOpen || (topic !== selected && topic !== ''))

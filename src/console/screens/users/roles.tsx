@@ -164,7 +164,7 @@ function RoleDialog({ tenant, role, onClose }: { tenant: string; role: Role | nu
   const moveUp = (index: number) => setRules(rules.toSpliced(index - 1, 2, rules[index]!, rules[index - 1]!))
   const save = async () => {
     if (role === null) {
-      // The API replaces a role of the same name, which must not happen by accident.
+      // Check that the name is free, because the API would silently replace an existing role of the same name.
       const { roles } = await call('GET /tenants/{tenant}/roles', {
         params: { tenant },
         query: { prefix: name, limit: 1 },

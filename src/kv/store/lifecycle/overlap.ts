@@ -4,8 +4,8 @@ import type { RangeDescriptor } from '../../range/coprocessor.ts'
 import type { Absorption } from '../replica/raft-schema.ts'
 
 /**
- * An initialized replica with two versions of its range descriptor: the one on disk, and the one after the latest
- * applied log entry.
+ * A replica that has its range's data. `latest` is the range descriptor after the last applied log entry, which may be
+ * newer than the one on disk.
  */
 interface InitializedReplica {
   readonly range: { readonly latest: RangeDescriptor }

@@ -20,8 +20,8 @@ import type { ReplicaHandle } from './replica-handle.ts'
 import type { ScheduledCommands } from './scheduled-commands.ts'
 
 /**
- * The operations of `ReplicaSet` that applying a log entry may need, because splits, merges and removals create and
- * destroy replicas.
+ * The operations that create and destroy replicas, implemented by `ReplicaSet`. They are needed to apply a log entry
+ * that splits or merges a range, or removes a replica.
  */
 export interface ReplicaOwner {
   readonly coprocessor: ErasedCoprocessor
@@ -401,8 +401,9 @@ export function sendEarlyAcks(
   index: number,
   completions: Completion[],
 ): void {
-  // An early acknowledgement is sent before the entry is on disk. Send none until the leader has committed an entry in
-  // its own term. Until then, an uncommitted entry from an earlier term could still split the range.
+  // An early acknowledgement tells a client that its command will succeed, before the log entry is on disk. Send none
+  // until this leader has committed an entry in its own term. Before that, an uncommitted entry from an earlier term
+  // could still split the range.
   if (!group.established) return
   /** For each client of the range, the highest command sequence number in the log entries visited so far. */
   const before = new Map<string, number>()

@@ -44,8 +44,8 @@ const NO_WRITES: Write[] = []
 const SENDING_LOG_FACTOR = 4
 
 /**
- * The divisor for the early compaction threshold. Log entries that all replicas have are deleted once their size
- * exceeds {@link StoreLimits.logBytesGroup} / `SPARE_PART`, which is 256 KiB by default.
+ * Log entries that all replicas have are deleted early, before the log reaches its size limit. That happens once their
+ * size exceeds {@link StoreLimits.logBytesGroup} divided by this number, which gives 256 KiB by default.
  */
 const SPARE_PART = 64
 

@@ -50,7 +50,7 @@ export interface MergeRequest {
    * valid only while the range has this version.
    */
   version: number
-  /** The stores that hold the replicas of both ranges. */
+  /** The stores that hold a replica of each of the two ranges being merged. */
   stores: readonly string[]
   thaw: boolean
 }
