@@ -38,7 +38,10 @@ function declaredQuery({ query: declared = {} }: ApiRoute, query: Record<string,
   return Object.fromEntries(names.map((name) => [name, query[name] as string]))
 }
 
-/** Returns the name that a JSON body gives to what it creates and, if the body was valid, the names of its fields. */
+/**
+ * Summarizes a JSON request body for the audit log. The summary has the value of the `name` field. If the body was
+ * valid, it also lists the names of the other fields.
+ */
 function describeBody(body: unknown, isValid: boolean): Record<string, string> {
   if (typeof body !== 'object' || body === null || Array.isArray(body) || body instanceof Uint8Array) return {}
   const { name, ...rest } = body as Record<string, unknown>

@@ -71,7 +71,10 @@ export class ApiAuthenticator {
     )
   }
 
-  /** Reports the revocation of a request's stored token. Returns a function that cancels, or null for other requests. */
+  /**
+   * Calls `onRevoked` when the request's API token is revoked. Returns a function that stops watching. Returns null if
+   * the request does not use a token that is stored in the cluster.
+   */
   watch(authorization: string | undefined, onRevoked: () => void): (() => void) | null {
     const stored = storedTokenOf(authorization)
     if (stored === null || this.#tokens.find(stored) !== null) return null

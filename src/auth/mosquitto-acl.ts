@@ -25,7 +25,10 @@ export function isMosquittoAcl(text: string): boolean {
  * `topic` lines before the first `user` line apply to anonymous clients only.
  */
 export class MosquittoAcl {
-  /** The `topic` lines by {@link sectionKey}. */
+  /**
+   * The rules from the ACL file's `topic` lines, grouped by the user that they apply to. {@link sectionKey} builds the
+   * key.
+   */
   readonly #sections = new Map<string, Rule[]>()
   readonly #patterns: Rule[] = []
 

@@ -22,12 +22,13 @@ export interface ApiToken extends ApiCaller {
   token: string
 }
 
-/** Begins the secret of every API token that is stored in the cluster. */
+/** The prefix of every API token that is stored in the cluster. */
 export const STORED_TOKEN_PREFIX = 'fmq_'
 
 /**
- * The API tokens that are stored in the cluster. They add to the configured ones, which alone decide whether a node
- * requires a token. A stored token is always checked, even by a node that also admits callers without one.
+ * The API tokens that are stored in the cluster. They are accepted in addition to the tokens in a node's configuration.
+ * Only the configured tokens decide whether a node requires authentication. Even if it does not, a request that
+ * presents a stored token has that token checked.
  */
 export interface StoredTokens {
   /** Returns null if the token is unknown or has expired. Throws UNAVAILABLE while this node cannot read the tokens. */

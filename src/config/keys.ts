@@ -30,7 +30,10 @@ export const ENVIRONMENT: Naming = {
   entryName: (text) => text.toLowerCase(),
 }
 
-/** The entries of the maps and lists that the configuration sources have defined so far. */
+/**
+ * The entries, such as listeners, that the configuration sources read so far have added to the configuration's maps and
+ * lists.
+ */
 export interface KnownEntries {
   /** Returns the names of the entries of the map at `path`. */
   names(path: Path): string[]

@@ -5,9 +5,7 @@ import type { Config, ListenerConfig } from './schema.ts'
 /** Secrets shorter than this cause a warning. A random hex string of this length has 64 bits. */
 const SECRET_LENGTH_MIN = 16
 
-/**
- * A list of configuration keys, or groups of keys, that have no effect in the current configuration, with the reason.
- */
+/** Configuration keys (or groups of keys) that have no effect, together with the reason why they have none. */
 type Unused = [keys: readonly string[], reason: string]
 
 /**

@@ -10,11 +10,17 @@ import { GROUP_MARK, pageBounds, parseStart } from './store/schema.ts'
 /** What one page contains of a session, a shared group's queue or a connector's queue. */
 export interface ExportedInbox extends InboxKey, Pick<InboxPart, 'start' | 'subscriptions'> {
   owner: 'session' | 'group' | 'connector'
-  /** `packetId` is 0 if the entry was never sent. `member` names the group member that the packet id belongs to. */
+  /**
+   * The queued messages. `entry.packetId` is 0 if the message was never sent. In a shared subscription's queue,
+   * `member` is the subscriber to which it was sent with that packet id.
+   */
   entries: { entry: FeedEntry; member: string }[]
 }
 
-/** The keys of all tenants. The first range's metadata precedes them, and 0xff never occurs in UTF-8. */
+/**
+ * The key interval that covers all tenants. It starts at 0x01 to skip the first range's metadata. It ends at 0xff,
+ * because that byte never occurs in a UTF-8 tenant name.
+ */
 const ALL_TENANTS = { start: Buffer.of(1), end: Buffer.of(0xff) }
 
 /** Reads stored sessions and queues in bulk. Use it only while the feature gate `backup` is open. */
@@ -26,8 +32,9 @@ export class InboxExporter {
   }
 
   /**
-   * Reads one page with a linearizable query. It may be empty and still have a next page.
-   * @param tenant null for all tenants; a position outside the tenant never reveals another tenant's data
+   * Reads one page of stored sessions or queues with a linearizable query. An empty page does not mean that it is the
+   * last.
+   * @param tenant the tenant to read, or null for all. No other tenant's data is returned, whatever `position` is.
    */
   async page(
     kind: ExportKind,

@@ -91,7 +91,10 @@ export interface InboxStoreClientOptions {
   isOpen?: ((gate: string) => boolean) | undefined
 }
 
-/** Access to the other nodes, for delivering messages from queues that they lead and for forwarding QoS 0 messages. */
+/**
+ * Access to the other nodes. It is used to receive messages from queues whose range leader is another node, and to
+ * forward QoS 0 messages.
+ */
 export interface OtherInboxes {
   peers: Peers
   /** Returns the ranges of the session store (`inbox`) that this node leads. */
@@ -126,8 +129,8 @@ export class InboxStoreClient implements Inbox {
   readonly #watchServer: FeedWatchServer | null = null
   readonly #isOpen: (gate: string) => boolean
   /**
-   * A second index of the open session feeds (which deliver queued messages to clients), by tenant and client id, so
-   * that a lookup does not have to build a storage key.
+   * The objects that deliver queued messages to connected clients, by tenant and client id. They are also indexed by
+   * storage key, but this index saves building that key for a lookup.
    */
   readonly #feeds = new Map<TenantId, Map<InboxId, SessionFeed>>()
   #publisher: WillPublisher | null = null
@@ -410,9 +413,9 @@ export class InboxStoreClient implements Inbox {
   openTransient(group: GroupKey, id: string, options: FeedOptions, sink: FeedSink): Feed {
     const owner: SessionHandle = { tenant: group.tenant, inbox: transientMember(id), incarnation: 0, connection: id }
     const key = inboxStart(group.tenant, groupInbox(group))
-    // A persistent session must first reserve the packet ids of the unacknowledged messages in all its shared
-    // subscriptions. A clean session has no such messages to resume. So this subscription can start delivering without
-    // waiting for the connection's other ones.
+    // Give this shared subscription a barrier of its own, so that it starts delivering without waiting for the
+    // connection's other ones. Only a persistent session must wait, to reserve the packet ids of its unacknowledged
+    // messages first. A clean session has no such messages to resume.
     return this.#openMember(key, { owner, options, sink, gate: new PacketIdBarrier(owner) })
   }
 

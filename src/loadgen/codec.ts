@@ -80,8 +80,8 @@ export function encodePublish(options: PublishOptions): Buffer {
 }
 
 /**
- * Writes PUBACK, PUBREC, PUBREL or PUBCOMP in its four-byte form, which 5.0 also allows (3.4.2.1).
- * Returns the new end.
+ * Writes a PUBACK, PUBREC, PUBREL or PUBCOMP without a reason code, which MQTT 5.0 also allows (3.4.2.1). Returns the
+ * offset after the four-byte packet.
  */
 export function writeAck(into: Uint8Array, at: number, type: number, packetId: number): number {
   into[at] = type === PUBREL ? 0x62 : type << 4

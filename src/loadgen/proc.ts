@@ -23,7 +23,7 @@ export function parseCpuMicros(stat: string): number {
   return ((Number(fields[11]) + Number(fields[12])) * 1_000_000) / ticksPerSecond
 }
 
-/** Resident set in MiB, with its children's; null when the process is gone. */
+/** Returns the resident memory of a process and its child processes in MiB, or null if the process has exited. */
 export function rssMib(pid: number): number | null {
   try {
     const kib = /^VmRSS:\s+(\d+) kB/m.exec(readFileSync(`/proc/${pid}/status`, 'latin1'))?.[1]

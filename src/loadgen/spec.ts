@@ -70,7 +70,7 @@ export interface Spec {
    * limit allows (closed loop).
    */
   rate: number
-  /** Messages per burst, in an open loop. */
+  /** The number of messages sent together in one burst, when the benchmark sends at a fixed rate (open loop). */
   burst: number
   /** Length of the measured window. */
   seconds: number
@@ -95,7 +95,7 @@ export interface Spec {
   sessions: number
   /** In `long` and `queue-fill`, the offline sessions reconnect once this many payload bytes are queued. */
   queueBytes: number
-  /** CONNECT carries a will (`connect`, `idle`). */
+  /** Whether clients send a will in CONNECT. Used by the scenarios `connect` and `idle`. */
   will: boolean
   /** Connect with TLS. */
   tls: boolean
@@ -124,7 +124,7 @@ export function placeOf(placing: Placing, role: 'publisher' | 'subscriber', i: n
   return (role === 'publisher' ? i : i + 1) % nodes
 }
 
-/** Where the generator finds the broker. */
+/** The broker that the load generator connects to. */
 export interface Target {
   host: string
   port: number
@@ -159,14 +159,20 @@ export interface Measured {
   seconds: number
   receivedPerSecond: number
   latency: Latency | null
-  /** Messages sent in the whole run, including warm-up and drain. The next three counts cover the same period. */
+  /**
+   * Messages sent in the whole run, including the warm-up and the final wait for deliveries. `lost`, `duplicated` and
+   * `outOfOrder` cover the same period.
+   */
   sent: number
   lost: number
   duplicated: number
   outOfOrder: number
   /** Broker CPU time (user and system) per received message inside the window; null when no pid is known. */
   cpuMicrosPerMessage: number | null
-  /** Share of one core used inside the window, in percent. A generator near 100 is the bottleneck. */
+  /**
+   * CPU use of the broker and of the load generator during the measurement, in percent of one core. If the generator's
+   * is near 100, the generator is the bottleneck.
+   */
   brokerCpuPercent: number | null
   generatorCpuPercent: number
   /** Scenario-specific results. Each name includes its unit. */

@@ -48,7 +48,7 @@ export class MqttServiceClient {
     return { result: found[0] ?? null, silent }
   }
 
-  /** Returns a page of a tenant's clients from each node, or from the node `only`. */
+  /** Asks every node for one page of the tenant's connected clients. If `only` is set, only that node is asked. */
   pages(tenant: TenantId, query: Page & { prefix: string }, only: NodeId | null): Promise<BroadcastResult<OpenPage>> {
     const { after, prefix, limit } = query
     const list = async (stub: Stub<MqttRpc>) => {
@@ -86,8 +86,8 @@ export class MqttServiceClient {
   }
 
   /**
-   * Returns, for each topic filter, the clean-session subscribers on one node. `subscribers` is null if the node did
-   * not respond.
+   * Asks one node for its clean-session subscribers to each of the topic filters. In the result, `subscribers` is null
+   * if the node did not respond.
    */
   async subscribers(
     node: NodeId,

@@ -47,7 +47,7 @@ function checkInteger(name: string, value: number, max: number): number {
   throw invalidField(name, `an integer from 0 to ${max}`)
 }
 
-/** Returns the page size. 0 selects the default. */
+/** Validates a request's `limit` and returns it as the page size. A limit of 0 selects the default size. */
 export function checkLimit(limit: number): number {
   return checkInteger('limit', limit, PAGE_MAX) || PAGE_DEFAULT
 }
@@ -75,7 +75,10 @@ export function checkSubscription({ subscription, retainHandling }: SubscribeReq
   }
 }
 
-/** Checks the numeric fields of a message. The publisher checks the topic and the strings. */
+/**
+ * Checks the numeric fields of a message in a gRPC request. The topic and the string fields are checked later, when the
+ * message is published.
+ */
 export function checkMessage(message: Message): Message {
   checkInteger('qos', message.qos, 2)
   checkInteger('expiry_seconds', message.expirySeconds ?? 0, 0xffff_fffe)

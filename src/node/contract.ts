@@ -22,12 +22,16 @@ export interface NodeContext {
   dataPath: string
   version: string
   /**
-   * Ends the node because the cluster rejects it. If this is absent, the error is logged and the process exits.
+   * Called to stop the node when the cluster rejects it. If this callback is absent, the error is logged and the
+   * process exits.
    */
   refuse?: (error: Error) => void
   /** Stops the node after a failed disk write. If this is absent, the error is logged and the process exits. */
   onDiskFailure?: (error: Error) => void
-  /** Set if this process is a worker of the node `parent`. `released` reports each closed connection to that node. */
+  /**
+   * Set if this process is a worker, which serves client connections that the node `parent` accepts. The worker calls
+   * `released` to report each closed connection to that node.
+   */
   worker?: { index: number; parent: NodeId; released(listener: string): void }
 }
 
@@ -36,7 +40,10 @@ export interface ServingContext extends NodeContext {
   log: LeveledLogger
   /** The source of the node's time and timers. The default is the system clock. */
   clock?: Clock
-  /** If this is absent, a reload reads only the certificate, users and ACL files. */
+  /**
+   * Supplies the new configuration for a reload. If it is absent, a reload reads only the certificate, users and ACL
+   * files.
+   */
   configSource?: ConfigSource
 }
 
@@ -66,7 +73,10 @@ export interface RunningNode {
   reload(): Promise<ReloadResult>
   /** Stops all modules in reverse start order. Call it once; the caller enforces the timeout. */
   stop(): Promise<void>
-  /** Null unless this process is a worker. */
+  /**
+   * The interface through which the node's main process controls this worker process. Null if this process is not a
+   * worker.
+   */
   worker: WorkerControl | null
 }
 

@@ -10,7 +10,10 @@ const DEADLINE_MS = 15_000
 const EXPIRE_DEADLINE_MS = 300_000
 
 const READ = { tenantField: 'tenant', idempotent: true, deadlineMs: DEADLINE_MS } as const
-/** Changes need only the role `publish`, since publishing can make the same changes. */
+/**
+ * The options of the methods that change retained messages. They need only the API role `publish`, because a caller
+ * could make the same changes by publishing.
+ */
 const CHANGE = { ...READ, access: 'publish', idempotent: false } as const
 
 export const RETAIN_SERVICE: ServiceDefinition<RetainRpc> = {
@@ -31,7 +34,8 @@ export type RetainClient = Stub<RetainRpc>
 
 /**
  * Creates a client that calls any instance of the Retain service.
- * @param standIn runs the calls for a node that predates the service, by using that node's ranges directly
+ * @param standIn handles the calls when the target node runs an older release without this service. It accesses that
+ * node's ranges directly.
  */
 export function createRetainClient(host: ServiceHost, standIn: RetainRpc): RetainClient {
   return host.client(RETAIN_SERVICE, () => standIn).any

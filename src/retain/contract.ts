@@ -31,8 +31,8 @@ export interface Retain {
    */
   stats(led?: ReadonlySet<string>): RetainStats
   /**
-   * Returns the number and size of retained messages per tenant, in the ranges `led` or else in all ranges on this
-   * node. Tenants without retained messages are omitted.
+   * Returns the number and size of retained messages per tenant. Tenants without retained messages are omitted.
+   * @param led the ranges to count; by default, all ranges on this node
    */
   tenants(led?: ReadonlySet<string>): ReadonlyMap<TenantId, RetainStats>
 }

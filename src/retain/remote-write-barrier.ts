@@ -36,8 +36,8 @@ export class RemoteWriteBarrier {
   readonly #peers: Peers
   #nodes: readonly string[] = []
   /**
-   * For each tenant, the pending request that waits until other nodes have finished storing its retained messages.
-   * Subscriptions made in the same event loop turn share one request.
+   * A new subscription waits until the other nodes have finished storing the tenant's retained messages. This map holds
+   * each tenant's pending request to those nodes. Subscriptions made in the same event loop turn share one request.
    */
   readonly #requests = new Map<TenantId, Promise<unknown>>()
 

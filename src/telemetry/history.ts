@@ -12,7 +12,7 @@ import type { Sample } from '../rpc/generated/monitor.ts'
 /** The sampling interval. Nodes sample at multiples of it on the cluster clock, so their samples can be added up. */
 export const SLOT_MS = 5_000
 export const SLOTS_KEPT = 720
-/** Maximum tenants with a history of their own. Each takes 110 kB. */
+/** Maximum number of tenants whose traffic history is recorded separately. Each history takes 110 kB of memory. */
 export const HISTORY_TENANTS_MAX = 100
 
 const GAUGES = ['connections', 'sessions', 'retained', 'queuedMessages', 'queuedBytes'] as const
@@ -20,7 +20,8 @@ const RATES = ['connects', 'received', 'sent', 'bytesReceived', 'bytesSent'] as 
 export const SAMPLE_FIELDS = [...GAUGES, ...RATES] as const
 export type SampleField = (typeof SAMPLE_FIELDS)[number]
 
-// A row holds the gauges, the plain counters, the latency buckets and the drop counters, in this order.
+// The column offsets within one traffic sample (a row). A row holds the gauges, the plain counters, the latency buckets
+// and the drop counters, in this order.
 const AT = Object.fromEntries(SAMPLE_FIELDS.map((name, i) => [name, i])) as Record<SampleField, number>
 const LATENCY_AT = SAMPLE_FIELDS.length
 const DROPS_AT = LATENCY_AT + ACK_LATENCY_BOUNDS.length + 1
@@ -29,7 +30,9 @@ const WIDTH = DROPS_AT + DROP_REASONS.length
 export interface HistorySources {
   traffic: Pick<TenantTraffic, 'tenants' | 'all'>
   drops: { forEach(callback: (tenant: string, reason: DropReason, count: number) => void): void }
-  /** Returns the usage of each tenant in the ranges that this node leads. */
+  /**
+   * Returns each tenant's usage of session and retained message storage, counted over the ranges that this node leads.
+   */
   storedByTenant(): { sessions: ReadonlyMap<string, InboxUsage>; retained: ReadonlyMap<string, RetainStats> }
   /** Returns the CPU time that the process has used, in ms. */
   cpuMs(): number
@@ -41,7 +44,7 @@ export class History {
   cpu = 0
   readonly #sources: HistorySources
   readonly #total = new Series(new Float64Array(WIDTH))
-  /** Ordered by the time of the last read, oldest first. */
+  /** The traffic history of each tenant. The history that was read least recently comes first. */
   readonly #tenants = new Map<string, Series>()
   #sampledMs = 0
   #cpuMs = 0
@@ -62,8 +65,9 @@ export class History {
   }
 
   /**
-   * Returns the samples of a tenant, or of all tenants together. Reading a tenant that did not fit under the limit
-   * starts its history, in place of the one that was read least recently.
+   * Returns the traffic samples of a tenant, or of all tenants together if `tenant` is null. Only a limited number of
+   * tenants have a history. At that limit, reading another tenant starts a history for it and drops the one that was
+   * read least recently.
    */
   read(tenant: string | null, fromSlot: number): Sample[] {
     if (tenant === null) return this.#total.read(fromSlot)
@@ -89,7 +93,8 @@ export class History {
   #schedule(): void {
     const { clock } = this.#sources
     const leftMs = SLOT_MS - (clock.now() % SLOT_MS)
-    // A timer can fire just before the boundary on the cluster clock. The next one must not sample that slot again.
+    // The previous timer may have fired slightly before the sampling time. If that time is still just ahead, skip it,
+    // so that the same interval is not sampled twice.
     this.#cancel = clock.after(leftMs < SLOT_MS / 10 ? leftMs + SLOT_MS : leftMs, () => {
       this.#sample()
       this.#schedule()
@@ -112,7 +117,10 @@ export class History {
     }
   }
 
-  /** Starts a tenant's history if the limit allows it. Returns whether the tenant has one. */
+  /**
+   * Starts recording a tenant's traffic history, unless HISTORY_TENANTS_MAX tenants already have one. Returns whether
+   * the tenant now has a history.
+   */
   #track(tenant: string): boolean {
     if (this.#tenants.has(tenant)) return true
     if (tenant === OTHER_TENANTS || this.#tenants.size >= HISTORY_TENANTS_MAX) return false
@@ -164,7 +172,10 @@ function addTraffic(row: Float64Array, counters: TrafficCounters): void {
   for (let i = 0; i < counts.length; i++) row[LATENCY_AT + i]! += counts[i]!
 }
 
-/** A ring buffer with one row per slot. It stores gauges as they are, and counters as rates per second. */
+/**
+ * A ring buffer of traffic samples, with one row per sampling interval (slot). Gauges are stored unchanged, and
+ * counters as rates per second.
+ */
 class Series {
   lastSlot = 0
   readonly #rows = new Float32Array(SLOTS_KEPT * WIDTH)
@@ -177,13 +188,15 @@ class Series {
   }
 
   append(slot: number, current: Float64Array, elapsedMs: number): void {
-    // A counter decreases when an idle tenant's metrics are evicted.
+    // Convert the counters to rates, and clamp them at 0. A counter can decrease when an idle tenant's metrics are
+    // evicted.
     const row = current.map((value, i) =>
       i < GAUGES.length ? value : (Math.max(0, value - this.#previous[i]!) * 1_000) / elapsedMs,
     )
     this.#previous = current
     if (slot < this.lastSlot) this.#length = 0
-    // After a stall, the row is the average over all the slots that were missed.
+    // A process stall may have skipped some sampling intervals. Store this row for each of them, because its rates are
+    // averages over the whole gap.
     const added = this.#length === 0 ? 1 : Math.min(SLOTS_KEPT, slot - this.lastSlot)
     for (let i = 0; i < Math.max(1, added); i++) this.#rows.set(row, offsetOf(slot - i))
     this.#length = Math.min(SLOTS_KEPT, this.#length + added)

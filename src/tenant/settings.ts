@@ -11,7 +11,7 @@ import { TENANT_SETTINGS } from './settings-tenant.ts'
  */
 export const SETTINGS = { ...PROTOCOL_SETTINGS, ...CLIENT_SETTINGS, ...TENANT_SETTINGS, ...QUOTA_SETTINGS } as const
 
-/** The settings by subject, as docs/tenant-settings.md groups them. */
+/** The tenant settings, grouped by subject in the same way as in docs/tenant-settings.md. */
 export const SETTING_GROUPS = {
   protocol: PROTOCOL_SETTINGS,
   client: CLIENT_SETTINGS,

@@ -15,8 +15,9 @@ export interface AuditQuery {
 }
 
 /**
- * Reads one page of the audit log from the local replica, newest first. The cursor is the name of the last record that
- * was returned from each of the merged logs, joined by dots.
+ * Reads one page of the audit log from the local replica, newest first. The page may merge several stored logs. The
+ * cursor holds one position per log, joined by dots. Each position is the name of the last record returned from that
+ * log.
  */
 export function readAudit(records: RecordReader, { tenant, after, limit }: AuditQuery): AuditPage {
   const logs = tenant === null ? [OPERATORS_LOG, OTHERS_LOG] : [tenant]
@@ -35,7 +36,8 @@ export function readAudit(records: RecordReader, { tenant, after, limit }: Audit
     return { position, unread, hasMore: page.next !== null }
   })
   const entries: AuditEntry[] = []
-  // The merge stops when one log's page is used up, because that log's next entry could be the newest.
+  // Merge the logs, newest entry first. Stop when a log has more entries on disk but none left in memory, because its
+  // next entry could be the newest.
   while (entries.length < limit && !sources.some(({ unread, hasMore }) => hasMore && unread.length === 0)) {
     const [newest] = sources
       .filter(({ unread }) => unread.length > 0)

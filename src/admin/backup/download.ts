@@ -6,17 +6,23 @@ import { assembleBackup, type BackupPage } from './pages.ts'
 
 export interface BackupDownloadParts {
   pages: Pick<BackupExport, 'page'>
-  /** The program and version that the header names. */
+  /** The name and version of this program, which are written to the backup's header. */
   source: string
   clock: Clock
   log: Logger
 }
 
-/** How long a page is retried. It outlasts an election, and stays below the idle timeout of a download. */
+/**
+ * How long the read of a backup page is retried. This is longer than a leader election, and shorter than the idle
+ * timeout of a download.
+ */
 const RETRY_MS_MAX = 40_000
 const RETRY_DELAY_MS = 500
 
-/** Yields a whole backup. A failure of the first page is not retried, so that the caller gets a prompt error. */
+/**
+ * Yields the bytes of a whole backup. Failed page reads are retried, except for the first page, so that the caller gets
+ * a prompt error if the backup cannot start.
+ */
 export function downloadBackup(parts: BackupDownloadParts, scope: BackupScope, by: string): AsyncGenerator<Buffer> {
   const { pages, source, clock, log } = parts
   const { tenant } = scope

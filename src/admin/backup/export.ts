@@ -33,7 +33,10 @@ export interface BackupScope {
   withSecrets: boolean
 }
 
-/** Maximum storage reads for one page, which bounds the time of a request even if the reads return nothing. */
+/**
+ * Maximum number of storage reads for one backup page. It bounds the duration of a request even if the reads return no
+ * records.
+ */
 const READS_MAX = 32
 /** Maximum users, roles, tokens or bans in one read. */
 const ROWS_MAX = 2_000
@@ -69,10 +72,13 @@ export class BackupExport {
     return { block: encoder.finish(), next: cursor === null ? null : encodeCursor(cursor) }
   }
 
-  /** Waits until this node's replica has all committed settings, users and connectors, which are read locally. */
+  /**
+   * A backup reads settings, users and connectors from this node's replica. This waits until that replica has applied
+   * all committed changes to them.
+   */
   async #catchUp(): Promise<void> {
     const { meta, metaRanges, records, clock } = this.#parts
-    // Any query returns the leader's revision.
+    // This query only serves to learn the leader's current metadata revision, which every response includes.
     const query = { type: 'setting', section: TENANT_SECTION, name: BACKUP_GATE } as const
     const [{ revision }] = await Promise.all([metaRanges.query(ANY_KEY, query), records.sync()])
     for (const untilMs = clock.monotonic() + CATCH_UP_MS_MAX; meta.state.revision < revision; ) {
@@ -83,7 +89,10 @@ export class BackupExport {
     }
   }
 
-  /** Returns the cluster's id. Throws unless the cluster can be backed up and has issued the cursor. */
+  /**
+   * Returns the cluster's id. Throws if the cluster cannot be backed up yet, or if the page cursor came from another
+   * cluster.
+   */
   #checkCluster(cursor: BackupCursor | null): string {
     const { state } = this.#parts.meta
     if (state.cluster === null) throw new BrokerError('UNAVAILABLE', 'Cannot back up: the node is not in a cluster yet')
@@ -97,7 +106,10 @@ export class BackupExport {
     return state.cluster.id
   }
 
-  /** Adds the records of one storage read. Returns the next position, or null at the end of the stage. */
+  /**
+   * Reads the next records from storage and adds them to the backup page. Returns the position at which to continue, or
+   * null if the current stage (one kind of data, such as settings) is finished.
+   */
   async #read(
     scope: BackupScope,
     { stage, position }: BackupCursor,
@@ -141,7 +153,8 @@ export class BackupExport {
   }
 
   #readConnectors(scope: BackupScope, position: ExportPosition | null, encoder: RecordEncoder): ExportPosition | null {
-    // Other tenants' connectors are removed first, because the cursor names the first connector that is left out.
+    // Filter out other tenants' connectors before paging. The cursor contains the name of the next connector, and must
+    // not reveal another tenant's.
     const prefix = scope.tenant === null ? '' : recordKey(scope.tenant, '')
     const settings = this.#settingsIn(CONNECTORS_SECTION).filter(({ name }) => name.startsWith(prefix))
     return readInOrder(settings, position, encoder, (setting) => {
@@ -180,7 +193,7 @@ export class BackupExport {
     return [...(this.#parts.meta.state.settings.get(section)?.values() ?? [])]
   }
 
-  /** Whether an inbox is the queue of a deleted connector, which is about to be removed. */
+  /** Whether this queue belongs to a connector that has been deleted. Such a queue is about to be removed. */
   #isOrphan({ owner, tenant, inbox }: ExportedInbox): boolean {
     if (owner !== 'connector') return false
     const setting = this.#parts.meta.state.setting(
@@ -192,12 +205,18 @@ export class BackupExport {
   }
 }
 
-/** A read returns far fewer records than half of a block's limit, so one more always fits. */
+/**
+ * Whether a backup page is full. It counts as full at half of the maximum record count, so that the records of the last
+ * storage read cannot exceed that maximum.
+ */
 function isFull(encoder: RecordEncoder): boolean {
   return encoder.bytes >= BLOCK_BYTES || encoder.count >= BLOCK_RECORDS_MAX / 2
 }
 
-/** Visits the settings from `position` on, until the page is full. Returns the position of the first one left out. */
+/**
+ * Calls `visit` for each setting from `position` onwards, until the backup page is full. Returns the position at which
+ * the next page must continue, or null if no settings remain.
+ */
 function readInOrder(
   settings: readonly Setting[],
   position: ExportPosition | null,

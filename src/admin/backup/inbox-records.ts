@@ -2,7 +2,10 @@ import { parseConnectorInbox } from '../../base/connector-inbox.ts'
 import { type ExportedInbox, ownerNameOf } from '../../inbox/index.ts'
 import type { BackupRecord, QueueOwner } from './format/index.ts'
 
-/** Converts what one page contains of a session, a group's queue or a connector's queue to backup records. */
+/**
+ * Converts an exported session, shared subscription queue or connector queue to backup records. The input may be only
+ * the portion that fitted on one page of the export.
+ */
 export function* recordsOfInbox(exported: ExportedInbox): Generator<BackupRecord> {
   const { tenant, inbox: clientId, start, subscriptions, entries } = exported
   if (start !== null) yield ownerOf(exported, start)

@@ -1,6 +1,6 @@
 /**
- * Assembles a backup from pages. A node does this for a download, and `flockmq backup` does it with pages that it
- * fetches. Over HTTP, a page is `length of the next cursor u32 BE | next cursor | RecordBlock`.
+ * Assembles a backup file from pages of records. Both a node that serves a download and the `flockmq backup` command
+ * use this. Over HTTP, a page is `length of the next cursor u32 BE | next cursor | RecordBlock`.
  */
 import { randomUUID } from 'node:crypto'
 import { BrokerError } from '../../base/errors.ts'
@@ -41,7 +41,8 @@ export async function* assembleBackup({ header, readPage, onProgress, onEnd }: B
   yield writer.start()
   while (page !== null) {
     const following: Promise<BackupPage> | null = page.next === null ? null : readPage(page.next)
-    // A failure is thrown below, unless the consumer stops first.
+    // The next page is read ahead. Prevent an unhandled rejection if that read fails while this generator is paused or
+    // abandoned. The `await` below still throws the error.
     following?.catch(() => {})
     if (page.block.length > 0) yield writer.block(page.block)
     onProgress?.({ bytes: writer.bytes, counts: writer.counts })

@@ -7,14 +7,14 @@ import { type ConfigTree, type Conversion, invalidSource, PACKET_BYTES, type Sub
 const KEYS_MAX = 10_000
 const DEPTH_MAX = 16
 const SECTIONS = /^(\w+Config|\w+FQN|bootstrap|bgTaskThreads|metricsTags)(\.|$)/
-/** The listeners with BifroMQ's defaults. */
+/** BifroMQ's listener types, each with its default port and whether it is enabled by default. */
 const LISTENERS = [
   { type: 'tcp', enabled: true, port: 1883 },
   { type: 'tls', enabled: false, port: 1884 },
   { type: 'ws', enabled: true, port: 8080 },
   { type: 'wss', enabled: false, port: 8443 },
 ]
-/** The key that switches off each role in BifroMQ 4. */
+/** For each FlockMQ node role, the BifroMQ 4 configuration key that enables or disables the equivalent service. */
 const ROLES = {
   mqtt: 'mqttServiceConfig.server.enable',
   dist: 'distServiceConfig.worker.enable',
@@ -23,7 +23,7 @@ const ROLES = {
   api: 'apiServerConfig.enable',
 }
 
-/** The values of `standalone.yml` by their dotted keys. It remembers which have been read. */
+/** The values in BifroMQ's `standalone.yml`, by dotted key. It also tracks which keys the import has not read yet. */
 class Settings {
   readonly unread = new Set<string>()
   readonly #file: string
@@ -109,7 +109,10 @@ export function convertBifromq(file: string, text: string, conversion: Conversio
   }
 }
 
-/** Returns the files of an SSL section as `tls` options. */
+/**
+ * Reads the certificate, key and CA paths from an SSL section of BifroMQ's configuration, and returns them as FlockMQ
+ * `tls` options.
+ */
 function filesOf(
   settings: Settings,
   section: string,

@@ -30,11 +30,17 @@ const MAGIC = Buffer.from('\x00\xb5\x00mosquitto db', 'latin1')
 const FILE_HEADER_BYTES = MAGIC.length + 8
 const CHUNK_HEADER_BYTES = 8
 const CHUNK = { config: 1, message: 2, entry: 3, retained: 4, subscription: 5, client: 6 } as const
-/** The largest MQTT packet, plus space for the names that a message chunk adds. */
+/**
+ * Maximum size of a chunk in `mosquitto.db`. It allows for the largest MQTT packet, plus the publisher and user names
+ * that are stored with a message.
+ */
 const CHUNK_BYTES_MAX = 257 * 1024 * 1024
 /** Bounds the memory of the index, and stays below the maximum size of a `Map`. */
 const CHUNKS_MAX = 16_000_000
-/** A later time, in seconds since 1970, indicates damage or the other byte order. */
+/**
+ * The latest plausible timestamp, in seconds since 1970. A higher value means that the file is damaged or was written
+ * on a big-endian machine.
+ */
 const TIME_MAX = 2n ** 40n
 const STATE = { awaitsPuback: 3, awaitsPubrec: 5, resendsPubrel: 6, awaitsPubrel: 7, awaitsPubcomp: 9 } as const
 
@@ -62,8 +68,9 @@ export interface DbEntry {
   retain: boolean
   subscriptionIds: number[]
   /**
-   * For a delivery: `queued`, `sent`, or `released` once the client has sent PUBREC. For the client's own QoS 2 publish:
-   * `received` if it awaits PUBREL, or `unacknowledged` if mosquitto has not sent PUBREC.
+   * How far the message has got.
+   * - To the client: `queued`, `sent`, or `released` (the client has sent PUBREC).
+   * - From the client, at QoS 2: `unacknowledged` (mosquitto has not sent PUBREC) or `received` (it awaits PUBREL).
    */
   stage: 'queued' | 'sent' | 'released' | 'received' | 'unacknowledged'
 }
@@ -86,12 +93,15 @@ export interface DbClient {
   entries: DbEntry[]
 }
 
-/** An index of the file. Messages stay on disk until {@link message} reads them. */
+/** An in-memory index of a `mosquitto.db` file. Messages stay on disk until {@link message} reads them. */
 export class MosquittoDb {
   readonly clients = new Map<string, DbClient>()
   /** The ids of the retained messages. */
   readonly retained = new Set<bigint>()
-  /** The number of chunks of an unknown type, or for a client that the file does not list. */
+  /**
+   * The number of chunks in the file that were skipped. They have an unknown type, or refer to a client that the file
+   * does not contain.
+   */
   ignoredChunks = 0
   readonly #messageOffsets = new Map<bigint, number>()
   readonly #source: ByteSource
@@ -225,8 +235,8 @@ function readClient(chunk: Chunk, version: number): DbClient {
   chunk.take(padding)
   return {
     clientId: chunk.text(idBytes),
-    // For an anonymous client, mosquitto 2.0.11 repeats the previous client's user name, often followed by arbitrary
-    // memory. Such a name contains U+0000 and does not decode.
+    // For an anonymous client, mosquitto 2.0.11 wrongly saves the previous client's user name, often followed by
+    // garbage. A name with that garbage contains U+0000. It fails to decode and is treated as empty.
     user: decodeUtf8(chunk.take(userBytes), 0, userBytes) ?? '',
     expirySeconds: fixed.readUInt32BE(8),
     expiresAt: chunk.time(fixed, 0),
@@ -273,7 +283,10 @@ class Chunk {
     return Number(seconds)
   }
 
-  /** Reads the MQTT 5 properties that end the chunk. `forwarded` has the encoded ones that subscribers receive. */
+  /**
+   * Reads the MQTT 5 properties at the end of this chunk of `mosquitto.db`. In the result, `forwarded` holds the
+   * properties that are passed on to subscribers, still encoded.
+   */
   properties(): { forwarded: Uint8Array; subscriptionIds: number[] } {
     const { body } = this
     if (this.#at === body.length) return { forwarded: NO_BYTES, subscriptionIds: [] }

@@ -39,13 +39,16 @@ export interface Ban extends BanTarget {
 
 type RecordPut = RecordWrite & { value: Uint8Array }
 
-/** Returns the key of a ban. Equivalent spellings of a value have the same key. Throws INVALID_ARGUMENT. */
+/**
+ * Returns the storage key of a ban. Different spellings of the same banned value, such as an IP address, get the same
+ * key. Throws INVALID_ARGUMENT if the tenant or value is invalid.
+ */
 export function banKey({ tenant, kind, value }: BanTarget): RecordKey {
   if (tenant !== null) validateTenant(tenant)
   return { table: 'bans', tenant: tenant ?? '', name: banName(kind, canonicalValue(kind, value)) }
 }
 
-/** Returns the record name for a value that is already canonical. */
+/** Returns the name under which a ban is stored. `value`, such as an IP address, must already be in canonical form. */
 export function banName(kind: BanKind, value: string): string {
   return `${kind}:${value}`
 }
@@ -54,7 +57,7 @@ export function canonicalFingerprint(fingerprint: string): string {
   return fingerprint.replaceAll(':', '').toLowerCase()
 }
 
-/** Validates a ban and returns its write. Throws INVALID_ARGUMENT. */
+/** Validates a ban and returns the storage write that saves it. Throws INVALID_ARGUMENT if the ban is invalid. */
 export function encodeBan(ban: Ban): RecordPut {
   const { reason, createdMs, expiresMs } = ban
   const key = banKey(ban)
@@ -80,7 +83,10 @@ export function decodeBan({ tenant, name, value }: Pick<StoredRecord, 'tenant' |
   }
 }
 
-/** Validates a record from elsewhere, such as a backup, and returns its write. Throws if the API could not create it. */
+/**
+ * Validates a ban record from an outside source, such as a backup, and returns the storage write that saves it. Throws
+ * if the API would never have created such a record.
+ */
 export function checkBanRecord(record: Pick<StoredRecord, 'tenant' | 'name' | 'value'>): RecordPut {
   const write = encodeBan(decodeBan(record))
   if (write.name === record.name) return write

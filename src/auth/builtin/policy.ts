@@ -3,15 +3,18 @@ import { AclIndex, type AclRule } from '../acl.ts'
 import { TopicTemplate } from '../acl-template.ts'
 import { DEFAULT_ROLE, decodeRole, type RoleRule } from './records.ts'
 
-/** Maximum cached combinations of roles per tenant. */
+/** Maximum number of compiled ACLs cached per tenant. There is one ACL for each combination of roles. */
 const POLICIES_MAX = 1_000
 
 /** The ACL that results from a list of roles, or null for full access within the tenant. */
 export type Policy = AclIndex | null
 
-/** Compiles and caches the policies of one tenant. It is replaced when one of the tenant's roles changes. */
+/**
+ * Compiles and caches the ACL for each combination of roles in one tenant. The whole object is replaced when one of the
+ * tenant's roles changes.
+ */
 export class TenantPolicies {
-  /** True once a role has changed, so that the policies of this object are outdated. */
+  /** True once one of the tenant's roles has changed, which makes the ACLs cached here outdated. */
   stale = false
   readonly #records: RecordReader
   readonly #tenant: string
@@ -39,7 +42,8 @@ export class TenantPolicies {
     for (const name of roles) {
       const record = this.#records.get({ table: 'roles', tenant: this.#tenant, name })
       if (record !== null) rules.push(...decodeRole(record).rules.map(toAclRule))
-      // The initial default role allows everything that the roles before it have not denied.
+      // The default role has no stored definition here. It then allows everything that the user's earlier roles have
+      // not denied.
       else if (name === DEFAULT_ROLE) return rules.length === 0 ? null : indexOf(rules, 'allow')
     }
     return indexOf(rules, 'deny')

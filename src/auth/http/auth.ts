@@ -56,8 +56,8 @@ export class HttpAuth implements AuthPlugin, MetricSource {
   readonly #connectResults: ExpiringMap<AuthResult>
   readonly #checked: ExpiringMap<CachedDecision>
   /**
-   * The HTTP status of each webhook response whose `Retry-After` has not passed, keyed by an HMAC that identifies the
-   * client.
+   * The clients for which the webhook must not be called yet, because it responded with `Retry-After`. The key is an
+   * HMAC that identifies the client. The value is the HTTP status of that response.
    */
   readonly #postponed: ExpiringMap<number>
   readonly #key = randomBytes(32)

@@ -5,14 +5,14 @@ import { escapeText } from '../../base/escape.ts'
 /** What `flockmq import` prints. */
 export interface ImportReport {
   files: string[]
-  /** The content of `data.backup`, or null if there is no data to restore. */
+  /** The number of records of each type in the generated file `data.backup`, or null if there is no data to restore. */
   backup:
     | (Pick<RecordCounts, 'session' | 'subscription' | 'queued' | 'retained'> & { user: number; role: number })
     | null
   notes: Note[]
   /** The errors of `flockmq config check`, which must be fixed before the node starts. */
   problems: string[]
-  /** The commands that finish the move. */
+  /** The commands that the user must run next to finish migrating to FlockMQ. */
   next: string[]
 }
 

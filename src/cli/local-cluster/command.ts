@@ -46,7 +46,8 @@ export function addLocalCluster(program: Command, finish: (exitCode: number) => 
 
 async function runCluster(nodes: number, { basePort, data, set = [], keepGoing = false }: Flags): Promise<number> {
   const planIn = (directory: string) => planNodes({ nodes, basePort, data: directory, settings: set })
-  // The configuration and the ports are checked first, so that a mistake is reported once and nothing is created.
+  // Check the configuration and the ports before starting any node. A mistake is then reported once instead of by each
+  // node, and no directory is created.
   const configs = planIn('.').map(({ name, settings }) => ({ name, config: loadFlags({ set: [...settings] }).config }))
   await checkPorts(configs)
 

@@ -45,7 +45,10 @@ function portsOf(node: string, { mqtt, api, cluster, rpc }: Config): Port[] {
   ]
 }
 
-/** Binds the port briefly. Errors other than EADDRINUSE are left for the node to report. */
+/**
+ * Tests whether a port is in use by binding it briefly. Errors other than EADDRINUSE are ignored here, because the node
+ * reports them when it starts.
+ */
 function isInUse({ host, port, protocol }: Port): Promise<boolean> {
   const socket =
     protocol === 'TCP'

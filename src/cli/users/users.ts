@@ -15,7 +15,7 @@ import { formatNext, type PageFlags, pageQuery, queryOf, withPaging } from './pa
 
 interface UserFlags extends TenantFlags {
   stdin?: boolean
-  /** False with `--no-password`. */
+  /** False if the `--no-password` flag was given. */
   password?: boolean
   role?: string[]
   clientId?: string
@@ -161,7 +161,10 @@ function accessOf({ role, clientId }: UserFlags): Partial<UserInput> {
   return { ...(role && { roles: role }), ...(clientId !== undefined && { clientId: clientId || null }) }
 }
 
-/** With `--tenant`, a `/` is part of the user's name. */
+/**
+ * Splits a login of the form TENANT/NAME. If `--tenant` names a tenant other than the default, the whole login is the
+ * user name, even if it contains `/`.
+ */
 function nameOf(login: string, { tenant }: TenantFlags): { tenant: string; user: string } {
   const name = tenant === DEFAULT_TENANT ? splitUserName(login) : { tenant, user: login }
   if (name.tenant !== '' && name.user !== '') return name

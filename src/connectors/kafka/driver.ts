@@ -9,7 +9,10 @@ import type { KafkaDefinition } from './definition.ts'
 import { inboundMapping, outboundMapping } from './mapping.ts'
 import { KafkaProducer, mayAppear } from './producer.ts'
 
-/** One batch at a time keeps the order. The throughput comes from its size. */
+/**
+ * Only one batch at a time is sent to Kafka, to keep the messages in order. Batches are large so that throughput is
+ * still high.
+ */
 const LIMITS: SendLimits = { messagesMax: 2048, bytesMax: 1 << 20, batchesMax: 1 }
 const CREATION_POLL_MS = 100
 

@@ -11,7 +11,7 @@ import { compileTemplate, hasPlaceholders, messagePlaceholders, type Placeholder
 import { type KafkaDefinition, NO_KEY, parseHeader, type RecordTemplates } from './definition.ts'
 import { type ConsumedRecord, eventPlaceholders, recordPlaceholders } from './placeholders.ts'
 
-/** The limit of an MQTT string. */
+/** Maximum length of an MQTT string in bytes. */
 const STRING_BYTES_MAX = 65_535
 
 export interface OutboundRecord {

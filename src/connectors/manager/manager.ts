@@ -129,7 +129,10 @@ export class ConnectorManager {
     await this.#within(waitMsMax, new Promise<void>((resolve) => this.#onConfigured.push(resolve)))
   }
 
-  /** Returns why these definitions cannot replace those of this node's configuration, one line per problem. */
+  /**
+   * Checks whether these connector definitions can replace the ones in this node's configuration. Returns one line per
+   * problem.
+   */
   conflicts(definitions: Readonly<Record<string, ConnectorDefinition>>): string[] {
     return this.#options.configured.conflicts(definitions)
   }

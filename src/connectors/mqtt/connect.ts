@@ -18,7 +18,10 @@ export type SessionFields = Pick<Connect, 'clientId' | 'cleanStart' | 'will' | '
  */
 export type CreateReceiver = (client: () => MqttClient) => OnPublish
 
-/** Connects to the first address that accepts. The error names the cause for each address. */
+/**
+ * Tries the remote broker's addresses in order, and returns the first connection that succeeds. If all fail, the error
+ * gives the cause for each address.
+ */
 export async function connectToAny(
   context: DriverContext<MqttDefinition>,
   session: SessionFields,
@@ -91,7 +94,10 @@ export async function connectTo(
   }
 }
 
-/** Waits for `work`, and closes the connection if the signal aborts first. `awaited` names the missing response. */
+/**
+ * Waits for `work`, and closes the connection if the signal aborts first.
+ * @param awaited the name of the expected response, for the timeout error
+ */
 export async function abortable<Result>(
   client: MqttClient,
   signal: AbortSignal,

@@ -1,7 +1,10 @@
 import { isValidTopicName, topicMatches } from '../../base/topic.ts'
 import type { MqttRule } from './definition.ts'
 
-/** Translates the topics of one direction of a bridge by replacing one broker's prefix with the other's. */
+/**
+ * Translates topics for one direction of an MQTT bridge. It replaces the source broker's topic prefix with the
+ * destination broker's.
+ */
 export class TopicMapping {
   readonly #entries: { rule: MqttRule; filter: string; from: string; to: string }[]
 
@@ -13,10 +16,14 @@ export class TopicMapping {
     })
   }
 
-  /** Applies the first rule that matches and gives a valid topic. Returns null if there is none. */
+  /**
+   * Translates a topic with the first bridge rule that matches it and yields a valid topic name. Returns null if no
+   * rule does.
+   */
   map(source: string): { rule: MqttRule; topic: string } | null {
     for (const { rule, filter, from, to } of this.#entries) {
-      // The filter `a/#` also matches the topic `a`, which lacks the prefix `a/`.
+      // Check the prefix as well as the filter. The filter `a/#` also matches the topic `a`, which has no prefix `a/`
+      // to replace.
       if (!source.startsWith(from) || !topicMatches(filter, source)) continue
       const topic = to + source.slice(from.length)
       if (isValidTopicName(topic)) return { rule, topic }

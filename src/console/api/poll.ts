@@ -29,7 +29,7 @@ export function refreshAll(): void {
   refreshes.set(refreshes.value + 1)
 }
 
-/** Polls an operation while the page is visible. An input of null suspends it. */
+/** Calls an API operation repeatedly while the page is visible. Polling is suspended while the input is null. */
 export function usePoll<Name extends Operation>(
   name: Name,
   ...[input, options]: InputArgument<Name, [options?: PollOptions], null>

@@ -19,7 +19,8 @@ export function App(): VNode {
 
 function SignedIn(): VNode {
   const identity = usePoll('GET /whoami', {}, { everyMs: CHECK_MS })
-  // Screens call `can` while they render, so the caller must be set before they do.
+  // Store the signed-in user before rendering any screen, because screens check that user's permissions with `can`
+  // while they render.
   if (identity.data !== undefined) caller.set(identity.data)
   useEffect(() => () => caller.set(null), [])
   if (identity.data !== undefined)

@@ -223,8 +223,8 @@ export class TopicTrie {
   }
 
   /**
-   * Continues the trie search at a `+` wildcard, by the cheaper of two methods. One visits all children of `node`. The
-   * other jumps to the nodes that equal a later literal of the filter, and checks their ancestors.
+   * Continues the trie search at a `+` wildcard. Normally the search visits all children of `node`. If fewer trie nodes
+   * equal a later literal level of the filter, it jumps to those nodes instead and checks their ancestors.
    */
   #pushAny(node: number, depth: number): void {
     const nodes = this.#nodes

@@ -46,7 +46,8 @@ export class TopicSink implements EventPlugin, MetricSource {
       return
     }
     const tenant = (this.#options.tenant ?? event.tenant) as TenantId
-    // The event of a refused client has no tenant, so there is no tenant in which to publish it.
+    // Skip events that have no tenant, such as that of a refused client. An event is published only within its own
+    // tenant.
     if (tenant === '') return
     const topic = `${this.#options.topic}/${event.type.replaceAll('.', '/')}`
     this.#publishing = true

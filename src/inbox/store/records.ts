@@ -17,7 +17,10 @@ export const NEVER_SECONDS = 0xffffffff
 /** Used in place of a connection id by commands that change an offline session. */
 export const NO_CONNECTION = ''
 
-/** A session's owner and expiry. This record changes only on attach, detach and subscription changes. */
+/**
+ * The stored record of a session's owning connection and expiry. It changes only when a client connects or disconnects,
+ * or when a subscription changes.
+ */
 export interface Session {
   incarnation: number
   /** The id of the connection that owns the session, or of its last connection if the session is offline. */
@@ -227,7 +230,7 @@ export interface ConnectorRecord {
   version: number
   /** Number of messages that the queue has dropped because it was full. */
   dropped: number
-  /** After it has refused a message, the queue refuses all others until this time. */
+  /** Once a connector's queue has refused a message, it refuses all further messages until this time. */
   refusingUntilMs: number
   /** True if the connector was deleted. The record is then all that remains of the queue. */
   retired: boolean
@@ -265,9 +268,12 @@ export function refusesMessages(queue: QueueState, record: ConnectorRecord, nowM
 export interface RestoreMark {
   /** The id of the backup. */
   backup: string
-  /** The last entry that was restored, by its sequence number in the backup. */
+  /** The sequence number, in the backup, of the last queued message that has been restored. */
   sequence: number
-  /** Until this time, the session's client must wait for the rest of the session. */
+  /**
+   * While a session is only partly restored, its client must wait for the restore to finish, but no longer than until
+   * this time.
+   */
   heldUntilMs: number
   isComplete: boolean
 }

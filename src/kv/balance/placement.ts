@@ -2,7 +2,7 @@ import type { RangeView, StoreView } from './contract.ts'
 import { counted } from './format.ts'
 import { holds, type ReplicaCounts, storesOf } from './replica-counts.ts'
 
-/** The facts about stores and ranges that voter placement needs. `ClusterView` implements and documents them. */
+/** The information about stores and ranges that is needed to choose the stores for a range's voters. */
 export interface PlacementView {
   readonly stores: readonly StoreView[]
   readonly voters: ReplicaCounts

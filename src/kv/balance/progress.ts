@@ -15,7 +15,10 @@ export interface BalancingProgress {
 
 const LISTED_MAX = 10
 
-/** Reports which ranges the balancers still have to change, including those that only wait for a cool-down. */
+/**
+ * Reports which ranges the balancers still have to change. This includes ranges whose change is only delayed by the
+ * cool-down after an earlier change.
+ */
 export function balancingProgress(state: ClusterState, nowMs: number, rules: Rules): BalancingProgress {
   const unlimited: Rules = { ...rules, coolDownMs: 0, loadCoolDownMs: 0, proposalsMax: Number.POSITIVE_INFINITY }
   const pending = new Set(balance({ ...state, self: null }, nowMs, unlimited).map(({ range }) => range))

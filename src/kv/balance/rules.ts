@@ -7,7 +7,10 @@ import { BALANCERS, type BalancerName } from './contract.ts'
  */
 export const LOAD_BALANCING = 'load-balancing'
 
-/** The rules that older nodes cannot parse. They can be set only once {@link LOAD_BALANCING} is open. */
+/**
+ * The names of the balancing rules that older nodes cannot parse. They can be set only once all nodes support the
+ * feature {@link LOAD_BALANCING}.
+ */
 export const LOAD_RULES: readonly string[] = ['spreadLoad', 'loadCoolDownMs']
 
 /** The targets and limits of the balancers. They are stored in the cluster's metadata range. */

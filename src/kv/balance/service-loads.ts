@@ -3,8 +3,8 @@ import { isFullyReported } from './neighbours.ts'
 import type { Rules } from './rules.ts'
 
 /**
- * The services whose ranges are split and placed according to their write load. The routing table (`dist`) is excluded:
- * every MQTT node applies all of its writes, so that load cannot be spread.
+ * The services whose ranges are split and placed according to their write load. The routing table (`dist`) is excluded.
+ * Every MQTT node applies every write to that table, so its load cannot be spread.
  */
 const SPREAD_SERVICES: readonly string[] = ['inbox', 'retain']
 
@@ -14,8 +14,8 @@ const SPREAD_SERVICES: readonly string[] = ['inbox', 'retain']
  */
 const RANGE_SHARE_MAX = 0.85
 /**
- * A range is never split for load if its write load is below this fraction of the `spreadLoad` setting. This floor does
- * not depend on the number of nodes.
+ * The minimum write load at which a range may be split for load, as a fraction of the `spreadLoad` setting. It is the
+ * same for any number of nodes.
  */
 const SPLIT_FRACTION_MIN = 1 / 8
 /**
@@ -74,9 +74,8 @@ export class ServiceLoads {
   /**
    * Returns the write load that the balancer uses to place a range. 0 means that the range is placed by replica count
    * instead.
-   *
-   * A service's ranges keep their weights until its total load falls below half of the `spreadLoad` threshold. This
-   * hysteresis keeps the balancer from alternating between the two methods.
+   * A service is placed by load until its total load falls below half of `spreadLoad`. This hysteresis keeps the
+   * balancer from alternating between the two methods.
    */
   weight({ descriptor: { service }, writeLoad }: RangeView): number {
     if (!this.covers(service) || this.total(service) < this.#spreadLoad / 2) return 0

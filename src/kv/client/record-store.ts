@@ -19,6 +19,6 @@ export interface RecordStore extends RecordReader {
   sync(): Promise<void>
   /** Applies a batch of puts and deletes atomically. A batch must not contain a key twice. */
   write(writes: readonly RecordWrite[], options?: RecordWriteOptions): Promise<RecordWriteResult>
-  /** Appends entries to their logs, and deletes the oldest entries of those logs that then have more than `keep`. */
+  /** Appends each entry to its log. If a log then has more than `keep` entries, its oldest ones are deleted. */
   append(entries: readonly RecordAppend[], keep: number): Promise<void>
 }

@@ -33,7 +33,7 @@ export class MatchHolder {
     return this.#requests.nextMs()
   }
 
-  /** Makes the next {@link tick} request a lease. Call it when the range has a new leader. */
+  /** Causes a lease request to be sent at the next {@link tick}. Call it when the range has a new leader. */
   requestNow(): void {
     this.#requests.requestNow()
   }

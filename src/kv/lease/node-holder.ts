@@ -8,8 +8,8 @@ export type NodeState =
   /** The node serves sessions and acknowledges requests. */
   | 'serving'
   /**
-   * A range's leader has fenced this node (it rejects all of the node's requests), so the node must take a new
-   * incarnation number.
+   * A range's leader has fenced this node, which means that it rejects all of the node's requests. To continue, the
+   * node must take a new incarnation number.
    */
   | 'fenced'
   /**

@@ -31,8 +31,8 @@ export function applyRecordCommand(
 }
 
 /**
- * Appends to each log and trims it. A command deletes at most two old entries for each new one, so a log shrinks
- * gradually after its limit has been lowered.
+ * Appends entries to their logs, and deletes the oldest entries of each log that exceeds `keep`. At most two old
+ * entries are deleted per new one, so a log shrinks gradually after `keep` is lowered.
  */
 function append(
   { entries, keep }: RecordCommand & { type: 'append-records' },
@@ -61,9 +61,12 @@ function append(
   }
 }
 
-/** Collects the writes of one command, and keeps the counts and the revision in step with them. */
+/**
+ * Collects the storage writes of one command. It also updates the stored record counts and revision number to match
+ * those writes.
+ */
 class RecordBatch {
-  /** The revision before the command. */
+  /** The record store's revision number before this command is applied. */
   readonly revision: number
   readonly #reader: Reader
   readonly #writes: Write[] = []

@@ -3,11 +3,17 @@ import type { Reader } from '../range/coprocessor.ts'
 import { demand, type VerifyReport } from '../range/verify.ts'
 import { countKey, decodeRecord, decodeRecordKey, kindOfKey, readNumber, revisionKey } from './schema.ts'
 
-/** Checks that every record can be decoded, that none is newer than the revision, and that the counts are right. */
+/**
+ * Verifies the records, such as users, roles and bans. Every record must be decodable and must not be newer than the
+ * store's revision number. The stored record counts must match the records found.
+ */
 export class RecordVerifier {
   readonly #reader: Reader
   readonly #report: VerifyReport
-  /** Each stored count minus the records found so far, by the count's key as latin1 text. */
+  /**
+   * For each stored record count, the stored value minus the number of records found so far. It must end at 0. The map
+   * key is the count's storage key as latin1 text.
+   */
   readonly #unmatched = new Map<string, number>()
   #revision: number | null = null
 
@@ -16,7 +22,7 @@ export class RecordVerifier {
     this.#report = report
   }
 
-  /** Checks one key of the records' key space. Throws if it is corrupt. */
+  /** Checks one key and value of the store for records such as users and bans. Throws if they are corrupt. */
   visit(key: Uint8Array, value: Uint8Array): void {
     const kind = kindOfKey(key)
     if (kind === 'count') this.#add(key, readNumber(this.#reader, key))
@@ -34,7 +40,10 @@ export class RecordVerifier {
     if (table === 'users') this.#report.count(tenant, table)
   }
 
-  /** Reports the counts that differ from the records. Call it after the last key. */
+  /**
+   * Reports each stored record count that differs from the number of records actually found. Call it after visiting the
+   * last key.
+   */
   finish(): void {
     for (const [key, difference] of this.#unmatched) {
       if (difference === 0) continue

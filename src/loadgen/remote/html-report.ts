@@ -26,7 +26,9 @@ rect { fill: #8882 } .legend { margin: 0 } .legend span { margin-right: 1rem; fo
 
 interface Plot {
   title: string
-  /** The value of each line in a sample, or undefined for a gap. */
+  /**
+   * The lines of the plot, by name. Each function returns its line's value for a sample, or undefined to leave a gap.
+   */
   lines: Record<string, (sample: Sample) => number | undefined>
   format(value: number): string
 }

@@ -21,7 +21,10 @@ export interface Sample {
   latencyMicros: Latency | null
 }
 
-/** Samples a meter every second and at each change of phase. */
+/**
+ * Records the benchmark's message counts over time. It takes a sample every second, and whenever the benchmark enters a
+ * new phase.
+ */
 export class Timeline {
   readonly samples: Sample[] = []
   readonly #meter: Meter

@@ -13,8 +13,8 @@ export interface ClaimantOptions {
    */
   digestMs: number
   /**
-   * After a membership change, the number of client id registrations that are checked per tick for whether they must
-   * move to another node.
+   * A membership change can make another node responsible for a client id, so its registration must move there. This is
+   * the number of registrations that are checked for that per tick.
    */
   sweepSlice: number
 }
@@ -100,8 +100,8 @@ export class ClientClaimant<Token> {
   }
 
   /**
-   * Sets the nodes among which client ids are divided by hash for duplicate detection. All nodes eventually use the
-   * same list.
+   * Sets the nodes that detect duplicate client ids. Each client id is assigned to one of them by its hash. All nodes
+   * eventually use the same list.
    */
   setMembers(members: readonly string[]): void {
     this.members = new Rendezvous(members)

@@ -180,7 +180,10 @@ function parseProperties(view: PublishView, at: number, fromServer: boolean): nu
   return 0
 }
 
-/** Reads a number property. Returns the offset after it, 0 when malformed, or a negated reason code. */
+/**
+ * Parses a PUBLISH property that has a numeric value. Returns the offset after the property. Returns 0 if it is
+ * malformed, and a negated reason code if it is not allowed.
+ */
 function parseNumber(view: PublishView, id: number, at: number, end: number, fromServer: boolean): number {
   const buffer = view.buffer
   switch (id) {

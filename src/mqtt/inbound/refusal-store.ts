@@ -15,7 +15,10 @@ export function refusalStore(inbox: Pick<Inbox, 'receive' | 'release'>, owner: S
   }
 }
 
-/** Returns the packet ids of the refused publishes that a stored session held when the client connected to it. */
+/**
+ * A stored session remembers which of its client's publishes the broker refused. Returns their packet ids, as they were
+ * when the client connected.
+ */
 export function refusedPacketIds({ received }: Pick<Attached, 'received'>): number[] {
   return received.filter(({ packetId }) => packetId > OFFSET).map(({ packetId }) => packetId - OFFSET)
 }

@@ -24,7 +24,10 @@ interface Connecting {
   readonly socket: ConnectionInfo
 }
 
-/** Decides which clients are shut out, whatever the auth plugin says: by a ban, or by the CRL of their listener. */
+/**
+ * Decides whether a client is refused because it is banned, or because its certificate is revoked by the listener's
+ * CRL. This overrides the auth plugin.
+ */
 export class Exclusions {
   readonly #bans: BanList | null
   /** The listeners that have a CRL, by name. */
@@ -38,14 +41,20 @@ export class Exclusions {
     this.#listeners = new Map(listeners.filter(({ revocations }) => revocations).map((each) => [each.name, each]))
   }
 
-  /** Changes whenever open connections must be checked again. */
+  /**
+   * A number that changes when the bans change or a listener reloads its CRL. Open connections must then be checked
+   * again.
+   */
   get generation(): number {
     let generation = this.#bans?.generation ?? 0
     for (const { counters } of this.#listeners.values()) generation += counters.certificateReloads
     return generation
   }
 
-  /** Returns a promise to await before {@link admit} if this node is still waiting for the bans, and otherwise null. */
+  /**
+   * If this node has not received the cluster's bans yet, returns a promise that the caller must await before calling
+   * {@link admit}. Otherwise returns null.
+   */
   loading(): Promise<void> | null {
     return this.#bans?.missing ? this.#bans.whenLoaded(LOAD_MS_MAX) : null
   }

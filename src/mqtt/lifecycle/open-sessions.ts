@@ -99,7 +99,10 @@ export class OpenSessions {
     return { sessions, until: more ? texts.at(-1)! : null }
   }
 
-  /** Returns the matching sessions: a page in the order of their ids, or those with the highest scores. */
+  /**
+   * Returns the open sessions that match `filter`. Depending on `order`, the result is either one page sorted by client
+   * id, or the sessions that rank highest, such as by backlog.
+   */
   async search(
     tenant: TenantId,
     { filter, order, after, limit }: Omit<SearchClientsRequest, 'tenant'>,

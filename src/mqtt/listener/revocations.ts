@@ -34,21 +34,21 @@ export class Issuers {
 
   /** Returns the CA and serial number of a certificate, or null if none of these CAs has signed it. */
   issuanceOf(certificate: X509Certificate): Issuance | null {
-    // The name alone does not identify the issuer, because any CA can give that name to a CA of its own.
+    // Verify the signature as well as the issuer's name. Any CA could create a subordinate CA with the same name.
     const issuer = this.authorities.find(({ x509, key }) => certificate.checkIssued(x509) && certificate.verify(key))
     return issuer ? { issuer: issuer.id, serial: canonicalSerial(certificate.serialNumber) } : null
   }
 }
 
 export class Revocations implements RevocationCheck {
-  /** The earliest time at which one of the lists is due to be replaced, in milliseconds since 1970. */
+  /** The earliest next-update time among the CRLs, in milliseconds since 1970. */
   readonly nextUpdateMs: number
   /** The revoked serial numbers of each CA that has a CRL. */
   readonly #serials = new Map<string, Set<string>>()
   /** The CAs that are revoked themselves, or are below a revoked CA. */
   readonly #revokedIssuers = new Set<string>()
 
-  /** Throws an Error if a list is not signed by one of the CAs. */
+  /** Throws an Error if one of the CRLs is not signed by a CA in `tls.ca`. */
   constructor(crls: readonly Crl[], issuers: Issuers) {
     for (const [index, crl] of crls.entries()) {
       const signer = issuers.authorities.find(({ key }) => crl.isSignedBy(key))
@@ -59,7 +59,8 @@ export class Revocations implements RevocationCheck {
     }
     this.nextUpdateMs = crls.reduce((soonest, crl) => Math.min(soonest, crl.nextUpdateMs ?? soonest), Infinity)
     const chain = issuers.authorities.map(({ id, x509 }) => ({ id, issuance: issuers.issuanceOf(x509) }))
-    // Each pass reaches at least one more level of intermediate CAs.
+    // A CA below a revoked CA is revoked too. Repeat until no more are found, because one pass may get only one level
+    // further down the chain.
     for (let known = -1; known < this.#revokedIssuers.size; ) {
       known = this.#revokedIssuers.size
       for (const { id, issuance } of chain) if (issuance && this.#isRevoked(issuance)) this.#revokedIssuers.add(id)

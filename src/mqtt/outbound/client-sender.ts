@@ -42,8 +42,9 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   readonly individual: boolean
   readonly outbound: Outbound
   /**
-   * True once the client may hold a partly allowed subscription, so that deliveries are checked against its ACL. It is
-   * never reset, because such a subscription briefly outlives the rules that granted it.
+   * True if each delivery must be checked against the client's ACL. That is needed once the client may have a
+   * subscription that matches both allowed and denied topics. The flag is never reset, because such a subscription can
+   * remain briefly after the ACL changes.
    */
   filtersDeliveries = false
   #streaming = false
@@ -106,7 +107,8 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   }
 
   deliver(message: Publication, target: LocalTarget): void {
-    // An ordinary subscription was checked when the topic's fan-out was built. A group member is chosen per message.
+    // Check the ACL here only for shared subscriptions, whose receiver is chosen per message. Ordinary subscriptions
+    // were already checked when the topic's list of receivers was built.
     if (this.filtersDeliveries && target.group !== null && !this.mayReceive(message.topic)) {
       return this.#reportDenied(message.topic, message.qos)
     }

@@ -8,18 +8,30 @@ import { compareUtf8, TopKStrings } from '../../base/top-k.ts'
 import type { PublicationSource } from '../routing/publication.ts'
 import { type Excerpt, excerptOf } from './excerpt.ts'
 
-/** Maximum levels in the tree, inner ones included. A full tree takes about 10 MB. */
+/**
+ * Maximum number of nodes in the topic tree, including inner nodes. Each node is one topic level. A full tree takes
+ * about 10 MB.
+ */
 export const LEVELS_MAX = 10_000
-/** Longer topics are left out. This also limits the depth of the tree. */
+/** Maximum length of a topic in the topic tree. Longer topics are omitted, which also limits the tree's depth. */
 const TOPIC_LENGTH_MAX = 512
-/** The part of a payload that the tree keeps, in bytes. */
+/** The number of bytes of each payload that the topic tree keeps as a preview. */
 export const PREVIEW_BYTES = 256
-/** Maximum payloads that are copied between two ticks: of one topic, and of all topics. */
+/**
+ * Maximum number of payloads copied into the topic tree per tick. TOPIC_COPIES_MAX applies to each topic, and
+ * COPIES_MAX to all topics together.
+ */
 const TOPIC_COPIES_MAX = 8
 const COPIES_MAX = 500
-/** Of the messages on topics that are left out, one in this many is counted, with this weight, for an ancestor. */
+/**
+ * Messages on topics that are not in the topic tree are only sampled. One in this many is picked, and adds this many
+ * messages to the count of its nearest ancestor in the tree.
+ */
 const OVERFLOW_STRIDE = 61
-/** How long a topic without messages stays in the tree, normally and while the tree is full. */
+/**
+ * How long a topic stays in the topic tree after its last message. IDLE_WHEN_FULL_MS applies instead while the tree is
+ * full.
+ */
 const IDLE_MS = 600_000
 const IDLE_WHEN_FULL_MS = 30_000
 /** The time constant of the moving average of message rates. */
@@ -28,7 +40,10 @@ const RATE_MS = 10_000
 export interface LiveLevel {
   name: string
   hasChildren: boolean
-  /** `topics`, `messages` and `messagesPerSecond` include all levels below, and are as old as the last tick. */
+  /**
+   * `topics`, `messages` and `messagesPerSecond` are totals over this topic level and all levels below it. They are
+   * updated once per tick.
+   */
   topics: number
   messages: number
   messagesPerSecond: number
@@ -53,19 +68,28 @@ export class LiveTree {
   readonly #byTopic = new Map<string, Level>()
   #levels = 0
   #copiesLeft = COPIES_MAX
-  /** If true, the copies of this tick are reserved for topics whose payload is outdated, so that all get a turn. */
+  /**
+   * Only a limited number of payloads are copied into the topic tree per tick. If this is true, only topics whose
+   * stored payload is outdated get a copy, so that every topic gets a turn.
+   */
   #prefersOutdated = false
   #omitted = 0
   #omittedMs = Number.NEGATIVE_INFINITY
   #tickMs: number
-  /** The sum of the weights in the moving averages. Dividing by it removes their initial bias towards zero. */
+  /**
+   * The moving averages of message rates start at zero, so they are too low at first. Dividing them by this value, the
+   * sum of their weights so far, corrects that.
+   */
   #weight = 0
 
   constructor(nowMs: number) {
     this.#tickMs = nowMs
   }
 
-  /** False if messages were recently published on topics that the tree has left out. */
+  /**
+   * False if the topic tree is missing topics on which messages were recently published. The tree omits topics that
+   * exceed its limits.
+   */
   get complete(): boolean {
     return this.#tickMs - this.#omittedMs > IDLE_WHEN_FULL_MS
   }
@@ -116,8 +140,8 @@ export class LiveTree {
   }
 
   /**
-   * Lists the levels directly below `parents` whose names start with `stem` and do not sort before `from`. `next` is
-   * the first name of the next page.
+   * Lists one page of the child levels of the topic path `parents`. Only names that start with `stem` are listed, from
+   * the name `from` onwards. In the result, `next` is the first name of the next page.
    */
   list(parents: readonly string[], stem: string, from: string, limit: number) {
     let parent: Level | undefined = this.#root
@@ -152,7 +176,10 @@ export class LiveTree {
     this.#byTopic.set(topic, level)
   }
 
-  /** Adds a message to the deepest known level above its topic, so that the rates of the upper levels stay right. */
+  /**
+   * Counts a message whose topic is not in the tree. It is counted for the topic's nearest ancestor in the tree, so
+   * that the message rates of the upper levels stay correct.
+   */
   #countOmitted(topic: string): void {
     if (this.#omitted++ % OVERFLOW_STRIDE !== 0) return
     this.#omittedMs = this.#tickMs

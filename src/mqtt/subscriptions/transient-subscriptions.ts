@@ -87,9 +87,8 @@ export class TransientSubscriptions implements Subscriptions {
   }
 
   /**
-   * Resolves immediately: a clean session can close without waiting for its pending subscription changes. The cluster's
-   * routing table records only which nodes have subscribers. The individual clean sessions are tracked in this node's
-   * memory.
+   * Resolves immediately, because a clean session can close without waiting for its pending subscription changes. Those
+   * changes do not name the session: the cluster's routing table records only which nodes have subscribers.
    */
   async settled(): Promise<void> {}
 

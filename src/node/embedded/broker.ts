@@ -90,7 +90,7 @@ export async function startBroker(config: BrokerConfig = {}): Promise<Broker> {
   }
 }
 
-/** Opens and locks a data directory. If `path` is null, it is a temporary one, which `close` deletes. */
+/** Opens and locks a data directory. If `path` is null, a temporary directory is created, and `close` deletes it. */
 function openDirectory(path: string | null): DataDirectory & { close(): void } {
   const directory = openDataDirectory(path ?? mkdtempSync(join(tmpdir(), 'flockmq-')))
   const close = () => {

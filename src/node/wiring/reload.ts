@@ -23,12 +23,18 @@ export interface ReloadParts {
   /** The MQTT server, or null if this node has no mqtt role. */
   mqtt: MqttServer | null
   listening: readonly Listener[]
-  /** The HTTP server, which starts later because it serves the reloader's routes. A worker has none. */
+  /**
+   * Returns the HTTP server, or null in a worker process. It is a promise because the server offers the reload API, and
+   * so starts after the reloader is created.
+   */
   api(): Promise<Api | null>
   workers: WorkerPool | null
 }
 
-/** Wires the reload to the modules. Every key that the schema declares with `reload` must be applied here. */
+/**
+ * Creates the reloader, which applies a changed configuration to the running modules. It must apply every key that the
+ * configuration schema marks with `reload`.
+ */
 export function createReloader(parts: ReloadParts): ConfigReloader {
   const { config, context, connectors } = parts
   const check = async (next: Config) => [

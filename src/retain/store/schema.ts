@@ -137,12 +137,18 @@ export function slotOf(value: Uint8Array, timestamp: number): Buffer {
   return slot
 }
 
-/** Whether two slots hold the same message. Their headers are ignored, because a timestamp may have been adjusted. */
+/**
+ * Whether two stored records hold the same retained message. The record headers are not compared, because the timestamp
+ * in a header may have been adjusted.
+ */
 export function haveSameMessage(a: Uint8Array, b: Uint8Array): boolean {
   return Buffer.compare(a.subarray(SLOT_HEAD_BYTES), b.subarray(SLOT_HEAD_BYTES)) === 0
 }
 
-/** Returns the length and a hash of a slot's message, so that a dry run can compare messages without sending them. */
+/**
+ * Returns the length and a hash of a stored retained message. A dry run of a restore compares these digests, so that it
+ * need not transfer the messages.
+ */
 export function slotDigest(value: Uint8Array): string {
   return `${value.length}:${hashText(asBuffer(value).toString('latin1', SLOT_HEAD_BYTES))}`
 }

@@ -22,11 +22,17 @@ export interface GatewayOptions {
   validateTenant: ((tenant: string) => void) | undefined
 }
 
-/** Maximum concurrent calls. Operators are counted apart, so that they cannot lock out other nodes. */
+/**
+ * Maximum concurrent gRPC calls from other nodes and from operators. The limits are separate, so that operators cannot
+ * use up the capacity that nodes need.
+ */
 const CALLS_MAX = { nodes: 1_024, operators: 128 }
 /** The deadline of a unary call whose caller sets none, unless the method's own is longer. */
 const DEADLINE_MS = 30_000
-/** Passes the authenticated caller through grpc-js to the handler. It overwrites anything that the peer sent. */
+/**
+ * The name of the header that carries the authenticated caller's identity through grpc-js to the handler. Any value
+ * that the peer sent in this header is overwritten.
+ */
 const CALLER = 'flockmq-caller'
 /** The HTTP/2 error code that ends a response stream whose token was revoked. The caller sees CANCELLED. */
 const CANCEL = 0x8
@@ -165,7 +171,9 @@ export class ServiceGateway implements StreamRouter {
     }
   }
 
-  /** Reports a call to the audit log. `call` is null if another node made it. */
+  /**
+   * Reports an operator's gRPC call to the audit log. `call` is null for calls from other nodes, which are not audited.
+   */
   #audit(call: OperatorCall | null, error: unknown): void {
     if (call !== null && isAudited(call.method)) this.audit(describeCall(call, error))
   }
@@ -179,7 +187,8 @@ export class ServiceGateway implements StreamRouter {
       const { invocation, encode } = await this.#prepare(method, handler, call, aborter)
       this.#checkTenant(invocation)
       for await (const response of invokeStream(invocation)) {
-        // If the wait is aborted, the next iteration throws the reason.
+        // Wait for buffer space. An abort during the wait is ignored here, because the next loop iteration throws its
+        // reason.
         if (!call.write(encode(response))) await once(call, 'drain', { signal }).catch(() => {})
       }
     } finally {

@@ -48,7 +48,10 @@ function decodeMessage(name: string, body: Uint8Array): object {
   }
 }
 
-/** Builds the body of a record block. It refers to the records' payloads until {@link finish} copies them. */
+/**
+ * Encodes backup records into the body of one block. Payloads are not copied until {@link finish}, so they must stay
+ * unchanged until then.
+ */
 export class RecordEncoder {
   readonly #type = typeNamed('Record')
   readonly #writer = protobuf.Writer.create()
@@ -102,7 +105,8 @@ function readRecord(type: protobuf.Type, reader: protobuf.Reader): BackupRecord 
   } catch (error) {
     throw damaged(`a record cannot be decoded (${errorMessage(error)})`)
   }
-  // Messages are most of a backup, so they avoid the generic conversion below.
+  // Most records in a backup are messages. For speed, they have their own converters and skip the generic conversion
+  // below.
   if (decoded.queued) return queuedOf(decoded.queued)
   if (decoded.retained) return retainedOf(decoded.retained)
   const name = RECORD_TYPES.find((each) => decoded[each])

@@ -13,7 +13,10 @@ export interface ConnectorRestoreParts {
   inbox: InboxRestorer
 }
 
-/** Restores a connector's definition, and lets its queues take the backup's messages unless it is skipped. */
+/**
+ * Restores a connector's definition from a backup. Unless the connector is skipped, this also prepares its queues to
+ * accept the backup's messages.
+ */
 export async function restoreConnector(
   parts: ConnectorRestoreParts,
   record: ConnectorRecord,
@@ -58,7 +61,10 @@ export async function findConnector(
   })
 }
 
-/** Returns the part that lets the queue of a shared group or a connector take the entries of this backup. */
+/**
+ * Returns an empty first part of a queue's restore. It prepares the queue of a shared subscription or a connector to
+ * accept this backup's messages.
+ */
 export function admission({ backup }: RestoreOptions): RestorePart {
   return { backup, replace: false, isFirst: true, isLast: false, session: null, subscriptions: [], entries: [] }
 }

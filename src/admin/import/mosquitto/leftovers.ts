@@ -1,7 +1,10 @@
 import type { Conversion, NoteKind } from '../conversion.ts'
 import { type Directive, flagOf } from './directives.ts'
 
-/** A note for directives that have no equivalent. With `when`, only that value of the flag differs from FlockMQ. */
+/**
+ * A note in the import report for mosquitto directives that have no FlockMQ equivalent. If `when` is set, the directive
+ * is a boolean, and the note applies only if it has that value.
+ */
 type Leftover = readonly [names: RegExp, kind: NoteKind, text: string, when?: boolean]
 
 const LEFTOVERS: readonly Leftover[] = [
@@ -39,7 +42,7 @@ const LEFTOVERS: readonly Leftover[] = [
   ],
 ]
 
-/** Reports every directive that no converter has handled. */
+/** Adds a note to the import report for the mosquitto directives that were not converted. */
 export function reportLeftovers(directives: readonly Directive[], conversion: Conversion): void {
   for (const directive of directives) {
     if (directive.handled) continue

@@ -14,8 +14,8 @@ export function sourceIdOf(host: NodeId, generation: number): number {
 }
 
 /**
- * The key-value entries that one node process publishes, and the state of their gossip. Implemented by both the local
- * node's entries and the copies of other nodes' entries.
+ * The key-value entries that one node process publishes by gossip, and how far they have been gossiped. This is the
+ * base class for both this node's own entries and its copies of other nodes' entries.
  */
 export abstract class Source {
   readonly host: NodeId
@@ -59,9 +59,8 @@ export type Rejection = 'stale' | 'gap' | 'refused'
  */
 export class PeerState extends Source {
   /**
-   * The highest version of the other node's gossip entries that this node has requested. It does not repeat the request
-   * to another peer before `requestedUntilMs`. The version starts at 1, so that the entries of a newly seen node are
-   * requested.
+   * The highest version of a peer's gossiped state that this node has requested. Until `requestedUntilMs`, that version
+   * is not requested again from any node. The initial value is 1, so that the state of a newly seen peer is requested.
    */
   requestedVersion = 1
   requestedUntilMs = 0
@@ -83,8 +82,8 @@ export class PeerState extends Source {
     const contained =
       resync === null ? this.entries.version : Math.max(resync.entries.version, resync.entries.purgedVersion)
     if (delta.purgedVersion > contained) return this.#beginResync(delta)
-    // This node is fetching a fresh copy of another node's gossip entries. Ignore a sender that has missed deletions
-    // which the fresh copy already includes. Its data could bring the deleted keys back.
+    // This node is fetching a fresh copy of a peer's gossiped entries. Ignore the delta if its sender has missed
+    // deletions that the fresh copy already reflects. Such a delta could bring the deleted keys back.
     if (resync !== null) return delta.last < resync.entries.purgedVersion ? 'stale' : this.#continueResync(delta)
     const changes = extend(this.entries, delta)
     if (typeof changes !== 'string') this.entries.forget(delta.purgedVersion)

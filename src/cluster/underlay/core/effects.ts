@@ -47,7 +47,7 @@ export interface Exchange {
   timeoutMs: number
 }
 
-/** The response to a TCP request. Null bytes mean: close the connection without a response. */
+/** The response to a TCP request. If `bytes` is null, the connection is closed without a response. */
 export interface ExchangeResponse {
   request: number
   bytes: Uint8Array | null
@@ -62,7 +62,10 @@ export type MembershipEvent =
   /** The member was declared dead by the node `by`. If that is the member itself, it stopped cleanly. */
   | { type: 'dead'; host: UnderlayMember; by: NodeId }
   | { type: 'left'; host: UnderlayMember }
-  /** A new process runs under the member's id. If the member also becomes alive, this event comes first. */
+  /**
+   * The node has restarted: a new process uses its id. If the node also returns to the state `alive`, this event is
+   * emitted before that one.
+   */
   | { type: 'restarted'; host: UnderlayMember; previous: UnderlayMember }
   /** Another cluster member's address or metadata changed. */
   | { type: 'changed'; host: UnderlayMember; previous: UnderlayMember }

@@ -72,7 +72,8 @@ export function ClientActions({ of, session }: ActionProps): VNode {
 }
 
 function BanDialog({ of: { tenant, client }, session, onClose }: ActionProps & { onClose(): void }): VNode {
-  // The values are fixed when the dialog opens, so that a reconnect cannot change what is banned.
+  // Capture the client id, user and address when the dialog opens. Otherwise a reconnect of the client could change
+  // what gets banned.
   const [values] = useState({ client, user: session?.user ?? '', address: session?.address ?? '' })
   const [kind, setKind] = useState<keyof typeof values>('client')
   const [seconds, setSeconds] = useState<string>('3600')

@@ -26,7 +26,10 @@ type Query = NonNullable<Input<'GET /tenants/{tenant}/clients'>['query']>
 
 const PAGE_SIZE = 50
 const FILTERS = ['search', 'user', 'state', 'node', 'protocol', 'persistent'] as const
-/** For each ranking: the sessions that it lists, and its title when there are none. */
+/**
+ * The texts for each way of ranking clients: a phrase that describes the listed clients, and the title to show if the
+ * list is empty.
+ */
 const RANKINGS: Readonly<Record<string, readonly [string, string]>> = {
   backlog: ['with the largest backlog', 'No client has a backlog'],
   rate: ['with the most traffic in one second', 'No client sent or received anything in the last second'],
@@ -178,7 +181,10 @@ function Filters(): VNode {
   )
 }
 
-/** On a narrow screen, the only number shown is the one that the list is ranked by, or else the backlog. */
+/**
+ * Returns the columns of the client list. A narrow screen shows only one numeric column: the one that the list is
+ * sorted by, or else the backlog.
+ */
 function columnsOf(sort: string, rates: ReadonlyMap<string, Rate>): Column<Session>[] {
   const count = (value: number | null) => <span class={value ? undefined : 'muted'}>{formatCount(value)}</span>
   return [

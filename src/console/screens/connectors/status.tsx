@@ -1,4 +1,6 @@
-/** The state and the actions of a connector, which the list and the connector's page share. */
+/**
+ * Components that show a connector's state and actions. Both the connector list and a connector's own page use them.
+ */
 import type { VNode } from 'preact'
 import { call, can, type Result, refreshAll } from '../../api/index.ts'
 import { Badge, Button, confirmAction, Text, type Tone, toast, visible } from '../../ui/index.ts'

@@ -14,10 +14,16 @@ const DISCONNECTS: Readonly<Record<string, string>> = {
   'keep-alive': 'The keep-alive interval passed without a packet',
   'taken-over': 'Another connection used the same client id',
 }
-/** Details that the summary line covers, or that have their own column. */
+/**
+ * The event fields that are not listed among an event's details, because the table already shows them in the summary
+ * line or in a column.
+ */
 const SUMMARIZED = ['reason', 'message', 'initiator', 'claimedTenant']
 
-/** The date is left out for today, and the time has milliseconds, because related events are often that close. */
+/**
+ * Shows the time of an event, with the date unless it is today. Milliseconds are included, because related events are
+ * often less than a second apart.
+ */
 export function EventTime({ at }: { at: number | string }): VNode {
   const date = new Date(at)
   const [day, clock] = formatDateTime(at).split(' ')

@@ -107,7 +107,7 @@ export function unreplicatedRanges(engine: Engine, storeId: string): string[] {
   return alone
 }
 
-/** Whether another store has a voter, so that the local replica can be dropped and rebuilt. */
+/** Whether the range has a voter on another store. If so, the local replica can be dropped and rebuilt from there. */
 export function hasOtherVoters({ replicas }: RangeDescriptor, storeId: string): boolean {
   return replicas.some(({ store, role }) => role === 'voter' && store !== storeId)
 }

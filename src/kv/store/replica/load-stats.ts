@@ -3,8 +3,9 @@ import type { Bounds } from '../../engine/engine.ts'
 import { cutAt } from '../../range/boundary.ts'
 
 /**
- * The number of command keys in the sample. One key is sampled per `COMMANDS_PER_KEY` commands, so the sample covers
- * the last 8,192 commands. Its median divides the load with a standard error of 3 %.
+ * The number of recent command keys that are kept to choose where to split a busy range. One key is sampled per
+ * `COMMANDS_PER_KEY` commands, so the sample covers the last 8,192 commands. A split at the median key gives each side
+ * 50 % of the load, with a standard error of 3 percentage points.
  */
 const KEYS_KEPT = 256
 const COMMANDS_PER_KEY = 32

@@ -38,7 +38,7 @@ export function entryKey(range: string, index: number): Uint8Array {
   return numberedKey(Buffer.from(`${range}\0e`), index)
 }
 
-/** Returns the log index in an entry key, or null for any other key. */
+/** Returns the Raft log index that a log entry's storage key contains. Returns null for any other kind of key. */
 export function indexOf(key: Uint8Array): number | null {
   const at = key.length - INDEX_BYTES
   if (at < 2 || key[at - 1] !== ENTRY_MARK || key.indexOf(0) !== at - 2) return null

@@ -144,7 +144,7 @@ export class Stream implements Transport {
   setNoDelay(): void {}
 
   /**
-   * Handles a frame from the other end of the channel.
+   * Handles a frame for this connection that arrived over the pipe between the node and its TLS child process.
    * @param payload valid only during the call
    */
   receive(kind: number, payload: Buffer): void {
