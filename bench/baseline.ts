@@ -55,8 +55,11 @@ const CASES = {
 type CaseName = keyof typeof CASES
 export const caseNames = Object.keys(CASES) as CaseName[]
 
-/** A bound on a metric of the current build, divided by that of another build or case. Without `over`, it is absolute. */
-type Goal = { name: CaseName; metric: Metric; over?: Build | CaseName } & ({ min: number } | { max: number })
+/**
+ * A bound on a metric of the current build, divided by that of another build or case. `queue-fill` has none, because its
+ * writes per byte grow with `--queue-bytes`.
+ */
+type Goal = { name: CaseName; metric: Metric; over: Build | CaseName } & ({ min: number } | { max: number })
 
 const GOALS: Goal[] = [
   { name: 'group', metric: 'perSecond', over: 'persistent', min: 0.8 },
@@ -71,7 +74,6 @@ const GOALS: Goal[] = [
   { name: 'clean-qos1', metric: 'perSecond', over: 'baseline', min: 1.5 },
   { name: 'clean-qos0', metric: 'perSecond', over: 'baseline', min: 0.95 },
   { name: 'connects', metric: 'perSecond', over: 'mosquitto', min: 0.6 },
-  { name: 'queue-fill', metric: 'writesPerByte', max: 5 },
 ]
 
 /** The default warm-up, which is long enough for V8 to optimize the broker's hot paths. */
@@ -190,14 +192,13 @@ export function baselineText(results: readonly Series[]): string {
     const { name, metric, over } = goal
     const of = (build: Build) => {
       const value = median(name, build, metric)
-      if (over === undefined) return value
       return value / (over in CASES ? median(over, build, metric) : median(name, over, metric))
     }
     const value = of('current')
     if (Number.isNaN(value)) return []
     const [bound, met] =
       'min' in goal ? [`>= ${cell(goal.min)}`, value >= goal.min] : [`<= ${cell(goal.max)}`, value <= goal.max]
-    const title = `${name}: ${METRICS[metric]}${over === undefined ? '' : `, relative to ${over}`}`
+    const title = `${name}: ${METRICS[metric]}, relative to ${over}`
     return [[title, cell(of('baseline')), cell(value), bound, met ? 'met' : 'missed']]
   })
   return [
