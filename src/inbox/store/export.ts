@@ -6,7 +6,6 @@ import { compareBytes, earlierEnd, equalKeys, laterStart } from '../../kv/engine
 import type { Cursor, Scan } from '../../kv/engine/engine.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { ExportPosition, ExportQuery, ExportResult, InboxPart, InboxPosition } from './export-types.ts'
-import { assignedPrefix } from './group-entries.ts'
 import { decodeGroup } from './group-record.ts'
 import { isReleased, packetIdOf, qosOf } from './queue-entry-codec.ts'
 import {
@@ -20,6 +19,7 @@ import {
 } from './records.ts'
 import {
   after,
+  assignedPrefix,
   inboxEnd,
   isConnectorStart,
   isGroupStart,

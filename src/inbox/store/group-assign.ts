@@ -7,6 +7,7 @@ import {
   ASSIGN_MAX,
   assignEntry,
   assignedTo,
+  assignmentsOf,
   capacityOf,
   type GroupContext,
   onlineMembers,
@@ -88,9 +89,9 @@ function choose(opened: GroupContext, online: readonly GroupMember[]): GroupMemb
  */
 export function returnEntries(txn: InboxTxn, opened: GroupContext, member: GroupMember): void {
   const ordered = isOrderedGroup(opened.inbox.key)
-  for (const { key, sequence, packetId } of assignedTo(txn, opened, member)) {
+  for (const { sequence, packetId } of assignedTo(opened, member)) {
     if (packetId > 0) continue
-    txn.delete(key)
+    assignmentsOf(opened, member).delete(sequence)
     member.assigned--
     const value = txn.entry(opened.inbox, opened.queue.incarnation, sequence)
     if (value !== undefined) putReturned(txn, opened, sequence, ordered ? publisherIn(value) : '')

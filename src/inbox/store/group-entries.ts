@@ -7,7 +7,8 @@ import type { FeedEntry } from '../contract.ts'
 import type { GroupMember, SharedGroupRecord } from './group-record.ts'
 import { decodeEntry } from './queue-entry-codec.ts'
 import type { QueueState } from './records.ts'
-import { after, PART_ASSIGNED, PART_RETURNED, partStart, sequenceKey, sequenceOf, textKey } from './schema.ts'
+import { after, PART_RETURNED, partStart, sequenceKey, sequenceOf } from './schema.ts'
+import type { SequenceTable } from './sequence-table.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 import { createRecordReader } from './wire.ts'
 
@@ -44,14 +45,14 @@ export function assignEntry(txn: InboxTxn, opened: GroupContext, member: GroupMe
   const { inbox, queue } = opened
   const value = txn.entry(inbox, queue.incarnation, sequence)
   if (value === undefined) return false
-  txn.put(assignedKey(opened, member, sequence), NOTHING)
+  assignmentsOf(opened, member).put(sequence, NOTHING)
   member.assigned++
   txn.effects.push({
     type: 'assigned',
     name: inbox.name,
     member: member.inbox,
     connection: member.connection,
-    entry: forMember(decodeEntry(sequence, 0, false, value), member),
+    entry: forMember(txn.cache.decode(sequence, value), member),
   })
   return true
 }
@@ -66,7 +67,6 @@ export function forMember(entry: FeedEntry, { options }: Pick<GroupMember, 'opti
 }
 
 export interface Assigned {
-  key: Uint8Array
   sequence: number
   /**
    * The packet id under which the queued message is being delivered with QoS 2, or 0 if that delivery has not begun.
@@ -74,29 +74,17 @@ export interface Assigned {
   packetId: number
 }
 
-export function assignedTo(txn: InboxTxn, opened: GroupContext, member: GroupMember): Assigned[] {
+export function assignedTo(opened: GroupContext, member: GroupMember): Assigned[] {
   if (member.assigned === 0) return []
-  const prefix = assignedStart(opened, member)
-  return txn.scan({ start: prefix, end: after(prefix) }).map(({ key, value }) => ({
-    key,
-    sequence: sequenceOf(key),
+  const rows = assignmentsOf(opened, member).all()
+  return rows.map(({ sequence, value }) => ({
+    sequence,
     packetId: value.length === 0 ? 0 : createRecordReader(value).varint(),
   }))
 }
 
-function assignedStart({ inbox, queue }: GroupContext, member: GroupMember): Buffer {
-  return assignedPrefix(inbox.key, queue.incarnation, member.inbox)
-}
-
-/**
- * Returns the storage key prefix under which the messages assigned to one member of a shared subscription are listed.
- */
-export function assignedPrefix(start: Uint8Array, incarnation: number, member: string): Buffer {
-  return textKey(partStart(start, incarnation, PART_ASSIGNED), `${member}\0`)
-}
-
-export function assignedKey(opened: GroupContext, member: GroupMember, sequence: number): Buffer {
-  return sequenceKey(assignedStart(opened, member), sequence)
+export function assignmentsOf({ inbox, queue }: GroupContext, member: GroupMember): SequenceTable {
+  return inbox.assignments(queue.incarnation, member.inbox)
 }
 
 /**

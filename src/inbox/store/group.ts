@@ -22,7 +22,14 @@ import type { FeedEntry } from '../contract.ts'
 import type { Command, JoinCommand, Member, MemberOpenCommand, MemberTrimCommand, Response } from './command.ts'
 import { admit } from './fencing.ts'
 import { assignAll, returnEntries } from './group-assign.ts'
-import { type Assigned, assignedKey, assignedTo, forMember, type GroupContext, onlineMembers } from './group-entries.ts'
+import {
+  type Assigned,
+  assignedTo,
+  assignmentsOf,
+  forMember,
+  type GroupContext,
+  onlineMembers,
+} from './group-entries.ts'
 import { rebalanceBacklogs } from './group-ordered.ts'
 import type { GroupMember } from './group-record.ts'
 import { decodeEntry, isReleased } from './queue-entry-codec.ts'
@@ -38,6 +45,9 @@ const OFFLINE = { node: '', nodeIncarnation: 0, credit: 0, assigned: 0, waiting:
  * record, which every batch of commands rewrites.
  */
 const TRANSIENT_MEMBERS_MAX = 1_000
+/** One batched read takes at most this many entries, and fewer if entries of average size would exceed `READ_BYTES`. */
+const READ_ENTRIES_MAX = 256
+const READ_BYTES = 1024 * 1024
 /**
  * Placeholder subscription options for a clean session in a shared subscription. They leave a message's QoS and flags
  * unchanged. The node that the client is connected to applies the real options later.
@@ -90,7 +100,8 @@ export function leave(txn: InboxTxn, command: Extract<Command, { type: 'leave' }
  */
 function removeMember(txn: InboxTxn, opened: GroupContext, member: GroupMember): number | null {
   returnEntries(txn, opened, member)
-  for (const { sequence } of assignedTo(txn, opened, member)) endEntry(txn, opened, member, sequence)
+  const bound = assignedTo(opened, member).map(({ sequence }) => sequence)
+  endEntries(txn, opened, member, bound)
   opened.group.members.splice(opened.group.members.indexOf(member), 1)
   return assignOrEnd(txn, opened)
 }
@@ -144,7 +155,7 @@ export function openMember(txn: InboxTxn, command: MemberOpenCommand): Response 
   member.nodeIncarnation = command.nodeIncarnation
   member.credit = command.credit
   if (wasOffline) rebalanceBacklogs(txn, opened, onlineMembers(opened.group), member)
-  const owed = assignedTo(txn, opened, member).map((each) => assignedEntry(txn, opened, member, each))
+  const owed = assignedTo(opened, member).map((each) => assignedEntry(txn, opened, member, each))
   assignAll(txn, opened)
   return { type: 'opened', owed: owed.filter((entry) => entry !== null) }
 }
@@ -165,7 +176,7 @@ export function closeMember(txn: InboxTxn, command: Extract<Command, { type: 'me
  */
 function closeTransient(txn: InboxTxn, opened: GroupContext, member: GroupMember): Response {
   const { inbox, queue } = opened
-  const { length: count } = assignedTo(txn, opened, member).filter(({ packetId, sequence }) => {
+  const { length: count } = assignedTo(opened, member).filter(({ packetId, sequence }) => {
     const value = packetId === 0 ? undefined : txn.entry(inbox, queue.incarnation, sequence)
     return value !== undefined && !isReleased(value)
   })
@@ -180,7 +191,7 @@ function doneOrEnded(endedIncarnation: number | null): Response {
 export function trimMember(txn: InboxTxn, command: MemberTrimCommand): Response {
   const found = findMember(txn, command)
   if (found === null) return 'conflict'
-  for (const sequence of command.sequences) endEntry(txn, found.opened, found.member, sequence)
+  endEntries(txn, found.opened, found.member, command.sequences)
   return doneOrEnded(assignOrEnd(txn, found.opened))
 }
 
@@ -192,11 +203,11 @@ export function bind(txn: InboxTxn, command: Extract<Command, { type: 'member-bi
   const found = findMember(txn, command)
   if (found === null) return 'conflict'
   const { opened, member } = found
-  const key = assignedKey(opened, member, command.sequence)
-  if (txn.get(key) === undefined) return 'none'
+  const assignments = assignmentsOf(opened, member)
+  if (assignments.get(command.sequence) === undefined) return 'none'
   const writer = new BinaryWriter(16)
   writer.varint(command.packetId)
-  txn.put(key, writer.finish())
+  assignments.put(command.sequence, writer.finish())
   if (command.released) txn.releaseEntry(opened.inbox, opened.queue, command.sequence)
   return 'done'
 }
@@ -225,13 +236,24 @@ function assignedEntry(txn: InboxTxn, opened: GroupContext, member: GroupMember,
 }
 
 /**
- * Deletes an entry from a shared group's queue once the member has fully acknowledged it. Does nothing if the entry is
- * not assigned to this member.
+ * Deletes entries from a shared group's queue once the member has fully acknowledged them. Skips those that are not
+ * assigned to this member. The entries are read only for their sizes, in batches, because single reads would cost more
+ * than all other work for a message (bench: `persistent-shared`).
  */
-function endEntry(txn: InboxTxn, opened: GroupContext, member: GroupMember, sequence: number): void {
-  const key = assignedKey(opened, member, sequence)
-  if (txn.get(key) === undefined) return
-  txn.delete(key)
-  member.assigned--
-  txn.removeEntry(opened.inbox, opened.queue, sequence)
+function endEntries(txn: InboxTxn, opened: GroupContext, member: GroupMember, sequences: readonly number[]): void {
+  const { inbox, queue } = opened
+  const assignments = assignmentsOf(opened, member)
+  const averageBytes = Math.max(1, queue.bytes) / Math.max(1, queue.messages)
+  const step = Math.min(READ_ENTRIES_MAX, Math.ceil(READ_BYTES / averageBytes))
+  for (let from = 0; from < sequences.length; from += step) {
+    const part = sequences.slice(from, from + step)
+    assignments.load(part)
+    inbox.entries(queue.incarnation).load(part.filter((sequence) => assignments.get(sequence) !== undefined))
+    for (const sequence of part) {
+      if (assignments.get(sequence) === undefined) continue
+      assignments.delete(sequence)
+      member.assigned--
+      txn.removeEntry(inbox, queue, sequence)
+    }
+  }
 }

@@ -10,7 +10,6 @@ import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { InboxHead, InboxSubscription, PersistentMembers } from '../contract.ts'
 import type { InboxQueryResult, InboxRef, Location, Query } from './command.ts'
 import { exportPage, exportScan } from './export.ts'
-import { assignedPrefix } from './group-entries.ts'
 import { decodeGroup } from './group-record.ts'
 import { decodeEntry } from './queue-entry-codec.ts'
 import {
@@ -28,6 +27,7 @@ import { previewRestore } from './restore.ts'
 import { scanInboxes } from './scan.ts'
 import {
   after,
+  assignedPrefix,
   isConnectorStart,
   isGroupStart,
   isTransientMember,

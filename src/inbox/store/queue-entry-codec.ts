@@ -73,6 +73,23 @@ export class EntryCache {
     this.#flags = flags
     return (this.#value = encodeEntry(message, delivery))
   }
+
+  /** Decodes an entry that has no packet id yet. If `value` is the last encoded one, its message is reused. */
+  decode(sequence: number, value: Uint8Array): FeedEntry {
+    if (value !== this.#value) return decodeEntry(sequence, 0, false, value)
+    const flags = this.#flags
+    return {
+      sequence,
+      packetId: 0,
+      qos: (flags & 3) as QoS,
+      dup: false,
+      released: false,
+      message: this.#message,
+      retain: (flags & RETAIN) !== 0,
+      standing: (flags & STANDING) !== 0,
+      subscriptionIds: NO_IDS,
+    }
+  }
 }
 
 /** Decodes a queue entry. The payload is a view into `value`. */

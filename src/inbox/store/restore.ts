@@ -9,7 +9,7 @@ import { within } from '../../kv/engine/bytes.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { Response, RestoreCommand, RestoredEntry, RestoredSession, RestoreOutcome } from './command.ts'
 import { assignAll } from './group-assign.ts'
-import { assignedKey, assignedTo, type GroupContext, publisherIn, putReturned } from './group-entries.ts'
+import { assignedTo, assignmentsOf, type GroupContext, publisherIn, putReturned } from './group-entries.ts'
 import { decodeEntry, isReleased, packetIdOf, qosOf, SEQUENCES_MAX } from './queue-entry-codec.ts'
 import {
   decodeRestoreMark,
@@ -199,7 +199,7 @@ function appendToGroup(txn: InboxTxn, opened: GroupContext, entries: readonly Re
   for (const { member: name, packetId, value } of entries) {
     const member = packetId === 0 ? undefined : group.members.find((each) => each.inbox === name)
     if (member?.connection === '' && !idsInUse.has(name)) {
-      idsInUse.set(name, new Set(assignedTo(txn, opened, member).map((each) => each.packetId)))
+      idsInUse.set(name, new Set(assignedTo(opened, member).map((each) => each.packetId)))
     }
     const ids = idsInUse.get(name)
     if (member === undefined || ids === undefined || ids.has(packetId)) {
@@ -216,7 +216,7 @@ function appendToGroup(txn: InboxTxn, opened: GroupContext, entries: readonly Re
     queue.window = queue.tail
     const writer = new BinaryWriter(16)
     writer.varint(packetId)
-    txn.put(assignedKey(opened, member, queue.tail), writer.finish())
+    assignmentsOf(opened, member).put(queue.tail, writer.finish())
     member.assigned++
   }
   assignAll(txn, opened)

@@ -161,6 +161,13 @@ export function textKey(partStart: Uint8Array, text: string): Buffer {
   return Buffer.concat([partStart, Buffer.from(text)])
 }
 
+/**
+ * Returns the storage key prefix under which the messages assigned to one member of a shared subscription are listed.
+ */
+export function assignedPrefix(start: Uint8Array, incarnation: number, member: string): Buffer {
+  return textKey(partStart(start, incarnation, PART_ASSIGNED), `${member}\0`)
+}
+
 export function textOf(key: Uint8Array, partStart: Uint8Array): string {
   return asBuffer(key).toString('utf8', partStart.length)
 }

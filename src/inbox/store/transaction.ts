@@ -27,6 +27,7 @@ import {
   type StoredWill,
 } from './records.ts'
 import {
+  assignedPrefix,
   isConnectorStart,
   KIND_CONNECTOR,
   KIND_GROUP,
@@ -38,9 +39,9 @@ import {
   nameOf,
   PART_ENTRY,
   partStart,
-  sequenceKey,
   withKind,
 } from './schema.ts'
+import { SequenceTable } from './sequence-table.ts'
 
 interface Codec<Value> {
   kind: number
@@ -114,23 +115,22 @@ export class InboxState {
    * sequence number below this value. Later commands in the same batch therefore start their search here.
    */
   returnedFrom = 0
-  /**
-   * The queue entries that this batch of commands has written for the current session, by sequence number. A null value
-   * marks a deleted entry. The map is allocated on the first write.
-   */
-  #entries: Map<number, Uint8Array | null> | null = null
   readonly #reader: Reader
+  readonly #writes: Write[]
   #session: Slot<Session> | null = null
   #will: Slot<StoredWill> | null = null
   #numbers: Slot<PublishNumbers> | null = null
   #group: Slot<SharedGroupRecord> | null = null
   #connector: Slot<ConnectorRecord> | null = null
   #restoreMark: Slot<RestoreMark> | null = null
-  #entriesOf = 0
-  #entryStart: Buffer | null = null
+  /** The incarnation of the queue that `#entries` and `#assignments` belong to. */
+  #incarnation = 0
+  #entries: SequenceTable | null = null
+  #assignments: Map<string, SequenceTable> | null = null
 
-  constructor(reader: Reader, key: Uint8Array, name: string) {
+  constructor(reader: Reader, writes: Write[], key: Uint8Array, name: string) {
     this.#reader = reader
+    this.#writes = writes
     this.key = key
     this.name = name
     this.isConnector = isConnectorStart(key)
@@ -174,26 +174,34 @@ export class InboxState {
     if (this.restoreMark.get() !== null) this.restoreMark.set(null)
   }
 
-  entryKey(incarnation: number, sequence: number): Buffer {
-    if (this.#entryStart === null || this.#entriesOf !== incarnation) {
-      this.#entryStart = partStart(this.key, incarnation, PART_ENTRY)
-      this.#entriesOf = incarnation
-      this.#entries = null
-    }
-    return sequenceKey(this.#entryStart, sequence)
+  /** Returns the entries of the queue with this incarnation. */
+  entries(incarnation: number): SequenceTable {
+    this.#select(incarnation)
+    this.#entries ??= new SequenceTable(this.#reader, this.#writes, partStart(this.key, incarnation, PART_ENTRY))
+    return this.#entries
   }
 
   /**
-   * Remembers a write to a queue entry, so that later commands in the same batch read the new value. The caller must
-   * first call {@link entryKey}, which selects the session that the entry belongs to.
+   * Returns the entries of a shared group's queue that are assigned to `member`. A value is empty, or holds the packet
+   * id of a QoS 2 delivery.
    */
-  recordEntry(sequence: number, value: Uint8Array | null): void {
-    this.#entries ??= new Map()
-    this.#entries.set(sequence, value)
+  assignments(incarnation: number, member: string): SequenceTable {
+    this.#select(incarnation)
+    this.#assignments ??= new Map()
+    let table = this.#assignments.get(member)
+    if (table === undefined) {
+      table = new SequenceTable(this.#reader, this.#writes, assignedPrefix(this.key, incarnation, member))
+      this.#assignments.set(member, table)
+    }
+    return table
   }
 
-  recordedEntry(sequence: number): Uint8Array | null | undefined {
-    return this.#entries?.get(sequence)
+  /** Drops the tables of a queue that this batch has replaced. Its keys are never read again. */
+  #select(incarnation: number): void {
+    if (this.#incarnation === incarnation) return
+    this.#incarnation = incarnation
+    this.#entries = null
+    this.#assignments = null
   }
 
   commit(writes: Write[]): void {
@@ -247,7 +255,7 @@ export class InboxTxn {
     if (!name.startsWith(this.#tenantStart)) this.#countFor(name)
     let inbox = this.#inboxes.get(name)
     if (inbox === undefined) {
-      inbox = new InboxState(this.reader, key, name)
+      inbox = new InboxState(this.reader, this.#writes, key, name)
       this.#inboxes.set(name, inbox)
     }
     if (inbox.isConnector) this.#countNothing()
@@ -298,13 +306,11 @@ export class InboxTxn {
   }
 
   putEntry(inbox: InboxState, incarnation: number, sequence: number, value: Uint8Array): void {
-    this.#writes.push({ type: 'put', key: inbox.entryKey(incarnation, sequence), value })
-    inbox.recordEntry(sequence, value)
+    inbox.entries(incarnation).put(sequence, value)
   }
 
   deleteEntry(inbox: InboxState, incarnation: number, sequence: number): void {
-    this.#writes.push({ type: 'delete', key: inbox.entryKey(incarnation, sequence) })
-    inbox.recordEntry(sequence, null)
+    inbox.entries(incarnation).delete(sequence)
   }
 
   /** Deletes one queue entry and updates the queue's counters. Returns false if the entry does not exist. */
@@ -338,9 +344,7 @@ export class InboxTxn {
   }
 
   entry(inbox: InboxState, incarnation: number, sequence: number): Uint8Array | undefined {
-    const key = inbox.entryKey(incarnation, sequence)
-    const written = inbox.recordedEntry(sequence)
-    return written === undefined ? this.reader.get(key) : (written ?? undefined)
+    return inbox.entries(incarnation).get(sequence)
   }
 
   /**

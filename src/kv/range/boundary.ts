@@ -25,8 +25,14 @@ export function cutFor(
 export function engineReader(engine: Engine, family: Family): Reader {
   return {
     get: (key) => engine.get(family, key),
+    getMany: (keys) => engine.getMany?.(family, keys) ?? keys.map((key) => engine.get(family, key)),
     cursor: (bounds = {}) => engine.cursor(family, bounds),
   }
+}
+
+/** Returns the values of `keys` in the same order, with one batched read if the reader supports that. */
+export function getMany(reader: Reader, keys: readonly Uint8Array[]): (Uint8Array | undefined)[] {
+  return keys.length > 1 && reader.getMany !== undefined ? reader.getMany(keys) : keys.map((key) => reader.get(key))
 }
 
 /** A reader that hides all keys outside `bounds`. */
@@ -41,6 +47,10 @@ export class BoundedReader implements Reader {
 
   get(key: Uint8Array): Uint8Array | undefined {
     return within(key, this.#bounds) ? this.#below.get(key) : undefined
+  }
+
+  getMany(keys: readonly Uint8Array[]): (Uint8Array | undefined)[] {
+    return getMany(this.#below, keys).map((value, i) => (within(keys[i]!, this.#bounds) ? value : undefined))
   }
 
   cursor(bounds: Bounds = {}): Cursor {

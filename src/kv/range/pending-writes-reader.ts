@@ -1,5 +1,6 @@
 import { compareBytes, earlierEnd, equalKeys, hashOfKey, laterStart, within } from '../engine/bytes.ts'
 import type { Bounds, Cursor, Write } from '../engine/engine.ts'
+import { getMany } from './boundary.ts'
 import type { Reader } from './coprocessor.ts'
 
 interface Pending {
@@ -60,6 +61,17 @@ export class PendingWritesReader implements Reader {
     const pending = this.#find(hashOfKey(key), key)
     if (pending !== null) return pending.value ?? undefined
     return this.#deleted.some((each) => within(key, each)) ? undefined : this.#below.get(key)
+  }
+
+  getMany(keys: readonly Uint8Array[]): (Uint8Array | undefined)[] {
+    const stored = getMany(this.#below, keys)
+    if (this.#entries.length === 0) return stored
+    this.#index()
+    return keys.map((key, i) => {
+      const pending = this.#find(hashOfKey(key), key)
+      if (pending !== null) return pending.value ?? undefined
+      return this.#deleted.some((each) => within(key, each)) ? undefined : stored[i]
+    })
   }
 
   cursor(bounds: Bounds = {}): Cursor {

@@ -70,9 +70,15 @@ declare module 'rocksdb/binding.js' {
     db_close(database: Database, done: (error: Error | null) => void): void
     db_get_many_sync(
       database: Database,
+      keys: readonly [Uint8Array],
+      options: { column: Column; valueEncoding: 'buffer' },
+    ): [Uint8Array | undefined]
+    /** Returns null for the keys that it skipped because the values before them exceed 2 GiB. */
+    db_get_many_sync(
+      database: Database,
       keys: readonly Uint8Array[],
       options: { column: Column; valueEncoding: 'buffer' },
-    ): (Uint8Array | undefined)[]
+    ): (Uint8Array | undefined | null)[]
     /** Deletes [gte, lt) with one range tombstone, as a separate unsynced write. */
     db_clear(database: Database, options: { column: Column; gte: Uint8Array; lt: Uint8Array }): void
     db_get_property(database: Database, name: string): string

@@ -175,6 +175,20 @@ export class RocksEngine extends DiskEngine implements Engine {
     return value
   }
 
+  getMany(family: Family, keys: readonly Uint8Array[]): (Uint8Array | undefined)[] {
+    const options = { column: this.#column(family), valueEncoding: 'buffer' } as const
+    return this.#readConsistent(() => {
+      try {
+        return this.#binding.db_get_many_sync(this.#database, keys, options).map((stored, i) => {
+          if (stored === null) return this.#getStored(family, keys[i]!)
+          return stored === undefined ? undefined : this.#resolve(stored)
+        })
+      } catch (cause) {
+        throw readFailed(cause)
+      }
+    })
+  }
+
   cursor(family: Family, bounds: Bounds): Cursor {
     const source = {
       binding: this.#binding,

@@ -1,0 +1,66 @@
+/**
+ * Hot path: a lookup of a key that the batch has touched builds no key and no string, and {@link SequenceTable.load}
+ * reads many keys with one call to the engine (bench: `persistent-shared`).
+ */
+import type { Write } from '../../kv/engine/engine.ts'
+import { getMany } from '../../kv/range/boundary.ts'
+import type { Reader } from '../../kv/range/coprocessor.ts'
+import { after, sequenceKey, sequenceOf } from './schema.ts'
+
+/**
+ * The keys that consist of one prefix and a sequence number, as one batch of commands sees them: the stored values,
+ * overlaid with the batch's writes. All writes to these keys in a batch must go through the same table.
+ */
+export class SequenceTable {
+  readonly #reader: Reader
+  readonly #writes: Write[]
+  readonly #prefix: Buffer
+  /** The values that this batch has written or loaded. Null means that the key does not exist. */
+  readonly #known = new Map<number, Uint8Array | null>()
+
+  /** @param writes the batch's list of writes, which this table appends to */
+  constructor(reader: Reader, writes: Write[], prefix: Buffer) {
+    this.#reader = reader
+    this.#writes = writes
+    this.#prefix = prefix
+  }
+
+  get(sequence: number): Uint8Array | undefined {
+    const known = this.#known.get(sequence)
+    return known === undefined ? this.#reader.get(sequenceKey(this.#prefix, sequence)) : (known ?? undefined)
+  }
+
+  /** Reads the given keys together, so that a later {@link get} finds them in memory. */
+  load(sequences: readonly number[]): void {
+    const missing = sequences.filter((sequence) => !this.#known.has(sequence))
+    const keys = missing.map((sequence) => sequenceKey(this.#prefix, sequence))
+    const values = getMany(this.#reader, keys)
+    for (let i = 0; i < missing.length; i++) this.#known.set(missing[i]!, values[i] ?? null)
+  }
+
+  put(sequence: number, value: Uint8Array): void {
+    this.#writes.push({ type: 'put', key: sequenceKey(this.#prefix, sequence), value })
+    this.#known.set(sequence, value)
+  }
+
+  delete(sequence: number): void {
+    this.#writes.push({ type: 'delete', key: sequenceKey(this.#prefix, sequence) })
+    this.#known.set(sequence, null)
+  }
+
+  /** Returns all rows in sequence order. Use it only for small tables. */
+  all(): { sequence: number; value: Uint8Array }[] {
+    const rows: { sequence: number; value: Uint8Array }[] = []
+    for (const [sequence, value] of this.#known) if (value !== null) rows.push({ sequence, value })
+    const cursor = this.#reader.cursor({ start: this.#prefix, end: after(this.#prefix) })
+    try {
+      while (cursor.next()) {
+        const sequence = sequenceOf(cursor.key)
+        if (!this.#known.has(sequence)) rows.push({ sequence, value: Buffer.from(cursor.value) })
+      }
+    } finally {
+      cursor.close()
+    }
+    return rows.sort((a, b) => a.sequence - b.sequence)
+  }
+}
