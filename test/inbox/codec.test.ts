@@ -233,6 +233,9 @@ test('an entry round-trips, and identical targets share its bytes', () => {
   expect(cache.encode(shared, { ...delivery, qos: 2 })).not.toBe(first)
   expect(cache.encode(shared, { ...delivery, subscriptionIds: [1] })).not.toBe(first)
   expect(cache.encode(message('m'), delivery)).toEqual(first)
+  const last = cache.encode(shared, { ...delivery, qos: 2, retain: true, standing: true })
+  expect(cache.decode(7, last).message).toBe(shared)
+  for (const value of [first, last]) expect(cache.decode(7, value)).toEqual(decodeEntry(7, 0, false, value))
 })
 
 describe('keys', () => {

@@ -60,6 +60,7 @@ function assignAny(txn: InboxTxn, opened: GroupContext, online: readonly GroupMe
   // Messages that a member left unacknowledged go back to the queue. To keep the order, assign no new message until all
   // of those are reassigned.
   if (group.returned > 0) return
+  if (queue.tail - queue.window > 1) loadBacklog(opened, online, left)
   while (left > 0 && queue.window < queue.tail) {
     const sequence = queue.window + 1
     const exists = sequence > queue.droppedTo && txn.entry(inbox, queue.incarnation, sequence) !== undefined
@@ -70,6 +71,15 @@ function assignAny(txn: InboxTxn, opened: GroupContext, online: readonly GroupMe
     assignEntry(txn, opened, member, sequence)
     left--
   }
+}
+
+/** Reads the next entries that the members have capacity for, at most `limit`, with one batched read. */
+function loadBacklog(opened: GroupContext, online: readonly GroupMember[], limit: number): void {
+  const { inbox, queue } = opened
+  const capacity = online.reduce((sum, member) => sum + Math.max(0, capacityOf(opened, member, online.length)), 0)
+  const first = Math.max(queue.window, queue.droppedTo) + 1
+  const length = Math.min(limit, capacity, queue.tail + 1 - first)
+  inbox.entries(queue.incarnation).load(Array.from({ length }, (_, i) => first + i))
 }
 
 function choose(opened: GroupContext, online: readonly GroupMember[]): GroupMember | null {

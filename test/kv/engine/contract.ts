@@ -2,6 +2,7 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { compareBytes } from '../../../src/kv/engine/bytes.ts'
 import type { Bounds, Cursor, Engine, Family, Write } from '../../../src/kv/engine/engine.ts'
+import { engineReader, getMany } from '../../../src/kv/range/boundary.ts'
 
 const bytes = (text: string) => new TextEncoder().encode(text)
 const text = (data: Uint8Array | undefined) => (data === undefined ? undefined : new TextDecoder().decode(data))
@@ -37,6 +38,15 @@ export function engineContract(name: string, open: () => Engine): void {
       expect(engine.get('dist', bytes('b'))).toHaveLength(0)
       expect(engine.get('dist', bytes('aa'))).toBeUndefined()
       expect(engine.get('inbox', bytes('a'))).toBeUndefined()
+      await engine.close()
+    })
+
+    test('a batched read returns the values in the order of its keys', async () => {
+      const engine = open()
+      await write(engine, [put('a', '1'), put('b', ''), put('c', '3'), put('d', '4')])
+      await write(engine, [del('d')])
+      const values = getMany(engineReader(engine, 'dist'), ['c', 'x', 'a', 'd', 'b', 'c'].map(bytes))
+      expect(values.map(text)).toEqual(['3', undefined, '1', undefined, '', '3'])
       await engine.close()
     })
 

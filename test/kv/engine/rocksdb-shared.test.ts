@@ -49,6 +49,8 @@ test('a value shared by many keys is written once and readable through each, als
   const all = [...Array.from({ length: 100 }, () => value), unlike]
   for (let restart = 0; restart < 2; restart++) {
     expect(engine.get('inbox', key(42))).toEqual(value)
+    const many = engine.getMany('inbox', [key(7), text('z'), key(42)])
+    expect(many.map((each) => Buffer.from(each!))).toEqual([value, unlike, value])
     expect(valuesOf(engine)).toEqual(all)
     await engine.close()
     engine = await open(path)

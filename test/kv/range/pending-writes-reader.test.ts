@@ -59,6 +59,7 @@ describe('overlay', () => {
         overlay.persisted(persistedIndex)
       }
       for (const each of KEYS) expect(overlay.get(bytes(each))).toEqual(model.get('inbox', bytes(each)))
+      expect(overlay.getMany(KEYS.map(bytes))).toEqual(KEYS.map((each) => model.get('inbox', bytes(each))))
       const bounds = { start: bytes(key()), end: random.below(2) === 0 ? bytes(key()) : undefined }
       expect(list(overlay.cursor(bounds))).toBe(list(model.cursor('inbox', bounds)))
       const ours = overlay.cursor(bounds)
@@ -104,6 +105,7 @@ describe('boundary', () => {
     const reader = new BoundedReader(engineReader(engine, 'inbox'), { start: bytes('b'), end: bytes('d') })
     expect([reader.get(bytes('a')), reader.get(bytes('d'))]).toEqual([undefined, undefined])
     expect(reader.get(bytes('b'))).toHaveLength(0)
+    expect(reader.getMany(['a', 'b', 'd'].map(bytes)).map((value) => value?.length)).toEqual([undefined, 0, undefined])
     expect(list(reader.cursor())).toBe('b c ')
     expect(list(reader.cursor({ start: bytes('a'), end: bytes('c') }))).toBe('b ')
     expect(list(reader.cursor({ start: bytes('c'), end: bytes('z') }))).toBe('c ')
