@@ -85,7 +85,7 @@ export function isLineFormat(text: string, file = 'users.yml'): boolean {
 function rejectMosquittoAcl(text: string, file: string): void {
   const line = text.split('\n').findIndex((each) => /^(user|topic|pattern)[ \t]+[^\s:]/.test(each))
   if (line < 0) return
-  throw invalid(file, line + 1, 'this is a mosquitto ACL file, not a users file; name it in plugins.authFile.acl')
+  throw invalid(file, line + 1, 'this is a mosquitto ACL file, not a users file; set plugins.authFile.acl to its path')
 }
 
 function parseLines(text: string, file: string): UsersFile {

@@ -39,7 +39,7 @@ export function downloadBackup(parts: BackupDownloadParts, scope: BackupScope, b
   return assembleBackup({
     header: { createdAtMs: Math.floor(clock.now()), source, tenant },
     readPage,
-    onEnd: ({ bytes, checksum }) => log.info({ tenant, by, bytes, checksum }, 'Backup downloaded'),
+    onEnd: ({ bytes, checksum }) => log.info({ tenant, by, bytes, checksum }, 'Sent a backup to an API client'),
   })
 }
 

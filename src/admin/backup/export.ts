@@ -97,7 +97,7 @@ export class BackupExport {
     const { state } = this.#parts.meta
     if (state.cluster === null) throw new BrokerError('UNAVAILABLE', 'Cannot back up: the node is not in a cluster yet')
     if (!state.isOpen(BACKUP_GATE)) {
-      const advice = 'upgrade all nodes and release the gates (see `flockmq gates`)'
+      const advice = 'upgrade all nodes and release the feature gates (see `flockmq gates`)'
       throw new BrokerError('CONFLICT', `Cannot back up while the feature gate "${BACKUP_GATE}" is closed: ${advice}`)
     }
     if (cursor !== null && cursor.cluster !== state.cluster.id) {

@@ -42,7 +42,7 @@ class Settings {
     }
     this.#flatten(content, [])
     if ([...this.unread].some((key) => SECTIONS.test(key))) return
-    throw invalid(file, "this is not BifroMQ's standalone.yml: it sets none of its keys, such as clusterConfig.env")
+    throw invalid(file, "this is not BifroMQ's standalone.yml: it has no BifroMQ key, such as clusterConfig.env")
   }
 
   #flatten(value: unknown, path: readonly string[]): void {
@@ -182,7 +182,7 @@ function convertPlugins(settings: Settings, conversion: Conversion): void {
     conversion.note(
       'permissive',
       auth,
-      'not set, so every client is accepted; set plugins.auth if a plugin checked them',
+      'not set, so every client is accepted; set plugins.auth if a BifroMQ plugin authenticated clients',
     )
   } else {
     conversion.set('plugins.auth', 'builtin')
@@ -249,7 +249,7 @@ function convertRpc(settings: Settings, conversion: Conversion): void {
     conversion.note(
       'permissive',
       settings.subject(`${section}.enableSSL`),
-      'links are not encrypted; set all of rpc.tls',
+      'connections between nodes are not encrypted; set all keys of rpc.tls',
     )
 }
 
@@ -268,10 +268,14 @@ function convertApi(settings: Settings, conversion: Conversion): void {
   }
   const subject = settings.subject('apiServerConfig')
   if (host === undefined || isLoopback(host)) {
-    conversion.note('changed', subject, 'the API has other routes, and listens on loopback; see api.host and api.token')
+    conversion.note(
+      'changed',
+      subject,
+      "FlockMQ's HTTP API has different routes, and listens on loopback; see api.host and api.token",
+    )
     return
   }
   conversion.set('api.host', host)
   conversion.set('api.tokenFile', conversion.addFile('api.token', `${randomBytes(24).toString('hex')}\n`))
-  conversion.note('changed', subject, 'the API has other routes, and requires the token in api.token')
+  conversion.note('changed', subject, "FlockMQ's HTTP API has different routes, and requires the token in api.token")
 }

@@ -152,7 +152,9 @@ class Converter {
     const isInFlight = stage !== 'queued' && qos > 0
     const packetId = isInFlight && entry.packetId <= SESSION_PACKET_IDS ? entry.packetId : 0
     if (isInFlight && packetId === 0 && qos === 2) {
-      this.#warn(`QoS 2 deliveries in flight lost their packet id above ${SESSION_PACKET_IDS} and may arrive twice`)
+      this.#warn(
+        `QoS 2 deliveries in flight with a packet id above ${SESSION_PACKET_IDS} get a new id and may arrive twice`,
+      )
     }
     const message = stage === 'released' ? null : this.#message(entry.messageId, packetId !== 0)
     if (message === null && (stage !== 'released' || packetId === 0)) return null

@@ -102,7 +102,7 @@ export class SettingsAdmin {
       const written = await this.#write(tenant, record, encodeSettings(after))
       if ('conflict' in written) record = written.conflict
       else {
-        this.#options.log.info({ tenant, settings, by }, 'Tenant settings changed')
+        this.#options.log.info({ tenant, settings, by }, 'Changed tenant settings')
         const own = tenant === null ? { 'set-for-all': after } : { set: after }
         const layers = { ...this.#options.settings.layers(tenant), ...own }
         const list = listOf(tenant, layers, written.version, this.#options.limits)

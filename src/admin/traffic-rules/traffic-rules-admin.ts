@@ -57,7 +57,7 @@ export class TrafficRulesAdmin {
       )
     }
     await this.#write(prefix, encodeRule(rule))
-    log.info({ ...rule, by }, 'Traffic rule set')
+    log.info({ ...rule, by }, 'Saved a traffic rule')
     return this.#infoOf(rule)
   }
 
@@ -70,7 +70,7 @@ export class TrafficRulesAdmin {
       throw new BrokerError('NOT_FOUND', `There is no traffic rule for "${prefix}"`)
     }
     await this.#write(prefix, null)
-    log.info({ prefix, by }, 'Traffic rule removed')
+    log.info({ prefix, by }, 'Removed a traffic rule')
     return { prefix }
   }
 

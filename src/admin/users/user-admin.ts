@@ -110,7 +110,7 @@ export class UserAdmin {
     if (passwords > PASSWORDS_MAX) {
       throw new BrokerError(
         'INVALID_ARGUMENT',
-        `A request may contain ${PASSWORDS_MAX} plaintext passwords, not ${passwords}: send hashes, or use \`flockmq users import\``,
+        `A request may contain at most ${PASSWORDS_MAX} plaintext passwords, not ${passwords}: send hashes, or use \`flockmq users import\``,
       )
     }
     await this.#validate(tenant, inputs)

@@ -29,7 +29,7 @@ const SEARCH_QUERY = {
     enum: SEARCH_ORDERS,
     default: 'client',
     description:
-      'Every order but `client` returns one page with the highest values above 0. `rate` measures traffic for one second.',
+      'Sort order. Any order except `client` returns a single page of the sessions with the highest non-zero values. `rate` measures traffic for one second.',
   },
 } as const
 
@@ -39,7 +39,7 @@ const FOUND = object({
       ...(SESSION.properties as Schema),
       dropped: field(
         'integer',
-        '`lost`, plus the messages that did not fit into the stored queue. Nodes count the latter in memory, since their start.',
+        'The count in `lost`, plus the messages dropped because the stored queue was full. That second count resets when a node restarts.',
       ),
       bytesPerSecond: { type: ['number', 'null'], description: 'Bytes received and sent. null unless `sort=rate`.' },
     }),

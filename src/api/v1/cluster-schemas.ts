@@ -28,7 +28,10 @@ const TOLERANCE = object({
   rangesWithoutQuorum: COUNT,
 })
 const BALANCING = object({
-  finished: field('boolean', 'The balancers have no range change in progress or planned.'),
+  finished: field(
+    'boolean',
+    'True if no automatic range change, such as a split or a replica move, is in progress or planned.',
+  ),
   pendingRanges: COUNT,
   pending: described(TEXTS, 'Up to 10 ranges for which a change is in progress or planned.'),
 })
@@ -85,7 +88,7 @@ export const SERVICES = object({
 })
 
 const STORE = {
-  full: field('boolean', "The node's disk is almost full, so that it rejects writes."),
+  full: field('boolean', 'True if the node rejects writes because its disk is almost full.'),
   freeBytes: orNull('integer', "Free space on the node's disk in bytes, or null if not reported."),
   sizeBytes: field('integer', 'Approximate size in bytes of all range replicas on the node.'),
   replicas: field('integer', 'Number of range replicas on the node.'),

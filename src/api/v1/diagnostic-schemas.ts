@@ -37,7 +37,7 @@ const BUSY_CLIENT = object({
   lost: perSecond('Messages dropped'),
 })
 export const TOP_CLIENTS = object({
-  seconds: { type: 'number', description: 'The length of the sample.' },
+  seconds: { type: 'number', description: 'Duration of the measurement, in seconds.' },
   clients: list(BUSY_CLIENT),
   slow: list(BUSY_CLIENT),
   tenants: list(

@@ -17,7 +17,10 @@ const report = objectOf({
     ...objectOf(Object.fromEntries(OUTCOMES.map((outcome) => [outcome, counts]))),
     description: 'The number of records, by outcome and type.',
   },
-  conflicts: { type: 'integer', description: 'The records under whose name the cluster had something else.' },
+  conflicts: {
+    type: 'integer',
+    description: 'Number of records that already exist in the cluster with different content.',
+  },
   conflictExamples: texts('The first conflicts.'),
   warnings: texts('The first records that were skipped for another reason.'),
 })
@@ -32,10 +35,12 @@ export function restoreRoute(parts: BackupRestoreParts): ApiRoute {
     summary: `Restore up to ${BATCH_RECORDS_MAX} records of a backup, sent as a protobuf message flockmq.backup.v1.RecordBlock.`,
     params: { backup: { type: 'string', description: "The id in the backup's header." } },
     query: {
-      replace: flag('Overwrite what the cluster has under the same name, instead of skipping the record.'),
+      replace: flag('Overwrite a record that already exists with different content, instead of skipping it.'),
       dryRun: flag('Only predict the outcomes.'),
       startConnectors: flag('Run the connectors that were running, instead of pausing all restored ones.'),
-      continued: flag('The first record repeats the session or queue that the previous batch ended in.'),
+      continued: flag(
+        'The first record repeats the last session or queue of the previous batch, which this batch continues.',
+      ),
       unfinished: flag('The next batch continues the last session or queue.'),
     },
     body: 'bytes',

@@ -36,7 +36,10 @@ const LEVEL = object({
 const LEVELS = object({
   levels: list(LEVEL),
   next: orNull('string', 'Pass as `from` to get the next page. null on the last page.'),
-  complete: field('boolean', 'False if live topics are missing because there are too many, or they are too long.'),
+  complete: field(
+    'boolean',
+    'False if some live topics are missing, because there are too many topics or their names are too long.',
+  ),
   retainedError: orNull('string', 'Why the retained topics are missing, or null if they are included.'),
   silent: SILENT,
 })

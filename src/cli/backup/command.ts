@@ -46,7 +46,10 @@ export function addRestore(program: Command, finish: (exitCode: number) => void)
     .description('Restore a backup into a running cluster. After an interruption, run it again.')
     .argument('<file>', 'backup file to read, or - for standard input')
     .addOption(
-      new Option('--on-conflict <policy>', 'what to do if the cluster has something else under the same name')
+      new Option(
+        '--on-conflict <policy>',
+        'what to do if a record already exists in the cluster with different content',
+      )
         .choices(['fail', 'skip', 'replace'])
         .default('fail'),
     )

@@ -75,7 +75,9 @@ async function checkAndWrite(run: Run): Promise<number> {
   const result = { header: backup.summary.header, dryRun: flags.dryRun === true, ...report }
   if (flags.json || !flags.quiet) show(flags, result, () => formatReport(report, flags))
   if (!mustNotConflict || report.conflicts === 0) return EXIT.ok
-  const what = flags.dryRun ? 'The restore would fail with conflicts' : 'Conflicts arose meanwhile and were skipped'
+  const what = flags.dryRun
+    ? 'The restore would fail with conflicts'
+    : 'Some records began to conflict during the restore and were skipped'
   throw new CommandError(EXIT.failed, `${what}. ${CONFLICT_ADVICE}`)
 }
 
@@ -143,5 +145,5 @@ function conflictLines({ conflicts, conflictExamples }: RestoreReport): string[]
   if (conflicts === 0) return []
   const more = conflicts - conflictExamples.length
   const examples = [...conflictExamples, ...(more > 0 ? [`and ${more} more`] : [])]
-  return [`Conflicts with what the cluster has: ${conflicts}`, ...examples.map((each) => `  ${each}`)]
+  return [`Conflicts with existing data in the cluster: ${conflicts}`, ...examples.map((each) => `  ${each}`)]
 }

@@ -43,7 +43,8 @@ export function configText({ directory, seeds, tls, user, passwordHash }: Initia
     ' Written by `flockmq init`. Omitted keys have their defaults, which `flockmq config example` lists.\n' +
     ' After a change, run `flockmq config reload -c FILE`.'
   const comments = {
-    'cluster.expect': 'The cluster first forms when this many nodes see each other. Keep it when you add nodes.',
+    'cluster.expect':
+      'The cluster first forms when this many nodes see each other. Do not change the number when you add nodes.',
     'mqtt.listeners.tcp': 'Passwords travel in clear text on this listener. On an untrusted network, use TLS instead.',
     'mqtt.listeners.tls': 'The default listeners without TLS stay open too, on loopback only.',
     'plugins.authBuiltin.firstUser': 'Created once, at the first start. From then on, use `flockmq users`.',

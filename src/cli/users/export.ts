@@ -39,7 +39,9 @@ export async function exportUsers(file: string, flags: TenantFlags & { format?: 
     response.destroy()
   }
   if (counts.omitted > 0) {
-    printFailure(`${counts.omitted} users do not fit a mosquitto password file: its comments name them and say why`)
+    printFailure(
+      `${counts.omitted} users do not fit a mosquitto password file and were omitted: comments in the file name them and say why`,
+    )
   }
   return file === '-' ? EXIT.ok : show(flags, counts, ({ exported }) => `${exported} users exported\n`)
 }

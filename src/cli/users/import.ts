@@ -112,7 +112,8 @@ async function openTwice(file: string): Promise<() => Chunks> {
   let bytes = 0
   for await (const chunk of file === '-' ? process.stdin : createReadStream(file)) {
     bytes += chunk.length
-    if (bytes > PIPE_BYTES_MAX) throw new BrokerError('INVALID_ARGUMENT', 'Piped input may have 256 MiB: name a file')
+    if (bytes > PIPE_BYTES_MAX)
+      throw new BrokerError('INVALID_ARGUMENT', 'Piped input is limited to 256 MiB: pass a file name instead')
     chunks.push(chunk)
   }
   return () => chunks

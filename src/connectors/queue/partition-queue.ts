@@ -49,7 +49,7 @@ export class InboxPartitionQueue implements PartitionQueue {
     const owner = await inbox.connectors.attach({
       ...partitionKey(connector, partition),
       connection: `connector-${randomName(random, 20)}`,
-      lost: () => queue.#lose("this node's lease on the range that stores it has expired"),
+      lost: () => queue.#lose("this node's lease on the range that stores the queue has expired"),
       suspend: (isSuspended) => {
         queue.#isSuspended = isSuspended
         queue.#wake?.()
@@ -150,7 +150,7 @@ export class InboxPartitionQueue implements PartitionQueue {
 }
 
 const LOSS_CAUSES = {
-  'taken-over': 'another node or a restarted instance of the connector has taken it over',
+  'taken-over': 'another node or a restarted instance of the connector has taken over the queue',
   expired: 'it was deleted',
   removed: 'it was deleted',
   closed: 'this node is stopping',

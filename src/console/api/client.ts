@@ -112,7 +112,7 @@ async function errorOf(response: Response): Promise<ApiError> {
   return new ApiError(
     'PROXY',
     status,
-    `The request failed with HTTP status ${status}. Check the proxy before the node.`,
+    `The request failed with HTTP status ${status}. Check the proxy in front of the node.`,
   )
 }
 

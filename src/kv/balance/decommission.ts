@@ -42,7 +42,7 @@ export function decommissionPlan(state: ClusterState, nowMs: number, rules: Rule
   const unverified = cluster.alive(store) ? [] : leaderless
   const gaps = cluster.alive(store) ? [] : (state.gaps ?? [])
   for (const { descriptor } of unverified) {
-    refused.push(`range "${descriptor.id}" has no leader, so it is unknown whether it still depends on ${store}`)
+    refused.push(`range "${descriptor.id}" has no leader, so it is unknown whether the range still depends on ${store}`)
   }
   for (const service of gaps) {
     refused.push(`a range of the ${service} service has no reachable replica, and ${store} may hold one`)

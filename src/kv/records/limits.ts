@@ -45,7 +45,8 @@ export function checkRecordCommand(command: RecordCommand): void {
   const bytes = recordCommandBytes(command)
   if (bytes > batchBytesMax) refuse(`a batch has ${bytes} bytes, more than ${batchBytesMax}`)
   if (command.type === 'append-records') {
-    if (!Number.isSafeInteger(command.keep) || command.keep < 1) refuse(`a log cannot keep ${command.keep} entries`)
+    if (!Number.isSafeInteger(command.keep) || command.keep < 1)
+      refuse(`the number of log entries to keep must be a positive integer, not ${command.keep}`)
     return
   }
   const keys = new Set<string>()

@@ -84,7 +84,10 @@ export class MessageSampler implements MessageTap {
     const owners = this.#samples.map((lease) => lease.tenant)
     const most = chooseOwnerToEvict(owners, tenant)
     if (most === null) {
-      throw new BrokerError('OVERLOADED', `Cannot sample messages: the limit of ${SAMPLES_MAX} samples is reached`)
+      throw new BrokerError(
+        'OVERLOADED',
+        `Cannot sample messages: the limit of ${SAMPLES_MAX} concurrent samples is reached`,
+      )
     }
     this.#samples.splice(owners.lastIndexOf(most), 1)
   }

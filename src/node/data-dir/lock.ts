@@ -251,6 +251,6 @@ function ageMs(file: string): number {
 }
 
 function startInProgress(directory: string): BrokerError {
-  const reason = 'another flockmq is starting on it; try again'
+  const reason = 'another flockmq process is starting with this directory; try again'
   return new BrokerError('CONFLICT', `Cannot use the data directory "${directory}": ${reason}`)
 }

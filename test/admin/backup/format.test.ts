@@ -126,7 +126,7 @@ test.each<[string, BackupRecord[]]>([
   // A Topic Alias is valid in a PUBLISH, but must not be forwarded.
   ['invalid MQTT properties', [SESSION, { ...QUEUED, message: { ...MESSAGE, properties: Buffer.of(0x23, 0, 1) } }]],
   ['no message', [SESSION, { ...QUEUED, message: null }]],
-  ['follows no session', [QUEUED]],
+  ['is not preceded by its session', [QUEUED]],
   ['out of order', [SESSION, QUEUED, QUEUED]],
   ['does not fit its queue', [SESSION, { ...QUEUED, packetId: 7 }]],
   ['does not follow its session', [SESSION, QUEUED, RECORDS[4]!]],
@@ -140,7 +140,7 @@ test('a file is private, and a failed backup leaves the previous one intact', as
   onTestFinished(() => rmSync(directory, { recursive: true }))
   const path = join(directory, 'a.backup')
   await writeBackupFile(path, writeBackup(HEADER, RECORDS))
-  await expect(writeBackupFile(path, writeBackup(HEADER, [QUEUED]))).rejects.toThrow('follows no session')
+  await expect(writeBackupFile(path, writeBackup(HEADER, [QUEUED]))).rejects.toThrow('is not preceded by its session')
   expect(readdirSync(directory)).toEqual(['a.backup'])
   expect(readFileSync(path)).toEqual(fixture)
   expect(statSync(path).mode & 0o777).toBe(0o600)

@@ -428,8 +428,8 @@ describe('ownership', () => {
     await it.world.run(300)
     const again = await drain(connector)
     expect(again.map(({ id }) => id)).toEqual(read.slice(1).map(({ id }) => id))
-    expect(losses).toEqual([expect.stringContaining('taken it over')])
-    await expect(first.read(1, 1)).rejects.toThrow('taken it over')
+    expect(losses).toEqual([expect.stringContaining('taken over the queue')])
+    await expect(first.read(1, 1)).rejects.toThrow('taken over the queue')
   })
 
   test('an owner that is cut off reads nothing once another node has the queue', async () => {
@@ -442,7 +442,7 @@ describe('ownership', () => {
     let second: PartitionQueue | null = null
     while (second === null && it.world.elapsedMs - startMs < 15_000) second = await open(c, connector).catch(() => null)
     expect(it.world.elapsedMs - startMs).toBeLessThan(15_000)
-    await expect(done(first.read(1, 1e6))).rejects.toThrow('lease on the range that stores it has expired')
+    await expect(done(first.read(1, 1e6))).rejects.toThrow('lease on the range that stores the queue has expired')
     expect(textsOf(await take(second!, 2))).toEqual(['0', '1'])
     expect(damage()).toEqual([])
   })

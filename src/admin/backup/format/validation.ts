@@ -171,7 +171,8 @@ export class RecordSequence {
   }
 
   #addQueued({ sequence, packetId, member }: QueuedRecord): void {
-    if (this.#owner === null) throw damaged('a queued message follows no session, group or connector queue')
+    if (this.#owner === null)
+      throw damaged('a queued message is not preceded by its session, shared subscription or connector queue')
     if (sequence <= this.#sequence) throw damaged('the messages of a queue are out of order')
     this.#sequence = sequence
     const isValid =

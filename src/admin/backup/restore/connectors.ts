@@ -29,7 +29,8 @@ export async function restoreConnector(
   const paused = record.paused || !options.startConnectors
   const stored = await findConnector(parts, tenant, name)
   if (stored === null) {
-    if (record.redacted) return report.leaveOut(record, 'the backup lacks its secrets; create it and restore again')
+    if (record.redacted)
+      return report.leaveOut(record, "the backup lacks the connector's secrets; create the connector and restore again")
     if (!options.dryRun) await admitBacklog(parts, await connectors.create(tenant, name, definition, paused), options)
     return report.add(record, 'restored')
   }
@@ -38,9 +39,13 @@ export async function restoreConnector(
     return report.add(record, 'present')
   }
   if (!options.replace) return report.add(record, 'skipped')
-  if (stored.source === 'config') return report.leaveOut(record, "a node's configuration defines it differently")
+  if (stored.source === 'config')
+    return report.leaveOut(record, "a node's configuration file defines this connector differently")
   if (stored.type !== definition.type || stored.definition.partitions !== definition.partitions) {
-    return report.leaveOut(record, 'its type or partitions differ; delete the existing one and restore again')
+    return report.leaveOut(
+      record,
+      'the existing connector has a different type or number of partitions; delete it and restore again',
+    )
   }
   if (!options.dryRun) {
     await connectors.setPaused(tenant, name, true)

@@ -82,7 +82,10 @@ export async function restoreRows(
   let bytes = 0
   const flush = async () => {
     if (writes.length > 0 && (await records.write(writes)).conflicts.length > 0) {
-      throw new BrokerError('UNAVAILABLE', 'Cannot restore users, roles, tokens or bans that are being changed: retry')
+      throw new BrokerError(
+        'UNAVAILABLE',
+        'Cannot restore users, roles, tokens or bans while another request is changing them: retry',
+      )
     }
     writes = []
     bytes = 0

@@ -50,7 +50,7 @@ function checkCluster({ meta: { state } }: BackupRestoreParts): void {
   if (state.cluster === null) throw new BrokerError('UNAVAILABLE', 'Cannot restore: the node is not in a cluster yet')
   if (state.isOpen(BACKUP_GATE)) return
   // A new cluster opens the feature gate shortly after the node has started, so throw a retryable error.
-  const advice = 'upgrade all nodes and release the gates (see `flockmq gates`)'
+  const advice = 'upgrade all nodes and release the feature gates (see `flockmq gates`)'
   throw new BrokerError('UNAVAILABLE', `Cannot restore while the feature gate "${BACKUP_GATE}" is closed: ${advice}`)
 }
 

@@ -52,7 +52,8 @@ export function convertAccess(
     const difference = compare(chosen, own, listener.certificateLogin)
     const text = `FlockMQ applies the users and the ACL of ${strictest.name} to all listeners`
     if (difference === 'stricter') conversion.note('changed', listener.subject, `allows less than before: ${text}`)
-    if (difference === 'other') disableListener(listener, listener.subject, `${text}, and its own differ`, conversion)
+    if (difference === 'other')
+      disableListener(listener, listener.subject, `${text}, but this listener had different ones`, conversion)
   }
   if (chosen.acl ?? chosen.dynamicSecurity) {
     const subject = global.take('check_retain_source') ?? { ...strictest.subject, name: 'check_retain_source' }
@@ -110,10 +111,18 @@ function useDynamicSecurity(policy: Policy, conversion: Conversion): void {
   conversion.set('plugins.auth', 'builtin')
   convertDynamicSecurity(file, conversion.read(directive, file), conversion)
   if (policy.anonymous) {
-    conversion.note('unconverted', { where: file, name: 'anonymous clients' }, 'they are refused; give them a user')
+    conversion.note(
+      'unconverted',
+      { where: file, name: 'anonymous clients' },
+      'anonymous clients are refused; create a user for them',
+    )
   }
   if (policy.passwords) {
-    conversion.note('unconverted', policy.passwords, 'dynamic security is used; add these with `flockmq users import`')
+    conversion.note(
+      'unconverted',
+      policy.passwords,
+      'only the users of dynamic security are converted; add the users of this file with `flockmq users import`',
+    )
   }
   if (policy.acl) conversion.note('permissive', policy.acl, 'only the roles of dynamic security apply, not this file')
 }

@@ -125,7 +125,11 @@ function stateTopicOf(section: Section, clientId: string, conversion: Conversion
   const localOnly = section.takeIf('notifications_local_only', true)
   if (section.flag('notifications') === false) return undefined
   if (localOnly === undefined) return topic
-  conversion.note('unconverted', localOnly, 'no state is published, because stateTopic is always set on both brokers')
+  conversion.note(
+    'unconverted',
+    localOnly,
+    "the bridge's connection state is not published, because stateTopic cannot publish on the local broker only",
+  )
   return undefined
 }
 
@@ -144,7 +148,7 @@ function convertTiming(section: Section, isMqtt5: boolean, conversion: Conversio
   if (clean) conversion.note('changed', clean, 'the bridge queues QoS 1 messages while it is disconnected')
   const startType = section.take('start_type')
   if (startType && wordsOf(startType)[0] !== 'automatic')
-    conversion.note('changed', startType, 'it is always connected')
+    conversion.note('changed', startType, 'the bridge always connects automatically and stays connected')
   const restart = section.take('restart_timeout')
   if (restart) {
     const [base, cap] = wordsOf(restart).filter((word, index) => index === 0 || /^\d+$/.test(word))

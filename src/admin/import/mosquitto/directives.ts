@@ -36,7 +36,7 @@ export function readDirectives(file: string, text: string, conversion: Conversio
       if (directive.name !== 'include_dir') continue
       directive.handled = true
       if (!isMain) {
-        conversion.note('unneeded', directive, 'mosquitto also ignores it in an included file')
+        conversion.note('unneeded', directive, 'include_dir is ignored inside an included file, as in mosquitto')
         continue
       }
       const directory = pathOf(directive, conversion)

@@ -241,7 +241,8 @@ class RoleConverter {
     const subject = { where: this.#file, name: `role ${name}` }
     const problem = problemOf(() => encodeRole(role))
     if (problem !== null) this.#conversion.note('unconverted', subject, `it grants nothing: ${problem}`)
-    else if (names.length > 1) this.#conversion.note('changed', subject, 'combines roles whose ACLs affect each other')
+    else if (names.length > 1)
+      this.#conversion.note('changed', subject, 'this role merges several mosquitto roles whose ACLs affect each other')
     else if (names.length === 1 && name !== names[0]) this.#conversion.note('changed', subject, 'the role is renamed')
     this.#conversion.roles.push(problem === null ? role : { ...role, rules: [] })
     this.#created.set(JSON.stringify(names), name)
@@ -250,7 +251,10 @@ class RoleConverter {
 
   #spend(work: number): void {
     if ((this.#work += work) <= WORK_MAX) return
-    throw invalidSource({ where: this.#file, name: 'roles' }, `they combine to more than ${WORK_MAX} rules`)
+    throw invalidSource(
+      { where: this.#file, name: 'roles' },
+      `combining the roles produces more than ${WORK_MAX} rules`,
+    )
   }
 }
 
@@ -259,7 +263,12 @@ function readGrants(role: Entry, subject: Subject, conversion: Conversion): Gran
   // The presence of this field identifies a file from mosquitto 2.1 or later, which writes it for every role. Earlier
   // versions do not substitute %u and %c in ACL topics.
   const wildcards = role.optional('allowwildcardsubs', 'boolean')
-  if (wildcards === false) conversion.note('permissive', subject, 'wildcard subscriptions are allowed within its rules')
+  if (wildcards === false)
+    conversion.note(
+      'permissive',
+      subject,
+      "wildcard subscriptions are now allowed wherever the role's rules grant access",
+    )
   const acls = role.list('acls').map((acl) => ({
     type: acl.text('acltype').toLowerCase(),
     topic: acl.text('topic'),
@@ -283,7 +292,8 @@ function readGrants(role: Entry, subject: Subject, conversion: Conversion): Gran
       if (!allow) skip('clients may always unsubscribe')
     } else if (list === undefined) skip('its acltype is unknown')
     else if (typeof template === 'string') skip(`it ${template}`)
-    else if (type === 'subscribeliteral' && !allow && hasWildcard(topic)) skip('rules deny topics, not single filters')
+    else if (type === 'subscribeliteral' && !allow && hasWildcard(topic))
+      skip('FlockMQ can deny the topics that a wildcard filter matches, but not just the filter itself')
     else grants[list].push({ allow, pattern })
   }
   if (hasControl)

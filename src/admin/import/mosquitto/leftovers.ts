@@ -19,7 +19,7 @@ const LEFTOVERS: readonly Leftover[] = [
   [
     /^try_private$/,
     'unconverted',
-    'the bridge identifies itself as one, and reconnects without that if refused',
+    "the connector always tries mosquitto's bridge protocol first, and reconnects as an ordinary client if refused",
     false,
   ],
   [/^disable_client_cert_date_checks$/, 'unconverted', 'expired certificates are refused', true],
@@ -32,7 +32,7 @@ const LEFTOVERS: readonly Leftover[] = [
   [/^(idle_timeout|threshold|local_cleansession|bridge_\w+)$/, 'unconverted', 'it has no effect on the connector'],
   [/^local_(clientid|username|password)$/, 'unneeded', 'a connector needs no local login'],
   [/^(log_\w+|connection_messages|websockets_log_level)$/, 'unneeded', 'logging is configured under "log"'],
-  [/^(pid_file|user)$/, 'unneeded', 'the service manager decides it'],
+  [/^(pid_file|user)$/, 'unneeded', 'set this in the service manager, such as systemd'],
   [/^autosave_/, 'unneeded', 'FlockMQ stores each change before it acknowledges it'],
   [/^check_retain_source$/, 'unneeded', 'there is no ACL'],
   [
@@ -46,8 +46,12 @@ const LEFTOVERS: readonly Leftover[] = [
 export function reportLeftovers(directives: readonly Directive[], conversion: Conversion): void {
   for (const directive of directives) {
     if (directive.handled) continue
-    const [, kind = 'unconverted', text = 'unknown here, or without effect in this place', when] =
-      LEFTOVERS.find(([names]) => names.test(directive.name)) ?? []
+    const [
+      ,
+      kind = 'unconverted',
+      text = 'the directive is unknown to the importer, or has no effect at this position in the file',
+      when,
+    ] = LEFTOVERS.find(([names]) => names.test(directive.name)) ?? []
     if (when === undefined || flagOf(directive) === when) conversion.note(kind, directive, text)
   }
 }

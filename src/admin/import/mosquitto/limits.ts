@@ -57,7 +57,11 @@ function convertPacketSize(global: Section, conversion: Conversion): void {
     const directive = global.take(name)
     if (directive === undefined || integerOf(directive) <= 0) return []
     if (name === 'message_size_limit')
-      conversion.note('changed', directive, 'it now counts the topic and properties too')
+      conversion.note(
+        'changed',
+        directive,
+        'the limit now applies to the whole packet, including the topic and properties',
+      )
     return [conversion.clamp(directive, integerOf(directive), PACKET_BYTES)]
   })
   const bytes = Math.min(PACKET_BYTES[1], ...limits)

@@ -24,7 +24,8 @@ const BLOCKERS: Readonly<Record<string, string>> = {
 const BLOCKING_FLAGS: Readonly<Record<string, string>> = {
   use_subject_as_username:
     'FlockMQ takes the user from one field of the subject; set tls.userFromCert and adapt the ACL',
-  use_username_as_clientid: 'clients could choose any client id, and gain the access that %c grants to it',
+  use_username_as_clientid:
+    'FlockMQ cannot force the client id to be the user name, so a client could choose any id and gain its %c access',
   proxy_protocol_v2_require_tls: 'FlockMQ does not check that the proxy used TLS',
 }
 

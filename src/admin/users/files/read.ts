@@ -45,7 +45,8 @@ export async function* readUsers(chunks: Chunks, options: ReadOptions = {}): Asy
     }
     if (format === 'array') {
       for (const { text } of lines) array += `${text}\n`
-      if (array.length > LINE_CHARS_MAX) refuse(`A JSON array may have ${LINE_CHARS_MAX} characters: use JSON Lines`)
+      if (array.length > LINE_CHARS_MAX)
+        refuse(`A JSON array may have at most ${LINE_CHARS_MAX} characters: use JSON Lines`)
       continue
     }
     const long = lines.find(({ text }) => text.length > ROW_CHARS_MAX)
@@ -76,7 +77,8 @@ export class SeenUsers {
   add(tenant: string, { place, user }: UserRow): void {
     const key = `${tenant}/${user.name}`
     if (this.#keys.has(key)) refuse(`${place}: the user "${user.name}" is listed twice`)
-    if (this.#keys.size === SeenUsers.USERS_MAX) refuse(`A file may have ${SeenUsers.USERS_MAX} users: split it`)
+    if (this.#keys.size === SeenUsers.USERS_MAX)
+      refuse(`A file may have at most ${SeenUsers.USERS_MAX} users: split it`)
     this.#keys.add(key)
   }
 }

@@ -123,7 +123,7 @@ function Summary({ session, rate }: { session: Session; rate: Rate | undefined }
           label="Dropped"
           value={formatCount(session.dropped)}
           tone={session.dropped > 0 ? 'warn' : undefined}
-          hint="Queue full, too slow or too large"
+          hint="Queue full, client too slow or message too large"
         />
       </div>
       <Card title="Connection">

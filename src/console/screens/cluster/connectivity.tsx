@@ -29,7 +29,7 @@ export function Connectivity(props: { nodes: readonly ClusterNode[] }): VNode {
     )
   }
   return (
-    <Card title="Connectivity" description="Which nodes each row reaches">
+    <Card title="Connectivity" description="Each row shows which nodes that node can reach">
       <Scrollable label="Connectivity">
         <table class="cluster-links" aria-label="Connectivity">
           <thead>

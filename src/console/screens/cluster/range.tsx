@@ -61,7 +61,7 @@ export function RangePage({ id, nodes }: { id: string; nodes: readonly ClusterNo
               />
             </Card>
             <Replicas range={shown} nodes={nodes} />
-            <Card title="What the balancers see and plan">
+            <Card title="Range status and planned changes">
               <pre>
                 <Text multiline value={sentences.join('\n')} />
               </pre>

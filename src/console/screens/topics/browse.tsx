@@ -14,7 +14,7 @@ export function Browse(): VNode {
           <SearchField label="Topic prefix" placeholder="Topics that start with…" value={prefix} onChange={setPrefix} />
         </div>
         {/[#+]/.test(prefix) ? (
-          <Empty title="A prefix has no wildcards">Remove + and #, or use the filter under Subscribe.</Empty>
+          <Empty title="A prefix cannot contain wildcards">Remove + and #, or use the filter under Subscribe.</Empty>
         ) : (
           <Tree key={prefix} prefix={prefix} selected={topic} onSelect={select} />
         )}

@@ -102,7 +102,7 @@ function Branch(props: BranchProps): VNode {
           <Warnings levels={data} />
           {content(data)}
           {data.levels.length === 0 && data.next === null && (
-            <Empty icon="topics" title={prefix === '' ? 'No topics yet' : 'No topic starts like this'}>
+            <Empty icon="topics" title={prefix === '' ? 'No topics yet' : 'No topic starts with this prefix'}>
               A topic appears when it has a retained message, or when a message is published to it while this page is
               open.
             </Empty>

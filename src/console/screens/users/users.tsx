@@ -109,7 +109,7 @@ export function Users(): VNode {
   return (
     <>
       {page.data?.active === false && (
-        <Notice tone="warn" title="This node does not use these users.">
+        <Notice tone="warn" title="This node does not use these users for logins.">
           They apply once the nodes run with <code>plugins.auth: builtin</code>. Bans and API tokens apply in any case.
         </Notice>
       )}
@@ -283,7 +283,7 @@ function RolePicker({
               }
             />
             {(next !== null || prefix !== '') && (
-              <TextField label="Offer roles that begin with" value={prefix} onChange={setPrefix} />
+              <TextField label="Filter roles by prefix" value={prefix} onChange={setPrefix} />
             )}
           </>
         )}
