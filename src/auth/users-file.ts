@@ -240,8 +240,8 @@ class Reader {
   }
 
   /**
-   * Returns the boolean at `path`.
-   * @param words further spellings of false and true
+   * Returns the boolean at `path` in the YAML document.
+   * @param words two more words to accept, the first for false and the second for true
    */
   flag(path: Path, words?: readonly [no: string, yes: string]): boolean {
     const value = readBoolean(this.#at(path))

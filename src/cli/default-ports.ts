@@ -27,7 +27,8 @@ export async function findTarget(flags: NodeFlags): Promise<FoundTarget> {
       const advice = 'start one with `flockmq start`, or select one with --data, -c or --api'
       throw new CommandError(EXIT.notRunning, `No node is running on ./data or at ${target.api}: ${advice}`)
     }
-    // Any local user could be listening on the default API port, so a token from the configuration is not sent there.
+    // The node was found by probing the default API port, on which any local user could be listening. So send a token
+    // only if `--token-file` names one, and never the token from the configuration.
     const token = flags.tokenFile === undefined ? null : readToken(flags.tokenFile)
     return { ...target, token, defaultMqttUrl: `mqtt://127.0.0.1:${config.mqtt.listeners.tcp!.port}` }
   }

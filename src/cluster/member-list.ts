@@ -15,7 +15,7 @@ export interface Member {
   state: MemberState
   /** True if the state is `dead` because the node was stopped cleanly. Absent in responses from older releases. */
   stopped?: boolean
-  /** When the node entered this state, as observed by the local node (ISO 8601). */
+  /** The time at which the local node saw this member enter its current state, in ISO 8601 format. */
   since: string
   version: string
   zone: string | null

@@ -49,8 +49,9 @@ export function isScalar(spec: OptionSpec): spec is ScalarOption {
 }
 
 /**
- * Finds the configuration option for a key that was split into `words`, or returns null. A name may itself contain the
- * separator, so every way of joining the leading words is tried.
+ * Finds the configuration option for a key that was split into `words` at a separator, such as `_` or `.`. Returns null
+ * if there is none. An option's name may itself contain the separator, so every way of joining the leading words is
+ * tried.
  */
 export function findOption(
   table: OptionTable,

@@ -59,7 +59,7 @@ export function expandReferences(text: string, environment: Environment): Expand
       return readSecretFile(expandHome(expand(reference.slice('file:'.length), depth + 1), environment))
     }
     const value = Object.hasOwn(environment, name) ? environment[name] : undefined
-    // As in the shell, a colon makes an empty variable count as unset.
+    // As in the shell, the forms with a colon, such as `${NAME:-default}`, treat an empty variable as unset.
     if (value !== undefined && !(colon && value === '')) {
       result.variables.push(name)
       return value

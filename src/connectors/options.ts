@@ -161,7 +161,7 @@ export const TLS_OPTIONS = {
 
 /** An error in a connector definition that arises from a combination of options. */
 export interface DefinitionProblem {
-  /** The dotted key within the definition, such as `out.0.filter`. */
+  /** The path of the invalid option within the connector definition, such as `out.0.filter`. */
   key: string
   /** The cause, such as `must be set together with tls.cert`. It must not quote a secret. */
   problem: string

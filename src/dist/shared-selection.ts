@@ -20,8 +20,8 @@ export interface PickOptions {
 }
 
 /**
- * A shared subscription picks a receiver at random, and weights each node by its number of group members. The queue of
- * the group's persistent sessions has this fixed weight.
+ * An unordered shared subscription picks each message's receiver by weighted random choice. A node's weight is its
+ * number of group members. The queue that the group's persistent sessions share has this fixed weight.
  */
 const INBOX_WEIGHT = 1
 
@@ -50,7 +50,8 @@ function pickByCredit(members: readonly GroupMember[], options: PickOptions): Gr
     const weight = weightOf(member)
     if (weight <= 0) continue
     total += weight
-    // Weighted reservoir sampling: each member so far is selected with a probability proportional to its weight.
+    // Weighted random choice in a single pass (reservoir sampling): this member replaces the current pick with the
+    // probability `weight / total`.
     if (total === weight || options.random.float() * total < weight) picked = member
   }
   return picked

@@ -16,7 +16,9 @@ const CONNACK_MS_MAX = 10_000
 /** How long to wait for the broker to close the connection after DISCONNECT. */
 const END_MS_MAX = 1_000
 const PACKET_IDS = 65_535
-/** The pseudo packet id under which CONNECT waits for its response. It is not a valid packet id. */
+/**
+ * Pending requests are tracked by packet id. CONNECT has none, so it is tracked under 0, which no other packet can use.
+ */
 const CONNECTING = 0
 
 /** The broker's response to a packet from this client. */
@@ -30,7 +32,10 @@ export type OutgoingMessage = Pick<Publish, 'topic' | 'payload' | 'qos' | 'retai
  */
 export type OnPublish = (message: Publish, acknowledge: () => void) => void
 
-/** The limits that the broker announced in CONNACK. An MQTT 3.x broker announces none, and gets the protocol's. */
+/**
+ * The limits that the broker announced in CONNACK. An MQTT 3.x broker announces none, so the protocol's own limits are
+ * used.
+ */
 export interface PeerLimits {
   receiveMaximum: number
   maximumQos: QoS
@@ -66,7 +71,10 @@ export class MqttClient {
   readonly #reader: FrameReader
   readonly #decoder: Decoder
   readonly #pending = new Map<number, PendingRequest>()
-  /** One entry per unanswered PINGREQ, in order. A keep-alive ping has no waiter. */
+  /**
+   * The callers that wait for a PINGRESP, in the order of their PINGREQs. The entry for a keep-alive ping is null,
+   * because no caller waits for it.
+   */
   readonly #pings = new Fifo<PendingRequest | null>()
   /** Packet ids of received QoS 2 messages that await PUBREL. */
   readonly #received = new Set<number>()
@@ -148,7 +156,10 @@ export class MqttClient {
     return encode({ ...message, type: 'publish', dup: false, packetId: 1 }, this.#connect.version).length
   }
 
-  /** Resolves with the reason code of the acknowledgement, or immediately for QoS 0. */
+  /**
+   * Publishes a message, and resolves with the reason code of the broker's acknowledgement. At QoS 0 it resolves
+   * immediately.
+   */
   async publish(message: OutgoingMessage): Promise<number> {
     const packet: Publish = { ...message, type: 'publish', dup: false, packetId: 0 }
     if (packet.qos === 0) {

@@ -9,7 +9,7 @@ const CLUSTER_DEADLINE_MS = 15_000
 const PUBLISH_DEADLINE_MS = 15_000
 /** The length of a traffic sample, in ms. */
 export const SAMPLE_MS = 1_000
-/** Maximum messages in one batch. */
+/** Maximum messages that one API request can publish. */
 export const BATCH_MAX = 1_000
 
 const READ = { access: 'read', tenantField: 'tenant', idempotent: true } as const

@@ -9,7 +9,7 @@ import { startPlugins } from './plugins.ts'
 /**
  * Starts the modules of a node: the plugins, the storage engine, then everything that depends on them. They stop in
  * reverse order, so that no module outlives its dependencies.
- * @param pluginObjects plugins that need no loading, by the name that stands for each in `config.plugins`
+ * @param pluginObjects plugins that the caller has already loaded, keyed by the name used in `config.plugins`
  */
 export async function startNode(
   config: Config,

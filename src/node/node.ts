@@ -55,11 +55,14 @@ import '../rpc/grpc/index.ts'
 /** How long a stopping node waits for other nodes to take over the ranges that it leads. */
 const DRAIN_MS_MAX = 3_000
 /**
- * Shutdown time reserved for the steps after clients are disconnected (leases, RPC, gossip), in case no other node
- * responds.
+ * The part of the shutdown timeout that is reserved for the last steps: releasing leases, and stopping RPC and gossip.
+ * They run after the clients are disconnected, and can take this long if no other node responds.
  */
 const REST_MS_MAX = 4_000
-/** A worker must end within the time that its node has for clients. It may use this share of it for its own clients. */
+/**
+ * At shutdown, a node has a time limit for closing its clients and stopping its worker processes. A worker spends at
+ * most this fraction of the limit on closing its own clients, which leaves it time to exit.
+ */
 const WORKER_CLIENTS_SHARE = 2 / 3
 
 /**
@@ -105,8 +108,8 @@ interface HttpParts {
 }
 
 /**
- * Starts cluster membership, the services on their ranges, the MQTT server and the HTTP server, in this order, and then
- * announces the node.
+ * Starts a node's components in this order: cluster membership, the storage services, the MQTT server and the HTTP
+ * server. Then announces this node to the other nodes.
  */
 export async function assemble(assembly: Assembly): Promise<RunningNode> {
   const { config, context, plugins, served, stops } = assembly
@@ -137,8 +140,8 @@ export async function assemble(assembly: Assembly): Promise<RunningNode> {
   const services = startNodeServices(core, clientsLog)
   stops.push(() => services.stop())
   ranges.start()
-  // The data directory has a marker if the disk has lost writes. The store's first synced write removes the affected
-  // replicas. Only then may the marker be cleared.
+  // `lossy` means that a marker in the data directory records that the disk has lost writes. The store's first synced
+  // write removes the affected replicas, so clear the marker only after that write.
   if (lossy) void ranges.store.flushed().then(settled)
   open(ranges)
   const base = { config, cluster, ranges, services, plugins, clock, log }
@@ -149,7 +152,7 @@ export async function assemble(assembly: Assembly): Promise<RunningNode> {
   const bans = new BanList(ranges.records, clock, cluster.overlay.keys)
   const connectors = openConnectors(serving)
   stops.push(() => connectors.close())
-  // A worker queues messages for the connectors, but runs none.
+  // Connectors run only in a node's main process. A worker process just adds messages to their queues.
   if (context.worker === undefined) {
     connectors.manager.start()
     await Promise.all([connectors.manager.configured(CONFIGURED_MS_MAX), createFirstUser(core, stops)])
@@ -163,7 +166,10 @@ export async function assemble(assembly: Assembly): Promise<RunningNode> {
   return await serve(assembly, { ...serving, mqtt }, started)
 }
 
-/** Starts the workers, the admin services and the HTTP server of a node whose listeners are open, and announces it. */
+/**
+ * The last phase of start-up, once the MQTT listeners are open. Starts the worker processes, the admin services and the
+ * HTTP server. Then announces this node to the other nodes.
+ */
 async function serve(
   { context, stops, stop }: Assembly,
   parts: NodeParts & { clock: ClusterClock },
@@ -264,7 +270,7 @@ function connectPlugins(plugins: Assembly['plugins'], ranges: RangeNode, log: Lo
   plugins.attachRecords(ranges.records)
 }
 
-/** Stores the first user of the configuration, unless the cluster has already done that once. */
+/** Creates the initial user account that the configuration defines. This happens only once in the life of a cluster. */
 async function createFirstUser({ config, context, ranges, clock }: NodeCore, stops: Assembly['stops']): Promise<void> {
   if (config.plugins.auth !== 'builtin') return
   const firstUser = new FirstUser(config.plugins.authBuiltin.firstUser, ranges.records, clock, context.log)

@@ -21,13 +21,16 @@ export interface Retain {
    * a message was routed still receives it, as a retained message.
    */
   match(tenant: TenantId, filter: string, page: RetainPageRequest): Promise<RetainPage>
-  /** Clears the messages stored more than `olderThanSeconds` ago (all of them if 0), and returns their count. */
+  /**
+   * Deletes the tenant's retained messages that are older than `olderThanSeconds` (all of them if 0). Resolves with the
+   * number deleted.
+   */
   expire(tenant: TenantId, olderThanSeconds: number): Promise<number>
   /** Returns the number and size of the tenant's retained messages in the whole cluster. */
   usage(tenant: TenantId): Promise<RetainStats>
   /**
-   * Returns the number and size of retained messages. @param led the ranges to count; by default, all ranges on this
-   * node
+   * Returns the number and total size of the retained messages stored on this node.
+   * @param led the ranges to count; by default, all ranges on this node
    */
   stats(led?: ReadonlySet<string>): RetainStats
   /**

@@ -6,8 +6,8 @@ import type { ExportResult } from './store/export.ts'
 import { afterSubtree, readSlotMessage, tenantOf, tenantStart } from './store/schema.ts'
 
 /**
- * The key interval that holds the retained messages of all tenants. It starts after the first range's usage index, and
- * ends at 0xff, a byte that never occurs in UTF-8.
+ * The key interval that holds the retained messages of all tenants. Keys below it hold usage counters and indexes, not
+ * messages. It ends at 0xff, a byte that never occurs in a UTF-8 name.
  */
 const ALL_TENANTS = { start: Buffer.of(1), end: Buffer.of(0xff) }
 

@@ -40,7 +40,10 @@ export interface RetainServerParts {
   present(message: Message, content: boolean): StoredMessage
 }
 
-/** Implements `flockmq.retain.v1.Retain` on the ranges that store retained messages, wherever they are led. */
+/**
+ * Implements the gRPC service `flockmq.retain.v1.Retain`, which manages retained messages. It works on any message,
+ * whichever node leads the range that stores it.
+ */
 export class RetainServer implements RetainRpc {
   readonly #parts: RetainServerParts
 

@@ -7,14 +7,14 @@ import type { RetainQueryResult } from './store/coprocessor.ts'
 import { LevelMatcher } from './store/levels.ts'
 import { levelBytes, levelNameAt, topicKey } from './store/schema.ts'
 
-/** Maximum storage queries for one page. */
+/** Maximum storage queries that are made to build one page of the retained topic tree. */
 const QUERIES_MAX = 32
 const QUERY_BYTES_MAX = 1024 * 1024
 
 export interface RetainedLevel {
   name: string
   hasChildren: boolean
-  /** The retained message of exactly this topic. */
+  /** The retained message of the topic that ends at this level, or null if there is none. */
   message: Message | null
 }
 
@@ -86,14 +86,14 @@ export class RetainedTree {
 }
 
 /**
- * Ends a page of topic levels early, because the scan has used up its storage queries, for example on many tombstones.
- * `reached` is the name of the level at which the scan stopped.
+ * Builds a partial page of the retained topic tree when the scan has reached its limit of storage queries, for example
+ * because of many tombstones. `reached` is the topic level at which the scan stopped.
  */
 function cutOff(levels: RetainedLevel[], first: string, reached: string): RetainedLevels {
   if (compareUtf8(reached, first) > 0) {
     return { levels: levels.filter(({ name }) => compareUtf8(name, reached) < 0), next: reached }
   }
-  // The scan stopped inside the subtree of the first topic level. Return that level as if it had children, so that the
-  // next page can start after it.
+  // The scan stopped before it got past the first topic level on this page. Return just that level and assume that it
+  // has children, so that the next page can start after it.
   return { levels: [{ name: first, message: levels[0]?.message ?? null, hasChildren: true }], next: `${first}\x01` }
 }

@@ -14,7 +14,7 @@ import type { AuditedCall } from '../../base/audit.ts'
 export const OPERATORS_LOG = ''
 export const OTHERS_LOG = '*'
 
-/** Maximum length of each text in an entry. Longer ones are cut. */
+/** Maximum characters of each text field in an audit log entry. Longer text is truncated. */
 const TEXT_CHARS_MAX = 200
 const TARGET_FIELDS_MAX = 8
 

@@ -28,7 +28,7 @@ export function decodePage(bytes: Buffer): BackupPage {
 
 export interface BackupAssembly {
   header: Omit<BackupHeader, 'id'>
-  /** Reads the page at a cursor, or the first page for null. */
+  /** Reads the page of the backup that starts at `cursor`, or the first page if `cursor` is null. */
   readPage(cursor: string | null): Promise<BackupPage>
   onProgress?(progress: BackupProgress): void
   onEnd(summary: BackupSummary): void

@@ -17,16 +17,19 @@ export interface JudgedNode {
   stopped: boolean
   draining: boolean
   decommissioning: boolean
-  /** Null if the node did not respond. */
+  /** The health that the node reports about itself, or null if it did not respond. */
   health: { ready: boolean; reasons: readonly { message: string }[] } | null
   /** The ids of the nodes that this node cannot reach, or null if that is unknown. */
   unreachable: readonly string[] | null
 }
 
-/** Maximum nodes that a sentence names. */
+/** Maximum number of node names that are listed in the one-sentence summary of the cluster's health. */
 const NAMED_MAX = 4
 
-/** Summarizes what the nodes report. `tolerance` is the view of the responding node. */
+/**
+ * Summarizes the nodes' health reports as one verdict on the cluster. `tolerance` says how many more node failures the
+ * cluster can survive, as computed by the node that handles the request.
+ */
 export function verdictOf(nodes: readonly JudgedNode[], tolerance: FailureTolerance): Verdict {
   const up = nodes.filter(({ health }) => health !== null)
   const down = nodes.filter(({ health }) => health === null)
@@ -69,7 +72,10 @@ export function verdictOf(nodes: readonly JudgedNode[], tolerance: FailureTolera
   return verdict('healthy', lost > 0 ? all : `${all} and all data is available`)
 }
 
-/** Describes a node that cannot reach nodes which respond to this request, and so are known to be running. */
+/**
+ * Looks for a node that cannot reach other nodes although those are known to be running. Returns a description of the
+ * broken link, or null if there is none.
+ */
 function brokenLinkOf(nodes: readonly JudgedNode[]): string | null {
   for (const { name, unreachable } of nodes) {
     const missed = nodes.filter(({ id, health }) => health !== null && unreachable?.includes(id))

@@ -42,7 +42,7 @@ export interface RangeExplanation {
   sentences: string[]
 }
 
-/** Maximum ranges per page. */
+/** Maximum number of ranges in one page of a range listing. */
 export const PAGE_MAX = 1_000
 
 /** Collects range state from all nodes. Results name the nodes that did not respond. */

@@ -90,8 +90,8 @@ export class Explain {
 
   constructor(options: ExplainOptions) {
     this.#options = options
-    // Serves nodes of an older release, without the Dist service. Such a node forwards `explain` requests here if it
-    // has no copy of the subscriptions.
+    // Handle `explain` requests from nodes of an older release, which predates the Dist gRPC service. Such a node
+    // forwards the request here if it has no copy of the subscriptions.
     options.control.handle('explain', ({ tenant, topic }) => this.topic(tenant as TenantId, String(topic)))
   }
 

@@ -16,7 +16,9 @@ export interface TracedEvent extends Omit<BrokerEvent, 'tenant'> {
 
 const EVENTS_MAX = 5_000
 const BYTES_MAX = 2 * 1024 * 1024
-/** Maximum clients that a trace of one IP address follows. */
+/**
+ * A diagnostic trace can select clients by their IP address. It records the events of at most this many such clients.
+ */
 export const CLIENTS_MAX = 1_000
 /** Estimated memory in bytes per trace event, excluding its strings. */
 const EVENT_BYTES = 200

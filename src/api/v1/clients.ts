@@ -7,7 +7,7 @@ import { field, list, NEXT, object, orNull, SESSION, SILENT } from './session-sc
 import { invalid, PAGE, pageOf, tenantOf } from './sessions.ts'
 
 const PROTOCOL_LEVELS: Record<string, number> = { '3.1': 3, '3.1.1': 4, '5.0': 5 }
-/** Maximum sessions per page. Each may need a read from its range. */
+/** Maximum sessions in one page of search results. It is low because each result may need a storage read. */
 const SEARCH_LIMIT_MAX = 200
 
 const SEARCH_QUERY = {

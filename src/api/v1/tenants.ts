@@ -9,7 +9,8 @@ import { tenantOf } from './sessions.ts'
 
 const OWN = '/tenants/:tenant/settings'
 /**
- * The defaults for all tenants. The path is outside `/tenants`, so a token restricted to one tenant cannot access it.
+ * The API path of the default settings for all tenants. It is outside `/tenants`, so that a token restricted to one
+ * tenant cannot access it.
  */
 const COMMON = '/settings'
 

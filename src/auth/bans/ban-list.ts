@@ -83,7 +83,10 @@ export class BanList {
     })
   }
 
-  /** Returns the kind of a ban that applies to the client. Returns null if there is none, or no replica. */
+  /**
+   * Returns the kind of ban that applies to the client. Returns null if the client is not banned, or if this node has
+   * not loaded the ban records.
+   */
   match(subject: BanSubject): BanKind | null {
     if (!this.#hasBans || !this.#records.loaded) return null
     const nowMs = this.#clock.now()

@@ -11,7 +11,7 @@ export interface RemoteKeysOptions {
   logger: Logger
   /** Tracks which JWT signing keys are still valid. It is given every key set that is fetched. */
   signers: SigningKeys
-  /** Fetches the key set as text. */
+  /** Downloads the JWT key set (JWKS) and returns it as text. */
   fetch: () => Promise<string>
   /** Age at which the cached JWT key set is fetched again in the background. */
   refreshMs: number
@@ -47,8 +47,8 @@ export class RemoteKeys implements KeySource {
   }
 
   /**
-   * Fetches the key set for the first time. Succeeds even if that fails, because the token issuer may start after the
-   * broker.
+   * Fetches the JWT key set for the first time. A failed fetch does not fail start-up, because the token issuer may
+   * start after the broker.
    */
   async start(): Promise<void> {
     await this.#fetch()

@@ -5,7 +5,10 @@ import { TokenBucket } from '../token-bucket.ts'
 
 /** Number of failed authentication attempts that an address may make in quick succession before it is throttled. */
 const BURST = 10
-/** Further failed authentication attempts that an address may make per second. */
+/**
+ * Once an address has used up its initial allowance of failed authentication attempts, it may make this many attempts
+ * per second.
+ */
 const ATTEMPTS_PER_SECOND = 1
 /** Maximum tracked addresses. Above it, the address whose last failure is oldest is evicted. */
 const ADDRESSES_MAX = 10_000

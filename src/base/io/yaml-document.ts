@@ -44,7 +44,8 @@ export function parseYaml(text: string, options: SchemaOptions = {}): YamlDocume
   const lines = new LineCounter()
   const document = parseDocument(text, { ...options, lineCounter: lines, prettyErrors: false })
   const lineAt = (offset: number) => lines.linePos(offset).line
-  // The parser only warns about an unknown tag, and would read `!env TOKEN` as the text TOKEN.
+  // Treat an unknown YAML tag as an error. The parser only warns about it, and would read `!env TOKEN` as the plain
+  // text TOKEN.
   const errors = [...document.errors, ...document.warnings.filter(({ code }) => code === 'TAG_RESOLVE_FAILED')]
   const layout = errors.length > 0 ? findLayoutProblems(text) : []
   if (layout.length > 0) return { document, problems: layout, lineAt }

@@ -7,7 +7,10 @@ const MESSAGES = { qos: 0, payload: 64 }
 const STEADY = { ...MESSAGES, connections: 50, inFlight: 64, rate: 0, warmup: 1, seconds: 10 }
 const STORED = { ...MESSAGES, qos: 1, connections: 50, inFlight: 64 }
 
-/** Each scenario's defaults. A numeric flag applies to a scenario only if it has a default here. */
+/**
+ * The scenarios of `flockmq bench`, with their default settings. A scenario accepts a numeric flag only if it has a
+ * default for that flag here.
+ */
 const BENCH_SCENARIOS = {
   pairs: { about: 'each publisher sends to its own subscriber', defaults: STEADY },
   'fan-out': { about: 'one publisher sends to all subscribers', defaults: { ...STEADY, connections: 100 } },
@@ -27,7 +30,7 @@ const BENCH_SCENARIOS = {
   idle: { about: 'open connections and hold them', defaults: { connections: 1000, inFlight: 64, seconds: 10 } },
 } as const
 
-/** The numeric flags, with their inclusive limits. */
+/** The numeric flags of `flockmq bench`. Each entry has the flag, its minimum, its maximum and its help text. */
 const NUMBERS = [
   [
     '-n, --connections <n>',

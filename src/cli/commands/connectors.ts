@@ -131,7 +131,10 @@ async function deleteConnector(name: string, flags: Flags): Promise<number> {
   })
 }
 
-/** Returns false if there is no backlog, and true if the user agrees to discard it. Throws otherwise. */
+/**
+ * Asks the user to confirm that deleting a connector will discard its queued messages. Returns true if the user agrees,
+ * and false if there are no such messages. Throws if the user declines or cannot be asked.
+ */
 async function confirmDiscard({ name, backlog }: ConnectorDetail): Promise<boolean> {
   if (backlog?.messages === 0) return false
   const warning = `Deleting connector ${name} discards ${describeBacklog(backlog?.messages ?? null)}`

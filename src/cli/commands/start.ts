@@ -113,7 +113,7 @@ function watchSignals(log: Logger, running: Promise<RunningNode>): Promise<'stop
 }
 
 async function reload(node: RunningNode, signal: NodeJS.Signals, log: Logger): Promise<void> {
-  // The node logs a failed reload itself.
+  // Ignore an error here, because `node.reload` has already logged it.
   const result = await node.reload().catch(() => null)
   if (result === null || result.applied.length + result.files.length + result.restartRequired.length > 0) return
   log.info({ signal }, 'SIGHUP ignored: the configuration has not changed')

@@ -5,14 +5,17 @@ import type { Config } from '../../config/index.ts'
 import { CommandError, EXIT } from '../exit.ts'
 
 interface Port {
-  /** The node and the listener, such as `n2 gossip`. */
+  /** The node and listener that will use this port, such as `n2 gossip`. */
   user: string
   host: string
   port: number
   protocol: 'TCP' | 'UDP'
 }
 
-/** Throws if two listeners have the same port, or if other programs use any of the ports. It names each of them. */
+/**
+ * Throws if two listeners are configured with the same port, or if other programs already use any of the ports. The
+ * error names the ports.
+ */
 export async function checkPorts(nodes: readonly { name: string; config: Config }[]): Promise<void> {
   const ports = nodes.flatMap(({ name, config }) => portsOf(name, config)).filter(({ port }) => port !== 0)
   for (const each of ports) {

@@ -5,7 +5,7 @@ import { type Ended, NodeProcess } from './node-process.ts'
 import type { NodePlan } from './plan.ts'
 
 export interface SupervisorOptions {
-  /** Keep the other nodes running when one exits. */
+  /** If true, the exit of one node does not stop the other nodes of the local cluster. */
   keepGoing: boolean
   /** The API token for readiness checks. */
   token: string | null

@@ -148,9 +148,8 @@ export class KafkaClient<Library extends Base = Base> {
   }
 
   /**
-   * Runs an operation of the library until it ends, times out or the client is closed.
-   *
-   * @param holdMs how long Kafka may delay its response on purpose, in addition to the timeout
+   * Runs a call to the Kafka library. Rejects if the call fails or times out, or if this client is closed meanwhile.
+   * @param holdMs extra time added to the timeout, for a response that Kafka may delay on purpose
    */
   run<Result>(what: string, operation: () => Promise<Result>, holdMs = 0): Promise<Result> {
     return this.#race((resolve, reject) => {
@@ -170,8 +169,8 @@ export class KafkaClient<Library extends Base = Base> {
   close(cause: Error = new BrokerError('CLOSED', 'The connection to Kafka was closed')): void {
     this.#failure ??= cause
     for (const reject of this.#pending) reject(this.#failure)
-    // Call `Base.close` directly, which closes the connection pool immediately. A Consumer's own `close` would wait for
-    // Kafka.
+    // Close the Kafka library's client through its base class, which closes the connections immediately. The `close`
+    // method of the subclass Consumer would wait for Kafka.
     Base.prototype.close.call(this.library).catch(() => {})
     for (const connection of this.#connections) connection.socket?.destroy()
   }

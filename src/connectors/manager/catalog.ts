@@ -121,9 +121,9 @@ export class ConnectorCatalog {
   }
 
   /**
-   * Updates a stored connector. `edit` receives the current record and returns the new one. If it returns null, the
-   * connector is deleted and a tombstone is left. If it returns the same record, nothing changes. After a concurrent
-   * change, `edit` is called again.
+   * Updates a stored connector. `edit` receives the current record. It returns the new record, the same record to
+   * change nothing, or null to delete the connector and leave a tombstone. After a concurrent change, `edit` is called
+   * again.
    */
   async change<Result extends ConnectorRecord | null>(
     key: string,

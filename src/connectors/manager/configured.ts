@@ -49,7 +49,10 @@ export class ConfiguredConnectors {
     }
   }
 
-  /** Returns one line for each new or changed definition that cannot replace the stored connector of its name. */
+  /**
+   * Returns an error message for each new or changed connector definition that is incompatible with the stored
+   * connector of the same name.
+   */
   conflicts(definitions: Readonly<Record<string, ConnectorDefinition>>): string[] {
     return Object.entries(definitions).flatMap(([name, definition]) => {
       const key = keyOf({ name, definition })

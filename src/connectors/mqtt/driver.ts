@@ -166,7 +166,8 @@ function publishLocalState(context: Context, state: State): void {
       expirySeconds: NO_EXPIRY,
     })
     .catch(() => {
-      // This failure makes the bridge reconnect, and its connection state is then published again.
+      // A failed publish makes the bridge reconnect. Forget the last published connection state, so that it is
+      // published again then.
       memory.localState = null
     })
 }

@@ -107,7 +107,7 @@ async function errorOf(response: Response): Promise<ApiError> {
   const { status } = response
   const problem = (await response.json().catch(() => null)) as { code?: unknown; detail?: unknown } | null
   if (typeof problem?.code === 'string') return new ApiError(problem.code, status, String(problem.detail))
-  // A response that is not a problem document comes from a proxy.
+  // The node sends every error as a JSON problem document. This response is not one, so it must come from a proxy.
   if (status >= 502 && status <= 504) return unreachable()
   return new ApiError(
     'PROXY',
@@ -127,9 +127,12 @@ function unreachable(): ApiError {
 
 interface DownloadOptions {
   signal?: AbortSignal
-  /** Receives the number of bytes read so far. */
+  /** Called during the download with the number of bytes received so far. */
   onProgress?: (bytes: number) => void
-  /** A file that the user has picked. The response is streamed to it, instead of being collected in a Blob. */
+  /**
+   * The file in which the user chose to save the download. The download is streamed into it, instead of being buffered
+   * in a Blob.
+   */
   file?: FileSystemFileHandle | undefined
 }
 
@@ -150,12 +153,14 @@ export async function download<Name extends Operation>(
   })
   const body = response.body!.pipeThrough(counter)
   const fail = (cause: Error): never => {
-    // A network failure is a TypeError. Other errors come from the file, as when its disk is full.
+    // `fetch` reports a network failure as a TypeError. Any other error comes from writing the downloaded file, for
+    // example to a full disk.
     if (signal?.aborted || !(cause instanceof TypeError)) throw cause
     throw new ApiError('UNREACHABLE', 0, 'The download was cut off, and nothing was saved. See the node’s log.')
   }
   if (file !== undefined) {
-    // The browser replaces the file's content only when the stream has ended without an error.
+    // A failed download leaves the chosen file unchanged, because the browser replaces its content only after the
+    // stream has ended without an error.
     await file
       .createWritable()
       .then((target) => body.pipeTo(target))

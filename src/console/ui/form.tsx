@@ -23,9 +23,9 @@ interface InputProps extends FieldProps<string> {
   mono?: boolean
   min?: number
   max?: number
-  /** Renders a text area with this many rows. */
+  /** If set, the input is a multi-line text area with this many rows. */
   rows?: number
-  /** Values that the browser offers while the user types. */
+  /** Autocomplete suggestions that the browser shows while the user types. */
   suggestions?: readonly string[]
 }
 
@@ -74,7 +74,7 @@ export function TextField(props: InputProps): VNode {
 }
 
 interface SelectProps<Value extends string> extends FieldProps<Value> {
-  /** Each option is a value, or a value and its label. */
+  /** The choices of the drop-down list. Each is either a plain value or a `[value, label]` pair. */
   options: readonly (Value | readonly [Value, string])[]
 }
 
@@ -159,9 +159,9 @@ export function SearchField({ label, value, onChange, placeholder = label }: Inp
 }
 
 interface FormProps {
-  /** A rejection is shown in the form, which keeps its input. */
+  /** Called when the form is submitted. If it fails, the form shows the error and keeps what the user has entered. */
   onSubmit(): unknown
-  /** The buttons below the fields. */
+  /** The buttons that are shown below the form's fields. */
   footer?: ComponentChildren
   children?: ComponentChildren
 }

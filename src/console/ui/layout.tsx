@@ -33,7 +33,7 @@ export function Page(props: SectionProps & { back?: { href: string; label: strin
   )
 }
 
-/** A panel. With `flush` its body has no padding, which suits a table. */
+/** Renders a panel of the web console. With `flush`, the panel's body has no padding, which suits a table. */
 export function Card({ title, description, actions, flush, children }: SectionProps & { flush?: boolean }): VNode {
   return (
     <section class="card">
@@ -79,7 +79,7 @@ export function Badge({ tone = 'neutral', children }: { tone?: Tone | undefined;
   )
 }
 
-/** Labelled values. An entry that is false or null is left out. */
+/** Renders a list of labels with their values. Items that are false or null are skipped. */
 export function Details({ items }: { items: readonly (readonly [string, ComponentChildren] | false | null)[] }): VNode {
   return (
     <dl class="details">

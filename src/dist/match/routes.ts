@@ -14,8 +14,8 @@ const LIST = 0
  */
 const NAME = 1
 /**
- * Position of the route record's field that packs two values. The low 3 bits hold the kind of receiver (a KIND_
- * constant), and the higher bits the interned name of its shared group or plugin.
+ * The index of the `kind` field in a subscription route's record. The field's low 3 bits hold the kind of receiver (a
+ * KIND_ constant). Its higher bits hold the interned name of the receiver's shared group or plugin.
  */
 const KIND = 2
 /**

@@ -14,8 +14,9 @@ export interface RouteCommand {
 }
 
 /**
- * Format of a batch in the Raft log. Keys in a batch usually share a prefix (tenant and leading levels), so each key
- * stores only the part that differs from the previous one:
+ * The format version of a batch of subscription route changes in the Raft log. The keys in a batch usually share a
+ * prefix (tenant and leading topic levels). So each key is stored as the number of leading bytes that it shares with
+ * the previous key, followed by its remaining bytes:
  *
  *     version u8 | count varint | { op u8 | shared varint | rest varint | rest of key | value length u8 | value }
  */
@@ -23,11 +24,14 @@ const BATCH_VERSION = 1
 const OP_ADD = 1
 const OP_REMOVE = 2
 /**
- * Maximum encoded bytes per route command besides its key and value: the operation byte, two length varints of up to 3
- * bytes each (keys are at most 200 KB), and the value's length byte.
+ * An upper bound on the bytes that encoding adds to a route change's key and value. The operation takes 1 byte and the
+ * value's length 1. Two varints describe the key's length, and take up to 3 bytes each because keys are at most 200 KB.
  */
 const COMMAND_OVERHEAD_BYTES = 8
-/** Space for a batch's version and count, plus the 8 spare bytes that the writer reserves before each varint. */
+/**
+ * Buffer space for the header of an encoded batch: 6 bytes for its version and count. 8 more are added because
+ * `BinaryWriter` reserves that many before it writes any varint.
+ */
 const HEADER_BYTES = 6 + 8
 const FORMAT = binaryFormat('a batch of subscription route changes', 'STORAGE_FAILED', 4)
 

@@ -12,7 +12,7 @@ export interface FeedSchedulerOptions {
   clock: Clock
   defer: (callback: () => void) => void
   log: Logger
-  /** Host id of this node. */
+  /** The id of this node. */
   node: string
   nodeIncarnation: () => number
   /** This node's lease to serve persistent sessions. No message is pushed to a client unless the lease is valid. */

@@ -1,8 +1,9 @@
 /**
- * Restores sessions and queues from a backup. These commands are sent only while the feature gate `backup` is open.
+ * Restores sessions and queues from a backup. These commands are sent only while the feature gate `backup` is enabled.
  *
- * A queue arrives in parts. Its restore mark names the backup and the last entry taken from it, so a repeated part
- * changes nothing, even after the messages were delivered. Restored entries are never dropped for a queue's limits.
+ * A queue is restored in several parts. Each queue stores a restore mark: the backup's id and the last entry restored
+ * from it. A repeated part therefore changes nothing, even after its messages were delivered. Restored entries are
+ * never dropped to meet a queue's limits.
  */
 import { BinaryWriter } from '../../base/binary.ts'
 import { within } from '../../kv/engine/bytes.ts'
@@ -24,9 +25,15 @@ import { armExpiry, create, remove, subscriptionsOf } from './session.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 import { numbersOf } from './will.ts'
 
-/** After each part, the client of an incomplete session is kept waiting for this long, or until the last part. */
+/**
+ * A session is restored from a backup in several parts, and its client must wait to connect until the last one. In case
+ * the restore is interrupted, the wait also ends this many ms after the most recent part.
+ */
 const HOLD_MS = 30_000
-/** A restored queue starts below this sequence number, so that it never runs out of exact integers. */
+/**
+ * A restored queue keeps its sequence numbers from the backup only if they start below this value. That leaves enough
+ * numbers for later messages within JavaScript's safe integer range.
+ */
 const FIRST_SEQUENCE_MAX = 2 ** 48
 const PACKET_IDS = SEQUENCES_MAX + 1
 
@@ -37,7 +44,8 @@ export function restore(txn: InboxTxn, command: RestoreCommand): Response {
   if (outcome !== 'restored' && outcome !== 'replaced') return respond(outcome)
   const session = inbox.session.get()!
   const mark = inbox.restoreMark.get()!
-  // A client that has connected after an interruption has added its routes itself, and may have changed them.
+  // If an earlier restore was interrupted, the client may have connected since. It has then set up its own
+  // subscriptions, which the backup must not overwrite.
   const isUnused = session.attachment === 0
   if (isUnused) addSubscriptions(txn, inbox, session, command)
   for (const entry of takeNew(mark, command)) {
@@ -51,7 +59,10 @@ export function restore(txn: InboxTxn, command: RestoreCommand): Response {
   return { type: 'restored', outcome, incarnation: session.incarnation, unrouted }
 }
 
-/** Completes a restored session whose routes have been added, and admits its client. */
+/**
+ * The last step of restoring a session from a backup, after its subscriptions were added to the routing table. Marks
+ * the session as complete, so that its client can connect.
+ */
 export function finishRestore(txn: InboxTxn, key: Uint8Array, incarnation: number): Response {
   const inbox = txn.inbox(key)
   const session = inbox.session.get()
@@ -64,7 +75,10 @@ export function finishRestore(txn: InboxTxn, key: Uint8Array, incarnation: numbe
   return 'done'
 }
 
-/** Predicts the outcomes of restoring sessions without replacing any. It stops at the first key of another range. */
+/**
+ * A dry run of a restore: returns what would happen to each session in `keys` if existing sessions are not replaced.
+ * The result ends before the first key that lies outside this range.
+ */
 export function previewRestore(
   { keys, backup }: { keys: readonly Uint8Array[]; backup: string },
   reader: Reader,
@@ -91,7 +105,10 @@ function respond(outcome: RestoreOutcome): Response {
   return { type: 'restored', outcome, incarnation: 0, unrouted: [] }
 }
 
-/** Finds the session that this backup has begun to restore, or creates it. */
+/**
+ * Finds or creates the session into which a part of a backup is restored. The session already exists if an earlier part
+ * of the same backup created it.
+ */
 function openSession(txn: InboxTxn, inbox: InboxState, command: RestoreCommand): RestoreOutcome {
   const { key, backup, session: given } = command
   const mark = inbox.restoreMark.get()
@@ -137,14 +154,20 @@ function addSubscriptions(txn: InboxTxn, inbox: InboxState, session: Session, co
   inbox.session.set(session)
 }
 
-/** Returns the entries that the queue has not taken yet, and advances the mark past them. */
+/**
+ * Returns the command's queue entries that have not been restored yet. `mark` records the last restored entry, and is
+ * advanced past the returned ones.
+ */
 function takeNew(mark: RestoreMark, { entries }: RestoreCommand): RestoredEntry[] {
   const fresh = entries.filter(({ sequence }) => sequence > mark.sequence)
   mark.sequence = fresh.at(-1)?.sequence ?? mark.sequence
   return fresh
 }
 
-/** Appends an entry to a session that has had no connection. An entry that was in flight keeps its packet id. */
+/**
+ * Restores a queue entry into a session whose client has not connected since the restore began. An entry that was in
+ * flight at the time of the backup keeps its packet id.
+ */
 function appendInPlace(txn: InboxTxn, inbox: InboxState, { sequence, packetId, value }: RestoredEntry): void {
   const queue = inbox.queue.get()!
   if (queue.tail === 0 && sequence < FIRST_SEQUENCE_MAX) queue.tail = sequence - 1
@@ -157,7 +180,10 @@ function appendInPlace(txn: InboxTxn, inbox: InboxState, { sequence, packetId, v
   if (packetId !== 0) queue.window = queue.sentUpTo = queue.tail
 }
 
-/** Appends an entry as a new message. An entry that only awaits PUBREL has no message and is left out. */
+/**
+ * Restores a queue entry from a backup as a new, unsent message. An entry that only awaits PUBREL no longer holds a
+ * message, so it is skipped.
+ */
 function append(txn: InboxTxn, inbox: InboxState, value: Uint8Array): void {
   if (isReleased(value)) return
   const queue = inbox.queue.get()!
@@ -168,7 +194,7 @@ function append(txn: InboxTxn, inbox: InboxState, value: Uint8Array): void {
 }
 
 function store(txn: InboxTxn, inbox: InboxState, queue: QueueState, value: Uint8Array): Uint8Array {
-  // The value may be a view into the log entry.
+  // Copy the value, because it may share its memory with the Raft log entry.
   const copy = Buffer.from(value)
   txn.putEntry(inbox, queue.incarnation, ++queue.tail, copy)
   txn.addUsage(queue, 1, copy.length)
@@ -177,8 +203,9 @@ function store(txn: InboxTxn, inbox: InboxState, queue: QueueState, value: Uint8
 }
 
 /**
- * Appends to the queue of a shared group or a connector. Such a queue takes a backup's entries only after a part with
- * `isFirst` has marked it, which happens when one of its members, or its connector, is restored.
+ * Restores entries from a backup into the queue of a shared subscription or a connector. The entries are skipped unless
+ * the queue has received a command with `isFirst` for this backup. That command is sent when the connector, or a member
+ * of the subscription, is restored.
  */
 function restoreShared(txn: InboxTxn, inbox: InboxState, command: RestoreCommand): RestoreOutcome {
   const queue = inbox.queue.get()
@@ -192,7 +219,11 @@ function restoreShared(txn: InboxTxn, inbox: InboxState, command: RestoreCommand
   return entries.length === 0 && command.entries.length > 0 ? 'present' : 'restored'
 }
 
-/** A QoS 2 delivery that has begun stays with its member, unless the member is missing or has already reconnected. */
+/**
+ * Restores entries from a backup into a shared subscription's queue. A QoS 2 message that was in flight to a group
+ * member is assigned to that member again. If the member is missing or has already reconnected, it is queued as a new
+ * message instead.
+ */
 function appendToGroup(txn: InboxTxn, opened: GroupContext, entries: readonly RestoredEntry[]): void {
   const { inbox, queue, group } = opened
   const idsInUse = new Map<string, Set<number>>()
@@ -207,7 +238,8 @@ function appendToGroup(txn: InboxTxn, opened: GroupContext, entries: readonly Re
       continue
     }
     ids.add(packetId)
-    // An assigned entry lies within the window, so the unassigned entries before it must be listed as returned.
+    // The next entry is restored as assigned to a member, which moves `queue.window` past all earlier entries. Record
+    // the earlier unassigned ones as returned to the group, so that they are still delivered.
     for (let sequence = Math.max(queue.window, queue.droppedTo) + 1; sequence <= queue.tail; sequence++) {
       const waiting = txn.entry(inbox, queue.incarnation, sequence)
       if (waiting !== undefined) putReturned(txn, opened, sequence, publisherIn(waiting))

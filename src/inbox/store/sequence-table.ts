@@ -1,6 +1,6 @@
 /**
- * Hot path: a lookup of a key that the batch has touched builds no key and no string, and {@link SequenceTable.load}
- * reads many keys with one call to the engine (bench: `persistent-shared`).
+ * This file is on the hot path (bench: `persistent-shared`). Looking up a row that the current batch has already read
+ * or written allocates nothing. {@link SequenceTable.load} reads many rows with one call to the storage engine.
  */
 import type { Write } from '../../kv/engine/engine.ts'
 import { getMany } from '../../kv/range/boundary.ts'
@@ -8,8 +8,9 @@ import type { Reader } from '../../kv/range/coprocessor.ts'
 import { after, sequenceKey, sequenceOf } from './schema.ts'
 
 /**
- * The keys that consist of one prefix and a sequence number, as one batch of commands sees them: the stored values,
- * overlaid with the batch's writes. All writes to these keys in a batch must go through the same table.
+ * A table of stored rows that are numbered in sequence, such as a queue's entries. Each key is a fixed prefix plus a
+ * sequence number. Reads see the stored values and the writes of the current batch of commands, provided that all those
+ * writes go through the same table object.
  */
 export class SequenceTable {
   readonly #reader: Reader
@@ -30,7 +31,10 @@ export class SequenceTable {
     return known === undefined ? this.#reader.get(sequenceKey(this.#prefix, sequence)) : (known ?? undefined)
   }
 
-  /** Reads the given keys together, so that a later {@link get} finds them in memory. */
+  /**
+   * Prefetches the rows with these sequence numbers in one storage read, so that {@link get} later finds them in
+   * memory.
+   */
   load(sequences: readonly number[]): void {
     const missing = sequences.filter((sequence) => !this.#known.has(sequence))
     const keys = missing.map((sequence) => sequenceKey(this.#prefix, sequence))

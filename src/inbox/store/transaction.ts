@@ -111,8 +111,8 @@ export class InboxState {
   /** True if this is the queue of a connector's partition. */
   readonly isConnector: boolean
   /**
-   * A shared subscription reassigns queued messages that it has taken back from a group member. No such message has a
-   * sequence number below this value. Later commands in the same batch therefore start their search here.
+   * A search hint for the messages that a shared subscription has taken back from its members and must reassign. None
+   * of them has a sequence number below this value, so later commands in the same batch start searching here.
    */
   returnedFrom = 0
   readonly #reader: Reader
@@ -123,7 +123,10 @@ export class InboxState {
   #group: Slot<SharedGroupRecord> | null = null
   #connector: Slot<ConnectorRecord> | null = null
   #restoreMark: Slot<RestoreMark> | null = null
-  /** The incarnation of the queue that `#entries` and `#assignments` belong to. */
+  /**
+   * The incarnation number of the queue whose data is cached in `#entries` and `#assignments`. It changes if the queue
+   * is deleted and created again.
+   */
   #incarnation = 0
   #entries: SequenceTable | null = null
   #assignments: Map<string, SequenceTable> | null = null
@@ -174,7 +177,10 @@ export class InboxState {
     if (this.restoreMark.get() !== null) this.restoreMark.set(null)
   }
 
-  /** Returns the entries of the queue with this incarnation. */
+  /**
+   * Returns the table of this queue's entries. `incarnation` distinguishes the queue from earlier ones with the same
+   * name.
+   */
   entries(incarnation: number): SequenceTable {
     this.#select(incarnation)
     this.#entries ??= new SequenceTable(this.#reader, this.#writes, partStart(this.key, incarnation, PART_ENTRY))
@@ -182,8 +188,8 @@ export class InboxState {
   }
 
   /**
-   * Returns the entries of a shared group's queue that are assigned to `member`. A value is empty, or holds the packet
-   * id of a QoS 2 delivery.
+   * Returns the table that records which messages of a shared subscription's queue are assigned to `member`. A row
+   * holds the packet id for a QoS 2 delivery, and is empty otherwise.
    */
   assignments(incarnation: number, member: string): SequenceTable {
     this.#select(incarnation)
@@ -196,7 +202,10 @@ export class InboxState {
     return table
   }
 
-  /** Drops the tables of a queue that this batch has replaced. Its keys are never read again. */
+  /**
+   * Discards the cached tables if the queue has been replaced by one with another incarnation number. The old queue's
+   * keys are never read again.
+   */
   #select(incarnation: number): void {
     if (this.#incarnation === incarnation) return
     this.#incarnation = incarnation
@@ -419,7 +428,7 @@ export class InboxTxn {
   #countFor(name: string): void {
     const tenant = name.slice(0, name.indexOf('\0'))
     let count = this.#counts.get(tenant)
-    // The key prefix was decoded as latin1. That already yields the tenant name, because tenant names are ASCII.
+    // `tenant` was read from a storage key as latin1. It needs no UTF-8 decoding, because tenant names are ASCII.
     if (count === undefined) this.#counts.set(tenant, (count = noCount(tenant as TenantId)))
     this.count = count
     this.#tenantStart = `${tenant}\0`

@@ -32,7 +32,10 @@ export function loadSplitStep(view: ClusterView, range: RangeView): Step | null 
   return { action: { type: 'split', key }, reason }
 }
 
-/** Splits a range whose share of a busy service's writes is too large to be spread evenly over the nodes. */
+/**
+ * Plans the split of a range that receives too large a fraction of a busy service's writes. Without the split, those
+ * writes could not be spread evenly over the nodes.
+ */
 function shareSplitStep(view: ClusterView, range: RangeView): Step | null {
   const { service } = range.descriptor
   const nodes = view.targets(service).length
@@ -61,7 +64,8 @@ export function colocateStep(view: ClusterView, range: RangeView): Step | null {
 export function mergeStep(view: ClusterView, range: RangeView, right: RangeView | undefined): Step | null {
   if (right === undefined || !view.isStable(range) || !view.isStable(right)) return null
   if (!isMergeable(view, range, right) || membersOf(range) !== membersOf(right)) return null
-  // A merge needs every replica, so it would only time out while one is down.
+  // Do not plan a merge unless all replicas of both ranges are caught up. A merge needs every replica, and would
+  // otherwise time out.
   if (![range, right].every((side) => side.descriptor.replicas.every(({ store }) => view.caughtUp(side, store))))
     return null
   const bytes = range.sizeBytes + right.sizeBytes

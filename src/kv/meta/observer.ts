@@ -13,8 +13,8 @@ export type MetaListener = (change: MetaChange, state: MetaState) => void
  */
 export class MetaObserver implements RangeObserver<MetaChange> {
   /**
-   * Reads stored records, such as users and roles, from this node's replica of the metadata range. Unlike `state`, they
-   * are unavailable while this node has no such replica.
+   * Reads stored records, such as users and roles, from this node's replica of the metadata range. The records are
+   * unavailable while this node has no such replica, whereas the in-memory metadata in `state` stays readable.
    */
   readonly records = new LocalRecords()
   #state = new MetaState()

@@ -3,12 +3,13 @@ import { BrokerError } from '../../base/errors.ts'
 import { RECORD_TABLES, type RecordAppend, type RecordCommand, type RecordTable, type RecordWrite } from './contract.ts'
 
 /**
- * Encodes the fields of a record command for the Raft log:
+ * Encodes a command that writes or appends records, for the Raft log. The fields of the two command types are:
  *
  *     write-records    skipConflicts u8 | count varint | { table u8 | tenant | name | hasValue u8 | [value] | expected }
  *     append-records   keep varint | count varint | { table u8 | tenant | value }
  *
- * `expected` is a varint: 0 for an unconditional write, and otherwise the version plus one.
+ * The part in braces is repeated `count` times. `expected` is a varint for compare-and-set: the record's expected
+ * version plus one, or 0 for an unconditional write. `keep` is the number of entries that an append-only log retains.
  */
 export function writeRecordCommand(writer: BinaryWriter, command: RecordCommand): void {
   if (command.type === 'append-records') {

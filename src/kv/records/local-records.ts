@@ -13,7 +13,10 @@ import type {
 import { scanRecords } from './scan.ts'
 import { countKey, decodeRecord, decodeRecordKey, kindOfKey, readNumber, recordKey, revisionKey } from './schema.ts'
 
-/** Reads the records of this node's meta replica, and notifies listeners of their changes. It caches nothing. */
+/**
+ * Reads stored records, such as users and roles, from this node's replica of the metadata range, and notifies listeners
+ * of changes. It caches nothing.
+ */
 export class LocalRecords implements RecordReader {
   #reader: Reader | null = null
   readonly #listeners = new Set<RecordListener>()
@@ -22,7 +25,9 @@ export class LocalRecords implements RecordReader {
     return this.#reader !== null
   }
 
-  /** The number of commands that have changed records, as far as this replica has applied them. */
+  /**
+   * The revision of the stored records: the number of commands applied by this replica that have changed any record.
+   */
   get revision(): number {
     return readNumber(this.#open(), revisionKey)
   }

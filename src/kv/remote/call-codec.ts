@@ -18,7 +18,10 @@ const STREAM_BYTES_MAX = 1_024
 /** Maximum keys that one batch of commands from another node may list. More indicates a bug or a hostile peer. */
 const KEYS_MAX = 65_536
 
-/** Reads a request's header and returns its service. The rest of the request needs that service's codec. */
+/**
+ * Reads the header of a request from another node, and returns the name of the service that it is addressed to. The
+ * caller decodes the rest with that service's codec.
+ */
 export function serviceOf(cursor: BinaryReader): ServiceName {
   const version = cursor.u8()
   if (version !== VERSION) throw cursor.malformed(`unsupported version ${version}`)

@@ -1,4 +1,6 @@
-/** Renders a result as one HTML page with inline SVG plots. The page has no script and loads nothing. */
+/**
+ * Renders a benchmark result as one HTML page with inline SVG plots. The page has no script and loads no other files.
+ */
 import { escapeText } from '../../base/escape.ts'
 import {
   type BenchResult,
@@ -100,7 +102,8 @@ function renderPlot({ title, lines, format }: Plot, samples: readonly Sample[]):
   const xAxis = ticks(seconds)
     .filter((at) => at <= seconds)
     .map((at) => `<text x="${x(at)}" y="${bottom + 20}" text-anchor="middle">${at} s</text>`)
-  // Each sample is drawn as a step over its interval, so a phase with a single sample is visible too.
+  // Draw each sample as a horizontal line across its time interval, so that even a benchmark phase with a single sample
+  // is visible.
   const paths = readers.map((read, i) => {
     const steps = samples.map((sample, at) => {
       const value = read(sample)

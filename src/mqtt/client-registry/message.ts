@@ -44,7 +44,10 @@ export type ClientMessage =
 const FORMAT = 1
 const TYPES = ['claim', 'withdraw', 'digest', 'reset', 'granted', 'close', 'behind', 'resync'] as const
 
-/** Encodes `format u8 | incarnation f64 | (type u8 | fields) ...`, big endian. Strings are `length u32 | UTF-8`. */
+/**
+ * Encodes a batch of client registry messages, big endian. The layout is the format version (u8), the sending node's
+ * incarnation (f64), and then each message's type (u8) and fields. A string is a u32 length followed by UTF-8.
+ */
 export function encodeMessages(incarnation: number, messages: readonly ClientMessage[]): Uint8Array {
   const writer = new BinaryWriter()
   writer.u8(FORMAT)

@@ -21,7 +21,7 @@ export class AckView {
   type = 0
   packetId = 0
   reasonCode = 0
-  /** Start of the properties. Equal to `propertiesEnd` if there are none. */
+  /** The offset in the buffer at which the packet's properties start. Equal to `propertiesEnd` if there are none. */
   propertiesStart = 0
   propertiesEnd = 0
 }

@@ -25,8 +25,8 @@ export interface PublishOrder {
    */
   refusalFor(packetId: number, topic: string, position: number): Error | null
   /**
-   * Records that a publish may be forwarded to other nodes. If the client reconnects, its new connection waits until
-   * the publish has arrived, which preserves message order.
+   * Records that this connection has a publish that is possibly on its way to other nodes. If the client reconnects,
+   * its new connection waits until that publish has arrived, which preserves message order.
    */
   markForwarded(): void
 }

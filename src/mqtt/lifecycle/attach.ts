@@ -75,8 +75,8 @@ const WILL_DENIED: Refusal = {
 }
 
 /**
- * The refusal for a client that disconnected while its session was being opened. It is never sent, and the stored
- * session is left for a later connection.
+ * The result of a CONNECT whose client disconnected while its session was being opened. No CONNACK is sent in this
+ * case, and the stored session is kept for a later connection.
  */
 const CLIENT_LEFT: Refusal = {
   reasonCode: REASON.UNSPECIFIED_ERROR,

@@ -8,7 +8,7 @@ import type { Refusal } from '../session/effects.ts'
 /** A request to redirect connections to other nodes. */
 export type RedirectRequest = MoveLocalConnectionsRequest
 
-/** What draining and rebalancing need from a {@link Redirector}. */
+/** The methods of {@link Redirector} that are used to drain a node and to rebalance connections. */
 export type RedirectControl = Pick<Redirector, 'progress' | 'begin' | 'stop' | 'drain' | 'reopen'>
 
 /** The part of a client's connection that is needed to choose it for a redirect and to close it. */
@@ -106,7 +106,8 @@ export class Redirector {
     this.#beganMs = this.#clock.monotonic()
     this.#candidates = this.#candidatesInOrder()
     this.#moved = 0
-    // Start with one token, so that the first client is redirected immediately, however low the rate limit is.
+    // A token bucket limits the rate of redirects. Start with one token, so that the first client is redirected
+    // immediately, however low the rate is.
     this.#tokens = 1
     this.#tick()
   }

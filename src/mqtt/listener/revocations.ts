@@ -48,7 +48,7 @@ export class Revocations implements RevocationCheck {
   /** The CAs that are revoked themselves, or are below a revoked CA. */
   readonly #revokedIssuers = new Set<string>()
 
-  /** Throws an Error if one of the CRLs is not signed by a CA in `tls.ca`. */
+  /** Indexes the revoked serial numbers by CA. Throws if one of the CRLs is not signed by a CA in `tls.ca`. */
   constructor(crls: readonly Crl[], issuers: Issuers) {
     for (const [index, crl] of crls.entries()) {
       const signer = issuers.authorities.find(({ key }) => crl.isSignedBy(key))

@@ -59,7 +59,10 @@ export class TenantTraffic implements MetricSource {
     return this.#byTenant
   }
 
-  /** Every set of counters that belongs to the node's totals. */
+  /**
+   * Returns all counters that add up to the node's totals: those of current tenants, of evicted tenants, and of
+   * connections whose tenant is not known yet.
+   */
   all(): TrafficCounters[] {
     return [this.unknownTenant, this.#evicted, ...this.#byTenant.values()]
   }
@@ -71,7 +74,7 @@ export class TenantTraffic implements MetricSource {
     return sum
   }
 
-  /** Merges one histogram over all tenants. */
+  /** Returns the sum over all tenants of the latency histogram that `durations` selects. */
   merged(durations: (traffic: TrafficCounters) => Histogram): Histogram {
     const merged = new Histogram(ACK_LATENCY_BOUNDS)
     merged.add(durations(this.#evicted))

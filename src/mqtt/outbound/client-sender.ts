@@ -199,8 +199,8 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   }
 
   /**
-   * Filters a batch of a persistent session's queue entries, and returns it without the retained messages that must no
-   * longer be sent.
+   * Returns a batch of a persistent session's queued messages, without the retained messages that have become stale
+   * while they were queued.
    */
   withoutStaleRetained(feed: Feed, entries: readonly FeedEntry[]): readonly FeedEntry[] {
     return this.#streaming ? this.#retained!.filterEntries(feed, entries) : entries

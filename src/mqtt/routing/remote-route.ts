@@ -11,8 +11,8 @@ import type { Publication } from './publication.ts'
 export type Sent = 'accepted' | 'dropped' | 'full'
 
 /**
- * Sends one topic's messages to one other node. One is created whenever the subscribers matching a topic are cached,
- * and is then reused for each message.
+ * Forwards one topic's messages to one other node. This object is created when the topic's list of subscribers is
+ * cached, and is reused for every message on the topic.
  */
 export interface NodeRoute {
   /**
@@ -20,7 +20,7 @@ export interface NodeRoute {
    * closure.
    */
   send(publication: Publication): Sent
-  /** Forwards `count` QoS 0 packets without RETAIN as raw bytes. */
+  /** Forwards `count` PUBLISH packets to the other node as raw bytes. All must have QoS 0 and no RETAIN flag. */
   sendPackets(
     publisher: string,
     timestamp: number,

@@ -35,7 +35,7 @@ export function deniedOf<Known extends Subscribed>(permissions: Permissions, sub
   })
 }
 
-/** The authorizer failed, so the filter is neither allowed nor denied. */
+/** True if the authorizer failed temporarily, so that it has neither allowed nor denied the topic filter. */
 function isUndecided(decision: SubscribeDecision | Promise<SubscribeDecision>): boolean {
   return typeof decision === 'number' && isTemporaryReason(decision)
 }

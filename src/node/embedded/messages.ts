@@ -17,7 +17,10 @@ import type { PublishOptions, ReceivedMessage, SubscribeOptions } from './types.
 const SUBSCRIPTION = { qos: 0, noLocal: false, retainAsPublished: true, subscriptionId: 0 } as const
 /** Page size for reading retained messages. */
 const PAGE = { messagesMax: 256, bytesMax: 256 * 1024 }
-/** Maximum topics whose latest live message is tracked while retained messages are being read. */
+/**
+ * While a new subscription reads its retained messages, it remembers the latest live message of each topic, so as not
+ * to deliver an older one afterwards. This limits the number of topics remembered.
+ */
 const LIVE_TOPICS_MAX = 10_000
 const EXPIRY_SECONDS_MAX = 0xffff_fffe
 

@@ -16,7 +16,10 @@ import { wireRestore } from './restore.ts'
 
 export interface NodeConnectors {
   manager: Pick<ConnectorManager, 'start' | 'configured' | 'conflicts' | 'reconfigure' | 'stop'>
-  /** The connectors' routes, and the route that restores backups, which creates connectors too. */
+  /**
+   * The HTTP API routes for connectors. The route that restores a backup is among them, because a restore also creates
+   * connectors.
+   */
   routes: ApiRoute[]
   metrics: MetricSource
   /**

@@ -5,7 +5,10 @@ import { INBOX_SERVICE, InboxClient, InboxServer, legacyInbox, serveLegacyInbox 
 import { StoredSubscriptions } from '../../mqtt/index.ts'
 import type { NodeParts } from './parts.ts'
 
-/** Serves Dist on a node that has a route table or the `dist` role, and returns its client. */
+/**
+ * Starts the Dist (subscription routing) service and returns its client. A node serves it only if it has the `dist`
+ * role or keeps a copy of the routing table.
+ */
 export function startDist({ config, cluster, services }: NodeParts): DistClient {
   const { roles } = config.node
   const { members, names } = cluster

@@ -11,7 +11,7 @@ export interface HubParts extends Omit<ClientParts, 'localHandler'> {
 /** Holds the servers of one node, and creates clients that call them directly and other nodes through a transport. */
 export class ServiceHub implements ServiceHost {
   readonly #parts: HubParts
-  /** The local methods by path. */
+  /** The handlers of the RPC methods that this process serves, keyed by the method's gRPC path. */
   readonly #handlers = new Map<string, Handler>()
 
   constructor(parts: HubParts) {

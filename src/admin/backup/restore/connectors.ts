@@ -67,8 +67,8 @@ export async function findConnector(
 }
 
 /**
- * Returns an empty first part of a queue's restore. It prepares the queue of a shared subscription or a connector to
- * accept this backup's messages.
+ * Builds the restore command that tells the queue of a shared subscription or a connector to accept this backup's
+ * messages. The command itself carries no messages.
  */
 export function admission({ backup }: RestoreOptions): RestorePart {
   return { backup, replace: false, isFirst: true, isLast: false, session: null, subscriptions: [], entries: [] }

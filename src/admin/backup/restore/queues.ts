@@ -85,8 +85,8 @@ function restoreSessions(
   options: RestoreOptions,
 ): Promise<Outcome[]> {
   /**
-   * If a restored session's subscription is shared, allows the backup's messages to be restored into that group's
-   * queue.
+   * The queue of a shared subscription accepts a backup's messages only after it has been told to. This tells it, if
+   * the given subscription of a restored session is shared.
    */
   const admitGroup = async (tenant: TenantId, { filter }: InboxSubscription) => {
     const group = groupQueueOf(tenant, filter)
@@ -171,7 +171,7 @@ function sessionOf(record: SessionRecord, settings: QueueRestoreParts['settings'
 }
 
 function limitsOf(limits: NonNullable<SessionRecord['limits']>): InboxLimits {
-  // The Raft log stores limits as whole numbers.
+  // Round each of the session's queue limits down to a safe integer, because the Raft log encodes limits as integers.
   const whole = (limit: number) => Math.min(Math.floor(limit), Number.MAX_SAFE_INTEGER)
   return {
     messagesMax: whole(limits.messagesMax),

@@ -90,8 +90,9 @@ function isOpen({ anonymous, passwords, acl, dynamicSecurity }: Policy): boolean
 }
 
 /**
- * Compares the access policy chosen for the whole node with one listener's original mosquitto policy. Returns `other`
- * if the chosen policy may allow something that the original did not.
+ * mosquitto can have an access policy per listener, but the import must choose one for the whole node. This compares
+ * the chosen policy with one listener's own. Returns `other` if the chosen policy may allow something that the
+ * listener's did not.
  */
 function compare(chosen: Policy, own: Policy, certificateLogin: boolean): 'same' | 'stricter' | 'other' {
   const same = (key: 'passwords' | 'acl' | 'dynamicSecurity') => chosen[key]?.value === own[key]?.value

@@ -10,7 +10,7 @@ const FIRST_LOOKUP_MS = 3_000
 
 export interface Lookup {
   seeds: Address[]
-  /** Seed names that did not resolve to a usable address. */
+  /** The host names of seed nodes that DNS did not resolve to a usable address. */
   missing: string[]
   /** The address to advertise, if it is auto-detected and so may change at run time. Otherwise null. */
   own: Address | null

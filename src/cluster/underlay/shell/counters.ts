@@ -5,7 +5,7 @@ export class ShellCounters {
   encrypted = 0
   undecryptable = 0
   replayed = 0
-  /** Datagrams and TCP frames longer than allowed. */
+  /** The number of received gossip datagrams and TCP frames that exceeded the size limit. */
   oversized = 0
   /** The total number of incoming TCP connections. */
   connections = 0
@@ -19,6 +19,6 @@ export class ShellCounters {
   sendFailures = 0
   /** Outgoing TCP exchanges that were refused because too many were in flight. */
   exchangesRefused = 0
-  /** Failed lookups of seed names. */
+  /** The number of failed DNS lookups of seed nodes. */
   lookupsFailed = 0
 }

@@ -69,7 +69,7 @@ export function RebalanceDialog({ onClose }: { onClose(): void }): VNode {
   )
 }
 
-/** Shown while a rebalance is moving clients. */
+/** Shows the progress of a rebalance of client connections. Renders nothing if none is running. */
 export function RebalanceProgress(): VNode | null {
   const { data } = usePoll('GET /rebalance')
   const moving = data?.nodes.filter((node) => node.error === null).map((node) => node.moving) ?? []

@@ -32,7 +32,10 @@ export function isFailing({ state }: Connector): boolean {
   return TONES[state] === 'bad' || TONES[state] === 'warn'
 }
 
-/** Returns the address of the external system. The API has masked its credentials. */
+/**
+ * Returns the address of the external system that a connector connects to. The API has already masked any credentials
+ * in it.
+ */
 export function targetOf({ definition }: Connector): string {
   return [definition.url ?? definition.brokers ?? []].flat().join(', ')
 }

@@ -6,7 +6,9 @@ import { Card, type Column, Icon, Loaded, Meter, Notice, SilentNodes, Table, vis
 
 export type Quota = Result<'GET /tenants/{tenant}/quotas'>['quotas'][number]
 
-/** The share of a quota from which it is reported as nearly used up. The meter turns amber there too. */
+/**
+ * A quota is reported as nearly used up once this fraction of it is used. Its usage bar turns amber at the same point.
+ */
 const NEARLY_FULL = 0.8
 
 const LABELS: Readonly<Record<string, string>> = {
@@ -38,7 +40,10 @@ export function labelOf({ name }: Quota): string {
   return LABELS[name] ?? name
 }
 
-/** Returns the used share of a quota, or null if it is unlimited or unknown. A limit of 0 allows nothing, so it is full. */
+/**
+ * Returns the fraction of a quota that is used, or null if there is no limit or the usage is unknown. A quota with a
+ * limit of 0 counts as fully used.
+ */
 function shareOf({ used, limit }: Quota): number | null {
   if (used === null || limit === null) return null
   return limit === 0 ? 1 : used / limit
@@ -54,7 +59,7 @@ function formatAmount({ name, kind }: Quota, amount: number | null): string {
   return `${format(amount)}${kind === 'rate' ? '/s' : ''}`
 }
 
-/** `8 / 10`, or only the usage if there is no limit. */
+/** Shows a quota's usage and limit, such as `8 / 10`. Shows only the usage if there is no limit. */
 export function QuotaUsage({ quota }: { quota: Quota }): VNode {
   return (
     <>

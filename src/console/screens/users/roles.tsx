@@ -27,7 +27,10 @@ type Rule = Role['rules'][number]
 
 const ACTIONS = { both: 'Publish and subscribe', publish: 'Publish', subscribe: 'Subscribe' } as const
 const NEW_RULE: Rule = { effect: 'allow', action: 'both', topics: [] }
-/** Maximum rules of a role, and topics of a rule, that the list shows. The editor shows all. */
+/**
+ * The list of roles shows at most this many rules per role, and this many topics per rule. The role editor shows all of
+ * them.
+ */
 const LISTED_MAX = 8
 
 export function Roles(): VNode {

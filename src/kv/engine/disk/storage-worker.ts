@@ -56,7 +56,10 @@ type Request = GroupRequest | { type: 'close' }
 export interface Opened {
   /** The sequence number of the last write batch in the database. */
   number: number
-  /** The number of batches that were once durable but are missing from the database. Above 0 only with `acceptLoss`. */
+  /**
+   * The number of write batches that were reported as durable but are now missing from the database. It can be above 0
+   * only if the database was opened with the option `acceptLoss`.
+   */
   lost: number
 }
 

@@ -309,8 +309,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     }
     this.#scheduled.stop()
     const error = this.#refusal()
-    // `error` is null if this replica is the only voter. Such a replica is re-elected immediately, so keep its pending
-    // requests.
+    // This replica has lost the leadership. `error` is null if it is the only voter: it is then re-elected immediately,
+    // so its pending requests need not fail.
     if (error === null) return
     this.#proposals.failQueued(error)
     this.merger.leadershipLost(error)

@@ -18,8 +18,8 @@ const pipe = new SocketTransport()
 const channel = new Channel({ pipe, clock, defer: setImmediate, onControl: pong })
 
 process.title = 'flockmq tls'
-// Ignore signals sent to the process group. The node handles them, and still needs this process to send DISCONNECT to
-// its clients.
+// This TLS child process ignores the signals that are sent to the whole process group. The main process handles them,
+// and still needs this one to relay DISCONNECT packets to the clients.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, nothing)
 pipe.attach(new Socket({ fd: CHANNEL_FD }))
 pipe.onClose = () => process.exit(0)
