@@ -28,7 +28,7 @@ export interface AuthChoice {
   folder: string
   /** Returns how a listener maps client certificates to tenants and users. */
   certificates?: (listener: string) => CertificateMapping
-  /** False if no listener takes user names from client certificates. See {@link FileAuthOptions.certificateUsers}. */
+  /** Whether any listener takes user names from client certificates. See {@link FileAuthOptions.certificateUsers}. */
   certificateUsers?: boolean
   hashesMax?: number
   /** The HTTP client for the auth plugins' requests to JWKS endpoints and webhooks. */

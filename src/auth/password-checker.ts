@@ -56,8 +56,9 @@ export class PasswordChecker {
   }
 
   /**
-   * Checks a password and returns the result of `decide`, synchronously if the outcome is cached. The user may have
-   * changed during the hash, so `decide` must check that its stored hash is still the same.
+   * Verifies a password, passes the outcome to the callback `decide`, and returns the callback's result. It is
+   * synchronous if the outcome is cached. Hashing takes time, so `decide` must check that the user's stored hash has
+   * not changed meanwhile.
    */
   check(
     { userKey, tenant, storedHash, password, verify }: PasswordCheck,

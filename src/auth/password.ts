@@ -19,7 +19,7 @@ const HASH_BYTES = 32
 const PBKDF2_ITERATIONS = 210_000
 
 export async function verifyPassword(stored: StoredPassword, password: Uint8Array): Promise<boolean> {
-  // The library for bcrypt and Argon2id cannot hash an empty password.
+  // Reject an empty password without hashing it, because the library for bcrypt and Argon2id cannot hash one.
   if (password.length === 0 && (stored.kind === 'bcrypt' || stored.kind === 'argon2id')) return false
   return timingSafeEqual(await derive(stored, password), stored.hash)
 }
@@ -93,8 +93,9 @@ export function decoyPassword(all: Iterable<StoredPassword>): StoredPassword {
 }
 
 /**
- * Estimates the cost of a check, to compare algorithms: 0.4 us per unit of N x r x p for scrypt, 0.5 us per PBKDF2
- * round, 80 us per bcrypt round, and 2 us per KiB and pass of Argon2id.
+ * Estimates how many microseconds it takes to verify a password against this hash, so that hashes of different
+ * algorithms can be compared. It assumes 0.4 us per unit of N x r x p for scrypt, 0.5 us per PBKDF2 round, 80 us per
+ * bcrypt round, and 2 us per KiB and pass of Argon2id.
  */
 export function costMicroseconds(stored: StoredPassword): number {
   switch (stored.kind) {

@@ -2,7 +2,7 @@ import type { ApiCaller } from './api-access.ts'
 
 /** An operator's HTTP or gRPC call that changed something, exported data, or tried to. It contains no secrets. */
 export interface AuditedCall {
-  /** Null if the call failed authentication. */
+  /** Who made the API call, or null if authentication failed. */
   caller: ApiCaller | null
   address: string
   protocol: 'http' | 'grpc'
@@ -10,7 +10,7 @@ export interface AuditedCall {
   operation: string
   /** The tenant that the call names, which may be invalid, or null for a cluster-wide operation. */
   tenant: string | null
-  /** The parameters that identify what the call acts on. */
+  /** The parameters of the API call that identify the object it acts on. */
   target: Record<string, string>
   /** `refused` means that authentication or authorization failed. */
   outcome: 'ok' | 'refused' | 'failed'

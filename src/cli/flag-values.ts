@@ -19,7 +19,8 @@ const UNITS = new Map<string, OptionUnit>([
  */
 export function normalizeFlagValues(command: Command): void {
   for (const option of command.options) {
-    // Skip `--data`: it sets node.data, and the configuration loader already expands that path.
+    // Do not expand `~` in the `--data` flag here. The flag sets the option `node.data`, which the configuration loader
+    // already expands.
     if (option.long === '--data') continue
     normalize(option, option.long === '--seconds' ? 'seconds' : (/<(\w+)>/.exec(option.flags)?.[1] ?? ''))
   }

@@ -57,8 +57,8 @@ export interface InspectedConfig extends LoadedConfig {
 }
 
 /**
- * Default number of child processes that handle TLS connections. One takes the clients that reconnect after the node
- * starts, and the other takes later surges of new connections.
+ * By default, up to two child processes handle TLS connections. The first takes the clients that reconnect after the
+ * node starts. The second takes later surges of new connections.
  */
 const TLS_PROCESSES = 2
 const PREFIX = 'FLOCKMQ_'

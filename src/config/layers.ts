@@ -125,7 +125,8 @@ export class Layers {
   addSetting(text: string): void {
     const equals = text.indexOf('=')
     if (equals <= 0) {
-      // The error quotes only a known key from the `--set` argument, because anything else may be a secret.
+      // The `--set` argument is malformed and may contain a secret. So the error message quotes only its key, and only
+      // if the key is a known one.
       const key = /^[\w.-]*/.exec(text)![0]
       const shown = Object.hasOwn(this.#root.options, key.split('.')[0]!) ? ` ${key}` : ''
       this.#problems.push(`--set${shown}: must be KEY=VALUE, such as --set api.port=8091`)
@@ -144,8 +145,8 @@ export class Layers {
     const found = findOption(this.#root.options, words, ENVIRONMENT, this.#known)
     const place = `environment ${prefix}${name}`
     if (found) {
-      // A generated secret may contain any characters, so it is expanded only if its whole value is one `${...}`
-      // reference.
+      // A randomly generated secret may contain `${` by chance. So variable references in a secret are expanded only if
+      // the whole value is one `${...}` reference.
       const isLiteral = isSecret(found.spec) && !/^\$\{[A-Za-z_]\w*(:?[-?].*|:.+)?\}$/.test(text)
       const raw = isLiteral ? escapeReferences(text) : text
       this.#assign(found.path, found.spec, raw, { source: 'env', place })
@@ -218,7 +219,10 @@ export class Layers {
     }
   }
 
-  /** Adds the entries of a list under their indexes, so that `--set` can address one as in `out.0.filter`. */
+  /**
+   * Adds each item of a list in the configuration file under its index. A `--set` argument can then address one item,
+   * as in `out.0.filter`.
+   */
   #walkRecords(spec: RecordsOption, value: unknown, path: Path, file: ConfigFile): void {
     if (!Array.isArray(value) || value.length > spec.max) {
       const allowed = `a list of at most ${spec.max} mappings with these keys: ${keysOf(spec.entries)}`
@@ -244,7 +248,10 @@ export class Layers {
     this.#walkGroup({ type: 'group', sentence: '', options: this.#known.options(spec, path) }, content, path, file)
   }
 
-  /** Returns the `type` option of the entry at `path`, or null if no source has set a valid one. */
+  /**
+   * Returns the `type` option of the configuration section at `path`, such as a connector's type. Returns null if no
+   * valid type is configured.
+   */
   #typeOf(path: Path): OptionScalar {
     const result = this.#given.get(join([...path, 'type']))?.read()
     return result?.kind === 'value' ? result.value : null

@@ -34,7 +34,10 @@ export function useRoute(): Route {
   return useStore(route)
 }
 
-/** Returns the link to a view. It keeps the selected tenant unless `query` has a `tenant`. */
+/**
+ * Returns the URL of a page of the web console. The URL keeps the currently selected tenant, unless `query` names a
+ * `tenant`.
+ */
 export function href(path: readonly string[], query: Query = {}): string {
   const search = new URLSearchParams()
   for (const [name, value] of Object.entries({ tenant: route.value.query.tenant, ...query })) {
@@ -55,7 +58,10 @@ export function setQuery(changes: Query): void {
   route.set(parse(location.hash))
 }
 
-/** State that is kept in a query parameter. The URL omits the fallback value. */
+/**
+ * A hook that keeps a piece of UI state in a URL query parameter. `fallback` is the default value, which is left out of
+ * the URL.
+ */
 export function useQueryParam(name: string, fallback = ''): [string, (value: string) => void] {
   const value = useRoute().query[name] ?? fallback
   return [value, (next) => setQuery({ [name]: next === fallback ? null : next })]

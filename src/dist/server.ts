@@ -7,7 +7,10 @@ import { invalidField, pageLimit } from '../rpc/services/validate.ts'
 import type { Dist, GroupMember, MatchedInbox, Route, RouteWatch } from './contract.ts'
 
 const PAGE_MAX = 1_000
-/** Maximum total length of the filters and names in one Match response. A filter can have 65,535 bytes. */
+/**
+ * Limits the response of the `Match` RPC, which lists the subscriptions that match a topic. This is the maximum total
+ * length of its filters and names, needed because one filter can have 65,535 bytes.
+ */
 const MATCH_TEXT_MAX = 1024 * 1024
 /** The size at which a page of routes ends, even if it has fewer routes than requested. */
 const PAGE_BYTES = 1024 * 1024

@@ -18,8 +18,8 @@ import { inboxStart } from './store/schema.ts'
 const PROBE_MS = 100
 
 /**
- * Placeholder queue limits, needed because every attach command must carry limits. A connector's queue ignores them and
- * keeps its configured limits.
+ * Dummy queue limits. The `attach` command, which opens a stored queue, requires limits. For a connector's queue they
+ * are ignored, and the configured limits stay in effect.
  */
 const UNUSED_LIMITS = { messagesMax: 0, bytesMax: 0, dropPolicy: 'newest', filtersMax: 0 } as const
 

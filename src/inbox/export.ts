@@ -7,12 +7,15 @@ import type { ExportKind, ExportPosition, ExportResult, InboxPart } from './stor
 import { decodeEntry } from './store/queue-entry-codec.ts'
 import { GROUP_MARK, pageBounds, parseStart } from './store/schema.ts'
 
-/** What one page contains of a session, a shared group's queue or a connector's queue. */
+/**
+ * The exported data of one session, shared subscription queue or connector queue. An export is read in pages, and this
+ * is only the part that is on one page.
+ */
 export interface ExportedInbox extends InboxKey, Pick<InboxPart, 'start' | 'subscriptions'> {
   owner: 'session' | 'group' | 'connector'
   /**
-   * The queued messages. `entry.packetId` is 0 if the message was never sent. In a shared subscription's queue,
-   * `member` is the subscriber to which it was sent with that packet id.
+   * The queued messages. A message that was already sent to a client has a packet id, and the others have 0. In a
+   * shared subscription's queue, `member` names the subscriber that it was sent to.
    */
   entries: { entry: FeedEntry; member: string }[]
 }

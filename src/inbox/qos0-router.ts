@@ -57,8 +57,9 @@ const MESSAGE_BYTES = 250
 type ResultCallback = (error: Error | null, result: InsertResult | null) => void
 
 /**
- * Tracks the QoS 0 messages that were accepted between two calls of {@link Qos0Router.whenSent}. `waiting` is the
- * number still unsent. `callbacks` run once all have been sent.
+ * {@link Qos0Router.whenSent} lets a caller wait until all QoS 0 messages accepted so far are sent. A generation is the
+ * set of messages accepted between two such calls. `waiting` counts its unsent messages, and `callbacks` run once all
+ * are sent.
  */
 interface Generation {
   waiting: number
@@ -241,8 +242,8 @@ export class Qos0Router implements InsertLog {
   }
 
   #located(inbox: WaitingInbox, location: Location | null): void {
-    // Waiting QoS 0 messages may end up being written to the session's queue. Later messages must not overtake them. So
-    // count the pending writes, and handle the later messages only after all have committed.
+    // A QoS 0 message that cannot be delivered directly may be written to the session's queue instead. Later messages
+    // must not overtake it. So count these writes, and continue with the later messages only after all have committed.
     let storing = 1
     const stored = () => {
       if (--storing === 0) this.#continue(inbox)
@@ -309,7 +310,8 @@ export class Qos0Router implements InsertLog {
     const { command, hops, sentTo } = message
     const { forwarder, scheduler, isOpen } = this.#options
     if (location === 'absent') return location
-    // If the range is unavailable, still deliver QoS 0 messages to a client that is connected to this node.
+    // The lookup of the session's location timed out. The QoS 0 message can still be delivered if the client is
+    // connected to this node.
     if (location === null) return this.#deliverLocally(name, command) ? 'ok' : 'dropped'
     const otherwise = location.queue ? 'store' : 'dropped'
     const receiver = this.#choose(name, message, location.receivers)
@@ -335,8 +337,8 @@ export class Qos0Router implements InsertLog {
   }
 
   /**
-   * Chooses the receiver of a QoS 0 message. An ordered shared group uses the same hash as for queued messages, so that
-   * one publisher's messages reach the same member at every QoS.
+   * Chooses which subscriber gets a QoS 0 message. An ordered shared subscription (`$oshare`) picks it with the same
+   * hash as for queued messages. One publisher's messages thus reach the same subscriber at every QoS.
    */
   #choose(name: string, { command, hops }: WaitingMessage, receivers: readonly Receiver[]): Receiver | undefined {
     if (receivers.length <= 1) return receivers[0]

@@ -10,8 +10,8 @@ import { type Flow, Publisher } from './traffic.ts'
 export const stallMs = 5000
 
 /**
- * Adds one publisher for each list of topics. With `retain`, each publisher sends one message per topic. Otherwise it
- * sends `spec.messages` messages.
+ * Adds one benchmark publisher for each list in `topicLists`. If `retain` is true, a publisher sends one retained
+ * message to each of its topics. Otherwise it sends the number of messages that the benchmark specifies.
  */
 export function addPublishers(context: Context, flow: Flow, topicLists: readonly string[][], retain: boolean): void {
   const { version, qos, payload, inFlight, onePerSegment, messages } = context.spec
@@ -24,7 +24,10 @@ export function addPublishers(context: Context, flow: Flow, topicLists: readonly
   }
 }
 
-/** Publishes until `total` messages are acknowledged. Returns their rate and CPU cost under the given result names. */
+/**
+ * Publishes until `total` messages are acknowledged. Returns the message count, rate and CPU cost, in an object whose
+ * keys are taken from `names`.
+ */
 export async function storeMessages(
   { meter }: Context,
   flow: Flow,

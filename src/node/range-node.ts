@@ -174,8 +174,8 @@ export class RangeNode implements MetricSource {
   }
 
   /**
-   * The live nodes whose Raft link works. A dead link is detected within 3 s, while gossip probes one node at a time
-   * and may take twice as long.
+   * Returns the nodes that are alive according to gossip and also have a working Raft connection. The connection is
+   * checked because its failure shows within 3 s. Gossip probes one node at a time, and may take twice as long.
    */
   #reachableNodes(): ReadonlySet<string> {
     const { peers } = this.#options.cluster
@@ -214,7 +214,7 @@ export class RangeNode implements MetricSource {
     return this.#options.replication
   }
 
-  /** Returns a valid split key near `key`, or null if there is none. */
+  /** Returns a key near `key` at which the service's data can be split into two ranges, or null if there is none. */
   splitKeyNear(service: ServiceName, key: Uint8Array): Uint8Array | null {
     return this.#splitKeyFinders.get(service)?.(key) ?? null
   }
@@ -328,8 +328,8 @@ export class RangeNode implements MetricSource {
   }
 
   /**
-   * Opens the range that stores the cluster's metadata. The clock of that range's leader is the reference to which all
-   * nodes synchronize (the cluster time).
+   * Opens the range that stores the cluster's metadata. Its leader also provides the cluster time: all nodes
+   * synchronize to that leader's clock.
    */
   #serveMeta(): MetaRanges {
     const { clock } = this.#options

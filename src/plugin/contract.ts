@@ -97,9 +97,9 @@ export type PublishDecision = boolean | null
 export interface Permissions {
   readonly all: boolean
   /**
-   * Set this to true if the access rules are evaluated locally, so that an outage can never cause a denial. The broker
-   * then removes subscriptions that are no longer allowed. It checks them when {@link AuthPlugin.generation} changes,
-   * and when the client reconnects or re-authenticates.
+   * Set this to true if the plugin evaluates its access rules locally. A denial is then never caused by an outage, so
+   * the broker can safely remove subscriptions that are denied. It rechecks them when {@link AuthPlugin.generation}
+   * changes, and when the client reconnects or re-authenticates.
    */
   readonly atHand?: boolean
   /**
@@ -123,11 +123,11 @@ export interface Permissions {
    */
   subscribe(filter: string, qos: QoS): SubscribeDecision | Promise<SubscribeDecision>
   /**
-   * Returns whether the client may receive a retained message on `topic`, or any message if {@link filtersDeliveries}
-   * is set.
-   *
-   * If the rules are evaluated locally ({@link atHand}), the broker also calls this for every message to a persistent
-   * session. Such a session may still hold subscriptions that are now denied, and those must deliver nothing.
+   * Returns whether the client is allowed to receive a message on `topic`. The broker calls it for:
+   * - retained messages;
+   * - all messages, if {@link filtersDeliveries} is set;
+   * - all messages to a persistent session, if the rules are evaluated locally ({@link atHand}). Such a session may
+   *   still hold subscriptions that are now denied, and those must deliver nothing.
    */
   receive(topic: string): boolean
 }
@@ -164,7 +164,7 @@ export interface BrokerEvent {
   type: EventType
   tenant: TenantId
   clientId: string
-  /** Unix time in ms. */
+  /** When the event occurred, as Unix time in ms. */
   timeMs: number
   reasonCode: number
   detail: Readonly<Record<string, string | number | boolean>>
@@ -291,7 +291,7 @@ export interface PublishedMessage {
   clientId: string
   user: string
   topic: string
-  /** Unix time in ms. */
+  /** When the message was published, as Unix time in ms. */
   timeMs: number
   userProperties: readonly (readonly [string, string])[]
 }

@@ -28,9 +28,10 @@ export class RetainObserver implements RangeObserver<UsageUpdate> {
   }
 
   /**
-   * Handles a range split: starts tracking the number and size of the retained messages in the new range. The original
-   * range recounts its own and reports them later. The split may leave the original range too narrow to hold the keys
-   * of its usage counters. It is then no longer tracked.
+   * Called after a range split. Starts tracking the number and size of the retained messages in the new range, `child`.
+   *
+   * The original range, `parent`, recounts its messages and reports them later. It stores its counters under keys
+   * inside its own boundaries. If the split has left no space for those keys, `parent` is no longer tracked.
    */
   split(parent: RangeDescriptor, child: RangeDescriptor, reader: Reader): void {
     if (usageIndexStart(parent) === null) this.closed(parent)

@@ -20,12 +20,12 @@ export const STAGES = [
 ] as const
 
 export interface BackupCursor {
-  /** The id of the cluster that issued the cursor. */
+  /** The id of the cluster that is being backed up. */
   cluster: string
   stage: (typeof STAGES)[number]
   /**
-   * Where the backup continues within the current stage, or null at the start of the stage. The position's `inside`
-   * field is used only by stages that read inboxes.
+   * A backup runs in stages. This is the position at which the current stage continues, or null at its start. Only the
+   * stages that read message queues use the position's `inside` field.
    */
   position: ExportPosition | null
 }

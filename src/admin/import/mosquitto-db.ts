@@ -13,7 +13,7 @@ export interface MosquittoDbOptions {
   /** The tenant into which all sessions and messages are imported. */
   tenant: TenantId
   nowMs: number
-  /** Called at the end, once for each kind of item that was left out or changed. */
+  /** Called at the end of the import, once for each kind of data that was skipped or changed. */
   warn(text: string): void
 }
 
@@ -24,7 +24,10 @@ const NEVER = 0xffff_ffff
  */
 const MESSAGE_BYTES_MAX = 16 * 1024 * 1024
 const READ_AHEAD_BYTES = 16 * 1024
-/** Maximum number of unfinished QoS 2 publishes that are routed, because each is matched against every subscription. */
+/**
+ * Maximum number of imported QoS 2 publishes that still await their PUBREL. Further ones are dropped. The number is
+ * limited because the import must match each one against every subscription.
+ */
 const UNROUTED_MAX = 1_000
 
 /** Yields the backup records of a `mosquitto.db`. If the file is not valid, throws INVALID_ARGUMENT before the first. */
@@ -175,7 +178,10 @@ class Converter {
     }
   }
 
-  /** Returns null if the message is missing, or if it has expired and its delivery has not begun [MQTT-3.3.2-5]. */
+  /**
+   * Reads a message from `mosquitto.db`. Returns null if it is missing or too large, or if it has expired before its
+   * delivery began [MQTT-3.3.2-5].
+   */
   #message(id: bigint, isInFlight: boolean): Message | null {
     const stored = this.#db.message(id)
     if (stored === null) {
@@ -213,7 +219,10 @@ function openFile(path: string): number {
   throw unreadable(path, 'it is not a regular file')
 }
 
-/** Reads ahead, so that consecutive small records share one system call. */
+/**
+ * Returns a buffered reader for the database file. It reads ahead, so that consecutive small records need only one
+ * system call.
+ */
 function fileSource(file: number, path: string): ByteSource {
   const { size } = fstatSync(file)
   let start = 0

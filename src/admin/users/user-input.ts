@@ -9,7 +9,9 @@ import { DEFAULT_TENANT } from '../../base/ids.ts'
 export interface UserInput {
   name: string
   password?: string
-  /** Null removes the password, so that only a certificate can log the user in. */
+  /**
+   * The hash of the user's password. Null removes the password, so that the user can log in only with a certificate.
+   */
   passwordHash?: string | null
   roles?: string[]
   disabled?: boolean

@@ -42,7 +42,8 @@ async function asClient(subscriptions: Subscription[], flags: SubFlags): Promise
     enough = resolve
   })
   const client = await connectClient(flags, (message, acknowledge) => {
-    // Messages beyond --count are not acknowledged, so a persistent session keeps them.
+    // Once --count messages are printed, do not acknowledge further ones. If the session is persistent, the broker then
+    // keeps them for the next connection.
     if (printed >= count) return
     process.stdout.write(format(message, flags))
     acknowledge()

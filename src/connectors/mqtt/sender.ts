@@ -45,8 +45,8 @@ export class RetryState {
 type Outcome = SendResult | Error
 
 /**
- * The cached settings for forwarding one local topic to the remote broker. `mark` is sent as a user property value, so
- * that a message that loops back can be recognized.
+ * The cached settings for forwarding one local topic to the remote broker. `mark` is a text that is attached to each
+ * forwarded message as a user property, so that the message is recognized if it comes back in a loop.
  */
 interface Route {
   topic: Buffer
@@ -66,7 +66,10 @@ export class Sender {
   readonly #mapping: TopicMapping
   readonly #routes = new Map<string, Route>()
   readonly #packet = new PublishOut()
-  /** `#written` settles once the latest batch has been sent. `#finished` settles once its results are known. */
+  /**
+   * Settles once the latest batch of messages has been written to the remote broker. The next field settles once the
+   * results of that batch are known.
+   */
   #written: Promise<unknown> = Promise.resolve()
   #finished: Promise<unknown> = Promise.resolve()
   /** Nothing is written after a failure, because it would overtake the failed message. */
@@ -152,8 +155,9 @@ export class Sender {
   }
 
   /**
-   * Returns the send results of a batch. If a message failed, saves the state needed to retry the batch and throws the
-   * message's error. Runs only after all earlier batches have succeeded.
+   * Completes a batch of messages that was sent to the remote broker, and returns their results. If a message failed,
+   * it instead saves the state needed for a retry and throws that message's error. It runs only after all earlier
+   * batches have succeeded.
    */
   #finish(batch: readonly OutboundMessage[], outcomes: readonly Outcome[]): SendResult[] {
     const retry = this.#retry

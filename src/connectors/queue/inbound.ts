@@ -47,7 +47,10 @@ export class InboundPublisher {
    */
   #reported: Error | null = null
 
-  /** @param onIdle called when no message is pending any more; the publisher is then discarded */
+  /**
+   * @param onIdle called when all of the connector's inbound messages have been handled, so that the owner can discard
+   * this object
+   */
   constructor(parts: Parts, connector: Connector, onIdle: () => void) {
     this.#parts = parts
     this.#connector = connector
@@ -100,9 +103,9 @@ export class InboundPublisher {
       this.#throttledSinceMs ??= clock.monotonic()
       if (hasCode(error, 'QUOTA_EXCEEDED') && clock.monotonic() - this.#throttledSinceMs < THROTTLE_MS_MAX) return false
       this.#fail(pending, error as Error)
-      // Reject this message in a microtask instead of now, so that the messages published right after it fail too. An
-      // immediate rejection could leave no message pending. This object would then be discarded, and the failure
-      // forgotten.
+      // Reject this message in a microtask, so that the messages published right after it fail too. If it were rejected
+      // now and no other message were pending, this `InboundPublisher` would be discarded, and its replacement would
+      // not know of the failure.
       queueMicrotask(() => this.#settle())
       return true
     }

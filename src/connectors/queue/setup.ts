@@ -17,7 +17,8 @@ export async function ensurePartition(parts: Parts, connector: Connector, partit
   const before = await connectors.configure(key, { ...setup, routed: false })
   if (before === null || before.version > version) return
   const { incarnation } = before
-  // Add before removing, so that a topic that both an old and a new filter match is routed throughout.
+  // Add the routes of the connector's new filters before removing the old ones. A topic that matches both is then never
+  // without a route.
   await changeRoutes(parts, key, incarnation, 'add', wanted)
   await changeRoutes(parts, key, incarnation, 'remove', without(before.subscriptions, wanted))
   const after = await connectors.configure(key, { ...setup, routed: true })
@@ -57,7 +58,10 @@ function without(all: readonly InboxSubscription[], others: readonly InboxSubscr
   return all.filter(({ filter }) => !others.some((other) => other.filter === filter))
 }
 
-/** Returns one subscription for each distinct filter, with the highest QoS of its rules. */
+/**
+ * Returns the subscriptions that a connector needs for its outbound forwarding rules. Rules with the same topic filter
+ * share one subscription, which gets their highest QoS.
+ */
 function subscriptionsOf({ out }: ConnectorDefinition): InboxSubscription[] {
   const highest = new Map<string, 0 | 1>()
   for (const rule of out) {

@@ -33,7 +33,7 @@ export interface RunnerOptions {
 }
 
 /**
- * Represents one period in which this runner is the only consumer of the connector's queue. Each period gets a new
+ * One period during which this node is the only consumer of a connector partition's queue. Each period gets a new
  * object, so that late callbacks from an earlier period can be recognized and ignored.
  */
 interface Ownership {
@@ -64,9 +64,9 @@ class Runner implements PartitionRunner {
   #ownership: Ownership | null = null
   #attempt: Attempt | null = null
   /**
-   * The remote connection that is allowed to publish messages into this broker. Unlike `#attempt`, this stays set while
-   * the connection closes, so that a final status message can be published. Cleared when the runner loses ownership of
-   * the connector's queue.
+   * The connection to the remote system whose incoming messages are published into this broker. It stays set while that
+   * connection closes, so that a final status message can be published. It is cleared when this node stops being the
+   * consumer of the connector's queue.
    */
   #receiver: Attempt | null = null
   /**

@@ -6,8 +6,8 @@ import { TokenBucket } from '../../base/token-bucket.ts'
  */
 export class RateLimit {
   /**
-   * The maximum number of messages or bytes that one batch should contain. A single message that is larger exceeds the
-   * rate limit temporarily, which delays the next batch.
+   * How many messages or bytes a connector should send in one batch: a tenth of the limit per second. A single message
+   * above this size is still sent, and the next batch is delayed to make up for it.
    */
   readonly burst: number
   readonly #bucket: TokenBucket | null

@@ -39,7 +39,10 @@ export function usePoll<Name extends Operation>(
   return useLoad(key, (signal) => request(name, input, signal), options)
 }
 
-/** Polls any function, with one call in flight at a time. It starts again when `key` changes; null suspends it. */
+/**
+ * A hook that calls `load` repeatedly, with one call in flight at a time. Polling restarts when `key` changes, and is
+ * suspended while `key` is null.
+ */
 export function useLoad<Data>(
   key: string | null,
   load: (signal: AbortSignal) => Promise<Data>,

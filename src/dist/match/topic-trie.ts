@@ -17,8 +17,8 @@ const CHILDREN = 9
 const STRIDE = 10
 
 /**
- * Field offsets of a peer list record. A peer list links all nodes of one tenant's topic trie that have the same level
- * text at the same depth.
+ * Field offsets in the record of a "peer list". Such a list links the nodes of a tenant's topic trie that have the same
+ * text at the same depth, such as the `b` of `a/b` and of `c/b`. A wildcard search uses it to jump to those nodes.
  */
 const PEERS_ROOT = 0
 const PEERS_DEPTH = 1
@@ -74,11 +74,10 @@ export class TopicTrie {
   /** The stack of a trie search: pairs of (trie node, depth) that remain to be visited. */
   readonly #stack: number[] = []
   /**
-   * Shortcuts for the search. For each level of the filter, this names the rarest remaining literal: the one that the
-   * fewest trie nodes equal.
+   * Lets a search skip ahead at a `+` wildcard. For each level of the filter, it records the remaining non-wildcard
+   * level whose text occurs in the fewest trie nodes.
    *
-   * Each level takes two array elements. The first is the id of the literal's list of nodes, or 0 if only wildcards
-   * remain. The second is the literal's depth.
+   * Each record is two array elements: the id of the list of those nodes (0 if only wildcards remain), and their depth.
    */
   readonly #rarest: number[] = []
   /** Number of trie nodes visited by the current search. */
@@ -142,8 +141,8 @@ export class TopicTrie {
   }
 
   /**
-   * Appends the names of all topics that match `filter`. Returns false if the search exceeded its budget and is
-   * incomplete.
+   * Finds all topics that match `filter`, and appends their numeric ids to `names`. Returns false if the search stopped
+   * early because it visited too many trie nodes.
    */
   find(root: number, filter: string, names: number[]): boolean {
     const count = this.#levels.levelsOf(filter, this.#buffer)
@@ -204,7 +203,7 @@ export class TopicTrie {
     return true
   }
 
-  /** Appends to `names` the numbers that identify all topics below this trie node. */
+  /** Finds all topics below this trie node, and appends their numeric ids to `names`. */
   #collect(node: number, depth: number, names: number[]): void {
     const nodes = this.#nodes
     const stack = this.#stack
@@ -223,8 +222,9 @@ export class TopicTrie {
   }
 
   /**
-   * Continues the trie search at a `+` wildcard. Normally the search visits all children of `node`. If fewer trie nodes
-   * equal a later literal level of the filter, it jumps to those nodes instead and checks their ancestors.
+   * Continues the trie search at a `+` wildcard, normally by visiting all children of `node`. For a filter such as
+   * `a/+/b`, there may be fewer trie nodes named `b` at that depth than `node` has children. The search then starts
+   * from the `b` nodes instead, and checks their ancestors against the filter.
    */
   #pushAny(node: number, depth: number): void {
     const nodes = this.#nodes

@@ -13,9 +13,9 @@ import type { WatchingFeed } from './remote/watch-client.ts'
 import type { FeedScheduler } from './scheduler.ts'
 
 /**
- * Minimum batch size for deleting acknowledged messages from the queue immediately. The batch must also be at least as
- * large as the number of unacknowledged messages. A smaller batch waits for a timer, or until it reaches a quarter of
- * the client's in-flight limit.
+ * Acknowledged messages are deleted from the queue in batches, normally on a timer. A batch of at least this size is
+ * deleted immediately, unless even more messages are still unacknowledged. A batch that reaches a quarter of the
+ * client's in-flight limit is always deleted immediately.
  */
 const TRIM_MIN = 64
 
@@ -66,8 +66,8 @@ export class GroupFeed implements Feed, WatchingFeed {
    */
   #state: 'opening' | 'open' | 'silent' | 'closed' = 'opening'
   /**
-   * Entries that wait to be pushed, in delivery order. Pushing stops at the first QoS 2 entry whose packet id is not
-   * committed yet.
+   * The queued messages that wait to be sent to the client, in order. A QoS 2 message, and all those behind it, must
+   * wait until its packet id is committed through Raft.
    */
   #batch: FeedEntry[] = []
   /**
@@ -85,8 +85,8 @@ export class GroupFeed implements Feed, WatchingFeed {
    */
   #early: FeedEntry[] = []
   /**
-   * Maps the sequence number of each queue entry assigned to this member to its packet id (0 if none), until the
-   * entry's deletion is committed.
+   * The queued messages that are assigned to this subscriber, as a map from sequence number to packet id (0 if it has
+   * none). A message stays here until its deletion from the queue is committed.
    */
   readonly #known = new Map<number, number>()
   /** Sequence numbers of the entries that were sent to the client and are not acknowledged yet. */
@@ -215,8 +215,8 @@ export class GroupFeed implements Feed, WatchingFeed {
       if (error !== null && this.#state !== 'closed') {
         return this.#scheduler.retry(this, () => this.received(sequence, packetId, done), error)
       }
-      // Ignore a rejected PUBREC record for a clean-session client. Its messages are deleted from the shared
-      // subscription's queue anyway when it leaves the group.
+      // The shared subscription's queue may have refused to record the client's PUBREC. That is harmless for a clean
+      // session, whose messages are deleted from the queue anyway when it leaves the group.
       if (error === null && isTransientMember(this)) return done(null)
       done(error === null && response === 'conflict' ? conflict(this.member) : error)
     })
@@ -243,8 +243,8 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Frees the packet ids of QoS 2 messages that were never sent to the client. A message with a packet id is tied to
-   * this member; without one, it can be reassigned.
+   * A queued QoS 2 message is given a packet id before it is sent, and can then go only to this subscriber. This
+   * removes the id from the messages that were never sent, so that other subscribers in the group can get them.
    */
   #unbindUnsent(): void {
     for (const { qos, dup, sequence } of this.#batch) {
@@ -270,8 +270,8 @@ export class GroupFeed implements Feed, WatchingFeed {
 
   lost(reason: Parameters<FeedSink['lost']>[0]): void {
     if (this.#state === 'closed') return
-    // A clean-session client stays connected when it loses its shared group membership, so stop delivery gracefully and
-    // let the messages in flight complete.
+    // This client is no longer a member of the shared subscription. If it has a clean session, it stays connected, so
+    // stop delivery gracefully and let its messages in flight complete.
     if (isTransientMember(this) && reason !== 'closed') this.close()
     else this.#end()
     this.#sink.lost(reason)
@@ -308,8 +308,8 @@ export class GroupFeed implements Feed, WatchingFeed {
     this.#unwatch = this.#scheduler.options.clock.after(silenceMs, () => {
       this.#unwatch = null
       if (this.#state !== 'open' || this.#outstanding.size === 0) return
-      // The client is unresponsive if it has acknowledged nothing since the timer started. But restart the timer if one
-      // of its messages is still unsent or is being deleted from the queue.
+      // The acknowledgement timer has expired. Treat the client as unresponsive only if it acknowledged nothing in that
+      // time, and all messages assigned to it are waiting for its acknowledgement. Otherwise restart the timer.
       if (this.#hasAcknowledged || this.#known.size > this.#outstanding.size) this.#watchClient()
       else this.#fallSilent()
     })
@@ -404,8 +404,8 @@ export class GroupFeed implements Feed, WatchingFeed {
     const command = { type: 'member-bind', ...this.#names(), sequence, packetId, released: false } as const
     this.#scheduler.ranges.mutateWith(this.key, command, (error, response) => {
       if (error === null && response !== 'done') this.#options.packetIds?.free(packetId)
-      // Delivery to this member may have ended while the packet id was being committed. If so, stop here. When delivery
-      // resumes, the member gets the queue entry again with its committed packet id.
+      // Delivery to this subscriber may have stopped while the QoS 2 message's packet id was being committed through
+      // Raft. If so, do not send the message now. It is sent with the committed id when delivery resumes.
       if (this.#state !== 'open') return
       if (error !== null) return this.#retryBinding(binding, error)
       if (response === 'done') {
@@ -496,8 +496,8 @@ export class GroupFeed implements Feed, WatchingFeed {
 }
 
 /**
- * True if the response reports that the shared group's queue was deleted. That happens when the queue is empty and all
- * its members have clean sessions.
+ * True if the response reports that a shared subscription's queue was deleted. A queue is deleted when it is empty and
+ * no subscriber with a persistent session remains.
  */
 function hasEnded(response: Response | null): boolean {
   return typeof response === 'object' && response?.type === 'left'

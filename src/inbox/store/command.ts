@@ -37,8 +37,8 @@ export type Command =
   | (Fenced & { type: 'received'; sequence: number })
   | (Fenced & { type: 'receive'; packetId: number })
   /**
-   * Records that a client resent a QoS 2 PUBLISH (DUP is set). `digest` is a hash of the message, which shows whether
-   * the broker has already rejected this same message.
+   * Records that the client has resent a QoS 2 PUBLISH with DUP set. `digest` is a hash of the message. It is used to
+   * recognize a message that the broker has already rejected.
    */
   | (Fenced & { type: 'again'; packetId: number; digest: number })
   /** Records that the broker rejected the client's QoS 2 PUBLISH with this packet id. */
@@ -81,7 +81,10 @@ export interface RestoreCommand {
   replace: boolean
   isFirst: boolean
   isLast: boolean
-  /** Null for the queue of a shared group or a connector. */
+  /**
+   * The state of the session to restore, or null if the command restores the queue of a shared subscription or a
+   * connector.
+   */
   session: RestoredSession | null
   subscriptions: readonly InboxSubscription[]
   entries: readonly RestoredEntry[]
@@ -92,7 +95,7 @@ export interface RestoredSession {
   address: string
   protocol: 3 | 4 | 5
   expirySeconds: number
-  /** When the client disconnected, or null if it was connected during the backup. */
+  /** When the session's client disconnected, or null if it was still connected when the backup was taken. */
   disconnectedAtMs: number | null
   limits: InboxLimits
   receivedPacketIds: readonly number[]
@@ -103,7 +106,10 @@ export interface RestoredEntry {
   sequence: number
   /** The packet id with which this queued message may already have been sent to a client, or 0 if there is none. */
   packetId: number
-  /** In the queue of a shared subscription: the member to which the message may have been sent with `packetId`. */
+  /**
+   * Used only for a shared subscription's queue. It names the subscriber that may already have received this message
+   * under `packetId`.
+   */
   member: string
   /** The encoded queue entry. */
   value: Uint8Array
@@ -195,8 +201,8 @@ export interface DetachCommand extends Fenced {
   expirySeconds: number | null
   discardWill: boolean
   /**
-   * Set if another node sends this command because the client's own node has died. Before the client's will is
-   * published, its permission is then checked again.
+   * Set if the client's node has died, and another node is detaching the session in its place. The client's permission
+   * to publish its will message is then checked again before the will is published.
    */
   abandoned?: true
   sentUpTo: number
@@ -215,8 +221,8 @@ export interface InsertCommand {
 }
 
 /**
- * Deletes the queued messages that the client has acknowledged, and raises the highest sequence number that the
- * connection may send to it.
+ * Deletes the messages that the client has acknowledged from its session's queue. It also advances the send window: the
+ * highest sequence number in the queue that may be sent to the client.
  */
 export interface TrimCommand extends Fenced {
   type: 'trim'
@@ -238,7 +244,9 @@ export interface TrimCommand extends Fenced {
   bytes: number
   /** The client has acknowledged all queue entries below this sequence number. */
   floor: number
-  /** The highest sequence number in the queue that the connection wants permission to send to its client. */
+  /**
+   * The requested end of the send window. Queued messages up to this sequence number may then be sent to the client.
+   */
   window: number
 }
 
@@ -267,8 +275,8 @@ export interface JoinCommand {
   incarnation: number
   options: SubscriptionOptions
   /**
-   * The new limits of the shared subscription's queue. Here `filtersMax` is the maximum number of members, and 0 means
-   * no limit.
+   * The new limits of the shared subscription's queue. The field `filtersMax` is reused here for the maximum number of
+   * subscribers in the group, with 0 for no limit.
    */
   limits: InboxLimits
 }
@@ -326,7 +334,10 @@ export interface AttachResponse {
   previous: { connection: string; node: string } | null
   /** The sequence number of the last entry in the session's queue. Nodes of earlier releases do not send it. */
   tail?: number
-  /** Set while a will of an earlier connection is being published. Earlier releases never set it. */
+  /**
+   * Set if the will message of this client's earlier connection is still being published. Nodes that run an older
+   * release never set it.
+   */
   willPending?: true
 }
 
@@ -343,8 +354,8 @@ export interface Receiver {
   inbox: string
   node: string
   /**
-   * The sequence number of the last entry queued for this receiver, which a QoS 0 message must not overtake; 0 if there
-   * is none.
+   * The sequence number of the last message in this subscriber's stored queue, or 0 if there is none. A QoS 0 message
+   * must be delivered after that one, to keep the order.
    */
   after: number
 }
@@ -357,8 +368,8 @@ export type Location = 'absent' | { receivers: Receiver[]; queue: boolean }
 
 export type Query =
   /**
-   * Reads a session's state. With `wills`, the query also checks whether a will of this client id is being published,
-   * and responds with `will-pending` if so. Earlier releases ignore `wills`.
+   * Reads a session's state. If the flag `wills` is set and the client's will message is still being published, the
+   * response is `will-pending` instead. Nodes that run an older release ignore the flag.
    */
   | { type: 'head'; key: Uint8Array; wills?: true }
   | (Fenced & { type: 'open' })
@@ -370,7 +381,10 @@ export type Query =
    * `others`.
    */
   | { type: 'qos0'; key: Uint8Array; incarnation: number; others?: InboxRef[] }
-  /** Lists the sessions in [from, to), up to the end of the range. */
+  /**
+   * Lists the sessions whose keys are in [from, to). The listing stops early at the end of the storage range that
+   * serves the query.
+   */
   | { type: 'list'; from: Uint8Array; to: Uint8Array; limit: number; detached?: boolean }
   | { type: 'filters'; key: Uint8Array }
   /**
@@ -389,8 +403,8 @@ export type InboxQueryResult =
   | InboxHead
   | FeedStart
   /**
-   * A page of a session's queued messages, encoded. `examined` is the last sequence number that the page covers: no
-   * requested message up to it is missing.
+   * A page of a session's queued messages, encoded. The page includes every requested message whose sequence number is
+   * at most `examined`.
    */
   | { type: 'entries'; sequences: number[]; values: Uint8Array[]; examined: number }
   | 'absent'
@@ -403,8 +417,8 @@ export type InboxQueryResult =
    */
   | { type: 'locations'; locations: (Location | null)[] }
   /**
-   * The nodes that a session, or the members of a shared subscription, are connected to. If `queue` is true, a QoS 0
-   * message is stored when none of these nodes takes it.
+   * The nodes to which the session's client, or a shared subscription's members, are connected. `queue` says what
+   * happens to a QoS 0 message that none of these nodes can deliver: true stores it, and false drops it.
    */
   | { type: 'online'; nodes: string[]; queue: boolean }
   /**
@@ -439,9 +453,8 @@ export type Effect =
   /** An entry of a shared group's queue was assigned to a member that is connected and reading the queue. */
   | { type: 'assigned'; name: string; member: string; connection: string; entry: FeedEntry }
   /**
-   * A new connection has taken over the session, or is waiting to do so. A session's connections are numbered in order,
-   * and `attachment` is the number of the new one. Any other connection with the same or a lower number must release
-   * the session.
+   * A new connection has taken over the session, or is waiting to do so. `attachment` is its serial number among the
+   * session's connections. Every other connection must release the session, unless it has a higher number.
    */
   | { type: 'attached'; name: string; incarnation: number; attachment: number; connection: string }
   /** The session was detached from its connection and is now offline. */
@@ -471,13 +484,13 @@ export interface WillEffect {
 export interface NodeEffect {
   type: 'node'
   node: string
-  /** The incarnation number under which the node may currently attach sessions in this range, or 0 if it may not. */
+  /** The incarnation of the node that is currently allowed to serve this range's sessions, or 0 if none is. */
   present: number
   fenced: number
   owesRoutes: boolean
   /**
-   * True if the node has just lost the right to hold sessions (was fenced), by a decision of the range leader or
-   * because it registered a later incarnation.
+   * True if this log entry fenced the node, that is, took away its right to serve sessions. Either the range's leader
+   * decided so, or the node has registered a newer incarnation.
    */
   isFence: boolean
   /** Number of sessions that this log entry detached from their node and marked offline. */
@@ -509,7 +522,10 @@ export interface EndedEffect {
   messages: number
 }
 
-/** Changes to a tenant's usage in this range, with the numbers of queued messages, dropped messages and wills. */
+/**
+ * Reports how a tenant's storage usage in this range has changed. It also counts the messages that were queued, the
+ * messages that were dropped, and the wills.
+ */
 export interface CountEffect extends InboxUsage {
   type: 'count'
   tenant: TenantId

@@ -6,8 +6,8 @@ import type { Epoch, RangeDescriptor, ServiceName } from '../range/coprocessor.t
  */
 export interface ClusterState {
   /**
-   * The id of the store that is planning; only proposals for the ranges that it leads are returned. Null returns all
-   * proposals, for a dry run.
+   * The id of the store on which the balancers are running. They propose changes only for the ranges that this store
+   * leads. With null, they propose changes for all ranges, as a dry run.
    */
   self: string | null
   stores: readonly StoreView[]
@@ -17,8 +17,8 @@ export interface ClusterState {
 }
 
 /**
- * The state of one node's store, as the balancers see it. If there is no such record for a store, they treat the store
- * as dead but do not replace its replicas.
+ * The state of one node's store, as the balancers see it. A store that has no `StoreView` at all counts as dead, but
+ * its replicas are not replaced.
  */
 export interface StoreView {
   id: string
@@ -55,7 +55,10 @@ export interface RangeView {
   /** The range's write rate in commands per second, averaged over a few seconds. */
   writeLoad: number
   queryLoad: number
-  /** The highest `writeLoad` within the last `mergeCoolDownMs`. Default: `writeLoad`. */
+  /**
+   * The range's highest write rate during the cool-down period for merges (`mergeCoolDownMs`). If omitted, the current
+   * rate (`writeLoad`) is used.
+   */
   peakWriteLoad?: number
   /** The split key that would divide the range's load in half; null if there is none or it is not known yet. */
   splitHint: Uint8Array | null
@@ -73,7 +76,10 @@ export interface RangeView {
   busy: boolean
   /** Time since the range's boundaries or replica set last changed, in ms. */
   changedForMs: number
-  /** Time since the range's boundaries last changed, in ms. Default: `changedForMs`. */
+  /**
+   * Time in ms since the range's key boundaries last changed. If omitted, the time since any change of its boundaries
+   * or replicas (`changedForMs`) is used.
+   */
   resizedForMs?: number
   /** Time since this leader was elected, in ms. */
   ledForMs: number

@@ -67,8 +67,8 @@ export function chooseVoters(view: PlacementView, range: RangeView): VoterTarget
   const wanted = view.voterCount(range)
   const size = nextCount(now.length, wanted)
   let chosen = fill(view, range, keepable(view, range, now, size), size)
-  // The number of voters is normally reduced in several steps. If there are too few nodes for the next step's number,
-  // go straight to the final number.
+  // The number of voters is normally reduced in steps, such as 7, 5, 3. If there are too few nodes for the intermediate
+  // number, go straight to the final one.
   if (chosen.length < size && wanted < size) chosen = fill(view, range, keepable(view, range, now, wanted), wanted)
   if (chosen.length < Math.min(size, wanted)) {
     return { voters: now, waits: `more nodes: ${counted(size, 'voter')} needed, ${chosen.length} possible` }
@@ -87,13 +87,15 @@ function nextCount(now: number, wanted: number): number {
 }
 
 /**
- * Chooses up to `size` of the range's current voters to keep. One configuration change can add only {@link
- * ADDED_VOTERS_MAX} new voters, so some voters that should be replaced may have to stay until a later change.
+ * Chooses which of the range's current voters stay in its next configuration, which has `size` voters. One change can
+ * add at most {@link ADDED_VOTERS_MAX} new voters. So a voter that should be replaced may have to stay until a later
+ * change.
  */
 function keepable(view: PlacementView, range: RangeView, now: readonly string[], size: number): string[] {
   const kept = now.filter((id) => view.keeps(id, range))
   while (kept.length > size) kept.splice(kept.indexOf(mostDispensable(view, range, kept)), 1)
-  // Replace dead voters first, because the live ones keep the range available meanwhile.
+  // If not all unwanted voters can be replaced in this change, keep the live ones and replace the dead ones. The live
+  // ones keep the range available until the next change.
   const rest = now.filter((id) => !view.keeps(id, range)).sort((a, b) => Number(view.alive(b)) - Number(view.alive(a)))
   while (size - kept.length > ADDED_VOTERS_MAX) kept.push(rest.shift()!)
   return kept
@@ -143,8 +145,9 @@ function fill(view: PlacementView, range: RangeView, kept: readonly string[], si
 }
 
 /**
- * Completes the move of a replica to another store, by choosing the learner there to replace a current voter. It does
- * so only if that voter is dead or the swap improves the balance. Learners that are not chosen are removed later.
+ * A replica is moved to another store by first adding a learner there. This function takes the second step: it picks
+ * the voter that the learner replaces. The swap happens only if that voter is dead or the balance improves. Unused
+ * learners are removed later.
  */
 function exchange(view: PlacementView, range: RangeView, chosen: readonly string[]): readonly string[] {
   const { service } = range.descriptor
@@ -168,8 +171,8 @@ function exchange(view: PlacementView, range: RangeView, chosen: readonly string
 }
 
 /**
- * Returns the write load that competes with `range` on a store: the load from the other ranges of the same service.
- * Returns 0 if `range` is placed by counting voters instead of by load.
+ * Returns how busy `store` already is, when choosing where to place `range`. This is the write load of the same
+ * service's other ranges on that store. Returns 0 if `range` is placed by voter counts rather than by load.
  */
 function competingLoad(view: PlacementView, range: RangeView, store: string): number {
   return view.weight(range) > 0 ? view.voterLoads.of(store, range.descriptor.service) : 0

@@ -1,6 +1,9 @@
 import type { RangeView } from './contract.ts'
 
-/** Sums the voters or leaders on each store, or their load, per service and in total. */
+/**
+ * A tally per store, kept for each service and for all services together. The balancers use it to count voters or
+ * leaders, or to sum their load.
+ */
 export class ReplicaCounts {
   readonly #all = new Map<string, number>()
   readonly #byService = new Map<string, Map<string, number>>()
@@ -61,8 +64,8 @@ interface Stores {
 }
 
 /**
- * Caches each range's lists of stores by its descriptor, which is immutable. One planning round needs these lists many
- * times.
+ * Caches which stores hold a range's voters and which hold its learners, because the balancers need that many times per
+ * round. The cache key is the range's descriptor, which is immutable.
  */
 const known = new WeakMap<RangeView['descriptor'], Stores>()
 

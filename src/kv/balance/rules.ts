@@ -16,15 +16,17 @@ export const LOAD_RULES: readonly string[] = ['spreadLoad', 'loadCoolDownMs']
 /** The targets and limits of the balancers. They are stored in the cluster's metadata range. */
 export interface Rules {
   /**
-   * Which range balancers are enabled. By default all are, except that `merge` needs `loadAware`. The `catch-up`
-   * balancer cannot be disabled, because it completes the changes that other balancers began.
+   * Which range balancers are enabled. By default all are, but `merge` only once all nodes support balancing by load
+   * (`loadAware`). The `catch-up` balancer cannot be disabled, because it completes the changes that other balancers
+   * began.
    */
   enabled: Partial<Record<BalancerName, boolean>>
   /** Whether the feature gate {@link LOAD_BALANCING} is open. Operators cannot set this. */
   loadAware: boolean
   /**
-   * The writes per second at which the `inbox` or `retain` service is spread over the nodes. The service is then split
-   * into more ranges, depending on the number of nodes, and the ranges are placed by load. 0 disables this.
+   * A load threshold in writes per second, for the services that store sessions (`inbox`) and retained messages
+   * (`retain`). A service that reaches it is split into more ranges, depending on the number of nodes, and its ranges
+   * are placed by load. 0 disables this.
    */
   spreadLoad: number
   /** Per-service overrides of the default rules for replication, splits and merges ({@link SERVICE_RULES}). */
@@ -37,8 +39,9 @@ export interface Rules {
    */
   coolDownMs: number
   /**
-   * Time in ms after a range changes before balancers may change it again to spread load. The range's new load is
-   * measured in that time. If this rule is unset, an explicitly set `coolDownMs` applies.
+   * After a range has changed, the balancers wait this many ms before they change it again to spread load. The wait
+   * gives time to measure the range's new load. If the operator has set `coolDownMs` but not this rule, that value is
+   * used.
    */
   loadCoolDownMs: number
   /** Time in ms for which two adjacent ranges must stay cold and keep their boundaries before they may be merged. */
@@ -46,13 +49,16 @@ export interface Rules {
   /** Maximum number of replicas being copied at the same time: in the whole cluster, and to any one store. */
   copiesMax: number
   copiesPerStoreMax: number
-  /** Maximum balancer proposals per planning round across all stores, not counting those of the `drain` balancer. */
+  /**
+   * Maximum number of range changes that the balancers propose in one round, across all stores. Proposals of the
+   * `drain` balancer do not count.
+   */
   proposalsMax: number
   /** A replica that lags by at most this many entries counts as caught up. */
   caughtUpEntries: number
   /**
-   * Minimum free disk space in bytes for a store to get new replicas or leaders. A small disk also qualifies if 40 % of
-   * it is free.
+   * A store gets new replicas or leaderships only if its disk has at least this many bytes free. So that small disks
+   * are not excluded, having 40 % of the disk free is also enough.
    */
   freeBytesMin: number
   /**
@@ -66,8 +72,8 @@ export interface ServiceRules {
   /** The desired number of voters per range. The actual number is odd and limited by the number of live stores. */
   voters: number
   /**
-   * Every store with one of these roles holds a replica of each of the service's ranges, as a learner unless it is
-   * already a voter.
+   * A list of node roles, such as `mqtt`. Every node with one of them holds a replica of each of this service's ranges.
+   * The replica is a learner, unless it is already a voter.
    */
   learnersOn: readonly string[]
   /** Size threshold in bytes. A larger range is split in the middle. */
@@ -105,7 +111,8 @@ export const RULES: Rules = {
   enabled: {},
   loadAware: true,
   spreadLoad: 1_000,
-  // The cluster's metadata is a single small range, so giving it more voters than other ranges costs almost nothing.
+  // The `cluster` service, which stores the cluster's metadata, gets five voters. That is more than other services get,
+  // but costs almost nothing because it has only one small range.
   services: { dist: { learnersOn: ['mqtt'] }, cluster: { voters: 5, rangesMax: 1 } },
   replaceDeadAfterMs: 15 * 60_000,
   coolDownMs: 30_000,

@@ -40,8 +40,8 @@ export interface ClientLimits extends ProposalStreamLimits {
   /** Default deadline of a call, in milliseconds. Default 10,000. */
   deadlineMs: number
   /**
-   * Time in ms without a response after which command batches are resent. It is multiplied by 1 + the MiB in flight.
-   * Default 1,000.
+   * How long to wait for a response before a batch of commands is resent, in ms. Each MiB in flight extends the wait by
+   * the same amount again. Default 1,000.
    */
   attemptMs: number
   /** Minimum and maximum retry backoff in ms. It doubles with each failure. Default 5 and 100. */
@@ -423,9 +423,9 @@ export class RoutedClient<Command, Response, Query, QueryResult>
 
   #reroute(): void {
     this.#proposalStreams.reroute(this.#rangeCache)
-    // Responses are passed to callers in call order, so an unanswered call holds up the later ones in its queue. A
-    // split or merge may just have moved that call to another range's queue. Pass on the responses that it no longer
-    // holds up.
+    // Each range has a queue of calls whose responses are returned in order, so an unanswered call blocks those behind
+    // it. A split or merge may just have moved such a call to another range's queue. Return the responses that are now
+    // unblocked.
     for (const stream of [...this.#proposalStreams.all()]) this.#release(stream)
     for (const stream of this.#proposalStreams.all()) this.#markDirty(stream)
   }
@@ -452,10 +452,11 @@ export class RoutedClient<Command, Response, Query, QueryResult>
         this.#retry(stream, false)
       }
     }
-    // Restart the timer if any range still has pending commands. Check this last, because the code above may have moved
-    // commands from one range's queue to another.
+    // The timer that checks for timeouts must run again if any range still has pending commands. Check this last,
+    // because the code above may have moved commands from one range's queue to another.
     for (const stream of this.#proposalStreams.all()) if (stream.length > 0) busy = true
-    // A callback above may have made a new call and so already restarted the timer.
+    // A caller's callback, run above, may have submitted a new request and thereby started the timer. Do not start a
+    // second one.
     if (busy && !this.#closed) this.#stopTick ??= this.#options.clock.after(TICK_MS, () => this.#tick())
   }
 
@@ -468,8 +469,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   /**
-   * After a timeout, fails all commands in one of a range's queues, and in the range's newer queues too. Otherwise the
-   * newer commands could overtake the callers' retries of the failed ones.
+   * Fails all unanswered commands in a queue that has timed out. The same range may have further queues with newer
+   * commands, and those fail too. Otherwise they could overtake the callers' retries of the failed commands.
    */
   #expire(stream: ProposalStream<Command, Response>, code: ErrorCode): void {
     const message = `A command on range "${stream.descriptor.id}" timed out: ${stream.lastError?.message ?? 'no response'}`

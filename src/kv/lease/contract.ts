@@ -15,8 +15,8 @@ export interface LeaseRequest {
    */
   applied: number
   /**
-   * In a request for a lease to serve sessions: the version of the range's key boundaries that the requester knows. In
-   * other requests: 0.
+   * The version of the range's key boundaries, as the requester knows them. It is set only when a node requests the
+   * lease that lets it serve sessions, and is 0 otherwise.
    */
   version: number
 }

@@ -147,8 +147,8 @@ export class LeaseGrants {
 }
 
 /**
- * Limits the length of one node's list of granted leases. The two oldest are combined into one, with the lower required
- * log index and the later expiry.
+ * Keeps the list of leases granted to one node within its maximum length, by replacing the two oldest with one that
+ * covers both. That lease becomes valid at the lower of their log indexes, and expires at the later of their times.
  */
 function bounded(grants: Grant[]): Grant[] {
   if (grants.length <= GRANTS_MAX) return grants

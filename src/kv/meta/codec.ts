@@ -7,9 +7,8 @@ import { readRecordCommand, writeRecordCommand } from '../records/codec.ts'
 import type { MetaCommand, SettingChange } from './contract.ts'
 
 /**
- * The layout of a batch of commands in the Raft log:
- *
- *     version u8 | count varint | { op u8 | fields }
+ * The format version of a batch of cluster metadata commands in the Raft log. A batch is this version (1 byte), the
+ * number of commands (varint), and the commands. Each command is an operation code (1 byte) followed by its fields.
  */
 const BATCH_VERSION = 1
 const OPS = [

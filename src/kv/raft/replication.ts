@@ -132,7 +132,10 @@ export class Replication {
     return membership.quorum.agreed((member) => (member === id ? own : (this.peers.get(member)?.round ?? 0)))
   }
 
-  /** Whether all followers are active and up to date, and the leader has persisted and applied its whole log. */
+  /**
+   * Whether replication has nothing left to do, which is required before an idle group stops its heartbeats. All
+   * followers must be active and up to date, and the leader must have persisted and applied its whole log.
+   */
   isSettled(): boolean {
     const { log } = this.#replica
     for (const peer of this.peers.values()) {

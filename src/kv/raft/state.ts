@@ -23,8 +23,8 @@ export class RaftState {
   quiescent = false
   leaseHeld = false
   /**
-   * The log position of an unfinished snapshot installation that has already cleared this replica's log. Index and term
-   * are 0 if there is none. See {@link RaftOptions.emptiedFor}.
+   * A replica clears its log before it installs a snapshot. If that installation has not finished, this is the
+   * snapshot's index and term. Otherwise both are 0. See {@link RaftOptions.emptiedFor}.
    */
   readonly floor: { index: number; term: number }
 
@@ -51,7 +51,7 @@ export class RaftState {
     return this.role === 'leader' || (this.leader !== null && this.timer.hasRecentLeaderContact)
   }
 
-  /** Whether the oldest pending write has taken longer than the minimum election timeout. */
+  /** True if the disk counts as stalled: its oldest pending write has taken at least the minimum election timeout. */
   get diskStalled(): boolean {
     return this.writes.oldestTicks >= this.limits.electionTicks
   }

@@ -40,7 +40,10 @@ export interface ApplyResult<Response, Effect> {
   error: BrokerError | null
   /** The new range, if the log entry split this range. */
   child: RangeChild | null
-  /** The range's new state in the protocol for merging with an adjacent range, if the log entry changed it. */
+  /**
+   * Merging two adjacent ranges takes several steps. If the log entry changed this range's progress through them, this
+   * is the new state.
+   */
   merge: MergeState | null
   /** If the entry committed a merge, the descriptor of the right-hand range that was absorbed. */
   merged: RangeDescriptor | null

@@ -106,13 +106,16 @@ export function decodeApplied(bytes: Uint8Array): AppliedState {
 }
 
 export interface Mark {
-  /** The highest command sequence number that the range has applied from this client. */
+  /**
+   * The highest sequence number among the commands that the range has applied from one sender. It is used to detect
+   * duplicates.
+   */
   number: number
-  /** The timestamp of the last log entry that applied a command from this client. */
+  /** The timestamp of the last log entry that applied a command from this sender. */
   nowMs: number
   /**
-   * Gaps in the client's applied commands: the sequence numbers below `number` that this range has not applied. They
-   * arise when a range split sends some of the client's commands to another range.
+   * The sequence numbers below `number` that this range has not applied. Such gaps arise after a range split, when some
+   * commands of the same sender go to the other range.
    */
   open?: Intervals
 }

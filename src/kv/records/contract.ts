@@ -5,7 +5,10 @@
 export const RECORD_TABLES = ['users', 'roles', 'tokens', 'bans', 'audit', 'markers'] as const
 export type RecordTable = (typeof RECORD_TABLES)[number]
 
-/** The feature gate that must be open before the first record is written. */
+/**
+ * The name of the feature gate for the replicated store of users and other administrative records. Nothing may be
+ * written to that store until all nodes support this feature.
+ */
 export const USERS_GATE = 'users'
 
 /** The position of a record in its table. Records are ordered by tenant, then by name, both as UTF-8 bytes. */

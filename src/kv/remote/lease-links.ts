@@ -100,8 +100,8 @@ function readEnum<Value>(reader: BinaryReader, values: readonly Value[]): Value 
 }
 
 /**
- * Encodes lease messages as `format u8 | (kind u8 | range | type u8 | holder | incarnation f64 | fields) ...`, big
- * endian.
+ * Encodes a batch of lease messages, big endian. A format byte comes first. Each message then has its lease kind (u8),
+ * range id, message type (u8), holder, the holder's incarnation (f64), and the fields of its type.
  */
 export function encodeLeaseMessages(envelopes: readonly LeaseEnvelope[]): Uint8Array {
   const writer = new BinaryWriter()

@@ -26,8 +26,9 @@ const SNAPSHOT: MessageChannel<Uint8Array> = {
 }
 
 /**
- * Maximum bytes of entries per message, unless a single packet is larger. Catching up all ranges of a store that was
- * offline can exceed a link's message size limit.
+ * Raft packets for the same node are batched into RPC messages, each with at most this many bytes of log entries. A
+ * single larger packet is not split. Without this limit, catching up all ranges of a node that was offline could exceed
+ * the maximum RPC message size.
  */
 const MESSAGE_BYTES_MAX = 4 * 1024 * 1024
 /** Minimum interval between warnings about the same node. */

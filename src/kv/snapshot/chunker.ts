@@ -2,9 +2,10 @@ import { createFrameWriter } from '../raft/frame-bytes.ts'
 import type { SnapshotLimits } from './contract.ts'
 
 /**
- * A key-value pair in a snapshot. Pairs are serialized into one byte stream, which can be cut into chunks at any byte:
+ * A key-value pair in a snapshot. Pairs are serialized into one byte stream, which can be cut into chunks at any byte.
+ * Each pair is encoded as:
  *
- *     of u8 | key length varint | value length varint | key | value
+ *     kind (u8) | key length (varint) | value length (varint) | key | value
  */
 export interface Pair {
   /**
@@ -72,8 +73,8 @@ export class Packer {
 export class Unpacker {
   readonly #limits: SnapshotLimits
   /**
-   * The index of the header field that is being parsed for the current key-value pair. `#value` and `#scale` hold the
-   * partly read varint.
+   * Each key-value pair starts with a header of three fields: kind, key length and value length. This is the index of
+   * the field being parsed. The next two properties hold the state of a partly read varint.
    */
   #field = 0
   #value = 0
@@ -110,8 +111,8 @@ export class Unpacker {
   }
 
   /**
-   * Consumes one header byte. Returns the value length if the header is complete, null if it is not, or an error
-   * message.
+   * Parses the next byte of a key-value pair's header. Returns the length of the pair's value once the header is
+   * complete, and null until then. Returns an error message if the header is invalid.
    */
   #head(byte: number): number | string | null {
     if (this.#field === 0) {

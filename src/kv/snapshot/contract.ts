@@ -37,7 +37,9 @@ export interface SnapshotChunk extends InStream {
 export interface SnapshotEnd extends InStream {
   type: 'end'
   chunks: number
-  /** The running checksum of the snapshot's last chunk, extended over the final metadata records. */
+  /**
+   * The checksum of the whole snapshot transfer. It covers all chunks and the metadata records in this final message.
+   */
   checksum: number
   /**
    * The range's metadata records, such as its descriptor. The receiver writes them last, because they mark the snapshot

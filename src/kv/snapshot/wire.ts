@@ -7,17 +7,17 @@ import { decodeDescriptor, encodeDescriptor } from '../range/schema.ts'
 import type { Checksum, SnapshotEnd, SnapshotMessage, SnapshotOffer } from './contract.ts'
 
 /**
- * Wire format of a snapshot stream message:
+ * Wire format of the messages that transfer a snapshot. Each starts with a version byte, a kind byte and the transfer's
+ * id. The rest depends on the kind:
  *
- *     version u8 | kind u8 | stream | by kind:
- *       1 offer    from to term, snapshot, descriptor
- *       2 chunk    number checksum bytes
- *       3 end      chunks checksum count { key value } ...
- *       4 credit   upTo
- *       5 done     needless?
- *       6 cancel   reason
+ *     1 offer    sender, receiver, Raft term, snapshot metadata, range descriptor
+ *     2 chunk    chunk number, checksum, data
+ *     3 end      number of chunks, checksum, number of metadata records, each record's key and value
+ *     4 credit   highest chunk number that may be sent
+ *     5 done     whether the snapshot was unnecessary
+ *     6 cancel   reason
  *
- * Numbers are varints. Bytes, keys and values are length-prefixed, and are decoded as views into the message.
+ * Numbers are varints. Data, keys and values are length-prefixed, and are decoded as views into the message.
  */
 const VERSION = 1
 const KINDS = { offer: 1, chunk: 2, end: 3, credit: 4, done: 5, cancel: 6 } as const

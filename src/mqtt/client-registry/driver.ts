@@ -24,7 +24,10 @@ const CLIENTS: MessageChannel<Uint8Array> = {
  * the cluster.
  */
 export interface ClaimedConnection {
-  /** True once the client has published a message that may be forwarded to other nodes. */
+  /**
+   * True once the client has published a message that may have been forwarded to another node. After a disconnect, its
+   * client id then stays registered until those messages have arrived.
+   */
   readonly hasForwarded: boolean
   /**
    * The registration (claim) of this connection's client id in the cluster-wide client registry, from {@link
@@ -43,9 +46,10 @@ export interface ClaimedConnection {
  */
 export interface ClusterClients {
   /**
-   * Claims a client id before CONNACK. Resolves with true when all other connections with that id are closed, or after
-   * a few seconds at most. Resolves with false if a later CONNECT has won. The claim must be released in both cases.
-   * @param time the hybrid timestamp of the CONNECT
+   * Registers a client id in the cluster before CONNACK is sent. Resolves with true once all other connections with
+   * that id are closed, or after a few seconds at most. Resolves with false if a later CONNECT has taken the id. The
+   * caller must release the registration in both cases.
+   * @param time when the CONNECT arrived, on the hybrid logical clock
    */
   claim(tenant: TenantId, clientId: string, connection: ClaimedConnection, time: number): Promise<boolean>
   /**

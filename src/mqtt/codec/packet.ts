@@ -56,8 +56,8 @@ export interface Will {
   retain: boolean
   properties: WillProperties
   /**
-   * The encoded subset of `properties` that is forwarded to subscribers: see `stripProperties`. The decoder sets it and
-   * the encoder ignores it.
+   * The will properties that are forwarded to subscribers, still in their wire encoding (see `stripProperties`). The
+   * decoder sets this field, and the encoder ignores it.
    */
   rawProperties: Uint8Array
 }

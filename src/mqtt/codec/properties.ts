@@ -138,7 +138,10 @@ function readValue(reader: ByteReader, { wire, name, rule }: PropertyRow): unkno
   return wire === 'flag' ? value === 1 : value
 }
 
-/** Writes the property length and the properties, in the order of the table, user properties last. */
+/**
+ * Writes the Property Length and then the MQTT 5 properties. They are written in the order of `TABLE`, with user
+ * properties last.
+ */
 export function writeProperties(writer: ByteWriter, packetType: number, properties: object): void {
   const bag = properties as Bag
   const start = writer.length

@@ -130,7 +130,10 @@ export function forwardProperties(view: PublishView): Uint8Array {
   return stripProperties(view.buffer, view.propertiesStart, view.propertiesEnd)
 }
 
-/** A bit for each property that may occur only once: all but user properties and subscription identifiers. */
+/**
+ * Used to detect duplicate PUBLISH properties. It maps the id of each property that may occur only once to its own bit.
+ * User properties and subscription identifiers may repeat, so they have none.
+ */
 const ONCE = new Uint8Array(256)
 ONCE[PROPERTY.PAYLOAD_FORMAT_INDICATOR] = 1
 ONCE[PROPERTY.MESSAGE_EXPIRY_INTERVAL] = 2

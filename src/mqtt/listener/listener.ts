@@ -60,7 +60,10 @@ export interface ListenerContext extends StageContext {
   connectionRatePerSecond: number
   /** Moves new TLS clients to child processes when many connect at once. By default, this thread serves all of them. */
   offload?: Pick<Offload, 'take'> | null
-  /** By default, this process both accepts and serves the connections. */
+  /**
+   * Set if the node's main process passes accepted connections to worker processes. If omitted, this process both
+   * accepts and serves them.
+   */
   handoff?: Handoff | undefined
   /** Interval between checks for changed certificate files. Default 10 s. */
   certificateCheckMs?: number

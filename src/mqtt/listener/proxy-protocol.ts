@@ -156,7 +156,8 @@ function formatIPv6(bytes: Buffer): string {
   const text = groups.join(':')
   const mapped = text.startsWith('0:0:0:0:0:ffff:')
   if (mapped) return bytes.subarray(12).join('.')
-  // The URL serializer compresses the longest run of zero groups, as RFC 5952 requires.
+  // Use `URL` to format the IPv6 address, because it shortens the longest run of zero groups to `::` as RFC 5952
+  // requires.
   return new URL(`http://[${text}]`).hostname.slice(1, -1)
 }
 

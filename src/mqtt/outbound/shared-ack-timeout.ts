@@ -62,8 +62,8 @@ export class SharedAckTimeout {
     if (inFlight === 0 || this.#reads.paused || acknowledged !== this.#acknowledged) this.#sinceMs = nowMs
     this.#acknowledged = acknowledged
     const silenceMs = session.settings!.groupSilenceSecondsMax * 1_000
-    // Allow one check interval more than the acknowledgement timeout, because the first unacknowledged message may have
-    // been sent just before a check.
+    // Suspend the client if it has acknowledged nothing for too long. Add one check interval to the timeout, because
+    // the first unacknowledged message may have been sent just before a check.
     if (silenceMs > 0 && nowMs - this.#sinceMs >= silenceMs + CHECK_INTERVAL_MS) void this.#suspend(acknowledged)
     else if (this.#isSilent) this.#reinstate()
   }
@@ -110,7 +110,8 @@ export class SharedAckTimeout {
     const here = table.group(tenant, group, filter, ordered)
     if (here?.members.some(({ subscriber }) => subscriber !== this.#sender && !here.suspended.has(subscriber)))
       return true
-    // Replace the wildcards to get a topic that matches the filter.
+    // The group's members can be looked up only by topic. So turn the filter into a topic that it matches, by replacing
+    // each wildcard with `_`.
     const { groups } = dist.match(tenant, filter.replaceAll(/[+#]/g, '_'))
     const members = groups.find((each) => isSame({ ...each, tenant }, key))?.members ?? []
     if (members.some((member) => member.kind === 'node' && member.node !== node && member.count > 0)) return true

@@ -6,8 +6,8 @@ import type { TenantBackpressure } from './tenant-backpressure.ts'
 export type Published = (error: Error | null, matched: number) => void
 
 /**
- * The methods with which a publisher's connection is slowed down (backpressure). `size` estimates the cost of a storage
- * write, as its number of commands plus its payload size in KiB.
+ * Lets the broker slow down a publisher's connection (backpressure). The connection is notified when each of its
+ * storage writes begins and ends. `size` is the write's cost: 1 per command, plus 1 per KiB of payload.
  */
 export interface Source {
   requestBegan(size: number): void
@@ -33,8 +33,8 @@ export class PublishCompletion {
    */
   origin: string | null = null
   /**
-   * Whether this publish may be refused because a connector's queue is full. False for a will: it has no publisher that
-   * could be slowed down, and its other subscribers must not wait for the connector.
+   * Whether the broker is allowed to reject this publish when a connector's queue is full. False for a will message:
+   * its client is gone and cannot be slowed down, and other subscribers must not wait for the connector.
    */
   refusable = true
   readonly #source: Source | null
@@ -50,8 +50,8 @@ export class PublishCompletion {
   }
 
   /**
-   * Registers an operation that the publish must wait for, and returns its completion callback. The callback returns
-   * false if the publisher was not waiting for the result.
+   * Registers a storage write or delivery that must finish before the publish is acknowledged. Returns the callback to
+   * call when it finishes. That callback returns false if the publisher was not waiting for the result.
    */
   expect(): (error: Error | null) => boolean {
     if (!this.waits || this.#open === 0) return ignore

@@ -1,8 +1,9 @@
 import type { TenantId } from '../../base/ids.ts'
 
 /**
- * Backpressure threshold for a tenant while other tenants are also writing, measured as pending storage commands plus
- * their payload in KiB. A backlog of this size delays the other tenants' messages by about 10 ms.
+ * The backlog of storage writes at which a tenant's publishers are paused, if other tenants are writing too. Each
+ * pending command counts 1, plus 1 per KiB of payload. A backlog of this size delays the other tenants' messages by
+ * about 10 ms.
  */
 const SHARED_MAX = 1_024
 /**
@@ -26,8 +27,8 @@ export class TenantBackpressure {
   readonly #sizes = new Map<TenantId, number>()
   #last: TenantId | null = null
   /**
-   * How much the same tenant has written without a write from any other tenant. Each command counts 1, plus 1 per KiB
-   * of payload. A large value means that this tenant is the only writer.
+   * How much the most recent tenant has written since any other tenant last wrote. Each command counts 1, plus 1 per
+   * KiB of payload. A large value means that this tenant is the only writer.
    */
   #run = ALONE_AFTER
 

@@ -70,7 +70,10 @@ export interface OutboundOptions {
   /** Milliseconds since the Unix epoch. Used to check message expiry when a message leaves a queue. */
   nowMs: () => number
   dropped: (count: number, reason: DropReason, topic: string, qos: number) => void
-  /** Says whether any listener wants an event for each message. If absent, the `sent` callback is never called. */
+  /**
+   * `watch.messages` is true while something subscribes to per-message events. If `watch` is omitted, the `sent`
+   * callback is never called.
+   */
   watch?: { readonly messages: boolean }
   /** Called for each message written to the client, but only while something listens to per-message events. */
   sent?: (packet: SentPacket) => void
@@ -88,8 +91,8 @@ const OTHER_IDS = 32_768
  */
 const ALIAS_BYTES_MAX = 5
 /**
- * Topics with fewer characters than this get no topic alias, so that an aliased packet is never larger than the
- * original.
+ * Minimum topic length, in characters, for using a topic alias. With a shorter topic, the alias could make the packet
+ * larger instead of smaller.
  */
 const ALIASED_CHARACTERS_MIN = 5
 
@@ -113,8 +116,8 @@ interface Outstanding {
 }
 
 /**
- * Maps the state of a packet id to the type of acknowledgement that the client must send next, or to 0 if the id is not
- * in flight.
+ * A lookup table of the packet that the client must send next for a packet id: PUBACK, PUBREC or PUBCOMP. It is indexed
+ * by the id's state, and holds 0 for an id that is not in flight.
  */
 const AWAITED = new Uint8Array(RESERVED + 1)
 AWAITED[AWAITS_PUBACK] = PACKET.PUBACK
@@ -154,7 +157,10 @@ export class Outbound {
    * late PUBCOMP, which can arrive after the packet id was reused.
    */
   #extraPubrels = 0
-  /** The session was resumed and the client has not acknowledged anything on this connection yet. */
+  /**
+   * True from the resumption of a session until the client's first valid acknowledgement. In that time, a PUBACK may
+   * still refer to a message from the previous connection.
+   */
   #mayAckEarlierConnection: boolean
   /** The packet id whose acknowledgement latency is being sampled (0 if none), and when it was sent. */
   #timedId = 0
@@ -164,8 +170,8 @@ export class Outbound {
   constructor(options: OutboundOptions) {
     this.#options = options
     this.#mayAckEarlierConnection = options.resumed === true
-    // The map of unacknowledged stored messages is allocated lazily for a clean session, which needs it only if it
-    // consumes the stored queue of a shared subscription.
+    // This map tracks unacknowledged messages from stored queues. A clean session needs it only if it reads the queue
+    // of a shared subscription, so in that case it is allocated on first use.
     this.#entries = options.persistent ? new Map() : NO_ENTRIES
     this.#ids = new PacketIds(options.persistent ? OTHER_IDS : 1, 65_535)
     this.#aliases = options.clientTopicAliasMax > 0 ? new OutboundAliases(options.clientTopicAliasMax) : null
@@ -182,7 +188,10 @@ export class Outbound {
     }
   }
 
-  /** Bytes of the messages that are queued here or kept for redelivery to other group members. */
+  /**
+   * Total bytes of the messages held in memory for this client. They either wait to be sent, or are unacknowledged
+   * shared subscription messages that may have to go to another subscriber.
+   */
   get queuedBytes(): number {
     return this.#queueBytes + (this.#sharedInFlight?.bytes ?? 0)
   }
@@ -494,8 +503,9 @@ export class Outbound {
   }
 
   /**
-   * Encodes a PUBLISH for this client alone, instead of copying a shared one, and sends it. An `id` of 0 allocates a
-   * packet id. Returns the packet size, or 0 if it was too large and was dropped.
+   * Encodes and sends a PUBLISH for this client alone, instead of copying the packet that was encoded once for all
+   * subscribers. If `id` is 0, a new packet id is allocated. Returns the packet size, or 0 if the packet was too large
+   * and was dropped.
    */
   #sendIndividual(
     publication: Publication,

@@ -36,9 +36,8 @@ const RETRIES_PENDING_MAX = 20_000
 const RETRY_MS = 1_000
 
 /**
- * After a tenant's settings change, this node updates the queue limits of each shared subscription. It remembers which
- * ones are done, to avoid repeating the work. This is the maximum number that it remembers for one version of the
- * settings.
+ * Maximum number of shared subscriptions that this node remembers as already updated to a tenant's current queue
+ * limits. Remembering them avoids repeating the update. Each change of the tenant's settings starts a new, empty set.
  */
 const LIMITED_MAX = 10_000
 

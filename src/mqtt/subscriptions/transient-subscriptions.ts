@@ -87,8 +87,9 @@ export class TransientSubscriptions implements Subscriptions {
   }
 
   /**
-   * Resolves immediately, because a clean session can close without waiting for its pending subscription changes. Those
-   * changes do not name the session: the cluster's routing table records only which nodes have subscribers.
+   * Resolves immediately: a clean session need not wait for its pending subscription changes before it closes. For
+   * clean sessions, the cluster's routing table records only which nodes have subscribers, so those changes do not
+   * refer to the session.
    */
   async settled(): Promise<void> {}
 

@@ -94,7 +94,8 @@ export class ClusterServiceClient<Server> implements ServiceClient<Server> {
         } catch (error) {
           if (!(error instanceof BrokerError)) throw error
           const silent = { node: node.name, error: error.message.replaceAll(node.id, node.name) }
-          // The workers of an unreachable node would each repeat its entry.
+          // List an unreachable node only once, although the call to each of its worker processes fails with the same
+          // error.
           const isListed = result.silent.some((each) => each.node === silent.node && each.error === silent.error)
           if (!isListed) result.silent.push(silent)
         }
@@ -107,7 +108,10 @@ export class ClusterServiceClient<Server> implements ServiceClient<Server> {
     return this.#members().flatMap(({ id, state, parent }) => (state === 'dead' || parent !== undefined ? [] : [id]))
   }
 
-  /** A dead worker is left out: it has no clients, and its node responds or is reported as unreachable. */
+  /**
+   * Returns the cluster members that this client can address. Dead worker processes are left out: they have no clients,
+   * and their parent node either responds or is reported as unreachable.
+   */
   #members(): Member[] {
     const role = this.#role
     return this.#parts
@@ -165,7 +169,10 @@ export class ClusterServiceClient<Server> implements ServiceClient<Server> {
     throw failure
   }
 
-  /** A stream fails over only before its first response, because another instance would start from the beginning. */
+  /**
+   * Runs a streaming RPC. After a failure it tries another node, but only if no response has arrived yet, because that
+   * node would restart the stream from the beginning.
+   */
   async *#stream(targets: (method: Method) => Member[], call: Call): AsyncGenerator<object> {
     const { method, request } = call
     let failure: unknown

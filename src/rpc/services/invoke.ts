@@ -66,7 +66,10 @@ export class RunningCall {
     }
   }
 
-  /** Waits for one step of the method. Any error becomes a BrokerError, so that a call cannot crash the process. */
+  /**
+   * Runs one asynchronous step of an RPC handler and waits for its result. Any error is converted to a BrokerError, so
+   * that a call cannot crash the process.
+   */
   async wait<Result>(step: () => Result | Promise<Result>): Promise<Result> {
     try {
       this.#aborter.signal.throwIfAborted()

@@ -51,8 +51,8 @@ const SCAN_SLICE = 64
 /** A live node that has sent no usage report for this long is assumed to use an equal share of each quota. */
 const REPORT_STALE_MS = 3_000
 /**
- * A node reports its usage of a quota to the other nodes only from `quota / nodes / REPORT_THRESHOLD_DIVISOR` upwards.
- * Less needs no report, because {@link fairShare} grants every node at least that much.
+ * A node does not report small quota usage to the other nodes. The threshold is an equal share of the quota (`quota /
+ * nodes`) divided by this number. {@link fairShare} grants every node at least that much without a report.
  */
 const REPORT_THRESHOLD_DIVISOR = 40
 /**
@@ -77,8 +77,8 @@ export class QuotaAllocator {
   /** The other live nodes that accept clients. */
   #others: readonly string[] = []
   /**
-   * The tenants whose clients were waiting for quota at the last tick. `#refilledAtMs` is when their token buckets were
-   * last refilled.
+   * The tenants that had clients waiting for rate quota at the last periodic check. The next field is the time at which
+   * these tenants' token buckets were last refilled.
    */
   readonly #waiting = new Set<TenantQuotaUsage>()
   #refilledAtMs = 0
@@ -124,7 +124,10 @@ export class QuotaAllocator {
     if (STORED.some((name) => limitOf(limits, name) < Number.POSITIVE_INFINITY)) this.of(tenant)
   }
 
-  /** Sets the other live nodes that accept clients. */
+  /**
+   * Sets the list of the other live nodes that accept clients. Each tenant's quotas are divided among those nodes and
+   * this one.
+   */
   setOthers(others: readonly string[]): void {
     const gone = this.#others.filter((node) => !others.includes(node))
     for (const node of gone) this.#reports.delete(node)

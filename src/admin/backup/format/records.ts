@@ -7,8 +7,8 @@ export type BackupHeader = proto.Header
 export type BackupLimits = proto.Limits
 
 /**
- * The type of a backup record: the protobuf message `Fields` plus a `type` tag. The fields in `Narrowed` get more
- * specific types.
+ * Builds the TypeScript type of a backup record from its protobuf message type, `Fields`. It adds a `type` tag, and
+ * replaces the types of the fields listed in `Narrowed` with more specific ones.
  */
 type Typed<Type extends string, Fields, Narrowed = { tenant: TenantId }> = { type: Type } & Narrowed &
   Omit<Fields, keyof Narrowed>
@@ -57,12 +57,12 @@ export function noRecords(): RecordCounts {
   return Object.fromEntries(RECORD_TYPES.map((type) => [type, 0])) as RecordCounts
 }
 
-/** What a complete backup contains. */
+/** A summary of a complete backup: its header, record counts, size and checksum. */
 export interface BackupSummary {
   header: BackupHeader
   counts: RecordCounts
   /** The size of the whole backup. */
   bytes: number
-  /** The trailer's SHA-256 hash, in hexadecimal. */
+  /** The SHA-256 hash that is stored at the end of the backup, in hexadecimal. */
   checksum: string
 }

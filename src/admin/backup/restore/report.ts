@@ -76,7 +76,7 @@ export function predicted(outcome: Outcome, { replace }: RestoreOptions): Outcom
   return outcome === 'skipped' && replace ? 'replaced' : outcome
 }
 
-/** Names a record for a message, without its content. */
+/** Describes a backup record for a warning or error message, by its kind and name. Its content is left out. */
 export function describe(record: BackupRecord): string {
   const inTenant = 'tenant' in record && record.tenant !== '' ? ` in tenant ${record.tenant}` : ''
   const named = (what: string, name: string) => `${what} ${JSON.stringify(name)}${inTenant}`

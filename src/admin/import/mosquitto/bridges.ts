@@ -5,7 +5,7 @@ import { type ConfigTree, type Conversion, invalidSource } from '../conversion.t
 import { caFileOf, choiceOf, type Directive, integerOf, pathOf, type Section, wordsOf } from './directives.ts'
 
 export interface Bridge {
-  /** The `connection` directive. */
+  /** The `connection` line of `mosquitto.conf` that starts this bridge's section. */
   start: Directive
   section: Section
 }

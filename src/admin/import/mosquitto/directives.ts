@@ -107,7 +107,7 @@ export class Section {
     return directive && flagOf(directive)
   }
 
-  /** Like {@link take}, but only if the directive has this value. */
+  /** Returns a boolean mosquitto directive and marks it as handled, but only if it is set to `value`. */
   takeIf(name: string, value: boolean): Directive | undefined {
     return this.flag(name) === value ? this.take(name) : undefined
   }
@@ -140,8 +140,8 @@ export function pathOf(directive: Directive, { source }: Conversion): string {
 }
 
 /**
- * Returns one PEM file with the CAs of a `cafile` and a `capath` directive. FlockMQ reads no directory of CAs, so those
- * of a `capath` are copied into the output file `name`.
+ * Converts mosquitto's `cafile` and `capath` directives to the path of one PEM file. FlockMQ cannot read a directory of
+ * CA certificates, so those in `capath` are copied into a new file called `name`.
  */
 export function caFileOf(
   { file, directory }: { file: Directive | undefined; directory: Directive | undefined },

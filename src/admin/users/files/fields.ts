@@ -53,7 +53,7 @@ export function fieldsOf(titles: readonly string[], what: 'column' | 'field', ig
   return fields
 }
 
-/** Converts the cells of a row or the fields of an object. The caller validates the result. */
+/** Converts a CSV row or JSON object from a user file to a user. The caller validates the result. */
 export function toUser(fields: Fields, saltPosition: SaltPosition | undefined): FileUser {
   const { name, tenant, password, passwordHash, salt, roles, disabled, clientId } = fields
   if (name === undefined || name === '') refuse('the user has no name')

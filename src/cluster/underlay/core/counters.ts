@@ -22,7 +22,7 @@ export class UnderlayCounters {
   unknownMessages = 0
   /** New members rejected because the member table was full. */
   membersRefused = 0
-  /** Gossip exchanges over TCP that were refused at a limit. */
+  /** Gossip exchanges over TCP that were refused because too many were already in flight. */
   exchangesRefused = 0
   /** Requests for an indirect probe that were refused because too many were in flight. */
   relaysRefused = 0
@@ -44,7 +44,7 @@ export class UnderlayCounters {
   left = 0
   /** How often this node refuted a report that it is suspect or dead. */
   refutations = 0
-  /** How often the protocol ran late because this process stalled. `stallMs` is the total delay. */
+  /** How often SWIM's timers ran late because this process stalled. The next field is the total delay. */
   stalls = 0
   stallMs = 0
   payloadsSent = 0

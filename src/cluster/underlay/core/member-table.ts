@@ -19,11 +19,14 @@ export interface Member {
   record: MemberRecord
   state: MemberState
   /**
-   * The incarnation to which the member's SWIM state (alive, suspect, dead or left) refers. It is at least the
-   * incarnation of the member's last `alive` record.
+   * The incarnation number that came with the member's current SWIM state (alive, suspect, dead or left). It can be
+   * higher than the one in the member's last `alive` message, but never lower.
    */
   incarnation: number
-  /** True if the node itself announced the state `dead` at this incarnation, which means a clean stop. */
+  /**
+   * True if the member shut down cleanly. It signals that by sending a `dead` message about itself, at its current
+   * incarnation.
+   */
   stopped: boolean
   /** The time at which the member entered its current SWIM state. */
   sinceMs: number
@@ -32,8 +35,8 @@ export interface Member {
   /** The time at which this member is next pinged while it is dead, to detect that it has come back. */
   reprobeAtMs: number
   /**
-   * When this node last told this member what the cluster believes about it: that it is suspect, that it is dead, or
-   * its stored record. Each member is told at most once per second.
+   * When this node last sent the member gossip about the member itself: a `suspect` or `dead` message, or its stored
+   * record. This limits such messages to one per second.
    */
   notifiedAtMs: number
 }
@@ -115,7 +118,10 @@ export class MemberTable {
     return true
   }
 
-  /** Applies a `suspect` message. Returns true if it starts a suspicion or adds a needed confirmation. */
+  /**
+   * Applies a SWIM `suspect` message. Returns true if the member becomes suspect, or if the message counts as a further
+   * confirmation of an existing suspicion.
+   */
   suspect(id: NodeId, incarnation: number, by: NodeId, now: number): boolean {
     const member = this.#members.get(id)
     if (member === undefined) return false

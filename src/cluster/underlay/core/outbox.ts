@@ -61,8 +61,8 @@ export class Outbox {
 
   /** Starts a SWIM message exchange over TCP, such as a push/pull, and returns its id. */
   exchange(to: Address, timeoutMs: number, messages: readonly (Message | Uint8Array)[], answered = true): number {
-    // Take the exchange id from the counters, which outlive this SWIM instance, so that ids stay unique after the node
-    // joins another cluster.
+    // The id of this TCP exchange must stay unique even if the node joins another cluster, which creates a new SWIM
+    // instance. So take it from a counter that outlives the instance.
     const exchange = ++this.#counters.exchangesOpened
     const bytes = this.#frame(messages)
     this.exchanges.push({ exchange, to, bytes, answered, timeoutMs })

@@ -12,8 +12,12 @@ export interface SuspicionRange {
 }
 
 /**
- * Computes `min = multiplier * max(1, log10(hosts)) * probe interval` and `max = min * max multiplier`. The expected
- * number of confirmations is `multiplier - 2`, or 0 if there are too few other nodes to confirm.
+ * Computes the shortest and longest suspicion timeout, and how many confirmations reduce the longest to the shortest:
+ *
+ *     min = multiplier * max(1, log10(hosts)) * probe interval
+ *     max = min * max multiplier
+ *     confirmations = multiplier - 2, or 0 if there are too few other nodes to confirm
+ *
  * Source: memberlist, suspicionTimeout() and suspectNode(); Lifeguard, IV-B.
  */
 export function suspicionRange(hosts: number, options: SwimOptions): SuspicionRange {

@@ -69,7 +69,10 @@ export interface Persistent {
   peers: readonly Address[]
 }
 
-/** The effects that the driver must perform. Only `persist` has an ordering requirement. */
+/**
+ * The I/O that the state machine asks its driver to perform. The order does not matter, except as described for
+ * `persist`.
+ */
 export interface Ready {
   /**
    * The state to persist, or null if it is unchanged. If the cluster identity has changed, write the state before
@@ -208,8 +211,8 @@ export class Underlay {
         break
       case 'dissolved':
         this.#form(input, now)
-        // A single-node cluster stops SWIM before it wipes its data to join another cluster. Restart SWIM if that wipe
-        // did not happen.
+        // A node that is alone in its cluster can wipe its data in order to join another cluster, and it stops SWIM
+        // first. If the wipe was then called off, restart SWIM.
         if (this.#swim === null && this.#forming.cluster !== null) this.#startSwim(null, now)
         break
       default:
@@ -361,7 +364,10 @@ export class Underlay {
     this.#peers = []
   }
 
-  /** Runs after each step: collects the events, and schedules a seed lookup while no other member is known. */
+  /**
+   * Runs after each input to the state machine. It collects the resulting events. If no other member is known, it also
+   * schedules a lookup of the seed nodes.
+   */
   #afterStep(now: number): void {
     this.#collectForming(now)
     const outbox = this.#swim?.outbox

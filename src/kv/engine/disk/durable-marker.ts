@@ -64,8 +64,9 @@ export class DurableMarker {
   }
 
   /**
-   * On macOS, Node.js syncs with F_FULLFSYNC. That flushes the whole cache of the drive, including the writes to other
-   * files that a plain fsync left there.
+   * Flushes the drive's write cache on macOS, where a plain fsync leaves data in that cache. Node.js syncs with
+   * F_FULLFSYNC, which flushes all of it. Syncing this one file therefore also makes earlier fsyncs of other files
+   * durable.
    */
   flushDriveCache(): void {
     fsyncSync(this.#file)

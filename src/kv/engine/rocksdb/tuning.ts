@@ -37,10 +37,12 @@ const MEMTABLES_FLUSHED = 2
 const MEMTABLES_PER_BUDGET = 4
 
 /**
- * Each RocksDB column family's share of the memtables and the block cache. Heavy writes need memtables, and random
- * reads need cache. Persistent sessions' queues are written at random keys, and larger memtables reduce their
- * compaction. The Raft log's share lets most entries be truncated before they are flushed. The engine's internal family
- * gets one small key per write and is flushed once in a few thousand writes.
+ * The fraction of memtable memory and of the block cache that each RocksDB column family gets. Heavy writes need
+ * memtables, and random reads need cache.
+ * - `inbox` holds the queues of persistent sessions. It is written at random keys, so larger memtables reduce its
+ *   compaction.
+ * - `raft` gets enough memtable memory that most log entries are truncated before they are flushed.
+ * - The engine's internal family gets one small key per write, and is flushed once in a few thousand writes.
  */
 const SHARES: Record<Family | typeof INTERNAL_FAMILY, { memtable: number; cache: number }> = {
   raft: { memtable: 0.22, cache: 0.12 },

@@ -146,8 +146,8 @@ export function tombstoneKey(range: string): Uint8Array {
 export const LOSS_KEY = tombstoneKey('')
 
 /**
- * Records that a range no longer exists because it was merged into the range `into`. `version` is the version of the
- * key boundaries at the merge. No replica of the merged range may be created again.
+ * Records that a range was merged into another one, so that no replica of it is ever created again. `into` is the id of
+ * the surviving range. `version` is the version of the key boundaries at the time of the merge.
  */
 export interface Absorption {
   into: string
@@ -186,8 +186,8 @@ export interface UninitializedRecord {
    */
   emptiedFor: { index: number; term: number } | null
   /**
-   * The range descriptor that this replica received from another store, or that it had when its data was cleared for a
-   * snapshot.
+   * The range's descriptor (key boundaries and replicas), as far as this empty replica knows it. It either came from
+   * another node, or was kept when the replica's data was cleared to install a snapshot.
    */
   descriptor: RangeDescriptor
 }

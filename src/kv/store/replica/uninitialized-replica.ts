@@ -57,9 +57,9 @@ export class UninitializedReplica implements ReplicaHandle {
     if (this.#closed) return
     const writes: Write[] = []
     const { persisted, messages, afterPersist } = this.group.take(writes)
-    // The new Raft term and vote must not be erased by a pending deletion of this range's previous replica. Such a
-    // deletion would be in `writeBatch.last`, which is written after the rest of the batch. So if `last` is not empty,
-    // append the Raft writes to it.
+    // Writes in `writeBatch.last` are applied after all others, and may include the deletion of this range's previous
+    // replica. That deletion must not erase the new Raft term and vote. So if `last` is not empty, put the Raft writes
+    // at its end.
     if (writeBatch.last.length === 0) writeBatch.raft.push(...writes)
     else writeBatch.last.push(...writes.map((write) => ({ family: 'raft' as const, write })))
     for (const message of messages) this.#send(message)

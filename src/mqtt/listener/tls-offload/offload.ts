@@ -48,8 +48,8 @@ export interface OffloadOptions {
 export class Offload implements MetricSource {
   readonly #options: OffloadOptions
   /**
-   * The change time that the TLS child process's script had when the node started. It detects an upgrade that has
-   * replaced the script since.
+   * The file change time (ctime) of the script that TLS child processes run, recorded when the node started. A
+   * different value later means that an upgrade has replaced the script.
    */
   readonly #stamp: number | null
   readonly #burstDetector = new HandshakeBurstDetector()

@@ -59,7 +59,10 @@ export class TlsProcess {
   /** The listener configurations that were last sent to the TLS child process. */
   readonly #ports = new Map<string, Port>()
   #lastId = 0
-  /** Sockets up to this id have been handed over to the TLS child process, or their handover has failed. */
+  /**
+   * Sockets are sent to the TLS child process in order of their ids. This is the id of the last one that was sent,
+   * successfully or not.
+   */
   #sentId = 0
   #sends = false
   #missedPings = 0

@@ -31,7 +31,10 @@ export class LinkMetrics {
   bytesDiscarded = 0
   /** The number of RPC messages rejected because the link's send buffer was full. */
   messagesRefused = 0
-  /** Time from queuing a frame's first message until the frame was first written to a connection. */
+  /**
+   * How long messages wait in an RPC link's send queue. It is measured once per frame, from the queuing of its first
+   * message to its first write to a connection.
+   */
   readonly queueSeconds = new Histogram(SECONDS)
   readonly batchMessages = new Histogram(SIZES)
 }

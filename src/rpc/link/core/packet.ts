@@ -112,7 +112,10 @@ export interface RefusalPacket {
   reason: string
 }
 
-/** Converts the packets of a link to and from protobuf. The driver supplies it. */
+/**
+ * Converts the packets of a node-to-node RPC link to and from protobuf. The link's state machine gets it from its I/O
+ * driver.
+ */
 export interface PacketCodec {
   encodeHello(hello: Omit<HelloPacket, 'type'>): Buffer
   encodeChallenge(challenge: Omit<ChallengePacket, 'type'>): Buffer
@@ -136,9 +139,14 @@ const PING_BIT = 1
 const LATE_BIT = 2
 
 /**
- * Writes the header in front of a frame's body. Every field has a fixed width, so that a resent frame can be given a
- * new acknowledgement in place:
- * `09 number | 11 ack | 19 credit | 20 flags | 2a length (4 bytes) | body`, numbers fixed64.
+ * Writes the header in front of a frame's body. Every field has a fixed width, so that the acknowledgement can be
+ * updated in place when the frame is resent. The header is valid protobuf, and each field starts with a one-byte tag:
+ *
+ *     0x09  frame number         8 bytes (fixed64)
+ *     0x11  acknowledgement      8 bytes (fixed64)
+ *     0x19  flow control credit  8 bytes (fixed64)
+ *     0x20  flags                1 byte
+ *     0x2a  body length          4 bytes (padded varint)
  */
 export function stampFrame(
   target: Buffer,
@@ -185,7 +193,8 @@ export function readFrame(bytes: Buffer): FramePacket | null {
   if (bytes.length < FRAME_HEADER_BYTES) return null
   if (bytes[0] !== TAG.number || bytes[9] !== TAG.ack || bytes[18] !== TAG.credit) return null
   if (bytes[27] !== TAG.flags || bytes[28]! >= 0x80 || bytes[29] !== TAG.body) return null
-  // The body's length is a varint padded to four bytes, so exactly the first three have the continuation bit.
+  // The body's length must be a varint of exactly four bytes. Check that the first three bytes have the continuation
+  // bit and the fourth does not.
   const padded = bytes.readUInt32LE(30)
   if ((padded & 0x8080_8080) !== 0x0080_8080) return null
   const length =
