@@ -49,8 +49,11 @@ export function messageBytes(message: Message): number {
 }
 
 /**
- * Writes `format u8 | flags u8 | timestamp f64 | expiry u32 (0xFFFFFFFF none) | topic u16 | publisher u16 |
- * properties u32 | reserved u16 | topic | publisher | properties | payload`; big endian. Returns the offset after it.
+ * Encodes a message at `offset`, and returns the offset after it. Numbers are big endian. The layout is:
+ *
+ *     format u8 | flags u8 | timestamp f64 | expiry u32 (0xFFFFFFFF: none) |
+ *     topic length u16 | publisher length u16 | properties length u32 | reserved u16 |
+ *     topic | publisher | properties | payload
  */
 export function writeMessage(target: Buffer, offset: number, message: Message): number {
   const topicBytes = target.write(message.topic, offset + HEADER_BYTES)

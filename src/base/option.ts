@@ -115,7 +115,7 @@ export interface MapOption extends Described {
   readonly type: 'map'
   readonly entries: OptionTable
   readonly default: { readonly [name: string]: { readonly [option: string]: unknown } }
-  /** The noun for one entry, such as `listener`. */
+  /** What one entry of this map option is called, such as `listener`. */
   readonly entryName: string
   /**
    * True if the map's entries hold only the options that the user configured. The code that uses the map must then
@@ -130,7 +130,7 @@ export interface MapOption extends Described {
 export interface RecordsOption extends Described {
   readonly type: 'records'
   readonly entries: OptionTable
-  /** The noun for one entry, such as `rule`. */
+  /** What one entry of this list option is called, such as `rule`. */
   readonly entryName: string
   /** Maximum number of entries. */
   readonly max: number

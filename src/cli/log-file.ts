@@ -4,16 +4,19 @@ import { copyFile, stat, truncate } from 'node:fs/promises'
 const BYTES_MAX = 64 * 1024 * 1024
 const CHECK_MS = 60_000
 
-/** Rotates the log file periodically, so that it cannot fill the disk that it shares with the data. */
+/** Rotates the log file periodically, so that it cannot fill the disk that also holds the broker's data. */
 export function startLogRotation(path: string): void {
   setInterval(() => void rotateLogFile(path).catch(() => {}), CHECK_MS).unref()
 }
 
-/** Copies a full log to `PATH.1` and truncates it. The writer has it open in append mode and is not interrupted. */
+/**
+ * If the log file has reached `bytesMax`, copies it to `PATH.1` and truncates it. Logging continues undisturbed,
+ * because the file is open in append mode.
+ */
 export async function rotateLogFile(path: string, bytesMax = BYTES_MAX): Promise<void> {
   const { size } = await stat(path)
   if (size < bytesMax) return
-  // If the copy fails, as on a full disk, truncate the log anyway.
+  // Truncate the log file even if saving a copy of it fails, for example because the disk is full.
   await copyFile(path, `${path}.1`).catch(() => {})
   await truncate(path)
 }

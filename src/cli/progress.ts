@@ -14,7 +14,7 @@ export class Progress {
     this.#isQuiet = isQuiet
   }
 
-  /** @param describe is called only if an update is due */
+  /** @param describe returns the progress text. It is called only when it is time to print an update. */
   update(describe: () => string): void {
     const nowMs = performance.now()
     if (this.#isQuiet || nowMs - this.#shownMs < (this.#isTerminal ? TERMINAL_INTERVAL_MS : LOG_INTERVAL_MS)) return

@@ -54,7 +54,7 @@ export function apiUrlOf({ api, data, config }: NodeFlags): string | null {
   return data === undefined && config === undefined ? apiUrlOfEnvironment() : null
 }
 
-/** Returns the process that holds the data directory. Throws if there is none. */
+/** Returns the process that has locked the data directory. Throws if there is none. */
 export function requireHolder(data: string): LockHolder {
   const holder = findHolder(resolve(data))
   if (holder) return holder

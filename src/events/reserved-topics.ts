@@ -3,8 +3,8 @@ import { topicMatches } from '../base/topic.ts'
 import type { TopicSink } from './sinks/topic.ts'
 
 /**
- * The one `$SYS` topic filter that clients may publish to. mosquitto bridges report their connection state there, also
- * by will message, and FlockMQ itself does not use it.
+ * Clients are allowed to publish to `$SYS` topics only if they match this filter. mosquitto bridges report their
+ * connection state on these topics, also by will message. FlockMQ itself does not use them.
  */
 const BRIDGE_STATE = '$SYS/broker/connection/+/state'
 

@@ -26,7 +26,7 @@ export interface ConnectOptions {
   clientId: string
   /** Clean Session / Clean Start. */
   clean: boolean
-  /** v5 only: 0 ends the session with the connection. */
+  /** The Session Expiry Interval (MQTT 5 only). With 0, the session ends when the connection closes. */
   sessionExpirySeconds?: number
   will?: { topic: string; payload: string; qos: Qos }
   username?: string

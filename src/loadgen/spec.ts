@@ -72,7 +72,7 @@ export interface Spec {
   rate: number
   /** The number of messages sent together in one burst, when the benchmark sends at a fixed rate (open loop). */
   burst: number
-  /** Length of the measured window. */
+  /** The duration of the benchmark's measurement period. */
   seconds: number
   /** How long the benchmark generates load before it starts measuring. */
   warmup: number
@@ -103,9 +103,12 @@ export interface Spec {
   placing: Placing
   /** The FlockMQ tenant of the clients. Empty means the default tenant. */
   tenant: string
-  /** The first levels of every topic, before the run id. The `wildcard` scenario does not use it. */
+  /**
+   * The prefix of the benchmark's topics. The id of the benchmark run follows it. The `wildcard` scenario does not use
+   * this prefix.
+   */
   topicPrefix: string
-  /** The start of every client id, before the run id. */
+  /** The prefix of the benchmark's client ids. The id of the benchmark run follows it. */
   clientPrefix: string
 }
 
@@ -184,7 +187,7 @@ export interface Measured {
 export interface Result extends Measured {
   broker: BrokerName
   spec: Spec
-  /** Resident memory of the broker in MiB: empty, after the run, highest seen. */
+  /** The broker's resident memory in MiB: before the benchmark run, after it, and at its peak. */
   rssMib: { before: number; after: number; peak: number } | null
 }
 
@@ -236,7 +239,7 @@ const special: Partial<Record<ScenarioName, Partial<Spec>>> = {
     connections: 64,
     inFlight: 16,
     payload: 1024,
-    // Half of the maximum message rate that the broker reaches with this scenario's payloads.
+    // This is half of the highest message rate that the broker sustains with this scenario's payloads.
     rate: 14_000,
     seconds: 600,
     warmup: 6,
@@ -259,7 +262,8 @@ function unbatched(scenario: ScenarioName): Partial<Spec> {
 }
 
 /**
- * Builds a spec from the scenario's defaults, the one-per-segment defaults and the given values, in rising precedence.
+ * Returns the full specification of a benchmark run. The `given` values override the defaults for `onePerSegment` (if
+ * that is set), which override the scenario's defaults.
  */
 export function completeSpec(scenario: ScenarioName, given: Partial<Spec> = {}): Spec {
   return { ...common, ...special[scenario], ...(given.onePerSegment ? unbatched(scenario) : {}), ...given, scenario }

@@ -1,4 +1,4 @@
-/** The scenarios with steady traffic, which `trafficScenarios` lists. */
+/** The benchmark scenarios that produce a steady flow of messages. They are listed in `trafficScenarios`. */
 
 import { PublishRing } from './codec.ts'
 import { type Context, forEachBounded, linkOptions, openAll, openPersistent, sleep, untilDone } from './context.ts'
@@ -49,7 +49,7 @@ export const runSteady = async (context: Context): Promise<Measured> => {
   }
 }
 
-/** Returns the CPU cost per node, or an empty object for a single broker. */
+/** Returns the CPU cost of each node if the benchmark runs against a cluster, and otherwise an empty object. */
 export function nodeMetrics({ target, meter }: Context): Record<string, number> {
   return target.others === undefined ? {} : meter.byNode()
 }

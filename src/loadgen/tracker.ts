@@ -112,7 +112,10 @@ export class SharedTracker implements Tracker {
   readonly #window: Uint8Array
   readonly #highest: Float64Array
 
-  /** @param windowMin how many messages may be awaited at the same time; rounded up to a power of two */
+  /**
+   * @param windowMin the most messages that can be in flight at once. The tracking window has this size, rounded up to
+   * a power of two.
+   */
   constructor(members: number, windowMin: number) {
     this.#window = new Uint8Array(2 ** Math.ceil(Math.log2(windowMin)))
     this.#highest = new Float64Array(members).fill(-1)
@@ -164,7 +167,7 @@ export class CopyCounter {
   readonly #next: Float64Array
   readonly #copies: number
 
-  /** @param windowMin how many messages may be awaited at the same time */
+  /** @param windowMin the most messages that can be in flight at once. It sets the size of the ring of counters. */
   constructor(copies: number, windowMin: number) {
     this.#copies = copies
     this.#counts = new Uint32Array(2 ** Math.ceil(Math.log2(windowMin)))
@@ -172,8 +175,8 @@ export class CopyCounter {
   }
 
   /**
-   * Advances subscriber number `copy` by `count` messages, which it has received or counted as lost. Returns how many
-   * of those messages are now finished for every subscriber.
+   * Records that the subscriber with index `copy` has received, or counted as lost, its next `count` messages. Returns
+   * how many of those messages no subscriber is waiting for any more.
    */
   settle(copy: number, count: number): number {
     const mask = this.#counts.length - 1

@@ -31,7 +31,7 @@ export class Flow {
   /** QoS > 0 publishes that the broker refused. */
   refused = 0
 
-  /** @param signal stops the publishers */
+  /** @param signal aborting it stops the benchmark's publishers */
   constructor(meter: Meter, signal?: AbortSignal) {
     this.meter = meter
     signal?.addEventListener('abort', () => {
@@ -88,7 +88,10 @@ export class Publisher extends Link {
   readonly #how: PublisherOptions
   #slot = 0
   #packetId = 1
-  /** The actual or scheduled send time of each packet id. Null unless acknowledgements are timed. */
+  /**
+   * For each packet id, the time at which its PUBLISH was sent or was scheduled to be sent. Null unless the benchmark
+   * measures acknowledgement latency.
+   */
   readonly #sentAt: Uint32Array | null
   /** For fixed-rate publishing: the scheduled send times of the messages that are held back by the in-flight limit. */
   readonly #due: number[] = []
@@ -237,7 +240,7 @@ export class Subscriber extends Link {
   }
 }
 
-/** Time to sleep between two polls of the schedule and the sockets. */
+/** In a fixed-rate benchmark, the time to sleep between two checks for due messages and socket input. */
 const TICK_MS = 0.2
 const tick = new Int32Array(new SharedArrayBuffer(4))
 
@@ -255,11 +258,17 @@ export interface Schedule {
   pause?: 'spin' | 'sleep'
 }
 
-/** Sends messages on the schedule, round-robin over the publishers, until the flow stops. */
+/**
+ * Sends the benchmark's messages at the scheduled rate, using the publishers in turn, until `flow.running` becomes
+ * false.
+ */
 export function runSchedule(flow: Flow, { rate, burst = 1, rampSeconds = 0, pause = 'spin' }: Schedule): void {
   const began = performance.now()
   const zero = clockMicros()
-  /** Number of messages sent during the ramp. After it, one is due every 1 / rate seconds. */
+  /**
+   * Number of messages sent while the benchmark ramps up to its full rate. Afterwards, a message is due every 1 / rate
+   * seconds.
+   */
   const rampCount = (rate * rampSeconds) / 2
   const dueBy = (seconds: number) =>
     seconds < rampSeconds ? (rampCount * seconds ** 2) / rampSeconds ** 2 : rampCount + rate * (seconds - rampSeconds)
@@ -281,7 +290,7 @@ export function runSchedule(flow: Flow, { rate, burst = 1, rampSeconds = 0, paus
   turn()
 }
 
-/** Totals over all streams of a run. */
+/** Returns the total numbers of sent, lost, duplicated and out-of-order messages in a benchmark run. */
 export function account(
   publishers: readonly Publisher[],
   trackers: readonly (readonly Tracker[])[],

@@ -6,7 +6,10 @@ import { messageSlot, slotDigest, topicKey } from './store/schema.ts'
 
 type Retained = { tenant: TenantId; message: Message }
 
-/** Maximum topics in one query, which blocks the event loop. */
+/**
+ * Maximum number of topics that a dry run of a restore looks up in one query. It is limited because the query blocks
+ * the event loop.
+ */
 const PREVIEW_KEYS_MAX = 1_000
 
 /** Writes retained messages from a backup, regardless of quotas. Use it only while the feature gate `backup` is open. */

@@ -87,7 +87,10 @@ export interface MessageHandler<Message> {
 }
 
 export interface DiscardObserver<Message> {
-  /** Called for a message that `send` accepted and that will not be sent again. It may or may not have arrived. */
+  /**
+   * Called when the RPC layer gives up on a message that `send` had accepted. The message may or may not have reached
+   * the peer.
+   */
   discarded(to: NodeId, message: Message, reason: DiscardReason): void
 }
 

@@ -53,7 +53,7 @@ export class InfluxPush implements MetricSource {
   #sending = false
   #sent = 0
   #lost = 0
-  /** Consecutive failures. Only the first failure and the recovery are logged. */
+  /** The number of consecutive failed pushes to InfluxDB. Only the first failure and the recovery are logged. */
   #failures = 0
   #stopped = false
   #stopPeriod: () => void = () => {}

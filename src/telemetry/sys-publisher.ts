@@ -83,8 +83,8 @@ export class SysPublisher {
   }
 
   /**
-   * Collects the statistics of all nodes by node id, skipping nodes that do not respond. Returns null if another node
-   * publishes the `$SYS` topics.
+   * Collects the statistics of all nodes by node id, skipping nodes that do not respond. Only one node publishes the
+   * `$SYS` topics, so this returns null if that is another node's job.
    */
   async #collect(): Promise<Map<string, NodeStats> | null> {
     const alive = this.#parts.members().filter(({ state }) => state === 'alive' || state === 'suspect')
@@ -100,7 +100,10 @@ export class SysPublisher {
     return stats
   }
 
-  /** Adds a node's statistics to the map. Returns true if that node has `$SYS` enabled. */
+  /**
+   * Queries a node's statistics and adds them to `stats`. Returns true if the node responds and is configured to
+   * publish the `$SYS` topics.
+   */
   async #queryNode({ id }: Member, stats: Map<string, NodeStats>): Promise<boolean> {
     try {
       const report = await this.#parts.nodes.statistics(id)

@@ -3,7 +3,10 @@ import type { Role, User } from '../../auth/builtin/records.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { describeFileError } from '../../base/io/text-file.ts'
 
-/** Read access to the other broker's files. `read` and `list` throw what `describeFileError` can describe. */
+/**
+ * Read access to the files of the broker that is being imported. `read` and `list` throw file system errors, which
+ * `describeFileError` turns into messages.
+ */
 export interface SourceFiles {
   /** Returns the absolute path on this machine for a path that is written in the other broker's configuration. */
   locate(written: string): string
@@ -23,7 +26,10 @@ export interface SourceFiles {
  */
 export type NoteKind = 'permissive' | 'unconverted' | 'changed' | 'unneeded'
 
-/** What a note or an error refers to. It never includes a value, which could be a secret. */
+/**
+ * The place in another broker's configuration that an import note or error refers to. It never includes a configured
+ * value, which could be a secret.
+ */
 export interface Subject {
   /** The imported file that the note refers to, with the line number if it is known. */
   where: string
@@ -47,14 +53,14 @@ const NAME_LENGTH_MAX = 100
 export class Conversion {
   /** The content of `flockmq.yml`. */
   readonly config: ConfigTree = Object.create(null)
-  /** The other text files of the output directory, by name. */
+  /** The text files that the import writes besides `flockmq.yml`, by file name. */
   readonly files = new Map<string, string>()
   readonly users: User[] = []
   readonly roles: Role[] = []
   readonly notes: Note[] = []
   /** The path of the `mosquitto.db` to convert, if there is one. */
   database: string | null = null
-  /** Whether a bridge publishes in this broker as soon as it connects, outside `$SYS`. */
+  /** True if an imported bridge would publish into FlockMQ as soon as it connects, on topics outside `$SYS`. */
   bridgesPublish = false
   readonly source: SourceFiles
   readonly #directory: string
@@ -84,7 +90,10 @@ export class Conversion {
     this.notes.push({ kind, where, name: name.slice(0, NAME_LENGTH_MAX), text })
   }
 
-  /** Fits a limit into the range that FlockMQ supports, with a note if that changes it. */
+  /**
+   * Clamps an imported limit to the minimum and maximum that FlockMQ supports. Adds a note to the import report if that
+   * changes the value.
+   */
   clamp(subject: Subject, value: number, [min, max]: readonly [number, number]): number {
     if (value < min) this.note('permissive', subject, `raised to ${min}, the lowest value that FlockMQ supports`)
     if (value > max) this.note('changed', subject, `lowered to ${max}, the highest value that FlockMQ supports`)

@@ -76,7 +76,10 @@ export class NodeClient {
   }
 }
 
-/** The HTTP API has reported an unreachable node as TIMEOUT (504) since release 0.1, and clients may depend on that. */
+/**
+ * Converts an "unreachable node" error to TIMEOUT (HTTP 504). The HTTP API has reported it that way since release 0.1,
+ * and clients may depend on that.
+ */
 function timeOutIfUnreachable(error: unknown): never {
   throw error instanceof UnreachableError ? new BrokerError('TIMEOUT', error.message, { cause: error }) : error
 }

@@ -198,7 +198,10 @@ export class RangeAdmin {
     }
   }
 
-  /** Waits for the new replica to catch up, then swaps it for the old one. */
+  /**
+   * Completes a replica move: waits for the new replica to catch up with the leader, and then replaces the old replica
+   * with it.
+   */
   async #finishMove(id: string, from: NodeId, to: NodeId, role: 'voter' | 'learner'): Promise<void> {
     const { store, hold, clock, needsCopy } = this.#options
     const untilMs = clock.monotonic() + COPY_MS_MAX

@@ -38,8 +38,8 @@ export class EventHistory {
     const before = readCursor(after)
     const { answers, silent } = await this.#nodes.all((stub) => stub.listRecentEvents({ ...query, before }))
     const merged = answers.flatMap(({ node, answer: { events, more } }) => {
-      // Fix this node's position in the paging cursor now, so that events that it records afterwards do not appear on
-      // later pages.
+      // If the paging cursor has no position for this node yet, set it just after the node's newest event. Events that
+      // the node records from now on then do not appear on later pages.
       before[node.id] ??= (events[0]?.event.sequence ?? -1) + 1
       return events.map(({ tenant, event }, index) => {
         return { node, tenant, event: fromTraceEvent(event), isCut: more && index === events.length - 1 }

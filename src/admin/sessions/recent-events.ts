@@ -20,7 +20,7 @@ const BYTES_MAX = 8 * 1024 * 1024
  * constantly from displacing the events of others.
  */
 const CLIENT_EVENTS_MAX = 50
-/** A response ends once its events reach this size. */
+/** Maximum bytes of events in one response. Further events are left for the next page. */
 const PAGE_BYTES = 1024 * 1024
 /** Routine events, such as connects, are recorded for this many ms after an operator last read the recent events. */
 const WATCH_MS = 600_000

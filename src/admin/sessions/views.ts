@@ -70,7 +70,7 @@ export interface CollectedSession {
 
 export interface Pages {
   open: readonly { node: string; page: OpenPage }[]
-  /** The page of persistent sessions, or null if they were not queried. */
+  /** One page of persistent sessions from the session store, or null if the store was not queried. */
   stored: { heads: readonly InboxHead[]; next: string | null } | null
 }
 
@@ -167,8 +167,8 @@ export function sessionOf(
 ): SessionInfo {
   if (open === null) return storedSession(head!, nameOf, clock)
   const { user, address, protocol, persistent, keepAliveSeconds, expirySeconds, subscriptions, inFlight } = open
-  // A message stays in the session's stored queue until it is acknowledged, so that queue's count includes the messages
-  // buffered at the connection.
+  // For a persistent session, take the number of queued messages from the stored queue alone. Messages stay there until
+  // they are acknowledged, so that number already includes those buffered at the connection.
   const queued = persistent ? head : null
   return {
     client,

@@ -47,7 +47,7 @@ export interface SettingList {
    */
   version: number
   settings: SettingInfo[]
-  /** Settings that have no effect, with the reason. Absent in responses of older nodes. */
+  /** One warning for each setting that has no effect, giving the reason. Nodes of older releases omit this field. */
   warnings?: string[]
 }
 

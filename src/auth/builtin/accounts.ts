@@ -5,7 +5,7 @@ import { userKey } from '../users-file.ts'
 import { type Policy, TenantPolicies } from './policy.ts'
 import { decodeUser, type User } from './records.ts'
 
-/** What a user may do at one moment. A change of the user or its roles creates a new object. */
+/** A snapshot of a user's permissions. When the user or its roles change, a new object replaces this one. */
 export class UserRules implements FileRules {
   readonly #user: Pick<User, 'disabled' | 'clientId'> | null
   readonly #policy: Policy
@@ -87,8 +87,8 @@ export class Accounts {
   /** Increases whenever the rules of a connected user may have changed. */
   generation = 0
   /**
-   * The accounts in use. They are held weakly, because an auth plugin is not notified when a connection ends and so
-   * cannot release them.
+   * The user accounts that connections are using. An auth plugin is not notified when a connection ends, so it cannot
+   * remove them itself. Weak references let the garbage collector do that.
    */
   readonly #accounts = new Map<string, WeakRef<Account>>()
   readonly #collected = new FinalizationRegistry<string>((key) => {

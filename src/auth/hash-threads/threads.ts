@@ -3,7 +3,7 @@ import type { Worker } from 'node:worker_threads'
 import { startWorker } from '../../kv/engine/disk/start-worker.ts'
 import type { HashJob } from './contract.ts'
 
-/** A thread ends after this long without work, which frees its memory. */
+/** An idle hashing thread is terminated after this time, to free its memory. */
 const IDLE_MS = 10_000
 
 /** The idle worker threads, each with the timer that will terminate it. */
@@ -17,7 +17,7 @@ export async function hashOnThread(job: HashJob): Promise<Uint8Array> {
   const worker = takeIdle() ?? startWorker(new URL('./worker.js', import.meta.url), 'password-hash', {})
   worker.ref()
   worker.postMessage(job)
-  // `once` rejects if the thread fails. That thread has then ended, and is not reused.
+  // If the worker thread fails, this `await` throws. The thread has then ended, so it is not returned to the idle pool.
   const [hash] = await once(worker, 'message')
   worker.unref()
   const end = (): void => {

@@ -39,7 +39,7 @@ export interface HttpClientOptions {
 
 /** Overrides for one HTTP call. They cannot change the server. */
 export interface HttpCallOptions {
-  /** The method of a call without a body. Default: GET. */
+  /** The HTTP method to use if the request has no body. Default: GET. */
   method?: 'GET' | 'OPTIONS'
   /** Replaces the path and query of the URL. It must start with `/` and be percent-encoded. */
   path?: string
@@ -67,7 +67,10 @@ const DEFAULT_ENVIRONMENT: HttpEnvironment = { userAgent: 'flockmq', variables: 
 /** The request function and options with which to reach the URL, either directly or through a proxy. */
 interface Route {
   send: (options: RequestOptions) => ClientRequest
-  /** The URL's origin if a proxy forwards the request, because the request target is then an absolute URL. */
+  /**
+   * The text to put before the request path. A forwarding HTTP proxy needs an absolute URL, so this is then the
+   * target's origin.
+   */
   pathPrefix?: string
   options: RequestOptions & { agent: HttpAgent; headers: Record<string, string> }
 }
@@ -243,7 +246,8 @@ function routeTo(url: URL, proxy: URL | null, userAgent: string, client: HttpCli
   }
   const proxyHeaders = { 'user-agent': userAgent, ...basicCredentials('proxy-authorization', proxy) }
   if (url.protocol === 'http:') {
-    // Plain HTTP is forwarded, not tunneled: proxies commonly allow CONNECT only to port 443.
+    // Send an `http:` request to the proxy for forwarding, instead of opening a CONNECT tunnel. Proxies commonly allow
+    // tunnels only to port 443.
     const { send, options } = connectTo(proxy)
     const servername = isIP(hostOf(proxy)) === 0 ? hostOf(proxy) : ''
     return {
@@ -262,8 +266,8 @@ function routeTo(url: URL, proxy: URL | null, userAgent: string, client: HttpCli
     send: httpsRequest,
     options: {
       ...client.tls,
-      // Without an explicit protocol, the proxy agent guesses it from the call stack, and then never finds its pooled
-      // connections again.
+      // Set the protocol explicitly. Otherwise the proxy agent guesses it from the call stack, and fails to reuse its
+      // pooled connections.
       protocol: 'https:',
       host,
       port: portOf(url),

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type BackupProgress, type BackupSummary, BLOCK_BYTES, verifyBackup } from '../../admin/backup/format/index.ts'
 
-/** A backup that has been verified and can be read again. */
+/** A backup whose contents have been verified. `read` reads it again from the start. */
 export interface VerifiedBackup {
   summary: BackupSummary
   read(): AsyncIterable<Uint8Array>

@@ -20,7 +20,10 @@ import { compileTarget, type RequestTarget, SAMPLE_MESSAGE, splitUrl, targetProb
 
 /** A response body is read only to keep the connection alive. It is never shown, because it may repeat a secret. */
 const RESPONSE_BYTES_MAX = 64 * 1024
-/** JSON escapes can make a payload six times as long, and V8 limits a string to 512 MiB. */
+/**
+ * Maximum payload size that an HTTP connector sends. JSON escaping can make a payload six times as long, and the result
+ * must fit V8's string limit of 512 MiB.
+ */
 const PAYLOAD_BYTES_MAX = 32 * 1024 * 1024
 
 export const httpDriver: ConnectorDriver<HttpDefinition> = {

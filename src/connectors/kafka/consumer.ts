@@ -302,7 +302,10 @@ function collectRecords(
   records: ConsumedRecord[],
 ): bigint {
   const aborted = abortedTransactions.toSorted((a, b) => Number(a.firstOffset - b.firstOffset))
-  /** The producers whose current transaction was aborted. A transaction ends with a control batch. */
+  /**
+   * The Kafka producers whose current transaction was aborted, so that its records must be skipped. A producer is
+   * removed at its next control batch, which ends the transaction.
+   */
   const aborting = new Set<bigint>()
   let next = offset
   for (const batch of batches) {

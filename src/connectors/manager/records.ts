@@ -10,7 +10,10 @@ import { isMapping } from '../../base/mapping.ts'
 import type { ConnectorDefinition } from '../contract.ts'
 import { restoreDefinition } from '../definition.ts'
 
-/** Feature gate: connectors may be stored, and their queues may exist in the session store. */
+/**
+ * The feature gate for connectors. Once it is open, connector definitions and their message queues are allowed to be
+ * stored in the cluster.
+ */
 export const CONNECTORS_GATE = 'connectors'
 
 export const CONNECTORS_SECTION = 'connectors'
@@ -58,7 +61,7 @@ export function encodeRecord({
   return new TextEncoder().encode(JSON.stringify({ id, name, version, paused, applied, declaredBy, definition }))
 }
 
-/** Returns null if this release cannot read the record. */
+/** Decodes a stored connector record. Returns null if this release cannot read it. */
 export function decodeRecord(value: Uint8Array): ConnectorRecord | null {
   let record: unknown
   try {

@@ -2,7 +2,10 @@ import type { VNode } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import { formatDateTime, formatDuration, UNKNOWN } from '../format.ts'
 
-/** Control, bidirectional and invisible characters, and all spaces except U+0020. */
+/**
+ * Matches the characters that are shown as escapes: control, bidirectional and invisible characters, and all spaces
+ * except U+0020.
+ */
 const HIDDEN = /((?! )[\p{Cc}\p{Cf}\p{Cs}\p{Z}\p{Default_Ignorable_Code_Point}])/gu
 const NAMED: Readonly<Record<string, string>> = { '\n': '\\n', '\r': '\\r', '\t': '\\t' }
 
@@ -18,9 +21,9 @@ export function visible(text: string): string {
 
 interface TextProps {
   value: string
-  /** Uses a monospace font, as ids, topics and payloads do. */
+  /** If true, the text is shown in a monospace font. Use it for ids, topics and payloads. */
   mono?: boolean
-  /** Keeps line breaks and tabs. */
+  /** If true, line breaks and tabs are shown as they are instead of being escaped. */
   multiline?: boolean
   /** Maximum characters shown (default: 256, or 16,384 with `multiline`). */
   max?: number

@@ -78,7 +78,7 @@ export class InboxLeaseHolder implements LeaseWatch {
   readonly #entered = new Map<string, number | null>()
   /**
    * The session ranges on which this node's lease is overdue for renewal. Clients with sessions in them are suspended.
-   * Set to null after a split or merge, so that every connection is checked again.
+   * A range split or merge resets this to null, which forces a new check of which connections to suspend.
    */
   #suspended: readonly RangeDescriptor[] | null = null
   /**

@@ -1,6 +1,7 @@
 /**
- * The query that reads sessions, shared groups and their queues in bulk, for a backup. A page covers many inboxes and
- * may end inside one. Its position is a key, so it stays valid across splits, merges and leader changes.
+ * The query that reads sessions, shared groups and their queues in bulk, for a backup. Results are paged, and a page
+ * may end in the middle of a queue. The paging position is a storage key, so it stays valid across range splits, merges
+ * and leader changes.
  */
 import { compareBytes, earlierEnd, equalKeys, laterStart } from '../../kv/engine/bytes.ts'
 import type { Cursor, Scan } from '../../kv/engine/engine.ts'
@@ -43,7 +44,10 @@ import { createRecordReader } from './wire.ts'
 
 /** Maximum size of a page. A single larger entry gets a page of its own. */
 const PAGE_BYTES_MAX = 2 ** 20
-/** Work limit of one query, which blocks the event loop. Reading a key costs 1, about 3 us on RocksDB. */
+/**
+ * Limits the work of one export query, because the query blocks the event loop. The unit is one key read, which takes
+ * about 3 us on RocksDB.
+ */
 const PAGE_COST_MAX = 4_000
 const SEEK_COST = 12
 
@@ -83,7 +87,10 @@ class PageReader {
     this.#nowMs = nowMs
   }
 
-  /** Fills the page. Returns the position of the next page, or null if the cursor has reached its end. */
+  /**
+   * Fills one page of the backup. Returns the position at which the next page starts, or null if there is nothing more
+   * to read.
+   */
   read({ kind, from, inside }: ExportQuery): ExportPosition | null {
     for (let found = this.#cursor.next(); found; ) {
       const start = startOf(this.#cursor.key)
@@ -96,7 +103,8 @@ class PageReader {
       if (this.#cost >= PAGE_COST_MAX || this.#bytes >= PAGE_BYTES_MAX) return { from: key, inside: null }
       const isShared = isGroupStart(key) || isConnectorStart(key)
       if (isShared !== (kind === 'shared')) {
-        // Within a tenant, the shared queues sort before the sessions.
+        // Skip ahead to the kind of inbox that is being exported. Within a tenant, the keys of shared subscription
+        // queues sort before those of sessions.
         const tenant = key.subarray(0, key.indexOf(0) + 1)
         found = this.#seek(isShared ? withKind(tenant, 2) : after(tenant))
         continue
@@ -108,7 +116,10 @@ class PageReader {
     return null
   }
 
-  /** Returns the position at which the page became full, or null if the inbox is complete. */
+  /**
+   * Adds one inbox to the backup page. If the page fills up first, returns the position in the inbox at which to
+   * continue. Otherwise returns null.
+   */
   #readInbox(key: Buffer, resumed: InboxPosition | null): InboxPosition | null {
     const session = this.#record(key, KIND_SESSION, decodeSession)
     const queue = this.#record(key, KIND_QUEUE_STATE, decodeQueueState)
@@ -121,7 +132,10 @@ class PageReader {
     return isComplete ? null : position
   }
 
-  /** Reads one of an inbox's first records: from the cursor if it is there, which is faster than a point lookup. */
+  /**
+   * Reads an inbox's session record or queue state record. Uses the cursor if it is already at that record, which is
+   * faster than a lookup by key.
+   */
   #record<Value>(key: Buffer, kind: number, decode: (bytes: Uint8Array) => Value): Value | null {
     const cursor = this.#cursor
     const wanted = withKind(key, kind)
@@ -130,7 +144,10 @@ class PageReader {
     return bytes === undefined ? null : decode(bytes)
   }
 
-  /** Adds the beginning of an inbox to `part`. Returns null if the inbox does not belong in a backup. */
+  /**
+   * Starts exporting one inbox (a stored session or shared queue) into `part`. Returns null if the inbox does not
+   * belong in a backup.
+   */
   #begin(part: InboxPart, session: Session | null, queue: QueueState): InboxPosition | null {
     const { key } = part
     const isClient = session !== null && !isConnectorStart(key)
@@ -147,7 +164,10 @@ class PageReader {
     return { incarnation, tail, sentUpTo, filter: isClient && session.filters > 0 ? '' : null, sequence: head }
   }
 
-  /** Advances `position` over the subscriptions. Returns false if the page became full. */
+  /**
+   * Adds an inbox's subscriptions to the backup page, and advances `position` past them. Returns false if the page
+   * became full.
+   */
   #readFilters({ key, subscriptions }: InboxPart, position: InboxPosition): boolean {
     if (position.filter === null) return true
     const cursor = this.#cursor
@@ -163,7 +183,10 @@ class PageReader {
     return true
   }
 
-  /** Advances `position` over the queue. Returns false if the page became full. */
+  /**
+   * Adds an inbox's queued messages to the backup page, and advances `position` past them. Returns false if the page
+   * became full.
+   */
   #readEntries({ key, entries }: InboxPart, position: InboxPosition, queue: QueueState): boolean {
     if (queue.messages === 0) return true
     const cursor = this.#cursor
@@ -185,7 +208,10 @@ class PageReader {
     return true
   }
 
-  /** Returns the QoS 2 deliveries that have begun to a group's persistent members, by sequence number. */
+  /**
+   * Returns the QoS 2 messages of a shared subscription that are already being delivered to a member with a persistent
+   * session. Maps each message's sequence number to that member and the packet id.
+   */
   #bindingsOf(key: Uint8Array, position: InboxPosition): Map<number, { member: string; packetId: number }> {
     const bindings = new Map<number, { member: string; packetId: number }>()
     if (position.sequence > position.sentUpTo) return bindings
@@ -203,7 +229,10 @@ class PageReader {
     return bindings
   }
 
-  /** Accounts for one subscription or entry. Returns false if it does not fit. The first of a page always fits. */
+  /**
+   * Reserves space in the backup page for one subscription or queued message. Returns false if the page is full. An
+   * empty page accepts an item of any size.
+   */
   #reserve(bytes: number): boolean {
     if (this.#bytes > 0 && (this.#bytes + bytes > PAGE_BYTES_MAX || this.#cost >= PAGE_COST_MAX)) return false
     this.#bytes += bytes + 16

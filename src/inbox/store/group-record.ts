@@ -45,8 +45,9 @@ export interface GroupMember {
   waiting: number
   waitsFrom: number
   /**
-   * All queue entries reserved for this member have sequence numbers below this one. It is an in-memory hint that
-   * shortens scans for the rest of the command batch. It is set when the member's newest entries are dropped.
+   * An upper bound (exclusive) on the sequence numbers of the queue entries reserved for this member. It is set when
+   * the member's newest entries are dropped, so that later scans in the same command batch can stop early. It is not
+   * stored.
    */
   waitsBefore?: number | undefined
 }

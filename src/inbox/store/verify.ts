@@ -237,7 +237,10 @@ class Verifier {
     }
   }
 
-  /** Checks a key that belongs to one session incarnation. Its layout is `0x10 | incarnation u64 | part | name`. */
+  /**
+   * Checks a record that belongs to one incarnation of a session. Its key ends in `0x10 | incarnation u64 | part |
+   * name`. `part` is the kind of record, such as a queue entry, and `name` identifies the record within that kind.
+   */
   #visitPart(records: InboxRecords, rest: Buffer, value: Uint8Array): void {
     demand(rest.length > 10, 'A storage key in the session store is truncated')
     records.incarnations.add(readU64(rest, 1))

@@ -45,7 +45,10 @@ export interface FailureTolerance {
   nodeFailures: number
   /** The ranges that are closest to losing their quorum, at most 10. */
   limitedBy: string[]
-  /** How many ranges have no quorum now. A service with a gap in its known ranges adds one to the count. */
+  /**
+   * The number of ranges that have no quorum now. If some of a service's keys belong to no known range, that counts as
+   * one more such range.
+   */
   rangesWithoutQuorum: number
 }
 

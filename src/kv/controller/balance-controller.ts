@@ -363,7 +363,10 @@ function perform(store: Store, { range, service, action }: Proposal): Promise<vo
   }
 }
 
-/** Returns the node ids that occur in a log message. The logger replaces those in the field `hosts` with names. */
+/**
+ * Returns the node ids that occur in a log message. Pass them in the log field `hosts`, so that the logger shows node
+ * names in their place.
+ */
 function mentionedIn(message: string, stores: readonly StoreView[]): string[] {
   return stores.map(({ id }) => id).filter((id) => message.includes(id))
 }

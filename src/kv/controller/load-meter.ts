@@ -24,7 +24,10 @@ interface History extends Load {
   descriptor: RangeDescriptor
   seenMs: number
   resizedMs: number
-  /** The highest write load in each of the latest periods, oldest first. */
+  /**
+   * The range's recent history is divided into time periods. This holds the highest write load of each period, oldest
+   * first.
+   */
   peaks: { startMs: number; writeLoad: number }[]
 }
 
@@ -92,13 +95,19 @@ export class LoadMeter {
     return { peakWriteLoad: Math.max(...peaks.map((peak) => peak.writeLoad)), resizedForMs: nowMs - resizedMs }
   }
 
-  /** Drops the measurements of ranges that are not in `led`, and the histories of ranges that no longer exist. */
+  /**
+   * Drops the load measurements of ranges that this store no longer leads (`led` holds those that it does). Also drops
+   * the load histories of ranges that no longer exist.
+   */
   prune(led: ReadonlySet<string>, nowMs: number): void {
     for (const id of this.#measurements.keys()) if (!led.has(id)) this.#measurements.delete(id)
     for (const [id, { seenMs }] of this.#histories) if (nowMs - seenMs > KEEP_MS) this.#histories.delete(id)
   }
 
-  /** Returns the range's last reported load. Each side of a split is assumed to have half of the former load. */
+  /**
+   * Estimates a range's load from its last report. If the range has split since then, each half is assumed to have half
+   * of that load.
+   */
   #estimate({ id, service, start, end }: RangeDescriptor): Load {
     const own = this.#histories.get(id)
     if (own !== undefined) return scaled(own, end !== undefined && within(end, own.descriptor) ? 0.5 : 1)

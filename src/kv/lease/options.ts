@@ -14,7 +14,10 @@ export interface LeaseOptions {
    * depend on it.
    */
   closeMs: number
-  /** The tolerated clock rate error, in percent. 1 % is ten thousand times the error of a good clock. */
+  /**
+   * How much faster or slower than real time a node's clock may run without making leases unsafe, in percent. 1 % is
+   * ten thousand times the drift of a good clock.
+   */
   driftPercent: number
   /** Maximum number of lease holders per leader. Requests from further holders are refused. */
   holdersMax: number

@@ -44,8 +44,8 @@ export class LinkGroup implements LinkSupervisor {
   }
 
   /**
-   * Waits until the broker has acknowledged the messages in flight. Otherwise it could store one after the benchmark
-   * has cleaned up its data.
+   * Waits until the broker has acknowledged the messages in flight. Otherwise the broker could store a message after
+   * the benchmark's cleanup, and that message would be left behind.
    */
   async settle(): Promise<void> {
     const unacknowledged = () => this.#sum((link) => link.unacknowledged)

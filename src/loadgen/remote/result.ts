@@ -12,7 +12,10 @@ export interface BenchResult {
   clientIdPrefix: string
   /** The duration of the measurement. `received`, `receivedPerSecond` and the latency cover only this period. */
   seconds: number
-  /** Messages that subscribers received, or connections that were accepted in `connect` and `idle`. */
+  /**
+   * The number of messages that subscribers received. The scenarios `connect` and `idle` count accepted connections
+   * instead.
+   */
   received: number
   receivedPerSecond: number
   latencyMicros: Latency | null
@@ -72,7 +75,7 @@ export function summaryRows(result: BenchResult): [string, string][] {
   return rows
 }
 
-/** Formats the settings as the flags that repeat the run. */
+/** Formats a benchmark's settings as command-line flags, with which the run can be repeated. */
 export function formatSettings({ settings }: Pick<BenchResult, 'settings'>): string {
   return Object.entries(settings)
     .map(([name, value]) => `${flagOf(name)} ${value}`)

@@ -9,7 +9,10 @@ const intervalMs = 1000
 const intervalMsMin = 100
 const samplesMax = 20_000
 
-/** The results of one interval, which lasts a second unless its phase ends earlier. */
+/**
+ * The benchmark results of one sampling interval. An interval lasts a second, or less if the benchmark enters a new
+ * phase.
+ */
 export interface Sample {
   /** The end of the interval, in seconds since the run began. */
   at: number

@@ -47,7 +47,7 @@ export function encodePacket(packet: Packet, version: ProtocolVersion): Buffer {
 export function encodeWithin(packet: Packet, version: ProtocolVersion, packetBytesMax: number): Buffer | null {
   const full = encodePacket(packet, version)
   if (full.length <= packetBytesMax) return full
-  // Only the packets that carry reason codes may lose properties.
+  // Only MQTT 5 packets with reason codes can be shortened by omitting properties.
   if (version < 5 || !('reasonCode' in packet || 'reasonCodes' in packet)) return null
   const { reasonString: _, ...properties } = packet.properties as Suback['properties']
   const shorter = encodePacket({ ...packet, properties }, version)

@@ -229,8 +229,9 @@ function lengthValue(bytes: Uint8Array, start: number, end: number): number {
 }
 
 /**
- * True when the remaining length was sent in its shortest form, which MQTT 5.0 demands [MQTT-1.5.5-1] and 3.x does not.
- * A longer form ends in a zero byte; so does an empty packet, whose length byte follows the first byte directly.
+ * True if the Remaining Length field uses its shortest encoding, which MQTT 5.0 requires [MQTT-1.5.5-1] and 3.x does
+ * not. An overlong encoding ends in a zero byte. The only valid encoding that does so is the single byte 0 of a packet
+ * without a body.
  */
 export function isMinimalLength(buffer: Uint8Array, first: number, body: number, end: number): boolean {
   return buffer[body - 1] !== 0 || (body === end && buffer[body - 2] === first)

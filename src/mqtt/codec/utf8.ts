@@ -25,7 +25,10 @@ export function isStrictUtf8(bytes: Uint8Array, start: number, end: number): boo
   return utf8Kind(bytes, start, end) !== UTF8_INVALID
 }
 
-/** The string in [start, end); null when it is not well formed. U+FEFF is kept [MQTT-1.5.4-3]. */
+/**
+ * Decodes the UTF-8 string in [start, end). Returns null if it is not well formed. A byte order mark (U+FEFF) is not
+ * stripped [MQTT-1.5.4-3].
+ */
 export function decodeUtf8(buffer: Buffer, start: number, end: number): string | null {
   const kind = utf8Kind(buffer, start, end)
   if (kind === UTF8_INVALID) return null

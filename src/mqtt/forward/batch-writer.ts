@@ -114,7 +114,10 @@ export class BatchWriter {
     this.messages++
   }
 
-  /** Adds `count` whole QoS 0 packets without RETAIN, of one topic and publisher. */
+  /**
+   * Copies `count` consecutive PUBLISH packets, still encoded, into the forwarding batch. All must have QoS 0, no
+   * RETAIN flag, and the same topic and publisher.
+   */
   addPackets(
     topic: BatchTopic,
     publisher: string,

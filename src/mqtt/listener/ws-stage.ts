@@ -15,7 +15,10 @@ const HEADER_BYTES_MAX = 8 * 1024
 const SUBPROTOCOLS = ['mqtt', 'mqttv3.1']
 
 const BAD_REQUEST = '400 Bad Request'
-/** The first byte of a TLS ClientHello and of an MQTT CONNECT. */
+/**
+ * Recognizes clients that speak the wrong protocol to a WebSocket listener by their first byte: that of a TLS
+ * ClientHello or of an MQTT CONNECT.
+ */
 const OTHER_PROTOCOLS = new Map([
   [0x16, 'TLS'],
   [0x10, 'MQTT without WebSocket'],

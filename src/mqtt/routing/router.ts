@@ -146,8 +146,8 @@ export class Router {
   }
 
   /**
-   * Calls `done` once this node holds the lease that guarantees up-to-date routes, or with an error. Synchronous for
-   * QoS 0 or if the lease is already held.
+   * Waits for the lease which guarantees that this node's subscription routes are up to date, and then calls `done`. On
+   * failure, `done` gets the error. It is called synchronously for QoS 0, or if the lease is already held.
    */
   awaitMatchLease(tenant: TenantId, message: Message, done: (error: Error | null) => void): void {
     if (message.qos === 0 || this.hasMatchLease(tenant)) return done(null)
@@ -294,8 +294,8 @@ export class Router {
     const { connectors } = fanout
     const refusal = excess ?? (connectors && this.#connectors.refusal(tenant, publication, connectors, waiter))
     if (refusal !== null && waiter.waits) {
-      // Reject a message that is over the fan-out limits, or for a full connector, before any subscriber gets it,
-      // because the publisher will send it again.
+      // The message exceeds the fan-out limits, or a connector's queue is full. Reject it before any subscriber gets
+      // it, because the publisher will send it again and they would get it twice.
       waiter.expect()(refusal)
       return waiter.close()
     }

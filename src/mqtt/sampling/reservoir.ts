@@ -5,7 +5,7 @@ import { type Excerpt, excerptOf } from './excerpt.ts'
 
 /** Maximum messages in one sample. */
 export const SAMPLE_MESSAGES_MAX = 50
-/** The part of a payload that a sample keeps, in bytes. */
+/** When a message is sampled, its payload is truncated to this many bytes. */
 export const SAMPLE_PAYLOAD_BYTES = 16 * 1024
 const PROPERTY_BYTES_MAX = 4 * 1024
 
@@ -30,7 +30,8 @@ export class Reservoir {
     if (!topicMatches(this.#filter, topic)) return
     const at = ++this.#matched <= SAMPLE_MESSAGES_MAX ? this.#kept.length : this.#random.below(this.#matched)
     if (at >= SAMPLE_MESSAGES_MAX) return
-    // Append instead of replacing, so that the sample stays in the order of publication.
+    // Remove the evicted message and append the new one at the end, so that the sample stays in the order of
+    // publication.
     this.#kept.splice(at, 1)
     this.#kept.push(excerptOf(source, SAMPLE_PAYLOAD_BYTES, PROPERTY_BYTES_MAX))
   }

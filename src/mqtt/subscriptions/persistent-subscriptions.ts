@@ -339,8 +339,8 @@ export class PersistentSubscriptions implements Subscriptions {
     if (this.#client.session.state !== 'open') return
     const kept = this.#sender.withoutStaleRetained(feed, entries)
     if (feed !== this.#feed) return this.#sender.deliverEntries(feed, kept, 'shared')
-    // A subscription stays in the session even if the ACL no longer allows it. So every queued message must be checked
-    // against the ACL, here unless the sender already does it.
+    // A subscription stays in the session even if the ACL no longer allows it, so every queued message must be checked
+    // against the ACL. Do that here, unless `#sender` filters deliveries itself.
     const isFiltered = this.#sender.filtersDeliveries
     const allowed = isFiltered ? kept : withoutDenied(this.#client, this.#services.events, feed, kept)
     this.#sender.deliverEntries(feed, allowed, 'own')

@@ -151,7 +151,8 @@ function stopperOf({ node }: Config, log: Logger, stopNode: () => Promise<void>)
 /** Returns the URL of the first MQTT listener, which is `tcp` unless that is disabled. */
 function urlOf(listeners: readonly ListenerInfo[], { mqtt }: Config): string {
   const { name, type, address } = listeners[0]!
-  // A client cannot connect to a wildcard address on every system.
+  // Replace a wildcard listen address with loopback, because some systems do not let a client connect to `0.0.0.0` or
+  // `::`.
   const reachable = address.replace(/^0\.0\.0\.0:/, '127.0.0.1:').replace(/^\[::\]:/, '[::1]:')
   const path = type === 'ws' || type === 'wss' ? mqtt.listeners[name]!.path : ''
   return `${SCHEMES[type]}://${reachable}${path}`

@@ -8,7 +8,7 @@ import type { BrokerConfig } from './types.ts'
 export interface EmbeddedConfig extends LoadedConfig {
   /** The plugins that were passed as objects or functions, keyed by their placeholder names in `config.plugins`. */
   plugins: ReadonlyMap<string, unknown>
-  /** True if the program named no data directory. */
+  /** True if the application that embeds the broker configured no data directory. */
   isTemporary: boolean
 }
 
@@ -48,9 +48,10 @@ export function loadEmbeddedConfig(given: BrokerConfig): EmbeddedConfig {
 }
 
 /**
- * Returns the defaults of an embedded broker that differ from those of `flockmq start`. The broker uses free ports to
- * avoid conflicts, and a temporary broker keeps its data in memory so that it leaves no files behind, unless it has
- * workers. TLS runs in this process.
+ * Returns the defaults of an embedded broker that differ from those of `flockmq start`:
+ * - It listens on free ports, to avoid conflicts.
+ * - It handles TLS in this process.
+ * - A temporary broker without workers keeps its data in memory, so that it leaves no files behind.
  */
 function defaultsFor(given: BrokerConfig, isTemporary: boolean): BrokerConfig {
   const hasWebSocket = given.mqtt?.listeners?.ws !== undefined

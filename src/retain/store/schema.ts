@@ -65,7 +65,10 @@ export function topicOf(key: Uint8Array): string {
   return unescaped(bytes.toString('utf8', tenantLength(bytes), bytes.length - 1).replaceAll('\x01', '/'))
 }
 
-/** Returns the name of the topic level that begins at offset `at` of a key, which may be truncated or an index key. */
+/**
+ * Returns the name of the topic level that begins at offset `at` of a storage key. The key need not be a complete topic
+ * key: it may be truncated, or belong to an index.
+ */
 export function levelNameAt(key: Uint8Array, at: number): string {
   let end = at
   while (end < key.length && key[end]! > LEVEL_END) end++

@@ -3,7 +3,7 @@ import { BrokerError, ERRORS, type ErrorCode } from '../../base/errors.ts'
 import { errorCodec } from '../peers/error-codec.ts'
 import { NotExecutedError } from '../services/transport.ts'
 
-/** Maximum size of one response of a typed service. */
+/** Maximum size of one gRPC response. */
 export const RESPONSE_BYTES_MAX = 64 * 1024 * 1024
 const DETAILS_CHARS_MAX = 2_000
 
@@ -53,7 +53,7 @@ export function errorOf({ code, details, metadata }: StatusObject, name: string)
   const [encoded] = metadata.get(ERROR)
   if (encoded instanceof Buffer) return errorCodec.read(encoded)
   if (isRefusal(metadata)) return new NotExecutedError(`Node ${name} refused the call: ${details}`)
-  // The details of an expired deadline are internal timings of grpc-js.
+  // Leave `details` out of a timeout error, because it holds only internal timings of grpc-js.
   if (code === status.DEADLINE_EXCEEDED) return new BrokerError('TIMEOUT', `Node ${name} did not respond in time`)
   return new BrokerError(CODES[code] ?? 'UNAVAILABLE', `The call to node ${name} failed: ${details}`)
 }

@@ -140,7 +140,10 @@ export class Assembler {
     return whole
   }
 
-  /** Adds the part that `reader` is positioned on. Returns a reader on the whole message once it is complete. */
+  /**
+   * Adds the message fragment that `reader` has just read. Once all fragments have arrived, returns a reader for the
+   * reassembled RPC message.
+   */
   addPart(reader: BodyReader): BodyReader | null | 'violation' {
     const whole = this.add(reader.extra, reader.payload)
     if (whole === null || whole === 'violation') return whole

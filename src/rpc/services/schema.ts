@@ -6,7 +6,10 @@ import type { Method } from './method.ts'
 
 const roots = new Map<string, protobuf.Root>()
 
-/** Returns a file of proto/ with its imports. It is parsed on first use, which keeps parsing out of start-up. */
+/**
+ * Returns the parsed schema of a .proto file in proto/, including its imports. The file is parsed on first use, so that
+ * start-up stays fast.
+ */
 export function schemaOf(file: string): protobuf.Root {
   let root = roots.get(file)
   if (root === undefined) roots.set(file, (root = parseProto(protoDirectory(), file)))
@@ -38,7 +41,10 @@ export function withDefaults(type: protobuf.Type, message: object, unknownEnums:
   )
 }
 
-/** An unknown enum value is an error in a request. In a response from a newer node, it reads as the enum's default. */
+/**
+ * How to decode an unknown protobuf enum value. In a request it is rejected. In a response, which may come from a newer
+ * node, it is replaced with the enum's default.
+ */
 type UnknownEnums = 'reject' | 'default'
 
 function fieldValue(field: protobuf.Field, value: unknown, unknownEnums: UnknownEnums): unknown {

@@ -117,7 +117,10 @@ export class RateQuota {
     if (this.denied) this.tokens = Math.min(0, this.tokens)
   }
 
-  /** Polls the throttle plugin, if the resource was used since the last poll or is currently denied. */
+  /**
+   * Asks the throttle plugin whether the tenant is still allowed to use the resource. Skips the call if the resource is
+   * currently allowed and was not used since the last check.
+   */
   check(): void {
     if (this.used === this.#usedAtCheck && !this.denied) return
     this.#usedAtCheck = this.used

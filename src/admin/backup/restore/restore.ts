@@ -49,7 +49,8 @@ export async function restoreBatch(
 function checkCluster({ meta: { state } }: BackupRestoreParts): void {
   if (state.cluster === null) throw new BrokerError('UNAVAILABLE', 'Cannot restore: the node is not in a cluster yet')
   if (state.isOpen(BACKUP_GATE)) return
-  // A new cluster opens the feature gate shortly after the node has started, so throw a retryable error.
+  // Restoring needs the backup feature gate to be open. In a new cluster it opens shortly after startup, so throw an
+  // error that the caller can retry.
   const advice = 'upgrade all nodes and release the feature gates (see `flockmq gates`)'
   throw new BrokerError('UNAVAILABLE', `Cannot restore while the feature gate "${BACKUP_GATE}" is closed: ${advice}`)
 }

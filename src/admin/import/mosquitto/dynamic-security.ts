@@ -62,7 +62,10 @@ class Entry implements Subject {
     return value.map((item, index) => new Entry(this.where, `${this.name}.${key}[${index}]`, item))
   }
 
-  /** Returns the entries of a list by the field `nameKey`, which must be unique. */
+  /**
+   * Returns the entries of the JSON list `key` as a map, keyed by each entry's field `nameKey`. Throws if two entries
+   * have the same name.
+   */
   index(key: string, nameKey: string): Map<string, Entry> {
     const entries = new Map<string, Entry>()
     for (const entry of this.list(key)) {
@@ -125,7 +128,8 @@ function parseJson(file: string, text: string): unknown {
   try {
     return JSON.parse(text)
   } catch (error) {
-    // The parser's message may quote a password hash, so only its position or the one unexpected character is used.
+    // The JSON parser's error message may quote the file, including a password hash. So report only the position of the
+    // error or the one unexpected character.
     const { message } = error as Error
     const position = /at position (\d+)/.exec(message)?.[1]
     const cause = /^Unexpected (token '.'|end of JSON input)/.exec(message)?.[0]
@@ -202,7 +206,8 @@ class RoleConverter {
     }
     this.#defaults = defaults
     if (!allows('unsubscribe')) conversion.note('permissive', access, 'clients may always unsubscribe')
-    // Define the default role with no rules. Otherwise a user who is later added without roles would have full access.
+    // Users without roles get the default role, so define it with no rules. If it were undefined, a user who is later
+    // added without roles would have full access.
     conversion.roles.push({ tenant: DEFAULT_TENANT, name: DEFAULT_ROLE, rules: [] })
     for (const [name, role] of root.index('roles', 'rolename')) {
       const grants = readGrants(role, { where: root.where, name: `role ${name}` }, conversion)
@@ -260,8 +265,8 @@ class RoleConverter {
 
 function readGrants(role: Entry, subject: Subject, conversion: Conversion): Grants {
   const grants: Grants = { send: [], subscribe: [], receive: [] }
-  // The presence of this field identifies a file from mosquitto 2.1 or later, which writes it for every role. Earlier
-  // versions do not substitute %u and %c in ACL topics.
+  // mosquitto 2.1 and later write `allowwildcardsubs` for every role, so the field also reveals the version. That
+  // matters because earlier versions do not substitute %u and %c in ACL topics.
   const wildcards = role.optional('allowwildcardsubs', 'boolean')
   if (wildcards === false)
     conversion.note(

@@ -33,7 +33,10 @@ export type Input =
   | { type: 'payload'; from: NodeId; payload: Uint8Array }
   | Write
 
-/** Why a write is rejected: an invalid key, an oversized value, an invalid TTL, or the per-node limit. */
+/**
+ * Why a write to the gossiped state is rejected: an invalid key, an oversized value, an invalid TTL, or this node's
+ * state has reached its limit.
+ */
 export type Refusal = 'key' | 'value' | 'ttl' | 'full'
 
 export interface Payload {

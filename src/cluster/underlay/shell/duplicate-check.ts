@@ -65,8 +65,8 @@ export async function findDuplicate(check: DuplicateCheck): Promise<Address | nu
       if (message.type === 'ack' && packet.sender === hostId) return finish(from)
       if (message.type !== 'alive' || message.record.id !== hostId) continue
       const { address } = message.record
-      // If a peer reports this node id at this process's own address, the record is from an earlier process that has
-      // since ended. There is no duplicate node.
+      // A peer's record for this node id points to this process's own address. The record must be from an earlier
+      // process at that address, which has ended, so there is no duplicate node.
       if (address === ownAddress) return finish(null)
       if (addresses.has(address) || addresses.size >= ADDRESSES_MAX) continue
       addresses.add(address)

@@ -118,7 +118,8 @@ function deriveKey(secret: string): Promise<KeyObject> {
   return new Promise((resolve, reject) => {
     scrypt(secret.normalize('NFC'), 'flockmq cluster.secret', 32, { N: 16_384, r: 8, p: 1 }, (error, master) => {
       if (error) return reject(error)
-      // HKDF separates this key from those derived from the same secret for other purposes.
+      // Derive the gossip key with HKDF and its own label, so that it differs from keys derived from the same secret
+      // for other purposes.
       const key = hkdfSync('sha256', master, '', 'underlay aes-256-gcm', 32)
       resolve(createSecretKey(new Uint8Array(key)))
     })

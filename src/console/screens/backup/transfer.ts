@@ -33,7 +33,10 @@ export function savePicker(): SavePicker | undefined {
   return (window as { showSaveFilePicker?: SavePicker }).showSaveFilePicker?.bind(window)
 }
 
-/** Downloads the backup of a tenant, or with null that of the cluster. Call it from a click, which the dialog requires. */
+/**
+ * Downloads a backup of `tenant`, or of the whole cluster if `tenant` is null. Call it from a click handler, because
+ * the browser opens the "Save as" dialog only after a user action.
+ */
 export async function startBackup(tenant: string | null): Promise<void> {
   const controller = new AbortController()
   try {

@@ -16,7 +16,10 @@ function linkOf(from: ClusterNode, to: ClusterNode): keyof typeof LINKS {
   return from.unreachable.includes(to.id) ? 'down' : 'up'
 }
 
-/** A matrix of which node reaches which. Responding nodes come first, so the sides of a partition form blocks. */
+/**
+ * Shows which nodes can reach each other, as a matrix. Nodes that responded are listed first, so that each side of a
+ * network partition appears as one block of cells.
+ */
 export function Connectivity(props: { nodes: readonly ClusterNode[] }): VNode {
   const nodes = props.nodes.toSorted((a, b) => Number(a.health === null) - Number(b.health === null))
   const cell = (from: ClusterNode, to: ClusterNode) => {

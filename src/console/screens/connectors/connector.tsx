@@ -198,8 +198,8 @@ function routesOf(connector: Connector): { direction: string; from: string; to: 
 }
 
 function confirmDelete({ tenant, name, backlog }: Connector): void {
-  // If the user was shown an empty backlog, delete without `force`. The API then refuses if messages have been queued
-  // in the meantime.
+  // If the user was shown that the connector has no queued messages, delete it without `force`. The API then refuses
+  // the deletion if messages have been queued in the meantime.
   const force = backlog?.messages !== 0
   const lost =
     backlog === null ? 'Its backlog cannot be read, and' : `Its backlog of ${plural(backlog.messages, 'message')}`

@@ -22,7 +22,8 @@ export function useHistory(tenant: string | null): Resource<History> {
       const old = known.current?.tenant === tenant ? known.current : null
       const loadedAt = Date.now()
       let fresh = await load(tenant, old?.loadedAt ?? 0, signal)
-      // While a node was not responding, the samples lacked its traffic. All nodes respond now, so reload that period.
+      // Earlier traffic samples are incomplete, because a node was not responding. All nodes respond now, so load those
+      // samples again.
       if (old?.history.silent.length && fresh.silent.length === 0) fresh = await load(tenant, old.completeAt, signal)
       const history = lastSeconds(old === null ? fresh : append(old.history, fresh), HOUR_SECONDS)
       const completeAt = fresh.silent.length === 0 ? loadedAt : (old?.completeAt ?? 0)

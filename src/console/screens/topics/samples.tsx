@@ -9,7 +9,7 @@ import { MessageView, Preview } from './payload.tsx'
 
 type Sample = Result<'GET /tenants/{tenant}/messages/sample'>['sample']
 
-/** Maximum messages that a view keeps. */
+/** Maximum number of sampled messages that the console keeps for display. */
 const KEPT_MAX = 500
 /** The message rate is averaged over this many samples. */
 const RATE_SAMPLES = 10

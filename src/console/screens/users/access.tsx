@@ -41,7 +41,10 @@ const COLUMNS: Column<Match>[] = [
   { header: 'Topic filter', cell: ({ pattern }) => <Text mono value={pattern} /> },
 ]
 
-/** Answers "may this user publish here?". The question is in the URL, so that its answer can be shared. */
+/**
+ * A form that tests whether a user is allowed to publish or subscribe to a topic. Its inputs are kept in the page's
+ * URL, so that the test can be shared as a link.
+ */
 export function AccessTester(): VNode {
   const { user = '', action, topic = '', client = '' } = useRoute().query
   const question: Question = { user, action: action === 'subscribe' ? action : 'publish', topic, client }

@@ -124,8 +124,8 @@ export class RocksBatchWriter implements BatchWriter {
   }
 
   /**
-   * Adds one serialized batch of a group commit to the native RocksDB write batch. `unwritten` is the offset of the
-   * group's first batch that is not yet in the database.
+   * Adds one serialized batch to the native RocksDB write batch. `group` holds all batches that are committed together,
+   * and `unwritten` is the offset of the first one that is not in the database yet.
    */
   #append(
     group: Uint8Array,

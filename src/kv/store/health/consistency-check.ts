@@ -44,7 +44,7 @@ export class ConsistencyCheck {
     if (halted !== null) {
       const voters = others.filter(({ role }) => role === 'voter')
       if (group.leads && voters.length > 0) {
-        // If the leadership transfer fails, the next round tries the next voter.
+        // Ignore a failed leadership transfer: the next consistency check tries another voter.
         this.#registry.transfer(id, voters[this.#rounds % voters.length]!.store).catch(() => {})
       } else if (group.leaderStore !== null) {
         this.#outbox.send(group.leaderStore, { type: 'damaged', range: id, replica: group.replica })

@@ -39,7 +39,7 @@ export interface Recovery {
   lastTerm: number
   /** The number of unapplied Raft configuration changes that the recovery discards. */
   changes: number
-  /** The reason why the range cannot be recovered here, or null if it can. */
+  /** The reason why the range cannot be recovered from this store's replica, or null if it can. */
   refused: string | null
   /** Whether the local replica is already the range's only one, so that no recovery is needed. */
   alone: boolean
@@ -121,7 +121,8 @@ function planOf(engine: Engine, store: string, service: ServiceName, range: stri
     const { config } = storedConfig(engine, descriptor)
     const alone = others.length === 0 && config.voters.length === 1 && config.outgoing.length === 0 && changes === 0
     const merging = engine.get('meta', mergeKey(service, range)) !== undefined
-    // The commit index is persisted only with other log writes, so the applied index can be ahead of it.
+    // The stored commit index can lag behind the applied index, because it is persisted only together with other log
+    // writes. Use the higher of the two.
     const commit = Math.max(applied, log.hardState.commit)
     return {
       range,

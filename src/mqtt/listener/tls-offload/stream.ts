@@ -202,7 +202,10 @@ export class Stream implements Transport {
       : Object.assign(new Error(`The connection broke: ${this.#code}`), { code: this.#code })
   }
 
-  /** Sends as much of the buffer as fits, and returns the offset reached. */
+  /**
+   * Sends `buffer` from offset `from`, as far as the flow control window and the shared pipe allow. Returns the offset
+   * of the first unsent byte.
+   */
   #send(buffer: Buffer, from: number): number {
     let at = from
     while (at < buffer.length && this.#windowBytes > 0 && this.#carrier.hasCapacity(this)) {
