@@ -17,7 +17,10 @@ const FILES = {
   'icon.svg': 'image/svg+xml',
 }
 
-/** The page may load and call only its own origin, cannot be framed, and cannot turn a string into markup or code. */
+/**
+ * The web console's Content Security Policy. The page can load from and send requests to only its own origin. It cannot
+ * be framed, and cannot turn a string into markup or code.
+ */
 const POLICY = [
   "default-src 'none'",
   "script-src 'self'",
@@ -41,7 +44,8 @@ const HEADERS = {
 }
 
 export function addConsole(server: FastifyInstance): void {
-  // The location is relative, so that the redirect also works under a proxy's sub-path.
+  // Redirect to the console with a relative URL, so that the redirect also works when a proxy serves the API under a
+  // sub-path.
   for (const path of ['/', '/console']) server.get(path, guarded('anybody'), (_, reply) => reply.redirect('console/'))
   for (const [name, type] of Object.entries(FILES)) {
     const path = `/console/${name === 'index.html' ? '' : name}`

@@ -83,7 +83,9 @@ interface StreamRoute extends RouteMetadata {
 
 /** A response that is not JSON. */
 export interface Download {
-  /** Chunks are read only as fast as the client receives them. */
+  /**
+   * The body of the download. If it is an iterable, its chunks are read only as fast as the HTTP client receives them.
+   */
   body: Uint8Array | AsyncIterable<Uint8Array>
   /** The media type. Default: `application/octet-stream`. */
   type?: string

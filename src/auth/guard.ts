@@ -135,7 +135,10 @@ class GuardedPermissions implements Permissions {
     )
   }
 
-  /** True if the plugin throws, so that a plugin failure does not turn the filtering off. */
+  /**
+   * Whether the broker must check the client's permission for each message that it delivers. True if the plugin throws,
+   * so that a plugin failure does not turn these checks off.
+   */
   get filtersDeliveries(): boolean {
     const invoke = () => this.#permissions.filtersDeliveries === true
     return this.#guard.callSync('filtersDeliveries', this.#caller, invoke, true)

@@ -166,7 +166,8 @@ async function replace(target: string, text: string, before: string): Promise<bo
     }
     if (old) {
       await chmod(temporary, old.mode & 0o7777)
-      // Only root can change a file's owner. For other users, the owner is already the same or cannot be kept.
+      // Try to give the new file the old file's owner, and ignore a failure. Only root is allowed to change a file's
+      // owner.
       await chown(temporary, old.uid, old.gid).catch(() => {})
     }
     if ((await fingerprint(target)) !== before) return false

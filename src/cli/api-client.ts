@@ -27,9 +27,9 @@ export interface CliApiRequest {
   /** The request's URL path, relative to `/api/v1`. */
   path: string
   method?: 'GET' | 'POST' | 'PUT' | 'DELETE'
-  /** Bytes are sent as they are, and any other object as JSON. */
+  /** The body of the API request. A byte array is sent unchanged, and any other object as JSON. */
   body?: object
-  /** Timeout in milliseconds. Default 15,000. */
+  /** The timeout of the API request in ms. Default 15,000. */
   msMax?: number
   /** Advice to show to the user if the local node rejects the API token that was taken from the configuration. */
   tokenHint?: string

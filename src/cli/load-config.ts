@@ -28,7 +28,8 @@ export function apiUrlOfEnvironment(): string | null {
 }
 
 /**
- * Returns the API token for a node selected by URL. The variables are the same ones that configure a node's own token.
+ * Returns the API token from FLOCKMQ_API_TOKEN or FLOCKMQ_API_TOKEN_FILE, for a command that selects its node by URL.
+ * The same variables configure a node's own token.
  */
 export function apiTokenOfEnvironment(): string | null {
   const { FLOCKMQ_API_TOKEN: token, FLOCKMQ_API_TOKEN_FILE: file } = process.env

@@ -35,7 +35,8 @@ export function planReload(running: LoadedConfig, next: LoadedConfig): ReloadPla
   ])
   const hidden = new Set([...next.hidden, ...running.hidden])
   const problems = checkRules(config).map((problem) => `${problem} (until a restart applies the other changes)`)
-  // An empty file is valid, but applying one that was truncated by mistake would remove all tokens and tenant limits.
+  // Refuse to reload a configuration file that has become empty. It is valid, but it may have been truncated by
+  // mistake, and applying it would remove all tokens and tenant limits.
   if (usesFile(running) && !usesFile(next)) {
     problems.push(
       'The configuration file sets no keys any more and may be truncated: restart the node if that is intended',
@@ -48,7 +49,10 @@ function usesFile({ origins }: LoadedConfig): boolean {
   return [...origins.values()].includes('file')
 }
 
-/** Walks two configurations along the schema. Each method returns the values that are in effect after the reload. */
+/**
+ * Compares the running and the new configuration, option by option. Each method returns the values that are in effect
+ * after the reload.
+ */
 class ConfigDiff {
   readonly applied: string[] = []
   readonly restartRequired: string[] = []

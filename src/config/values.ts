@@ -5,12 +5,13 @@ import { type Environment, expandHome, expandReferences, readSecretFile, Unresol
 import { isSecretFile } from './secrets.ts'
 
 export type ReadValue =
-  /** A valid value. `hidden` is true if it came from a file and must not be printed. */
+  /** A valid configuration value. `hidden` is true if it was read from a file and must not be printed. */
   | { kind: 'value'; value: OptionScalar; hidden: boolean }
   /** The value was `${NAME:-}` and the variable is unset, so the key counts as not given. */
   | { kind: 'absent' }
   /**
-   * An unusable value. `unresolved` means that it depends on a variable or file that is not available to this process.
+   * A configuration value that cannot be used. The kind `unresolved` means that it refers to an environment variable or
+   * file that is not available to this process.
    */
   | { kind: 'invalid' | 'unresolved'; problem: string }
 

@@ -141,7 +141,8 @@ function checkListeners(listeners: [string, ListenerConfig][]): string[] {
     const mentions = (...candidates: string[]) => candidates.some((word) => words.includes(word))
     const namedTls = mentions('tls', 'mtls', 'ssl', 'mqtts', 'wss', 'https', 'secure') && !mentions('no', 'non')
     const namedWebSocket = mentions('ws', 'wss', 'websocket', 'websockets')
-    // Behind a proxy that terminates TLS, a plain listener on the TLS port is intended.
+    // Warn about a listener without TLS on a standard TLS port, unless it uses the PROXY protocol. In that case it is
+    // behind a proxy that may terminate TLS.
     const hasTlsPort = (port === 8883 || port === 8084) && proxyProtocol === 'off' && type !== 'unix'
     if (!isSecure(listener) && (namedTls || hasTlsPort)) {
       const plain = { tcp: 'TCP', ws: 'WebSocket', unix: 'Unix socket' }[type as 'tcp' | 'ws' | 'unix']

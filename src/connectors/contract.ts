@@ -32,7 +32,7 @@ export interface Connector<Definition extends ConnectorDefinition = ConnectorDef
   name: string
   /** Random letters and digits, chosen at creation. A connector that is deleted and created again gets a new id. */
   id: string
-  /** Starts at 1 and increases with every change. */
+  /** The connector's version, which starts at 1 and increases with every change to the connector. */
   version: number
   source: 'config' | 'api'
   paused: boolean
@@ -43,7 +43,10 @@ export interface Connector<Definition extends ConnectorDefinition = ConnectorDef
 
 /** A message that a connector has to send to the remote system. Its buffers stay valid until it is acknowledged. */
 export interface OutboundMessage {
-  /** Unique in the cluster, and the same on every redelivery by any node. Usable as an idempotency key. */
+  /**
+   * The message's id, which the remote system can use as an idempotency key. It is unique in the cluster, and stays the
+   * same when any node redelivers the message.
+   */
   id: string
   /**
    * Whether this is an MQTT message or a client event. For an event, the topic is the event type and the payload is the
@@ -104,7 +107,10 @@ export interface OpenContext<Definition extends ConnectorDefinition = ConnectorD
    * If the promise rejects, the connection is closed. The driver must limit the number of pending calls.
    */
   receive(message: InboundMessage): Promise<void>
-  /** Reports that the connection has failed outside of a `send`. The runner then closes it and reconnects. */
+  /**
+   * A connector's driver calls this when its connection to the remote system fails outside of a `send` call. The
+   * connection is then closed and opened again.
+   */
   lost(error: Error): void
 }
 
@@ -131,7 +137,10 @@ export interface RemoteConnection {
  */
 export interface ConnectorDriver<Definition extends ConnectorDefinition = ConnectorDefinition> {
   open(context: OpenContext<Definition>): Promise<RemoteConnection>
-  /** Checks reachability and credentials without side effects. Throws with the cause. */
+  /**
+   * Checks, without side effects, that the remote system is reachable and accepts the credentials. Otherwise throws an
+   * error that gives the cause.
+   */
   test(context: DriverContext<Definition>): Promise<void>
 }
 
@@ -251,6 +260,6 @@ export interface ConnectorControl {
   backlogs(tenant: TenantId, name: string): Promise<Backlog[]>
   /** This node's cached copy of the cluster's connectors. Needs no quorum. */
   known(): ConnectorView[]
-  /** The status of the partitions that run on this node. */
+  /** Returns the status of each connector partition that runs on this node. */
   localStatus(): PartitionStatus[]
 }

@@ -413,9 +413,9 @@ export class InboxStoreClient implements Inbox {
   openTransient(group: GroupKey, id: string, options: FeedOptions, sink: FeedSink): Feed {
     const owner: SessionHandle = { tenant: group.tenant, inbox: transientMember(id), incarnation: 0, connection: id }
     const key = inboxStart(group.tenant, groupInbox(group))
-    // Give this shared subscription a barrier of its own, so that it starts delivering without waiting for the
-    // connection's other ones. Only a persistent session must wait, to reserve the packet ids of its unacknowledged
-    // messages first. A clean session has no such messages to resume.
+    // A persistent session delays delivery until all of its shared subscriptions have reserved the packet ids of their
+    // unacknowledged messages. A clean session has no such messages to resume. So this subscription gets its own {@link
+    // PacketIdBarrier}, and does not wait for the others.
     return this.#openMember(key, { owner, options, sink, gate: new PacketIdBarrier(owner) })
   }
 
@@ -492,8 +492,8 @@ export class InboxStoreClient implements Inbox {
   }
 
   async renewed(incarnation: number): Promise<void> {
-    // When this node lost its lease, its clean sessions were removed from their shared subscriptions. Those clients are
-    // still connected, so notify their connections of the removal.
+    // When this node lost its lease, the cluster removed its clean sessions from their shared subscriptions. The
+    // clients themselves stayed connected to this node, so notify their connections of the removal.
     for (const feed of [...this.#observer.groups.values()].flat()) if (isTransientMember(feed)) feed.lost('removed')
     await this.#publisher?.renewed(incarnation)
   }
@@ -540,8 +540,8 @@ export class InboxStoreClient implements Inbox {
   #confirm(owner: SessionHandle, filters: readonly string[]): void {
     const fence = fenceOf(owner)
     this.#ranges.mutateWith(fence.key, { type: 'confirm', ...fence, filters }, (error) => {
-      // After an error the subscriptions stay marked as pending, so their routes are added again when the client next
-      // connects.
+      // If storing the subscriptions as active fails, they stay marked as pending. They are then added to the routing
+      // table again when the client next connects.
       if (error !== null)
         this.#log.warn(
           { err: error, inbox: owner.inbox },

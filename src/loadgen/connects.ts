@@ -16,7 +16,10 @@ import type { Measured } from './spec.ts'
  */
 const sourceAddresses = 200
 
-/** Connects, waits for CONNACK, disconnects, over and over, `inFlight` clients at a time. */
+/**
+ * Runs the connection rate benchmark. Each of `inFlight` concurrent clients repeatedly connects, waits for CONNACK and
+ * disconnects.
+ */
 export async function runConnect(context: Context): Promise<Measured> {
   const { spec, meter } = context
   let running = true
@@ -49,7 +52,10 @@ export async function runConnect(context: Context): Promise<Measured> {
  */
 const warmUpClients = 200
 
-/** Opens `connections` clients, `inFlight` at a time, and keeps them for `seconds`. */
+/**
+ * Runs the idle connection benchmark. It connects `connections` clients, `inFlight` at a time, and keeps them connected
+ * for `seconds`.
+ */
 export async function runIdle(context: Context): Promise<Measured> {
   const { spec, meter } = context
   const warm = Array.from({ length: context.target.pid === 0 ? 0 : warmUpClients }, (_, i) => newLink(context, i))

@@ -3,8 +3,8 @@
  * equal values are counted and recorded together, which is exact and much cheaper.
  */
 import type { Histogram } from 'hdr-histogram-js'
-// Import this internal file instead of the package's entry point, which would add unneeded WebAssembly and an `eval`
-// call to the bundle.
+// Import an internal file of hdr-histogram-js instead of its entry point, which would add unneeded WebAssembly and an
+// `eval` call to the bundle.
 import { constructorFromBucketSize } from 'hdr-histogram-js/dist/JsHistogramFactory.js'
 import type { Latency } from './spec.ts'
 
@@ -20,7 +20,10 @@ export class LatencyRecorder {
   #now = 0
   #count = 0
 
-  /** Both times in microseconds of the generator's clock, modulo 2^32. */
+  /**
+   * Records the latency of one message from its send and receive times. Both are in microseconds of the load
+   * generator's clock, modulo 2^32.
+   */
   record(sent: number, now: number): void {
     if (sent === this.#sent && now === this.#now) {
       this.#count++

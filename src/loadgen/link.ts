@@ -97,10 +97,10 @@ export class Link implements Received {
   sessionPresent = false
   /** When the last `open` began to connect, in microseconds of the generator's clock. */
   openedAt = 0
-  /** The bytes that `onPublish` offsets point into. */
+  /** The buffer of received bytes. The offsets that are passed to `onPublish` refer to it. */
   protected bytes: Buffer = input
   protected view: DataView = inputView
-  /** When the chunk being scanned was read, in microseconds of the generator's clock. */
+  /** The time of the socket read whose packets are being parsed, in microseconds of the load generator's clock. */
   protected now = 0
   #socket: Duplex | undefined
   #pings: NodeJS.Timeout | undefined
@@ -171,7 +171,7 @@ export class Link implements Received {
       stream.destroy()
       throw this.#named(new Error('closed while connecting'))
     }
-    // A WebSocket stream stays half open when the broker closes it.
+    // Destroy the stream when the broker closes its side, because a WebSocket stream would otherwise stay half open.
     stream.on('end', () => stream.destroy())
     return stream.on('data', (data: Buffer) => {
       for (let at = 0; at < data.length; at += chunkBytes) this.#onChunk(data.copy(chunk, 0, at))
@@ -245,7 +245,8 @@ export class Link implements Received {
     slabEnd = 0
     const socket = this.#socket
     if (!socket || socket.destroyed || this.#closing) return
-    // Copy the bytes if the write cannot complete within the call, which is always the case with TLS and streams.
+    // The output buffer is reused, so pass a copy if the socket cannot finish the write within this call. With TLS and
+    // streams it never can.
     if (socket.writableLength > 0 || this.#keepsWrites) {
       socket.write(Buffer.from(output))
       return
@@ -329,7 +330,10 @@ export class Link implements Received {
   }
 }
 
-/** @param reasonCode the MQTT 5 equivalent of `code`, which gives the name */
+/**
+ * Formats a response code from the broker in hexadecimal, followed by its name.
+ * @param reasonCode the MQTT 5 equivalent of `code`, used to look up the name
+ */
 function describeCode(code: number, reasonCode = code): string {
   return `0x${code.toString(16)} (${reasonName(reasonCode)})`
 }

@@ -43,7 +43,10 @@ export class Meter {
     this.#pids = pids
   }
 
-  /** Returns each node's CPU microseconds per received message since the window opened. */
+  /**
+   * Returns the CPU time that each broker node has used per received message in the current measurement period, in
+   * microseconds.
+   */
   byNode(): Record<string, number> {
     const received = this.received - this.#opened.received
     const metrics: Record<string, number> = {}
@@ -58,7 +61,7 @@ export class Meter {
     this.phase = phase
   }
 
-  /** Opens a measurement window. */
+  /** Starts a measurement period of the benchmark, and resets the latency statistics. */
   open(phase: Phase = 'measuring'): void {
     this.enter(phase)
     this.latency.reset()
@@ -85,7 +88,7 @@ export class Meter {
     }
   }
 
-  /** Reports once a second until the returned function is called. */
+  /** Reports the benchmark's progress once a second, until the returned function is called. */
   progress(report: (line: Progress) => void): () => void {
     const began = performance.now()
     let last = { at: began, received: this.received, sent: this.sent }

@@ -4,7 +4,7 @@ import type { Spec } from './spec.ts'
 export interface Plan {
   /** The topics of each publisher, which it cycles through. */
   publishers: string[][]
-  /** Filters of each subscriber. */
+  /** The topic filters of each subscriber in the benchmark. */
   subscribers: string[][]
   /**
    * Who receives each benchmark message: `one` known subscriber, `all` subscribers, or `any` one member of a shared

@@ -46,7 +46,8 @@ export async function openSocket(url: URL, { tls, caSetting }: TransportOptions,
     await once(socket, opened, { signal })
     return socket
   } catch (error) {
-    // A WebSocket that is destroyed during its handshake emits another error.
+    // Destroying a WebSocket during its handshake emits another error event. Ignore it, because the first error is
+    // reported below.
     socket.on('error', () => {}).destroy()
     const why = signal.aborted
       ? `timed out${timeout.aborted ? ` after ${CONNECT_MS_MAX / 1000} s` : ''}`
@@ -94,6 +95,7 @@ function reasonOf({ code = '', message }: NodeJS.ErrnoException, caSetting: stri
   if (code === 'SELF_SIGNED_CERT_IN_CHAIN' || code === 'UNABLE_TO_VERIFY_LEAF_SIGNATURE') {
     return `the broker's certificate is signed by an untrusted CA; pass the CA with ${caSetting}`
   }
-  // An OpenSSL message ends with a line feed. If several addresses of a host fail, the message is empty.
+  // Trim the error message, because OpenSSL ends it with a line feed. Use the error code if the message is empty, which
+  // happens when several addresses of a host fail.
   return REASONS[code] ?? (message.trim() || code)
 }

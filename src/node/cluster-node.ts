@@ -140,8 +140,8 @@ export class ClusterNode {
     })
     let opened: { rpc: NodeRpc; incarnation: number } | undefined
     try {
-      // Open the RPC port before gossip announces this node. The node's incarnation number increases with every start,
-      // regardless of the clock.
+      // Open the RPC port before gossip announces this node. The RPC server is given the node's incarnation number,
+      // which increases with every start even if the clock goes back.
       await underlay.start(async (incarnation) => {
         const rpc = await openRpc(config, {
           node: context.hostId,
@@ -163,7 +163,7 @@ export class ClusterNode {
     }
   }
 
-  /** The parts of the RPC server that change after it has started. */
+  /** The methods that update the running RPC server's API tokens, audit log and certificates. */
   get rpcAccess(): Pick<NodeRpc, 'setTokens' | 'useStoredTokens' | 'useAudit' | 'refreshCertificates'> {
     return this.#rpc
   }

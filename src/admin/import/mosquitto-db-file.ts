@@ -35,7 +35,10 @@ const CHUNK = { config: 1, message: 2, entry: 3, retained: 4, subscription: 5, c
  * that are stored with a message.
  */
 const CHUNK_BYTES_MAX = 257 * 1024 * 1024
-/** Bounds the memory of the index, and stays below the maximum size of a `Map`. */
+/**
+ * Maximum number of records in a `mosquitto.db` file. It bounds the memory of the in-memory index, and is below the
+ * maximum size of a `Map`.
+ */
 const CHUNKS_MAX = 16_000_000
 /**
  * The latest plausible timestamp, in seconds since 1970. A higher value means that the file is damaged or was written
@@ -44,7 +47,7 @@ const CHUNKS_MAX = 16_000_000
 const TIME_MAX = 2n ** 40n
 const STATE = { awaitsPuback: 3, awaitsPubrec: 5, resendsPubrel: 6, awaitsPubrel: 7, awaitsPubcomp: 9 } as const
 
-/** Random access to the file. The caller stays within `size`, and may keep the returned bytes. */
+/** Random access to a `mosquitto.db` file. The caller must not read beyond `size`, and may keep the returned bytes. */
 export interface ByteSource {
   readonly size: number
   read(offset: number, length: number): Buffer
@@ -57,7 +60,7 @@ export interface DbMessage {
   retain: boolean
   properties: Uint8Array
   publisher: string
-  /** Unix time in seconds, or 0 for never. */
+  /** When the message expires, as Unix time in seconds. 0 if it never does. */
   expiresAt: number
 }
 

@@ -11,9 +11,12 @@ const ID_LENGTH = 12
 export interface MessageSample {
   /** The sampled messages, oldest first. */
   messages: MessageOutput[]
-  /** The number of matching messages that were published since the previous sample. */
+  /**
+   * The number of messages that matched the topic filter since the previous sample was read, including those that were
+   * not sampled.
+   */
   matched: number
-  /** The time since the previous sample. */
+  /** Seconds since the previous sample of messages was read. */
   seconds: number
   silent: UnreachableNode[]
 }

@@ -29,11 +29,11 @@ export interface BanTarget {
 }
 
 export interface Ban extends BanTarget {
-  /** A note for operators. Clients never see it. */
+  /** The reason for the ban, as a note for operators. Clients never see it. */
   reason: string
-  /** Unix time in ms. */
+  /** When the ban was created, as Unix time in ms. */
   createdMs: number
-  /** Unix time in ms, or null if the ban does not expire. */
+  /** When the ban expires, as Unix time in ms. Null if it never does. */
   expiresMs: number | null
 }
 

@@ -42,7 +42,7 @@ export class TenantPolicies {
     for (const name of roles) {
       const record = this.#records.get({ table: 'roles', tenant: this.#tenant, name })
       if (record !== null) rules.push(...decodeRole(record).rules.map(toAclRule))
-      // The default role has no stored definition here. It then allows everything that the user's earlier roles have
+      // If the tenant has not defined the default role, that role allows everything that the user's earlier roles have
       // not denied.
       else if (name === DEFAULT_ROLE) return rules.length === 0 ? null : indexOf(rules, 'allow')
     }

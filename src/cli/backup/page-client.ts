@@ -10,7 +10,10 @@ import { CommandError, EXIT } from '../exit.ts'
 import type { Target } from '../target.ts'
 
 export interface PageClientOptions {
-  /** The selected node, followed by the nodes to continue on if it fails. */
+  /**
+   * The nodes from which the backup can be fetched: first the one that the user selected, then the fallbacks in case it
+   * fails.
+   */
   targets: readonly Target[]
   /** The API path from which the backup's pages are fetched, relative to `/api/v1`. */
   path: string
@@ -56,8 +59,8 @@ export class PageClient {
         if (!reported.has(this.#current)) onRetry(`${errorMessage(error)}; retrying`)
         reported.add(this.#current)
       }
-      // Try the next node, except for the first page. Later requests carry a cursor that identifies the cluster. The
-      // first has none, so another node could belong to the wrong cluster unnoticed.
+      // Retry on the next node, unless this is the backup's first page. Later requests carry a cursor that identifies
+      // the cluster. The first has none, so a node of the wrong cluster would go unnoticed.
       if (cursor !== null) this.#current = (this.#current + 1) % targets.length
       await delay(RETRY_DELAY_MS, undefined, { signal })
     }

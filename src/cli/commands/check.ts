@@ -54,7 +54,7 @@ export async function check(path: string, flags: { json?: boolean }): Promise<nu
 async function readAll(dataDir: DataDirectory): Promise<Findings> {
   const { storePath } = await import('../../node/engine.ts')
   const found: Findings = { ranges: [], records: 0, tenants: new Map(), damage: [], damaged: 0 }
-  // A node with `store.engine: memory` has no store directory.
+  // There is nothing to check if the store directory is missing, as on a node with `store.engine: memory`.
   if (!existsSync(storePath(dataDir.path))) return found
   const engine = await openOfflineEngine(dataDir)
   try {

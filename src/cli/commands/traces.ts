@@ -41,8 +41,8 @@ export async function readTrace(id: string, flags: TenantFlags, fetchPage = apiR
     interrupted = true
   }
   for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, interrupt)
-  // On a closed pipe, return instead of exiting, so that the caller deletes the trace. An active trace costs CPU on
-  // every node.
+  // If standard output is closed, return instead of exiting the process, so that the caller can still delete the trace.
+  // An active trace costs CPU on every node.
   process.stdout.removeAllListeners('error').on('error', interrupt)
   const missing = new Set<string>()
   for (let after: string | null = ''; after !== null && !interrupted; ) {

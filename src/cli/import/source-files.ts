@@ -33,7 +33,8 @@ function exists(path: string): boolean {
   try {
     return statSync(path, { throwIfNoEntry: false }) !== undefined
   } catch {
-    // The file may be in a directory that this user cannot search. Reading it then reports the cause.
+    // Assume that the file exists: it may be in a directory that this user has no permission to search. Reading the
+    // file later reports the real cause.
     return true
   }
 }

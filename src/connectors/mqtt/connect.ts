@@ -120,7 +120,8 @@ export async function abortable<Result>(
  */
 function fallbackOf(packet: Connect, reasonCode: unknown): Connect | null {
   const { bridge, will } = packet
-  // Some brokers close the connection without a CONNACK when they do not know the protocol level.
+  // Also retry without bridge mode if no CONNACK arrived. Bridge mode changes the protocol level, and some brokers just
+  // close the connection when they do not know the level.
   if (bridge && (reasonCode === REASON.UNSUPPORTED_PROTOCOL_VERSION || reasonCode === null))
     return { ...packet, bridge: false }
   if (will?.retain && reasonCode === REASON.RETAIN_NOT_SUPPORTED) return { ...packet, will: { ...will, retain: false } }

@@ -147,7 +147,9 @@ export function remoteFilter(rule: MqttRule): string {
   return (rule.remotePrefix ?? '') + rule.filter
 }
 
-/** Checks the rules that involve several options. Each option on its own is already valid. */
+/**
+ * Checks the rules that involve several options of an MQTT bridge. Each option has already been validated on its own.
+ */
 export function checkMqttDefinition(definition: MqttDefinition): DefinitionProblem[] {
   const problems = [
     ...checkConnection(definition),

@@ -4,13 +4,16 @@ import { ApiError, type Input, type Operation, type Result, send } from './clien
 
 const RECONNECT_MS = 2000
 
-/** An event of a stream. Its name determines the type of its data. */
+/** One server-sent event from the API. The event's name determines the type of its data. */
 export type StreamEvent<Name extends Operation> = {
   [Event in keyof Result<Name>]-?: { event: Event; data: Result<Name>[Event] }
 }[keyof Result<Name>]
 
 export interface StreamStatus {
-  /** `ended`: the server closed the stream or rejected the request, and it is not opened again. */
+  /**
+   * The connection state of the event stream. `ended` is final: the server closed the stream or rejected the request,
+   * and no reconnect follows.
+   */
   state: 'idle' | 'connecting' | 'open' | 'reconnecting' | 'ended'
   error: ApiError | null
 }

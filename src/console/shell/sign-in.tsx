@@ -3,7 +3,7 @@ import { useEffect, useState } from 'preact/hooks'
 import { rejection, setToken } from '../api/client.ts'
 import { Button, Form, Notice, Text, TextField } from '../ui/index.ts'
 
-/** `reason` says why the previous token was rejected. */
+/** The console's sign-in screen, which asks for an API token. `reason` says why the previous token was rejected. */
 export function SignIn({ reason }: { reason: string | null }): VNode {
   const [text, setText] = useState('')
   useEffect(() => {

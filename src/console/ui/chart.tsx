@@ -8,14 +8,14 @@ import { Text } from './text.tsx'
 
 interface ChartSeries {
   label: string
-  /** One value for each time. Null leaves a gap. */
+  /** The line's value at each of the chart's `times`. Null leaves a gap in the line. */
   values: readonly (number | null)[]
 }
 
 interface ChartProps {
   /** The accessible name of the chart. */
   label: string
-  /** Ascending times, in milliseconds since 1970. */
+  /** The time of each data point in the chart, ascending, in milliseconds since 1970. */
   times: readonly number[]
   series: readonly ChartSeries[]
   /** Formats a value for the legend and the axis. */
@@ -25,7 +25,7 @@ interface ChartProps {
   fit?: boolean
   /** Charts with the same group name move their cursors together. */
   group?: string
-  /** Shown while there is no value. */
+  /** The text that is shown while the chart has no data. */
   empty?: string
 }
 

@@ -43,7 +43,7 @@ export class CachedTopic implements TopicEntry {
   slot = -1
   /** The trie node at which this cache entry's topic ends, in the trie of cached topics. */
   end = 0
-  /** Approximate memory of the entry and its cache bookkeeping, in bytes. */
+  /** Approximate memory that this cached topic uses, in bytes, including the cache's bookkeeping. */
   bytes: number
 
   constructor(tenant: TenantId, topic: string) {

@@ -1,10 +1,15 @@
 /**
- * Format of a queue entry's value:
+ * Format of the stored value of a queued message:
  *
- * flags u8 (QoS 2 bits | retain 4 | identifiers follow 8 | released 16 | standing 32) | [count varint | varint...] |
- * message
+ *     flags u8 | subscription identifiers (optional) | message
  *
- * Hot path: a message for many inboxes is encoded once per batch, and targets with the same flags share the bytes
+ * The low two bits of the flags are the QoS. The other flags are:
+ * - 4: deliver with RETAIN set.
+ * - 8: subscription identifiers follow, as a varint count and then one varint each.
+ * - 16 (released): PUBREC has arrived for this QoS 2 message, and only PUBREL remains to be sent.
+ * - 32 (standing): a retained message that is sent because of a new subscription.
+ *
+ * Hot path: a message for many queues is encoded once per batch, and queues that need the same flags share the bytes
  * (bench: `insert`, 1 message to 10,000 inboxes).
  */
 
@@ -74,7 +79,10 @@ export class EntryCache {
     return (this.#value = encodeEntry(message, delivery))
   }
 
-  /** Decodes an entry that has no packet id yet. If `value` is the last encoded one, its message is reused. */
+  /**
+   * Decodes a queued message that has no packet id yet. If `value` is the buffer that this cache encoded last, the
+   * cached message object is reused.
+   */
   decode(sequence: number, value: Uint8Array): FeedEntry {
     if (value !== this.#value) return decodeEntry(sequence, 0, false, value)
     const flags = this.#flags

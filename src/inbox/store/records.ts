@@ -266,7 +266,7 @@ export function refusesMessages(queue: QueueState, record: ConnectorRecord, nowM
 
 /** Records how much of a session or queue has been restored from a backup. It is deleted with the queue. */
 export interface RestoreMark {
-  /** The id of the backup. */
+  /** The id of the backup from which this session or queue is being restored. */
   backup: string
   /** The sequence number, in the backup, of the last queued message that has been restored. */
   sequence: number
@@ -375,15 +375,15 @@ export function decodeNumbers(bytes: Uint8Array): PublishNumbers {
 /** The deduplication numbers of the messages that a queue has received from one publisher. */
 export interface DedupMarks {
   /**
-   * The lowest deduplication number of this publisher that is still tracked individually. A message with a lower number
-   * is treated as a duplicate.
+   * A publisher numbers its messages so that a queue can detect duplicates. This is the lowest number that the queue
+   * still tracks individually. A message with a lower number is treated as a duplicate.
    */
   floor: number
   /** Unix time in ms of the publisher's last message. */
   lastMs: number
   /**
-   * The deduplication numbers of the messages already received from the publisher, from `floor` upwards, in ascending
-   * order.
+   * The numbers of the messages that the queue has already received from the publisher, kept to detect duplicates. They
+   * are in ascending order, and none is below `floor`.
    */
   seen: number[]
 }

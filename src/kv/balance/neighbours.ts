@@ -1,6 +1,6 @@
 import type { RangeView } from './contract.ts'
 
-/** Maps each range id to the range that starts where it ends. */
+/** Maps each range's id to its right-hand neighbour: the range whose start key equals the first range's end key. */
 export function rightNeighbours(ranges: readonly RangeView[]): Map<string, RangeView> {
   const begins = new Map<string, RangeView>()
   const name = (service: string, key: Uint8Array) => `${service}\0${key.join()}`

@@ -96,8 +96,8 @@ export class Readiness implements MetricSource {
     const living = liveMembers(this.#options.underlay).map(identityOf)
     for (const service of STATEFUL_ROLES) {
       if (living.some(({ roles }) => roles.includes(service))) continue
-      // No live node has the role for this service. In a new cluster the service still has a quorum, because the
-      // founding node holds its ranges for now. A starting node reports not ready in that case.
+      // No live node is configured to run this service. In a new cluster the service works anyway, because the founding
+      // node holds its ranges for now. Even so, a node that is still starting reports that it is not ready.
       const reasons = this.#starting && availability.hasQuorum(service) ? blocking : impairing
       reasons.push({ part: service, message: `No live node has "${service}" in its node.roles: start one` })
     }
@@ -195,7 +195,8 @@ export class Readiness implements MetricSource {
       id: host.id,
       name,
       up,
-      // Clients cannot choose a worker, so it is no alternative to another node.
+      // Other nodes' worker processes do not count as alternatives for clients, because a client cannot choose to
+      // connect to a particular worker.
       servesClients:
         roles.includes('mqtt') && (parentOf(host) === undefined || host.id === this.#options.underlay.self.id),
       draining: store?.draining ?? false,

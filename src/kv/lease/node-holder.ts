@@ -5,7 +5,7 @@ import { PendingLeaseRequests } from './pending-requests.ts'
 import { ACTIVE_MS } from './takeover.ts'
 
 export type NodeState =
-  /** The node serves sessions and acknowledges requests. */
+  /** The normal state: this node serves client sessions and acknowledges their requests. */
   | 'serving'
   /**
    * A range's leader has fenced this node, which means that it rejects all of the node's requests. To continue, the
@@ -20,14 +20,17 @@ export type NodeState =
 
 export interface NodeEffects {
   requests: { range: string; request: LeaseRequest }[]
-  /** The driver must immediately close the connections that have a persistent session or a will in these ranges. */
+  /**
+   * The ids of the ranges whose sessions this node must stop serving. The driver must immediately close every
+   * connection whose persistent session or will is stored in one of them.
+   */
   close: string[]
 }
 
 interface RangeLease {
   requests: PendingLeaseRequests
   version: number
-  /** When the lease expires. */
+  /** The time at which this node's lease on the range expires. */
   untilMs: number
   /**
    * True if clients whose sessions this range stores may be connected to this node. They must be disconnected when the

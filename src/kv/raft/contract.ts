@@ -155,9 +155,9 @@ export interface HeartbeatResponse extends Envelope {
  * Vote requests and responses carry the sender's commit index, so that the recipient can learn that a voter's removal
  * is committed.
  *
- * Without this, elections could deadlock. A replica that knows of the removal may no longer be allowed to lead. Another
- * replica that is allowed to lead may still campaign under the old configuration, and lose because it lacks uncommitted
- * entries.
+ * Without this, elections could deadlock. Suppose that replica A knows of the removal but is no longer eligible to
+ * lead. Replica B is eligible, but still campaigns under the old configuration. B then loses, because it lacks some
+ * uncommitted entries.
  */
 interface VoteEnvelope extends Envelope {
   commit: number
@@ -170,7 +170,10 @@ export interface VoteRequest extends VoteEnvelope {
   pre: boolean
   lastIndex: number
   lastTerm: number
-  /** The leader requested this campaign, so a voter may grant its vote even though it has a live leader. */
+  /**
+   * True if the election is part of a leadership transfer. A voter may then grant its vote even though it has a live
+   * leader.
+   */
   transfer: boolean
 }
 

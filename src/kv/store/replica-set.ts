@@ -257,8 +257,8 @@ export class ReplicaSet implements ReplicaOwner {
     // local replica that the entry is committed. This is safe, because a merge commits only after every replica has
     // persisted the entry.
     localReplica.group.step({ type: 'committed', index, term })
-    // Wake the absorbed range's replica only once. It wakes the absorbing replica in turn, so otherwise the two would
-    // wake each other forever.
+    // During a merge, wake the replica of the absorbed range only the first time that the absorbing replica waits for
+    // it. Each wakes the other, so they would otherwise loop forever.
     if (localReplica.awaitedBy !== by) this.#context.runQueue.wake(localReplica)
     localReplica.awaitedBy = by
     return 'waits'
@@ -298,8 +298,8 @@ export class ReplicaSet implements ReplicaOwner {
       return { refused: 'the snapshot predates the target replica' }
     }
     if (!localReplica.group.wants(snapshot, term)) {
-      // An uninitialized replica may have deleted its data to install a newer snapshot. Responding "not needed" would
-      // be wrong, because the replica still needs a snapshot. Respond "too old" instead.
+      // Raft has declined the offered snapshot. An uninitialized replica may have deleted its data to install a newer
+      // one, and so still needs a snapshot. For such a replica, tell the sender "too old" instead of "not needed".
       return localReplica instanceof UninitializedReplica ? { refused: 'the snapshot is too old' } : 'needless'
     }
     if (localReplica instanceof Replica && !localReplica.applier.settled)

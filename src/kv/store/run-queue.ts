@@ -54,8 +54,7 @@ export class RunQueue {
   }
 
   /**
-   * Queues a replica for the next iteration of the loop that drives all Raft replicas of the store, but does not
-   * schedule that iteration.
+   * Adds a replica to those that the store's Raft loop processes in its next iteration. This does not wake the loop.
    */
   add(replica: ReplicaHandle): void {
     this.#replicas.add(replica)

@@ -44,7 +44,7 @@ export interface Outcome {
   run: string
   measured: Measured
   timeline: Sample[]
-  /** False if sessions or retained messages remain on the broker. */
+  /** False if the benchmark left some of its sessions or retained messages on the broker. */
   cleanedUp: boolean
 }
 

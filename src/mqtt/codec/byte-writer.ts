@@ -27,10 +27,13 @@ export class ByteWriter extends BinaryWriter {
     this.raw(bytes)
   }
 
-  /** Inserts at `offset` the number of bytes written after it, and shifts those bytes. */
+  /**
+   * Adds a length prefix to the bytes written since `offset`. The length is inserted at `offset` as a varint, and those
+   * bytes move up to follow it.
+   */
   insertLength(offset: number): void {
     const end = this.length
-    this.varint(end - offset) // Makes room for the length.
+    this.varint(end - offset) // Grows the buffer by the size of the length prefix.
     const bytes = this.view()
     bytes.copyWithin(offset + this.length - end, offset, end)
     writeVarint(bytes, offset, end - offset)

@@ -49,8 +49,8 @@ export function decodeConnect(buffer: Buffer, first: number, body: number, end: 
 }
 
 /**
- * Maps protocol name and level to a version. Mosquitto's bridge bit is accepted only for 3.x, because MQTT 5 has
- * subscription options instead.
+ * Maps the protocol name and level of a CONNECT to an MQTT version. A Mosquitto bridge identifies itself by setting the
+ * level's top bit. That is accepted only for MQTT 3.x, because MQTT 5 bridges use subscription options instead.
  */
 function versionOf(name: 'MQTT' | 'MQIsdp', level: number): ProtocolVersion | null {
   const plain = level & ~BRIDGE_BIT

@@ -22,7 +22,7 @@ import { BatchReader, readTopicBlock } from './batch-reader.ts'
 import type { TopicNames } from './batch-writer.ts'
 import { ByteCache } from './byte-cache.ts'
 
-/** Cache sizes, which must be powers of two. */
+/** Sizes of the caches for the topics and publishers decoded from forwarded messages. Both must be powers of two. */
 const TOPICS = 1 << 15
 const PUBLISHERS = 1 << 12
 /** Maximum memory in bytes of the per-topic subscriber lists that are cached. Above it, the cache is cleared. */

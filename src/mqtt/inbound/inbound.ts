@@ -434,7 +434,8 @@ export class Inbound implements PublishHandler, PublishOrder {
     this.#refusals?.acknowledged(packetId)
     if (client.session.state !== 'closed') {
       if (reasonCode >= 0x80 && client.version < 5 && reasonCode !== REASON.NOT_AUTHORIZED) {
-        // MQTT 3.x has no negative acknowledgement. Close instead, so that the client retransmits after it reconnects.
+        // MQTT 3.x cannot report a failed publish in an acknowledgement. Close the connection instead, so that the
+        // client retransmits after it reconnects.
         const cause = reasonCode === REASON.IMPLEMENTATION_SPECIFIC_ERROR ? REASON.SERVER_UNAVAILABLE : reasonCode
         return void client.disconnect(
           cause,

@@ -8,8 +8,8 @@
 import { type OnReadOpts, type Server, Socket } from 'node:net'
 
 /**
- * Maximum number of accepted sockets that wait for their turn to be handled. Above it, new ones are handled
- * immediately.
+ * Maximum number of newly accepted sockets whose handling is deferred to a later event loop turn. Further sockets are
+ * handled immediately.
  */
 const WAITING_MAX = 256
 

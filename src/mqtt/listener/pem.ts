@@ -9,7 +9,10 @@ export interface PemCertificate {
 
 const BEGIN = /(?=-----BEGIN (?:TRUSTED |X509 )?CERTIFICATE-----)/
 const BLOCK = /^-----BEGIN ([A-Z0-9 ]+)-----[^-]*-----END \1-----/
-/** OpenSSL trust settings in DER: SEQUENCE { SEQUENCE { id-kp-serverAuth, id-kp-clientAuth } }. */
+/**
+ * The bytes that are appended to a certificate to make OpenSSL trust it for TLS servers and clients. In DER: SEQUENCE {
+ * SEQUENCE { id-kp-serverAuth, id-kp-clientAuth } }.
+ */
 const TRUSTED_FOR_TLS = Buffer.from('3016301406082b0601050507030106082b06010505070302', 'hex')
 
 /**

@@ -20,7 +20,7 @@ export class SocketTransport implements Transport {
   onData: (buffer: Buffer) => void = ignoreData
   onClose: (error: Error | null) => void = ignoreClose
   onDrain: () => void = ignoreDrain
-  /** True once no more writes are accepted. */
+  /** True once the transport accepts no more writes. */
   protected ended = false
   protected error: Error | null = null
   #socket: Socket | null = null

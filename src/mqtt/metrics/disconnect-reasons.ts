@@ -33,7 +33,8 @@ const REFUSED: ReadonlyMap<number, Refused> = new Map<number, Refused>([
   [REASON.BAD_AUTHENTICATION_METHOD, 'auth-method'],
   [REASON.KEEP_ALIVE_TIMEOUT, 'timeout'],
   [REASON.CONNECTION_RATE_EXCEEDED, 'quota'],
-  // The only topic and payload in a CONNECT are those of the will, so these two reason codes mean an invalid will.
+  // When a CONNECT is refused for an invalid topic name or payload format, its will must be the cause. A CONNECT has no
+  // other topic or payload.
   [REASON.TOPIC_NAME_INVALID, 'will-invalid'],
   [REASON.PAYLOAD_FORMAT_INVALID, 'will-invalid'],
 ])

@@ -40,7 +40,10 @@ export class TrafficCounters {
   /** Messages published with RETAIN, and their payload bytes. */
   retained = 0
   retainedBytes = 0
-  /** Retained lookups for new subscriptions, the messages that they matched, and their payload bytes. */
+  /**
+   * Counters for the retained messages looked up for new subscriptions: the number of lookups, the messages found, and
+   * their payload bytes.
+   */
   retainReads = 0
   retainMatched = 0
   retainMatchedBytes = 0

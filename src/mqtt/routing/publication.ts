@@ -28,7 +28,7 @@ export class Template {
 const NO_BUFFER = Buffer.alloc(0)
 const out = new PublishOut()
 
-/** Loads the message being routed only on demand, so that skipping a message costs nothing. */
+/** Supplies the message being routed. The message is loaded only on demand, so that skipping it costs nothing. */
 export interface PublicationSource {
   loadPublication(): Publication
 }

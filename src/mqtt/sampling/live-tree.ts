@@ -53,9 +53,12 @@ export interface LiveLevel {
 class Level {
   children: Map<string, Level> | null = null
   latest: Excerpt | null = null
-  /** Messages on this topic since the last tick. */
+  /** The number of messages published on this topic since the topic tree last updated its rates. */
   recent = 0
-  /** True if the topic's latest message was not copied. The next one is then copied, subject to the tree's limit. */
+  /**
+   * True if the stored payload preview is older than the topic's latest message. The next message is then copied,
+   * subject to the topic tree's limit on copies.
+   */
   outdated = false
   activeMs = 0
   topics = 0

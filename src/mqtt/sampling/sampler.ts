@@ -15,8 +15,8 @@ const TREES_MAX = 8
  */
 const SAMPLES_MAX = 32
 /**
- * How long a node keeps counting a tenant's topics after an operator last read the counts. The next constant is the
- * same for message samples.
+ * How long a node keeps counting a tenant's topics (TREE_LEASE_MS) or sampling its messages (SAMPLE_LEASE_MS) after an
+ * operator last read the results.
  */
 const TREE_LEASE_MS = 60_000
 const SAMPLE_LEASE_MS = 5_000

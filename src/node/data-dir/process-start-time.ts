@@ -21,8 +21,8 @@ export function pidNamespace(): string {
 function linuxMark(pid: number): string | null {
   try {
     const stat = readFileSync(`/proc/${pid}/stat`, 'latin1')
-    // The command name in parentheses may contain any character. The state is field 3 and the start time is field 22
-    // (proc(5)).
+    // Parse /proc/PID/stat from after the parenthesized command name, which may contain any character. The process
+    // state is field 3 and the start time is field 22 (proc(5)).
     const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
     if (fields[0] === 'Z' || fields[0] === 'X') return null
     return `${readFileSync('/proc/sys/kernel/random/boot_id', 'latin1').trim()} ${fields[19]}`

@@ -51,7 +51,7 @@ export interface MessageProperties {
   contentType?: string
   responseTopic?: string
   correlationData?: Uint8Array
-  /** A name that occurs more than once has a list of values. */
+  /** The MQTT 5 user properties, by name. A name that occurs more than once maps to a list of values. */
   userProperties?: Record<string, string | readonly string[]>
 }
 
@@ -59,7 +59,7 @@ export interface PublishOptions extends MessageProperties {
   /** The QoS to publish with. Defaults to 0. */
   qos?: QoS
   retain?: boolean
-  /** By default, the message never expires. */
+  /** The message's expiry interval in seconds. By default, the message never expires. */
   expirySeconds?: number
   /** The tenant to publish in. Defaults to the tenant named `default`. */
   tenant?: string
@@ -110,7 +110,10 @@ type VariantInput<Variants> =
     ? { [Type in keyof Variants]: { type: Type } & TableInput<Variants[Type]> }[keyof Variants]
     : unknown
 
-/** An integer with a unit also accepts text, such as `10MiB`. */
+/**
+ * The type of value that an embedding application can pass for a configuration option. An integer option that has a
+ * unit also accepts text, such as `10MiB`.
+ */
 type OptionInput<Spec extends OptionSpec> = Spec extends GroupOption
   ? TableInput<Spec['options']>
   : Spec extends MapOption

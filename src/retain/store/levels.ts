@@ -13,10 +13,13 @@ export class LevelMatcher {
   readonly start: Buffer
   readonly end: Buffer
   target: Buffer
-  /** The length of the parent's key, which is where the name of a child begins. */
+  /**
+   * The length of the storage key of the topic whose children are listed. In a child's key, the child's name begins at
+   * this offset.
+   */
   readonly #nameAt: number
 
-  /** @param filter the parent's topic followed by `/#`, or `#` for the top level */
+  /** @param filter the topic whose children are listed, followed by `/#`; or `#` to list the top level */
   constructor(tenant: TenantId, filter: string) {
     this.start = this.target = filter === '#' ? tenantStart(tenant) : topicKey(tenant, filter.slice(0, -2))
     this.end = afterSubtree(this.start)
@@ -27,7 +30,10 @@ export class LevelMatcher {
     return key.length === this.#nameAt ? 'next' : 'match'
   }
 
-  /** Returns the key after the subtree of the child that `key` is below, or null if `key` is the child itself. */
+  /**
+   * Returns the key at which the scan continues to skip the rest of a child topic's subtree, given a `key` inside that
+   * subtree. Returns null if `key` belongs to the child topic itself.
+   */
   afterChild(key: Uint8Array): Buffer | null {
     const childEnd = key.indexOf(LEVEL_END, this.#nameAt) + 1
     return childEnd === key.length || childEnd === 0 ? null : afterSubtree(key.subarray(0, childEnd))

@@ -10,7 +10,7 @@ const TARGET_FIELDS = ['clientId', 'filter', 'topic', 'node', 'range']
 
 export interface OperatorCall {
   method: Method
-  /** Null if the call failed authentication. */
+  /** The authenticated operator who made the call, or null if authentication failed. */
   caller: ApiCaller | null
   address: string
   /** The decoded request, or null if the call was refused before it was read. */

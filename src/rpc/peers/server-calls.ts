@@ -15,8 +15,8 @@ export interface ServerCallsContext {
   /** True once this node is draining and rejects new requests. */
   draining: () => boolean
   /**
-   * Increments the counter of received messages that have no handler. `unreadable` does the same for messages that
-   * could not be decoded.
+   * Counts a received RPC message that has no handler. The next callback, `unreadable`, counts one that could not be
+   * decoded.
    */
   unknown: () => void
   unreadable: () => void
@@ -83,7 +83,10 @@ export class ServerCalls {
     for (const sink of this.#sinks.values()) sink.notifyIfReady()
   }
 
-  /** Cancels all calls and streams, because the session was lost. */
+  /**
+   * Cancels all calls and streams that this node is serving for the peer. Called when the RPC session with that peer is
+   * lost.
+   */
   close(): void {
     const all = [...this.#calls.values(), ...this.#sinks.values()]
     this.#calls.clear()

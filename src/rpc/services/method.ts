@@ -7,7 +7,7 @@ export interface Method extends MethodPolicy {
   /** The fully qualified name of the service. */
   service: string
   file: string
-  /** The name in TypeScript, such as `getClient`. */
+  /** The gRPC method's name in TypeScript, such as `getClient`. */
   key: string
   /** The name in the .proto file, such as `GetClient`. */
   name: string

@@ -16,7 +16,7 @@ export const BLOCK_HEAD_BYTES = 13
 
 export const BLOCK_KINDS = { header: 1, records: 2, trailer: 3 } as const
 
-/** The size at which a writer ends a block. */
+/** A block of a backup file is ended once it reaches this many bytes. */
 export const BLOCK_BYTES = 2 ** 20
 /** Maximum size of a block's body. It fits a full block followed by a message of the largest packet size, 16 MiB. */
 export const BLOCK_BYTES_MAX = 20 * 2 ** 20

@@ -114,7 +114,7 @@ function readRecord(type: protobuf.Type, reader: protobuf.Reader): BackupRecord 
     throw new BackupFormatError('newer', 'The backup has a record of an unknown type. Use a newer version of FlockMQ')
   }
   const fields = withDefaults(type.fields[name]!.resolvedType as protobuf.Type, decoded[name]!)
-  // protobufjs represents absent bytes as an empty array.
+  // protobufjs decodes an absent bytes field as an empty plain array, so replace that with an empty Uint8Array.
   if ('value' in fields) fields.value = bytesOf(fields.value as Uint8Array)
   return { type: name, ...fields } as BackupRecord
 }

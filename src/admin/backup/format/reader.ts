@@ -16,7 +16,7 @@ import { RecordSequence } from './validation.ts'
 
 export type BackupSource = AsyncIterable<Uint8Array> | Iterable<Uint8Array>
 
-/** The bytes and records that have been read or written so far. */
+/** The number of bytes and records of a backup that have been read or written so far. */
 export interface BackupProgress {
   bytes: number
   counts: Readonly<RecordCounts>

@@ -40,7 +40,10 @@ export const SESSION_PACKET_IDS = 32_767
 /** The latest time that a JavaScript Date can represent. */
 const TIME_MS_MAX = 8.64e15
 
-/** Returns what is wrong with a record, as a noun phrase, or null if it is valid. */
+/**
+ * Validates a backup record. Returns null if it is valid, and otherwise the problem as a noun phrase, such as "an
+ * invalid tenant".
+ */
 export function problemOf(record: BackupRecord): string | null {
   const tenant = tenantOf(record)
   if (tenant !== null && !isTenantName(tenant)) return 'an invalid tenant'
@@ -81,7 +84,8 @@ function tenantOf(record: BackupRecord): string | null {
 
 function sessionProblem(session: SessionRecord): string | null {
   const { clientId, protocol, disconnectedAtMs, receivedPacketIds: ids } = session
-  // Names that begin with U+0001 are reserved for the queues of groups and connectors.
+  // Reject a client id that begins with U+0001. Such names are reserved for the queues of shared subscriptions and
+  // connectors.
   if (!isName(clientId) || clientId.startsWith('\u0001')) return 'an invalid client id'
   if (!isShort(session.user) || !isShort(session.address)) return 'a user or address that is too long'
   if (protocol < 3 || protocol > 5) return 'an invalid protocol level'

@@ -33,7 +33,7 @@ export function formatCsv(users: readonly User[]): string {
 export class CsvTable {
   readonly #delimiter: string
   readonly #titles: readonly string[]
-  /** The field of each column, or null if the column has no title. */
+  /** For each CSV column, the field of the user record that it holds. Null if the column has no title. */
   readonly #columns: (Field | null)[]
 
   private constructor(delimiter: string, titles: readonly string[], ignoreUnknown: boolean) {
@@ -43,7 +43,10 @@ export class CsvTable {
     this.#columns = titles.map((title) => (title === '' ? null : fields.shift()!))
   }
 
-  /** Returns the table whose header is this line, or null if the line has no column for the user name. */
+  /**
+   * Parses a line as the header of a CSV file of users, and returns a parser for the file's rows. Returns null if the
+   * line has no column for the user name.
+   */
   static fromHeader(text: string, ignoreUnknown = false): CsvTable | null {
     for (const delimiter of DELIMITERS) {
       const titles = parseRows(text, delimiter)?.[0] ?? []

@@ -7,7 +7,7 @@ import type { SaltPosition, UserFormat } from './formats.ts'
 import { type Chunks, invalidLine, LINE_CHARS_MAX, type Line, readLines } from './lines.ts'
 
 export interface ReadOptions {
-  /** The format of the file. By default it is detected from the content. */
+  /** The format of the file of users. By default it is detected from the content. */
   format?: UserFormat | undefined
   saltPosition?: SaltPosition | undefined
   /** Skips unknown columns and fields instead of refusing the file. */
@@ -145,7 +145,10 @@ function readObject(value: unknown, { ignoreUnknown }: ReadOptions): Fields {
   )
 }
 
-/** The parser's message is replaced, because it quotes the text, which may contain a password. */
+/**
+ * Parses JSON, and reports `problem` if it is malformed. The error message of `JSON.parse` is not used, because it
+ * quotes the text, which may contain a password.
+ */
 function parseJson(text: string, problem: string): unknown {
   try {
     return JSON.parse(text)

@@ -103,7 +103,8 @@ export class AntiEntropy {
   }
 
   /**
-   * Returns the replicated version of every node's entries for a full digest, or of as many nodes as fit into a packet.
+   * Builds the content of a full anti-entropy digest: for each node, the version up to which this node has that node's
+   * gossiped entries. If not all nodes fit into a packet, returns as many as do.
    */
   positions(nowMs: number): Position[] {
     const { options, random } = this.#context

@@ -123,7 +123,7 @@ export class OverlayCore {
     return sizes
   }
 
-  /** Returns why a write would be rejected, or null if it is valid. */
+  /** Returns why a write to this node's gossiped state would be rejected, or null if it is valid. */
   refuses(write: Write): Refusal | null {
     switch (write.type) {
       case 'join':

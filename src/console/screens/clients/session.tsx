@@ -34,7 +34,7 @@ export function formatTraffic(bytesPerSecond: number | null | undefined): string
   return typeof bytesPerSecond === 'number' ? `${formatBytes(bytesPerSecond)}/s` : UNKNOWN
 }
 
-/** Derives each connection's rate from its byte counters in two successive responses. */
+/** Computes each client connection's traffic rate from its byte counters in two successive API responses. */
 export function useRates(found: Found | undefined): ReadonlyMap<string, Rate> {
   const last = useRef<{ found: Found; rates: Map<string, Rate> } | null>(null)
   return useMemo(() => {

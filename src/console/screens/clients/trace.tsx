@@ -114,7 +114,7 @@ function TraceEvents({ tenant, id, isRunning }: { tenant: string; id: string; is
       }),
     { finite: true },
   )
-  // A stream that reconnects starts again with the trace's oldest event.
+  // Clear the displayed trace events on a reconnect, because the new stream starts again with the oldest event.
   if (state === 'reconnecting' && log.total > 0) setLog({ rows: [], total: 0, lost: 0, silent: [] })
   const empty = isRunning ? (
     <Empty icon="overview" title="Waiting for events">

@@ -105,8 +105,8 @@ function DecommissionDialog({ node, onClose }: DialogProps): VNode {
   const plan = preview.data?.plan
   const isAllowed = plan?.refused.length === 0
   const submit = async () => {
-    // `yes` tells the API that the user accepts the decommission's warnings. Set it only if this dialog has shown
-    // warnings.
+    // The request field `yes` confirms that the user accepts the warnings about decommissioning this node. Set it only
+    // if this dialog has shown warnings.
     await call('POST /decommission/{node}', { params, body: { yes: plan!.warnings.length > 0 } })
     toast(`Decommissioning ${node.name}`)
   }

@@ -6,7 +6,7 @@ import { Card, Details, Empty, Loaded, Meter, Notice, Page, Stat, Table, Text, T
 import { type ClusterNode, NodeState, type Overview } from './health.tsx'
 import { DecommissionProgress, DrainProgress, NodeActions } from './maintenance.tsx'
 
-/** `35 %` of one core. */
+/** Formats CPU usage as a percentage of one core, such as `35 %`. */
 export function formatCpu(cores: number | undefined): string {
   return cores === undefined ? UNKNOWN : `${Math.round(cores * 100)} %`
 }

@@ -202,8 +202,8 @@ function OptionField(props: FieldsProps & { option: Option; path: string; isBrie
       placeholder={EXAMPLES[`${definition.type} ${path}`] ?? fallback}
       {...(isList && { rows: Math.min(text.split('\n').length, 6) })}
       value={text}
-      // Send null for an emptied field. The API removes a stored secret that is set to null, but keeps one whose key is
-      // missing.
+      // If the user clears this form field, send null instead of omitting the key. The API removes a stored secret that
+      // is set to null, but keeps one whose key is missing.
       onChange={(next) => set(next === '' ? null : isList ? next.split('\n') : next)}
     />
   )

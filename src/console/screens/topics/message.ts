@@ -7,7 +7,10 @@ const HEX_ROW_BYTES = 16
 /** Limits of the search for numbers in a JSON payload. */
 const FIELDS_MAX = 32
 const FIELD_DEPTH_MAX = 4
-/** Deeper JSON is not indented further, so that the text cannot grow quadratically. */
+/**
+ * Maximum indentation depth when a JSON payload is formatted. Without a limit, the text could grow quadratically with
+ * the nesting depth.
+ */
 const INDENT_MAX = 16
 const JSON_TOKEN = /"(?:[^"\\]|\\.)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s{}[\],:"]+/g
 const NUMBER = /^\s*[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?\s*$/i

@@ -11,8 +11,8 @@ export interface FeedRequest {
 }
 
 /**
- * Encodes the request that opens a stream of queue updates: number u48 | format u8. Releases that know only format 1
- * neither write nor read the last byte.
+ * Encodes the request that opens a stream of session queue updates: the stream's id (u48), then the newest wire format
+ * version that the requester can read (u8). Releases that know only version 1 neither write nor read that last byte.
  */
 const REQUEST: Codec<FeedRequest> = {
   bytes: () => 7,

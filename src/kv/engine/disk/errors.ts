@@ -24,7 +24,9 @@ export function isReadFailure(error: unknown): error is BrokerError {
   return error instanceof BrokerError && readFailures.has(error)
 }
 
-/** Runs a read of the database, and converts anything that it throws with {@link readFailed}. */
+/**
+ * Runs a read of the database. Anything that the read throws is wrapped in the error that {@link readFailed} creates.
+ */
 export function guardRead<Result>(read: () => Result): Result {
   try {
     return read()

@@ -34,7 +34,10 @@ export interface LmdbOptions extends DiskEngineOptions {
   mapBytes?: number
 }
 
-/** Bounds on the initial memory map. Emulators and some small machines have little address space. */
+/**
+ * Minimum and maximum initial size of LMDB's memory map. The size is limited because emulators and some small machines
+ * have little address space.
+ */
 const MAP_BYTES_MIN = 1024 ** 3
 const MAP_BYTES_MAX = 16 * 1024 ** 3
 

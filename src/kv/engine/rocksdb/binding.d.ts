@@ -73,7 +73,10 @@ declare module 'rocksdb/binding.js' {
       keys: readonly [Uint8Array],
       options: { column: Column; valueEncoding: 'buffer' },
     ): [Uint8Array | undefined]
-    /** Returns null for the keys that it skipped because the values before them exceed 2 GiB. */
+    /**
+     * Reads the values of several keys at once. Once the values read exceed 2 GiB, the remaining keys are skipped and
+     * yield null.
+     */
     db_get_many_sync(
       database: Database,
       keys: readonly Uint8Array[],

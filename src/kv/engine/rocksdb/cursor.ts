@@ -18,7 +18,10 @@ export interface CursorSource {
   binding: typeof Binding
   database: Database
   column: Column
-  /** Replaces a reference to a deduplicated value with that value. Other values are returned unchanged. */
+  /**
+   * A value that many keys share is stored once, and those keys hold a reference to it. Returns the shared value if
+   * `stored` is such a reference, and otherwise `stored` itself.
+   */
   resolve(stored: Uint8Array): Uint8Array
 }
 
@@ -113,8 +116,8 @@ export class RocksCursor implements Cursor {
       for (;;) {
         const { rows, finished } = binding.iterator_nextv_sync(backward, 1)
         const hint = rows[0]
-        // The reverse iterator saw a newer state than this cursor's snapshot, so its result is verified by scanning the
-        // snapshot forward.
+        // The key was found with a temporary reverse iterator, which sees newer data than this cursor's snapshot.
+        // Verify it by scanning the snapshot forward.
         const from = hint ?? this.#bounds.start ?? NOTHING
         if (this.#seek(from) && compareBytes(this.key, key) < 0) return this.#walkTo(key)
         if (hint === undefined || finished) return this.#invalidate()

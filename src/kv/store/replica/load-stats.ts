@@ -22,7 +22,7 @@ export class LoadStats {
   readonly #keys: Uint8Array[] = []
   #at = 0
   #until = COMMANDS_PER_KEY
-  /** The last result of {@link middle}, which is valid until another key is sampled. */
+  /** The cached split key that {@link middle} last computed. It is valid until another command's key is sampled. */
   #cached: { bounds: Bounds; middle: Uint8Array | null } | null = null
 
   /**

@@ -8,8 +8,8 @@ import type { RangeDescriptor } from '../../range/coprocessor.ts'
 export interface HeldResponse {
   release(): void
   /**
-   * Fails the client's request although its commands were applied. The client retries the request, so the commands must
-   * be idempotent.
+   * Responds to the client with an error, even though its commands were already applied. The client then sends them
+   * again, so they must be idempotent.
    */
   reject(error: BrokerError): void
 }
