@@ -39,7 +39,10 @@ export class Downloads {
     return reply.send(payload)
   }
 
-  /** Waits for the first chunk of a body, and returns all its chunks. */
+  /**
+   * Waits for the first chunk of a response body, so that an early failure is thrown before the response starts.
+   * Returns an iterable over the whole body, including that chunk.
+   */
   async #begin(body: AsyncIterable<Uint8Array>): Promise<AsyncIterable<Uint8Array>> {
     const log = this.#log
     const chunks = body[Symbol.asyncIterator]()

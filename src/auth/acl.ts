@@ -33,7 +33,7 @@ export interface AclRule {
   topics: readonly TopicTemplate[]
 }
 
-/** How the rules of one client are evaluated. */
+/** The options that control how a client's ACL rules are evaluated. */
 export interface AclMode {
   allowByDefault: boolean
   /**
@@ -125,7 +125,10 @@ export class ClientAcl {
     this.dropsDeniedWill = mode.dropsDeniedWill
   }
 
-  /** True if a granted subscription may match topics that {@link receive} denies. */
+  /**
+   * True if each delivery must be checked with {@link receive}, because the client may be granted subscriptions that
+   * also match denied topics.
+   */
   get filtersDeliveries(): boolean {
     return this.#grants !== 'full'
   }
@@ -139,8 +142,9 @@ export class ClientAcl {
   }
 
   /**
-   * A shared subscription is authorized by the topic filter that follows its share name. It is never granted if all of
-   * it is denied, because the client would take messages from the other members only to drop them.
+   * Returns whether the client may subscribe to the filter. For a shared subscription, the filter after the share name
+   * is checked. A shared subscription is always refused if all its topics are denied, because the client would take
+   * messages from the other members only to drop them.
    */
   subscribe(filter: string): boolean {
     if (!isShared(filter)) return this.#grants === 'any' || this.#grantsFilter(filter)

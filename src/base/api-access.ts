@@ -27,11 +27,14 @@ export const STORED_TOKEN_PREFIX = 'fmq_'
 
 /**
  * The API tokens that are stored in the cluster. They are accepted in addition to the tokens in a node's configuration.
- * Only the configured tokens decide whether a node requires authentication. Even if it does not, a request that
- * presents a stored token has that token checked.
+ * Storing a token does not turn authentication on; only configuring one does. A request that presents a stored token is
+ * checked even if authentication is off.
  */
 export interface StoredTokens {
-  /** Returns null if the token is unknown or has expired. Throws UNAVAILABLE while this node cannot read the tokens. */
+  /**
+   * Returns the caller that a token identifies, or null if the token is unknown or has expired. Throws UNAVAILABLE
+   * while this node cannot read the tokens.
+   */
   find(secret: string): ApiCaller | null
   /** Calls `onRevoked` once, within a second after the token is deleted or expires. Returns a function that cancels. */
   watch(secret: string, onRevoked: () => void): () => void

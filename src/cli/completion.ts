@@ -8,7 +8,7 @@ export type Shell = (typeof SHELLS)[number]
  * empty.
  */
 interface CommandPath {
-  /** Command names separated by spaces, such as `ranges split`. */
+  /** The subcommand as typed on the command line, for example `ranges split`. */
   path: string
   command: Command
 }

@@ -15,7 +15,7 @@ import { RANGE_OPTIONS } from './schema-ranges.ts'
 import { REBALANCE_OPTIONS } from './schema-rebalance.ts'
 import { STORE_OPTIONS } from './schema-store.ts'
 
-/** Maximum workers of one node. Each is a member of the cluster, which holds 256. */
+/** Maximum worker processes of one node. Each worker counts towards the cluster's limit of 256 members. */
 export const WORKERS_MAX = 32
 
 /**

@@ -14,8 +14,8 @@ export function isSecretFile(spec: OptionSpec): spec is SecretFileOption {
 }
 
 /**
- * Adds a `<name>File` option, which reads the value from a file, for every secret option in the schema, so that none
- * can be forgotten.
+ * Gives every secret option in the schema a companion option, `<name>File`, that reads the secret from a file. The
+ * companions are generated so that none can be forgotten.
  */
 export function withSecretFiles(table: OptionTable): OptionTable {
   const result: Record<string, OptionSpec> = {}

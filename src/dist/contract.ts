@@ -53,7 +53,10 @@ export interface Dist {
    * the entry's `derived` field, so that the cache's memory limit covers it.
    */
   addCacheCost(entry: TopicEntry, bytes: number): void
-  /** Lists a tenant's routes page by page, from their ranges. A page ends once its keys have reached `bytesMax`. */
+  /**
+   * Returns one page of a tenant's subscription routes, read from the ranges that store them. The page ends once the
+   * total size of its keys reaches `bytesMax`.
+   */
   routes(
     tenant: TenantId,
     options: { after?: string; limit: number; bytesMax?: number },

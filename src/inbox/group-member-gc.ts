@@ -103,8 +103,8 @@ export class GroupMemberGc {
     const key = inboxStart(session.tenant, session.inbox)
     const head = (await ranges.query(key, { type: 'head', key })) as InboxHead | null
     if (head === null || head.incarnation > incarnation) return false
-    // A member whose current connection is reading the shared subscription's queue is still subscribed. For other
-    // members, check the stored subscriptions.
+    // If the member's current connection is consuming from the group's queue, the member is evidently still subscribed.
+    // Otherwise look at its session's stored subscriptions.
     if (head.connection !== null && head.connection === connection) return true
     const { subscriptions } = (await ranges.query(key, { type: 'filters', key })) as Extract<
       InboxQueryResult,
@@ -115,8 +115,8 @@ export class GroupMemberGc {
 }
 
 /**
- * Returns the keys of the next batch of shared subscription groups, and the key to continue from. A tenant's groups
- * sort before its sessions, which are skipped.
+ * Scans the session store for the next batch of shared subscription groups. Returns their keys, and the key to continue
+ * from. Each tenant's groups sort before its sessions, so the scan can skip the sessions.
  */
 function groupsIn(reader: Reader, bounds: Bounds): { groups: Buffer[]; next: Buffer | null } {
   const groups: Buffer[] = []

@@ -71,7 +71,7 @@ export class MqttServiceClient {
     })
   }
 
-  /** Subscribes a connected client. The result is the SUBACK reason code. */
+  /** Adds a subscription on behalf of a connected client. The result is the SUBACK reason code. */
   subscribe(tenant: TenantId, clientId: string, subscription: AdminSubscription): Promise<ClientResult<number>> {
     return this.#onClientNode(tenant, clientId, async (stub) => {
       return (await stub.subscribeLocal(toSubscribeRequest(tenant, clientId, subscription))).reasonCode

@@ -221,8 +221,8 @@ export class MqttServer implements MetricSource {
   }
 
   /**
-   * Applies changed tenant settings to open connections. To save memory, consecutive connections of a tenant that
-   * shared one settings object also share the new one.
+   * Applies changed tenant settings to open connections. To save memory, the new settings object is reused for the
+   * tenant's next connection if both had the same old one.
    */
   #renewSettings(): void {
     const last = new Map<TenantSettings, { before: TenantSettings; settings: TenantSettings }>()

@@ -101,7 +101,8 @@ async function checkReadable(files: Record<string, string | null>): Promise<stri
       const file = await open(path)
       await file.read(Buffer.alloc(1)).finally(() => file.close())
     } catch (error) {
-      // A value this long is more likely the contents of a private key than a file path, so it is not shown.
+      // Do not print a very long path. The user has probably configured the private key itself instead of its file
+      // name.
       const shown = path.length > PATH_SHOWN_MAX ? 'the file' : `"${resolve(path)}"`
       problems.push(`${key}: cannot read ${shown}: ${describeFileError(error)}`)
     }
@@ -120,7 +121,8 @@ function assertUsable(directory: string): void {
     throw dataDirectoryError(path, error)
   }
   if (existing !== path) return
-  // This check changes nothing in an existing data directory. It rejects one with foreign content or a newer format.
+  // The directory already exists, so this call changes nothing. It only throws if the directory has foreign content or
+  // a newer data format.
   prepareDataDirectory(path)
   // Check each file's permissions too. If the node was once run as root, it left files that its usual user cannot open.
   for (const name of readdirSync(path).filter((each) => each !== 'lost+found')) {
@@ -152,7 +154,8 @@ async function checkCertificates(key: string, files: PemFiles): Promise<string[]
     [`${key}.tls.ca`]: files.ca,
     [`${key}.tls.crl`]: files.crl ?? null,
   })
-  // A certificate without a private key, or the reverse, is reported by configuration validation instead.
+  // Skip loading if only one of the certificate and the private key is configured. Configuration validation already
+  // reports that error.
   if (unreadable.length > 0 || files.cert === null || files.key === null) return unreadable
   return await attempt(key, () => loadCredentials(key, files))
 }
@@ -197,8 +200,8 @@ async function checkUsersAndAcl({ path, acl }: Config['plugins']['authFile'], lo
     rules.push(...(await attempt('plugins.authFile.acl', async () => parseAclFile(await readText(acl), acl))))
   }
   if (users.length + rules.length > 0 || path === null || acl === null) return [...users, ...rules]
-  // The authentication files have passed their individual checks. Now load the plugin, which checks that they are
-  // consistent with each other.
+  // The users file and the ACL file are each valid. Now load the file authentication plugin, which also checks that
+  // they are consistent with each other.
   return await attempt('plugins.authFile', load)
 }
 

@@ -109,7 +109,8 @@ export async function startPlugins(options: PluginHostOptions): Promise<Plugins>
   try {
     return await assemblePlugins(options, load)
   } catch (error) {
-    // The plugins that were created before the failure may hold timers or connections.
+    // A plugin failed to load or start. Stop the plugins that were already created, because they may hold timers or
+    // connections.
     await stopAll(created, clock)
     throw error
   }

@@ -11,8 +11,8 @@ const EXPIRE_DEADLINE_MS = 300_000
 
 const READ = { tenantField: 'tenant', idempotent: true, deadlineMs: DEADLINE_MS } as const
 /**
- * The options of the methods that change retained messages. They need only the API role `publish`, because a caller
- * could make the same changes by publishing.
+ * The RPC options for the Retain service's methods that change retained messages. The API role `publish` is enough,
+ * because a caller could make the same changes by publishing.
  */
 const CHANGE = { ...READ, access: 'publish', idempotent: false } as const
 
@@ -34,8 +34,8 @@ export type RetainClient = Stub<RetainRpc>
 
 /**
  * Creates a client that calls any instance of the Retain service.
- * @param standIn handles the calls when the target node runs an older release without this service. It accesses that
- * node's ranges directly.
+ * @param standIn a local implementation that accesses the ranges directly. It handles the calls when the target node
+ * runs an older release without this service.
  */
 export function createRetainClient(host: ServiceHost, standIn: RetainRpc): RetainClient {
   return host.client(RETAIN_SERVICE, () => standIn).any

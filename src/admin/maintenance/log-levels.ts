@@ -48,7 +48,10 @@ export class LogLevels {
     return this.#request(level, node)
   }
 
-  /** Replaces this node's configured level and switches to it, which ends a level that was set by command. */
+  /**
+   * Sets this node's configured log level and switches to it. This cancels any level that an operator has set at run
+   * time.
+   */
   configure(configured: LogLevel): void {
     this.#options = { ...this.#options, configured }
     this.updateLocal(null)

@@ -37,7 +37,9 @@ export interface SessionEnd {
 export interface Expired {
   /** The number of sessions deleted. */
   expired: number
-  /** The `after` value for the next call, or null once all sessions have been checked. */
+  /**
+   * The pagination cursor: pass it as `after` to continue expiring sessions. Null once all sessions have been checked.
+   */
   next: string | null
 }
 
@@ -54,7 +56,7 @@ export class SessionAdmin {
   async list(tenant: TenantId, query: SessionQuery): Promise<SessionList> {
     const { names, inbox } = this.#options
     const { state, node, after, prefix, limit } = query
-    // Only an online session has a node, so a filter by node lists only online sessions.
+    // Filtering by node implies online sessions only, because an offline session is not on any node.
     const connected = state === 'online' || node !== null
     const detached = state === 'offline'
     const page = { ...(after === '' ? {} : { after: after as InboxId }), prefix, limit, detached }
@@ -129,8 +131,8 @@ export class SessionAdmin {
   }
 
   /**
-   * Adds the stored state, such as the queue size, of connected persistent sessions. If a range has no quorum, only the
-   * queue sizes remain unknown.
+   * Looks up the stored state, such as the queue size, of each connected persistent session. If a lookup fails, for
+   * example without a quorum, the session is still listed, but without that state.
    */
   async #addHeads(tenant: TenantId, known: readonly CollectedSession[]): Promise<void> {
     const stored = known.filter(({ open }) => open!.persistent)

@@ -16,7 +16,10 @@ export interface TrafficRulesAdminOptions {
 }
 
 export interface TrafficRuleInfo extends TrafficRule {
-  /** The nodes that have the tag and accept clients, each with its Server Reference (null if it has none). */
+  /**
+   * The nodes that the traffic rule selects: those that have its tag and accept clients. `reference` is the node's MQTT
+   * 5 Server Reference, or null if it has none.
+   */
   nodes: { node: string; reference: string | null }[]
 }
 
@@ -40,7 +43,9 @@ export class TrafficRulesAdmin {
     return { rules: this.#options.directory.rules.map((rule) => this.#infoOf(rule)) }
   }
 
-  /** Adds a rule or replaces the one with the same prefix. `by` is the caller's name, for the log. */
+  /**
+   * Adds a traffic rule, or replaces the rule with the same tenant name prefix. `by` is the caller's name, for the log.
+   */
   async set(rule: TrafficRule, by: string): Promise<TrafficRuleInfo> {
     const { directory, log } = this.#options
     const { prefix, tag } = rule
@@ -64,7 +69,8 @@ export class TrafficRulesAdmin {
   async remove(prefix: string, by: string): Promise<{ prefix: string }> {
     checkPrefix(prefix)
     const { meta, log } = this.#options
-    // Read the rule from the leader of the metadata range, because this node's copy may not have it yet.
+    // Check that the traffic rule exists by asking the leader of the metadata range. This node's copy of the metadata
+    // may be out of date.
     const response = await meta.query(ANY_KEY, { type: 'setting', section: TRAFFIC_SECTION, name: prefix })
     if (response.type === 'setting' && response.setting === null) {
       throw new BrokerError('NOT_FOUND', `There is no traffic rule for "${prefix}"`)
@@ -75,7 +81,7 @@ export class TrafficRulesAdmin {
   }
 
   async #write(prefix: string, value: Uint8Array | null): Promise<void> {
-    // No version check is needed, because a rule is always replaced as a whole.
+    // The write needs no compare-and-set, because a traffic rule is always replaced as a whole.
     const change = { section: TRAFFIC_SECTION, name: prefix, value, expected: null }
     const command: MetaCommand = { type: 'set', changes: [change] }
     const response = await this.#options.meta.mutate(ANY_KEY, command)

@@ -15,8 +15,8 @@ export interface AccessQuery {
   /** The topic name to test. If the action is `subscribe`, this is a topic filter instead. */
   topic: string
   /**
-   * The client id to test with. Defaults to the only client id that the user may use, or to the user's name if there is
-   * no such restriction.
+   * The client id to use in the access test. If the user is restricted to one client id, that is the default. Otherwise
+   * the default is the user's name.
    */
   clientId?: string | undefined
 }
@@ -33,7 +33,7 @@ export interface AccessResult {
   allowed: boolean
   reason: string
   clientId: string
-  /** The patterns that match the topic or overlap the filter, in the order in which they are checked. */
+  /** The ACL topic patterns that apply to the tested topic or filter, in the order in which they are evaluated. */
   matches: AccessMatch[]
 }
 
@@ -60,8 +60,8 @@ export function testAccess(records: RecordReader, roles: RoleAdmin, user: UserIn
   const allowed = policy === null || policy.compile(subject).acl[action](topic)
   const matches: AccessMatch[] = []
   /**
-   * True if the first matching ACL pattern is an allow rule that covers the whole tested filter, not just some of its
-   * topics.
+   * True if the first ACL pattern that matches is an allow rule, and it covers every topic of the topic filter whose
+   * access is being tested.
    */
   let isWhole = false
   for (const name of user.roles.length === 0 ? [DEFAULT_ROLE] : user.roles) {

@@ -19,7 +19,10 @@ export interface UserList {
   users: UserInfo[]
   next: string | null
   total: number
-  /** False if the responding node does not log clients in with these users. */
+  /**
+   * True if the responding node authenticates MQTT clients against these users, that is, it runs with `plugins.auth:
+   * builtin`.
+   */
   active: boolean
 }
 
@@ -47,8 +50,8 @@ const PASSWORDS_MAX = 100
 const ATTEMPTS_MAX = 5
 const EXPORT_PAGE = 500
 /**
- * Once a batch of writes reaches this size, no more are added. It is far enough below the limit that the last record
- * always fits.
+ * A batch of user records is closed once it reaches this size. The margin below the record store's batch limit ensures
+ * that the last record added still fits.
  */
 const BATCH_BYTES = RECORD_LIMITS.batchBytesMax - 2 * RECORD_LIMITS.valueBytesMax
 

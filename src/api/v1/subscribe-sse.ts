@@ -112,7 +112,10 @@ export class LiveMessages {
   }
 }
 
-/** The entry of one HTTP subscription in the node's table of subscribers, with its rate limit. */
+/**
+ * One HTTP client that streams messages as server-sent events. It acts as a subscriber on this node, and has its own
+ * rate limit.
+ */
 class Reader {
   readonly watcher = new InternalSubscriber((message) => this.#onMessage(message))
   gone = false

@@ -8,7 +8,7 @@ const MAPPED_BITS = 96
 
 /** Parses an IP address, and converts an IPv4-mapped IPv6 address to IPv4. Returns null for any other text. */
 export function parseAddress(text: string): Address | null {
-  // Node's check comes first, because the library also accepts octal and abbreviated IPv4 addresses.
+  // Check with Node.js's strict `isIP` first, because ipaddr.js also accepts octal and abbreviated IPv4 addresses.
   return isIP(text) !== 0 && ipaddr.isValid(text) ? ipaddr.process(text) : null
 }
 

@@ -156,7 +156,8 @@ export class HttpAuth implements AuthPlugin, MetricSource {
         const decision = authorize('subscribe', filter, qos, false)
         return decision instanceof Promise ? decision.then(toSubscribeDecision) : toSubscribeDecision(decision)
       },
-      // No check is needed on delivery: a client that was allowed to subscribe may receive every matching message.
+      // The webhook is not asked about individual deliveries: a client that was allowed to subscribe may receive every
+      // matching message.
       receive: () => true,
     }
   }

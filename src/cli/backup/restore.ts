@@ -38,7 +38,10 @@ const VALIDATED_TYPES: readonly (keyof RecordCounts)[] = ['setting', 'row', 'con
 const CONFLICT_ADVICE =
   "Use --on-conflict skip to keep the cluster's versions, or --on-conflict replace to overwrite them"
 
-/** Verifies a backup, checks it against the cluster, and then restores it. @param file `-` for standard input */
+/**
+ * Runs `flockmq restore`: verifies the backup file, checks that the cluster can accept it, and then restores it. A
+ * `file` of `-` means standard input.
+ */
 export async function restore(file: string, flags: RestoreFlags): Promise<number> {
   if (file === '-' && process.stdin.isTTY) {
     throw new CommandError(EXIT.usage, 'A backup is binary: redirect standard input, or name a file')

@@ -76,7 +76,8 @@ async function recoverDataDir(dataDir: DataDirectory, wanted: readonly string[] 
       })
     const todo = ranges.filter(({ refused, alone }) => refused === null && !alone)
     if (!yes || todo.length === 0) return { ranges, done: false }
-    // The workers' copies may be ahead of the recovered ranges.
+    // Delete the data directories of this node's worker processes. They hold only copies of ranges, which may be newer
+    // than the recovered state.
     retireWorkers(dataDir.path, 0)
     // Write the recovered state of all ranges in one atomic batch: a partly recovered range would be worse than an
     // unrecovered one.

@@ -23,7 +23,7 @@ const HEADINGS: Record<NoteKind, string> = {
   unneeded: 'Not needed',
 }
 
-/** Returns the notes as lines of text, under a heading for each kind. */
+/** Formats the notes of an import report as lines of text, grouped under one heading per kind of note. */
 export function formatNotes(notes: readonly Note[]): string[] {
   return Object.entries(HEADINGS).flatMap(([kind, heading]) => {
     const own = notes.filter((note) => note.kind === kind)

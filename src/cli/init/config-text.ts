@@ -10,7 +10,7 @@ export const FILE_NAMES = {
 } as const
 
 export interface InitialSettings {
-  /** An absolute path, so that the configuration works from any working directory. */
+  /** The directory's path must be absolute, so that the generated configuration works from any working directory. */
   directory: string
   /** The gossip addresses of the nodes of a cluster. Empty for a single node. */
   seeds: readonly string[]
@@ -53,7 +53,7 @@ export function configText({ directory, seeds, tls, user, passwordHash }: Initia
   return document.toString({ lineWidth: 0 })
 }
 
-/** Escapes text that the configuration loader would expand as a reference. */
+/** Escapes `${`, so that the configuration loader does not treat it as the start of a variable reference. */
 function literal(text: string): string {
   return text.replaceAll('${', () => '$${')
 }

@@ -7,7 +7,7 @@ import type { NodeId } from '../../base/ids.ts'
 import type { Metadata } from '../underlay/index.ts'
 import type { KeyView } from './core/overlay.ts'
 
-/** A node that has joined an agent (a named group for service discovery). */
+/** A member of a service discovery group (called an agent): the node that joined, and its metadata. */
 export interface AgentMember {
   readonly host: NodeId
   readonly metadata: Metadata

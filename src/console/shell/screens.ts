@@ -12,7 +12,10 @@ import { UsersScreen } from '../screens/users/index.tsx'
 import type { IconName } from '../ui/index.ts'
 
 export interface Screen {
-  /** The first segment of the screen's routes, and the name of its icon. */
+  /**
+   * Identifies a screen of the web console. It is the first segment of the screen's URL paths, and also the name of its
+   * icon.
+   */
   id: IconName
   title: string
   /** The heading that the screen is listed under in the sidebar. */

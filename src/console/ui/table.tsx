@@ -7,18 +7,18 @@ import { Icon } from './icon.tsx'
 export interface Column<Row> {
   header: string
   cell(row: Row): ComponentChildren
-  /** `number` aligns right. `actions` also hides the header. */
+  /** Both kinds of column are right-aligned. An `actions` column, which holds buttons, also hides its header. */
   kind?: 'number' | 'actions'
   /** Hides the column on a narrow screen. */
   wide?: boolean
-  /** Makes the header a button that passes this key to `onSort`. */
+  /** Makes the column sortable: its header becomes a button that passes this key to `onSort`. */
   sort?: string
 }
 
 interface TableProps<Row> {
   /** The accessible name of the table. */
   label: string
-  /** An entry that is false is left out. */
+  /** The table's columns. `false` entries are skipped, so that a column can be conditional. */
   columns: readonly (Column<Row> | false)[]
   rows: readonly Row[]
   rowKey(row: Row, index: number): string | number

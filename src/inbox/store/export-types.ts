@@ -9,11 +9,11 @@ import type { QueueLimits, Session } from './records.ts'
 export type ExportKind = 'sessions' | 'shared'
 
 export interface ExportPosition {
-  /** The key at which the page starts. */
+  /** The storage key at which this page of the export starts. */
   from: Uint8Array
   /**
-   * Where to continue within a session or queue that the previous page contained only in part. `from` is then its key
-   * prefix. Null otherwise.
+   * Set if the previous export page ended in the middle of a session or queue: the position within it at which to
+   * continue. `from` is then the key prefix of that session or queue.
    */
   inside: InboxPosition | null
 }
@@ -27,7 +27,9 @@ export interface InboxPosition {
   incarnation: number
   tail: number
   sentUpTo: number
-  /** The next subscription's filter, or null once all subscriptions have been read. */
+  /**
+   * The topic filter of the next subscription to export, or null once all of the session's subscriptions are exported.
+   */
   filter: string | null
   /** The sequence number of the next queued message to export. */
   sequence: number
@@ -36,7 +38,7 @@ export interface InboxPosition {
 export interface ExportQuery extends ExportPosition {
   type: 'export'
   kind: ExportKind
-  /** The key at which the export ends. */
+  /** The storage key at which the export of sessions and queues ends. */
   to: Uint8Array
 }
 

@@ -23,7 +23,10 @@ import { setSweeping } from './timer-head.ts'
 import type { InboxTxn } from './transaction.ts'
 
 export interface NodeRecord {
-  /** The incarnation of the node that is currently allowed to attach sessions in this range, or 0 if none is. */
+  /**
+   * A node gets a new incarnation number each time it restarts. This is the incarnation that may currently attach
+   * sessions in this range, or 0 if none may.
+   */
   present: number
   /**
    * The node's highest incarnation that this range treats as failed (fenced), or 0 if there is none. All earlier
@@ -109,8 +112,9 @@ export function routed(txn: InboxTxn, { node, incarnation }: NodeCommand): Respo
 }
 
 /**
- * Records that a node holds sessions in this range. A range scans its sessions when it rebuilds its index of timers, as
- * after a split. The scan calls this for each session or shared subscription member that is connected to a node.
+ * Records that a node holds sessions in this range. This recreates the node records during the scan that rebuilds the
+ * range's timer index, for example after a split. It is called for each connected session or shared subscription
+ * member.
  */
 export function recordHolder(txn: InboxTxn, node: string, incarnation: number): void {
   const record = readNode(txn, node)

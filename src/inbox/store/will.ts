@@ -33,7 +33,7 @@ export interface WillCase {
   delaySeconds: number
   /** The session's current Session Expiry Interval. */
   expirySeconds: number
-  /** The Clean Start flag of the new connection to the session. False if the event is not a new connection. */
+  /** True if the will is being decided because a new connection has arrived, and its CONNECT has Clean Start set. */
   cleanStart: boolean
 }
 
@@ -41,8 +41,9 @@ export interface WillCase {
  * Decides whether a will is published, delayed or discarded.
  *
  * A will is published when its delay elapses or its session ends, whichever is first. It is discarded after DISCONNECT
- * with 0x00, or if a new connection resumes the session before the delay elapses [MQTT-3.1.2-8], [MQTT-3.1.3-9]. Clean
- * Start ends the old session, and so does any attach if the session's expiry is 0 (MQTT 5.0 3.1.4, takeover).
+ * with 0x00, or if a new connection resumes the session before the delay elapses [MQTT-3.1.2-8], [MQTT-3.1.3-9]. A new
+ * connection ends the old session if it sets Clean Start, or if the session's expiry interval is 0 (MQTT 5.0 3.1.4,
+ * takeover).
  */
 export function willDecision({ moment, delaySeconds, expirySeconds, cleanStart }: WillCase): WillDecision {
   switch (moment) {
@@ -92,8 +93,8 @@ export function settleWill(
   }
   inbox.will.set(null)
   if (decision !== 'fire') return
-  // `user` is the user whose permission is checked before the will is published. After a lost connection, the client's
-  // node has just made that check, so pass null to skip it.
+  // A will is normally authorized against its user just before it is published. When a connection is lost, the client's
+  // node has just done that, so a null user skips the second check.
   const user = given.moment === 'lost' ? null : inbox.session.get()!.user
   fire(txn, inbox, incarnation, { user, ...will })
 }

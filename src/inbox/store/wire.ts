@@ -1,7 +1,10 @@
 import { asBuffer, BinaryReader, binaryFormat } from '../../base/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
 
-/** Records of the persistent session store may hold any varint of up to 8 bytes, even one of 2^53 or more. */
+/**
+ * The binary format of the persistent session store's records. Its reader accepts every varint of up to 8 bytes, even
+ * values of 2^53 or more.
+ */
 const FORMAT = binaryFormat('a stored record of a persistent session', 'STORAGE_FAILED', 8, Number.POSITIVE_INFINITY)
 
 export type RecordReader = BinaryReader<Buffer>

@@ -210,7 +210,8 @@ export class ClusterView implements MergeView {
   }
 
   /**
-   * True if the range needs no membership change and its cool-down has passed, so that non-urgent changes may start.
+   * True if the balancers may start a non-urgent change to the range: it has the replicas that it should have, and it
+   * has not changed for `coolDownMs`.
    */
   isStable(range: RangeView, coolDownMs = this.rules.coolDownMs): boolean {
     return this.ready(range) && range.changedForMs >= coolDownMs && this.hasTargetReplicas(range)

@@ -14,8 +14,8 @@ const SPREAD_SERVICES: readonly string[] = ['inbox', 'retain']
  */
 const RANGE_SHARE_MAX = 0.85
 /**
- * The minimum write load at which a range may be split for load, as a fraction of the `spreadLoad` setting. It is the
- * same for any number of nodes.
+ * A range is split because of its write load only if that load exceeds this fraction of the `spreadLoad` setting. This
+ * minimum does not depend on the number of nodes.
  */
 const SPLIT_FRACTION_MIN = 1 / 8
 /**
@@ -82,7 +82,10 @@ export class ServiceLoads {
     return writeLoad < this.coldLoad ? 0 : Math.round(writeLoad)
   }
 
-  /** Returns the highest load that one range may have if the service's writes are to be spread over `nodes`. */
+  /**
+   * Returns the write load above which a range should be split, so that the service's writes can be spread over `nodes`
+   * nodes.
+   */
   rangeLoadMax(service: string, nodes: number): number {
     return Math.max((this.total(service) * RANGE_SHARE_MAX) / nodes, this.#spreadLoad * SPLIT_FRACTION_MIN)
   }

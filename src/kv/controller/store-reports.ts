@@ -48,7 +48,7 @@ const REPORT_INTERVAL_MS = 10_000
  */
 const MEASURING_MS = 10_000
 const MEASURING_INTERVAL_MS = 1_000
-/** A replica that lags by at most this many entries counts as caught up. */
+/** In status reports, a replica counts as caught up if it is at most this many Raft log entries behind its leader. */
 export const LAG_SMALL = 1_000
 
 /**
@@ -78,7 +78,10 @@ export class StoreReports {
     })
   }
 
-  /** Sets the single watcher that is called on every change. Returns a function that removes it. */
+  /**
+   * Calls `watcher` whenever a status report changes. There can be only one watcher. Returns a function that removes
+   * it.
+   */
   watch(watcher: () => void): () => void {
     this.#watcher = watcher
     return () => {

@@ -9,7 +9,10 @@ interface Tracked {
    * it (rejects its further requests) and detaches its sessions.
    */
   attached: boolean
-  /** The time by which any lease that an earlier leader may have granted to this node has expired. */
+  /**
+   * A previous leader may have granted the tracked node a lease that this leader does not know about. This is the time
+   * by which any such lease has expired.
+   */
   untilMs: number
   /**
    * True once the leader has decided to fence the node, that is, to bar it from serving the range's sessions. The
@@ -83,8 +86,8 @@ export class NodeLeader {
   }
 
   /**
-   * After a range merge, starts tracking the nodes that serve the absorbed range's sessions, because their leases may
-   * still be valid.
+   * Called after this range has absorbed another range in a merge. Starts tracking the nodes that serve the absorbed
+   * sessions, because their leases may still be valid.
    */
   adopt(attached: readonly NodeIncarnation[], version: number, nowMs: number): void {
     this.#version = version

@@ -83,8 +83,8 @@ export type MetaCommand =
   /** Records the identity of a new cluster. This is the first command that any cluster applies. */
   | { type: 'found'; id: string; name: string; founder: NodeId; services: readonly string[] }
   /**
-   * Makes `store` responsible for creating a service's first range. It succeeds only if the currently responsible store
-   * is `expected` and has not created the range yet.
+   * Chooses `store` as the one store that may create a service's first range. This is a compare-and-set: it fails if
+   * the current choice is not `expected`, or if the range already exists.
    */
   | { type: 'assign'; service: string; store: NodeId; expected: NodeId | null }
   | { type: 'created'; service: string; store: NodeId }

@@ -95,7 +95,7 @@ export function yieldsToRival(replica: RaftState, rival: VoteRequest): boolean {
 
 /**
  * Whether the candidate's log is at least as up to date as this replica's. If this replica has cleared its log to
- * install a snapshot, the cleared log counts too. Source: Raft paper, 5.4.1.
+ * install a snapshot, the candidate must also be as up to date as that log was. Source: Raft paper, 5.4.1.
  */
 function isCandidateUpToDate({ log, floor }: RaftState, { lastIndex, lastTerm }: VoteRequest): boolean {
   const aboveFloor = lastTerm > floor.term || (lastTerm === floor.term && lastIndex >= floor.index)
@@ -122,10 +122,11 @@ export function learnCommit(
 }
 
 /**
- * Sends the leader this replica's commit position, which includes any snapshot that it did not finish installing.
+ * Tells the leader the highest log position that this replica knows to be committed. That includes the position of a
+ * snapshot that the replica began to install but did not finish.
  *
- * This prevents a deadlock. The replica rejects snapshots older than the unfinished one. But the leader may be unable
- * to commit far enough for a newer snapshot without this replica's acknowledgement.
+ * This prevents a deadlock. The replica rejects any snapshot that is older than the unfinished one. But to make a newer
+ * snapshot, the leader must commit further entries, which may need this replica's acknowledgement.
  */
 export function reportFloor(replica: RaftState, to: ReplicaId): void {
   const { id: from, out, term } = replica

@@ -89,7 +89,10 @@ export class ClientSessions {
     this.#streams.set(stream, { key: this.#key(stream), mark, answers: [], count: 0 })
   }
 
-  /** Restores cached responses from disk at startup. Must be called in ascending order of `first`. */
+  /**
+   * Restores a client's cached command responses from disk at startup. `first` is the sequence number of the first
+   * response, and calls must come in ascending order of it.
+   */
   loadAnswers(stream: string, first: number, bytes: Uint8Array): void {
     const known = this.#streams.get(stream)
     if (known === undefined || this.#codec === null) return
@@ -272,7 +275,10 @@ function mergeMarks(a: Mark, b: Mark): Mark {
   return open.length === 0 ? mark : { number, nowMs: mark.nowMs, open }
 }
 
-/** Returns which of a client's commands this range has not applied, as intervals of sequence numbers up to `to`. */
+/**
+ * Returns the sequence numbers of a client's commands that this range has not applied, as intervals. Numbers above the
+ * highest applied one are included up to `to`.
+ */
 function notApplied({ number, open = NO_INTERVALS }: Mark, to: number): Intervals {
   if (to <= number) return open
   const above: Interval = [number + 1, to]

@@ -31,8 +31,8 @@ export function applyRecordCommand(
 }
 
 /**
- * Appends entries to their logs, and deletes the oldest entries of each log that exceeds `keep`. At most two old
- * entries are deleted per new one, so a log shrinks gradually after `keep` is lowered.
+ * Appends entries to append-only logs in the record store, such as the audit log. A log with more than `keep` entries
+ * loses its oldest ones. At most two are deleted per new entry, so a log shrinks gradually after `keep` is lowered.
  */
 function append(
   { entries, keep }: RecordCommand & { type: 'append-records' },
@@ -70,7 +70,7 @@ class RecordBatch {
   readonly revision: number
   readonly #reader: Reader
   readonly #writes: Write[] = []
-  /** The change in the number of records, by table and tenant. */
+  /** The number of records that this batch has added, minus those that it has deleted, by table and tenant. */
   readonly #added = new Map<RecordTable, Map<string, number>>()
 
   constructor(reader: Reader) {

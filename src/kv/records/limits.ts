@@ -2,12 +2,15 @@ import { BrokerError } from '../../base/errors.ts'
 import type { RecordCommand } from './contract.ts'
 
 export const RECORD_LIMITS = {
-  /** Maximum UTF-8 length of a record's tenant. */
+  /** Maximum length in UTF-8 bytes of the tenant name under which a record is stored. */
   tenantBytesMax: 256,
   /** Maximum UTF-8 length of a record's name. */
   nameBytesMax: 1_024,
   valueBytesMax: 64 * 1024,
-  /** Maximum writes or appended entries in one batch. Every node applies a batch in one turn of its event loop. */
+  /**
+   * Maximum number of records that one command may write or append. It is limited because every node applies the whole
+   * command in one turn of its event loop.
+   */
   batchMax: 500,
   /** Maximum bytes in one batch of record writes, counting each record's tenant, name and value. */
   batchBytesMax: 512 * 1024,
@@ -61,7 +64,8 @@ export function checkRecordCommand(command: RecordCommand): void {
 }
 
 function checkText(what: string, text: string, bytesMax: number): void {
-  // An unpaired surrogate would be stored as U+FFFD, so that different names would share a key.
+  // Reject unpaired surrogates. UTF-8 encoding turns them all into U+FFFD, so different names could get the same
+  // storage key.
   if (/\p{Cs}/u.test(text)) refuse(`a ${what} is not valid Unicode`)
   const bytes = Buffer.byteLength(text)
   if (bytes > bytesMax) refuse(`a ${what} has ${bytes} bytes, more than ${bytesMax}`)

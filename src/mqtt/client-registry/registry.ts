@@ -7,8 +7,9 @@ export interface RegistryOptions extends ClaimantOptions, ClientDirectoryOptions
 export const REGISTRY: RegistryOptions = {
   responseTimeoutMs: 3_000,
   digestMs: 1_000,
-  // Each claimed client id is managed by one node, which may change when the cluster's membership does. This many
-  // claims are then checked per tick. At ten ticks per second, up to 25,000 claims per second move to their new node.
+  // Each connected client id is managed by one node, chosen by hashing. After a membership change, this many ids are
+  // checked per tick to see whether their managing node has changed. At ten ticks per second, up to 25,000 ids per
+  // second can move.
   sweepSlice: 2_500,
   claimsMax: 2_000_000,
   closeMs: 1_500,

@@ -166,7 +166,7 @@ function decodeDisconnect(reader: ByteReader, version: ProtocolVersion, fromServ
   }
   if (reader.left === 0) return { type: 'disconnect', reasonCode: REASON.SUCCESS, properties: {} }
   const reasonCode = readReason(reader, PACKET.DISCONNECT, fromServer)
-  // MQTT 5.0 3.14.2.2.1: without a property length there are no properties.
+  // A DISCONNECT may omit the property length, and then has no properties (MQTT 5.0 3.14.2.2.1).
   const properties = reader.left > 0 ? readProperties<Disconnect['properties']>(reader, PACKET.DISCONNECT) : {}
   if (fromServer && properties.sessionExpiryInterval !== undefined) {
     reader.fail(REASON.PROTOCOL_ERROR, 'a server must not send a Session Expiry Interval') // [MQTT-3.14.2-2]

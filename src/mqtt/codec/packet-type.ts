@@ -25,7 +25,7 @@ export function packetName(type: number): string {
 /** The protocol levels: 3 is MQTT 3.1 ("MQIsdp"), 4 is 3.1.1, 5 is 5.0. */
 export type ProtocolVersion = 3 | 4 | 5
 
-/** Set in the protocol level of a 3.x CONNECT by a Mosquitto bridge. */
+/** A Mosquitto bridge identifies itself by setting this bit in the protocol level byte of its MQTT 3.x CONNECT. */
 export const BRIDGE_BIT = 0x80
 
 /** Which side sent the packet: some are legal in one direction only. */

@@ -41,7 +41,7 @@ export const PROPERTY = {
 /**
  * Returns a copy of the PUBLISH or will properties that are forwarded to subscribers, in their original order: payload
  * format, content type, response topic, correlation data and user properties. Topic alias, subscription identifiers,
- * message expiry and will delay are removed. The range must already be validated.
+ * message expiry and will delay are removed. The bytes from `start` to `end` must already be validated.
  */
 export function stripProperties(bytes: Uint8Array, start: number, end: number): Uint8Array {
   let kept = 0
@@ -79,7 +79,7 @@ function isForwarded(id: number): boolean {
   }
 }
 
-/** Offset after the PUBLISH or will property at `at`. */
+/** Skips the encoded PUBLISH or will property that starts at offset `at`, and returns the offset of the next one. */
 function afterProperty(bytes: Uint8Array, at: number, end: number): number {
   const value = at + 1
   switch (bytes[at]) {

@@ -1,6 +1,7 @@
 /**
- * The byte stream of one client: framing, flow control and the write buffer. It knows nothing of sessions or routing,
- * and passes each packet to one of three handlers.
+ * Manages the byte stream of one client: framing, flow control and the write buffer. It knows nothing of sessions or
+ * routing. Each packet goes to one of three handlers: for incoming publishes, for acknowledgements of deliveries, and
+ * for everything else.
  *
  * Hot path: the frame loop runs for every packet (bench: `pairs`).
  */
@@ -83,7 +84,7 @@ export interface PublishHandler {
 
 /** Handles the events that let the broker send more messages to a client: acknowledgements, and a drained socket. */
 export interface DeliveryHandler {
-  /** Handles a PUBACK, PUBREC or PUBCOMP. The view is valid only during the call. */
+  /** Handles a PUBACK, PUBREC or PUBCOMP from the client. `ack` is valid only during the call. */
   onAck(ack: AckView): void
   /** Called when the socket has sent buffered bytes, so that more output may fit. */
   onDrained(): void
@@ -168,8 +169,8 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
   }
 
   /**
-   * Polls the socket's unsent bytes, because a transport may drain without an event. Emits `client.slow` when they near
-   * their limit, and not again until the output has fully drained.
+   * Checks how much output is still unsent. This must be polled, because a transport may drain without an event. Emits
+   * `client.slow` when the unsent output nears its limit, and not again until it has fully drained.
    */
   checkOutput(): void {
     if (this.output.unsentBytes > 0) this.#drained()
@@ -188,7 +189,8 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
   }
 
   /**
-   * Stops reading from the socket. That keeps the socket open until {@link end}, even if the client closes its side.
+   * Stops reading from the socket. A close by the client then goes unnoticed, so the socket stays open until {@link
+   * end} is called.
    */
   linger(): void {
     this.#transport.pause()
@@ -235,9 +237,9 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
       transport.onClose = () => done(false)
       scan()
       if (this.#transportClosed) done(false)
-      // If reads were not paused, all remaining input arrives with the event loop's next I/O poll. Defer twice to wait
-      // for that poll, then end the search for a DISCONNECT. If reads were paused, the search continues, because the
-      // kernel and the client may hold much more input.
+      // The client's DISCONNECT may not have been read yet. If reads were not paused, the event loop's next I/O poll
+      // delivers all remaining input, so stop searching after that poll (two deferrals ensure that it has run). If
+      // reads were paused, keep searching, because the kernel and the client may hold much more input.
       else if (!this.paused) defer(() => defer(() => done(this.#skipToDisconnect() ?? false)))
     })
   }
@@ -310,7 +312,9 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
     this.resume()
   }
 
-  /** True while the broker has paused reading from the client. The client's silence then does not count against it. */
+  /**
+   * True while the broker has paused reading from the client. The keep-alive timeout does not apply during that time.
+   */
   get paused(): boolean {
     return this.#pauses > 0
   }

@@ -59,7 +59,9 @@ export class ClientRateLimiter {
     return false
   }
 
-  /** Charges bytes that were read and handled, and pauses reads if the byte rate is exceeded. */
+  /**
+   * Counts bytes that were read from the client against its byte rate limit, and pauses reads if the limit is exceeded.
+   */
   read(bytes: number): void {
     if (this.#bytes === null) return
     this.#bytes.spend(bytes)

@@ -24,7 +24,7 @@ export interface NodeLimits {
    * gets a batch of its own.
    */
   batchBytes: number
-  /** When more bytes than this are buffered for the node, QoS 0 messages are dropped. */
+  /** QoS 0 messages for another node are dropped while more than this many bytes wait to be sent to it. */
   qos0BytesMax: number
   /**
    * When more bytes than this are buffered for the target node, QoS 1 and 2 messages wait. The value is below the
@@ -240,7 +240,7 @@ export class PeerSender {
     // sender adds to that buffer.
     if (this.#batch.empty) this.#linkBytes = this.#link.bufferedBytes()
     const held = this.#linkBytes + this.#batch.bytes + this.#unsentBytes
-    // If the link's send buffer is empty, accept one message of any size.
+    // When nothing is buffered, accept a message even if it exceeds the limit on its own.
     return held === 0 || held + size <= bytesMax
   }
 

@@ -36,8 +36,8 @@ interface Refusal {
   /** The sequence number of the refused publish among all publishes of its connection. */
   readonly position: number
   /**
-   * True while new publishes on the refused publish's topic must fail too, which lasts until the negative
-   * acknowledgement is sent. Always false if this publish was refused only because an earlier one was.
+   * True while this refused publish blocks its topic: later publishes on the topic fail too, until its negative
+   * acknowledgement is sent. A publish that failed only because of such a block never starts a block of its own.
    */
   blocksNew: boolean
   /**

@@ -15,8 +15,8 @@ import { SocketTransport } from './socket-transport.ts'
 
 const READ_BYTES = 64 * 1024
 /**
- * Maximum reads that drain a socket's remaining input after a write has failed. They cover 8 MiB, which is more than
- * Linux's default limit for a receive buffer.
+ * After a socket write has failed, the client's remaining input is still read, in at most this many reads. That allows
+ * 8 MiB, which is more than Linux's default limit for a receive buffer.
  */
 const FINAL_READS_MAX = 128
 const readBuffer = Buffer.allocUnsafeSlow(READ_BYTES)
@@ -36,8 +36,8 @@ export class HandleTransport extends SocketTransport {
   readonly #released: () => void
 
   /**
-   * Wraps the libuv handle of an accepted connection. Reading begins with {@link start}. `released` is called on close,
-   * before `onClose`.
+   * Wraps the libuv handle of an accepted connection. Nothing is read until {@link start} is called.
+   * @param released called when the connection has closed, just before the `onClose` callback
    */
   constructor(handle: Handle, released: () => void) {
     super()
@@ -99,7 +99,10 @@ export class HandleTransport extends SocketTransport {
     else this.#handle?.setNoDelay?.(on)
   }
 
-  /** @param length the number of bytes in the shared buffer, or a negative libuv error */
+  /**
+   * Handles a completed socket read.
+   * @param length the number of bytes read into the buffer that all connections share, or a negative libuv error code
+   */
   handleRead(length: number): void {
     if (length > 0) this.onData(length === READ_BYTES ? readBuffer : readBuffer.subarray(0, length))
     else if (length < 0) this.#close(errorOf(length))
@@ -147,7 +150,10 @@ export class HandleTransport extends SocketTransport {
   }
 }
 
-/** Reads into the shared buffer without waiting. Returns 0 at the end of the input or on an error. */
+/**
+ * Reads from a socket without blocking, into the buffer that all connections share. Returns the number of bytes read,
+ * which is 0 at the end of the input or on an error.
+ */
 function readAvailable(fd: number): number {
   try {
     return readSync(fd, readBuffer, 0, READ_BYTES, null)

@@ -38,7 +38,10 @@ export interface RetainedTarget {
   readonly outbound: Pick<Outbound, 'sendMessage'>
   readonly output: Readonly<Pick<WriteBuffer, 'waitingBytes' | 'queued'>>
   readonly outputBytesMax: number
-  /** Turns on or off the reporting of the client's live messages to {@link RetainedStream.noteLive}. */
+  /**
+   * While this is on, each live (not retained) message for the client is reported to {@link RetainedStream.noteLive},
+   * so that no older retained message is sent after it.
+   */
   setStreaming(streaming: boolean): void
 }
 
@@ -158,9 +161,9 @@ export class RetainedStream {
   }
 
   /**
-   * Filters the entries read from a persistent session's queue, dropping two kinds of retained message:
-   * - Those that a newer live message has overtaken.
-   * - Those left by an earlier connection that did not finish sending them. This connection fetches them all again.
+   * Removes two kinds of retained message from the entries that were read from a persistent session's queue:
+   * - Those whose topic has a newer live message that the client already gets.
+   * - Those queued by an earlier connection that closed before sending them all. This connection fetches them again.
    */
   filterEntries(feed: Feed, entries: readonly FeedEntry[]): readonly FeedEntry[] {
     const { tailAtAttach = 0 } = this.#client.owner!
@@ -176,9 +179,9 @@ export class RetainedStream {
       if (isSkipped) feed.acknowledge(sequence)
       return !isSkipped
     })
-    // Check again whether all retained messages have been sent. The same check runs when a write to the session's queue
-    // is confirmed. But if another node leads that queue, the last message may be read for delivery only after that
-    // confirmation.
+    // Check whether all retained messages have now been sent. This is also checked when a write to the session's queue
+    // is confirmed, but that is not enough. If the queue's leader is on another node, the confirmation can arrive
+    // before the last message is read from the queue.
     this.#idle()
     return left
   }

@@ -39,8 +39,8 @@ export class InternalSubscriber implements Subscriber {
   dropped(): void {}
 
   /**
-   * Returns how many more messages this subscriber can take: always 0. The value is used only to choose a member of a
-   * shared subscription, and a subscriber inside the broker never joins one.
+   * Returns the flow control credit, which is always 0. Credit is used only to choose a member of a shared
+   * subscription, and a subscriber inside the broker never joins one.
    */
   credit(): number {
     return 0

@@ -15,8 +15,8 @@ export function firstRouteOf(nodeIncarnation: number): number {
 }
 
 /**
- * Number of routing table entries that this node adds concurrently when it restores its subscriptions, after the
- * cluster declared it dead and removed them.
+ * If the cluster wrongly declares this node dead, it removes the node's subscriptions from the routing table. The node
+ * then adds them again, this many at a time.
  */
 const RENEW_SLICE = 1_000
 /**
@@ -115,8 +115,8 @@ export class LocalTable {
   readonly quotas: QuotaIndex
 
   /**
-   * @param firstIncarnation the version of this node's first route change. It must exceed every version that the node
-   * has used before: see {@link firstRouteOf}.
+   * @param firstIncarnation every change to the routing table carries a version number, and this is the first one to
+   * use. It must exceed every version that this node has used before: see {@link firstRouteOf}.
    */
   constructor(
     dist: Dist,
@@ -240,8 +240,8 @@ export class LocalTable {
   }
 
   /**
-   * Adds all of this node's subscription filters to the cluster's routing table again, with route versions starting at
-   * `first`. Rejects if one of them fails.
+   * Adds all of this node's subscriptions to the cluster's routing table again. The new routes get version numbers from
+   * `first` upwards. Rejects if any route cannot be added.
    */
   async renew(first: number): Promise<void> {
     this.#incarnation = Math.max(this.#incarnation, first)
@@ -358,8 +358,9 @@ export class LocalTable {
 }
 
 /**
- * Counts the members of a shared subscription on this node, except those suspended for not acknowledging messages. A
- * node that reports 0 gets the subscription's messages only if all other nodes also report 0.
+ * Counts this node's members of a shared subscription, leaving out those that are suspended for not acknowledging
+ * messages. The count is stored in the routing table. A node whose count is 0 gets messages only if every other node's
+ * count is 0 too.
  */
 export function activeMemberCount({ members, suspended }: LocalGroup): number {
   return members.length - suspended.size

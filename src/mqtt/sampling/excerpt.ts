@@ -4,7 +4,7 @@ import type { PublicationSource } from '../routing/publication.ts'
 /** A copy of a message whose payload may be truncated. */
 export interface Excerpt {
   message: Message
-  /** The size of the whole payload. */
+  /** The size in bytes of the original payload, before it was truncated. */
   payloadBytes: number
 }
 
@@ -18,7 +18,8 @@ export function excerptOf(source: PublicationSource, payloadBytesMax: number, pr
   const payload = payloadBuffer.subarray(payloadStart, payloadEnd)
   const message = {
     topic,
-    // A Buffer could be a slice of Node's shared pool, and would then keep the whole pool block in memory.
+    // Copy into a plain Uint8Array. A Buffer could be a slice of Node's shared pool, and would keep the whole pool
+    // block in memory.
     payload: new Uint8Array(truncatePayload(payload, payloadBytesMax)),
     qos,
     retain,

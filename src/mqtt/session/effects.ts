@@ -64,7 +64,10 @@ export type Effect =
   | { type: 'send'; packet: Packet }
   | { type: 'authenticate'; packet: Connect }
   | { type: 'authenticate-extended'; method: string; data: Uint8Array | null; reauthentication: boolean }
-  /** Take over older connections with this client id, then attach to the stored session if one is needed. */
+  /**
+   * Disconnect any older connection with the same client id. Then open the client's persistent session, if it needs
+   * one.
+   */
   | { type: 'attach'; agreement: Agreement; packet: Connect }
   /** The session is open: resume its subscriptions, start timers and continue reading. */
   | { type: 'open'; attachment: Attachment }
@@ -73,7 +76,7 @@ export type Effect =
   | { type: 'retained'; filter: string; options: SubscriptionOptions }
   /** Re-authentication has changed the client's identity, so its cached permissions are invalid. */
   | { type: 'reauthenticated'; identity: Identity }
-  /** Flush and close the transport, then detach the session. */
+  /** Send the buffered output and close the socket. Then detach the session from this connection. */
   | { type: 'close'; reasonCode: number; reason: string; initiator: Initiator; detach: Detach }
 
 /** What ended a connection: the client's DISCONNECT, the loss of the transport, or a decision of the broker. */

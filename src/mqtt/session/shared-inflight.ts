@@ -7,8 +7,8 @@ export interface UnackedSharedMessage {
   group: GroupKey
   message: Message
   /**
-   * True if no subscriber has received the message yet. It was routed to a node that no longer had a member of the
-   * shared subscription.
+   * True if the message was never sent to any subscriber, because the node that it was routed to no longer had a member
+   * of the shared subscription.
    */
   redirected?: boolean
 }
@@ -53,8 +53,8 @@ export class SharedInFlight {
   }
 
   /**
-   * Removes and returns the unacknowledged messages of the selected shared subscription groups, in the order sent. Null
-   * selects all groups.
+   * Removes and returns the unacknowledged shared-subscription messages, in the order in which they were sent. `of`
+   * selects the groups whose messages to take; null means all groups.
    */
   take(of: ((group: GroupKey) => boolean) | null): UnackedSharedMessage[] {
     const taken = [...this.#sent].filter(([, { group }]) => of === null || of(group))

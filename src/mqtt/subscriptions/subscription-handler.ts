@@ -211,7 +211,8 @@ export class SubscriptionHandler {
     )
     if (allowed.length === 0) return
     this.#revoked = this.#revoked.filter((each) => !allowed.includes(each))
-    // Retained messages are not sent for a restored subscription.
+    // These subscriptions were removed by an ACL change and are now allowed again. Add them back without sending
+    // retained messages (Retain Handling 2).
     const requests = allowed.map(({ filter, options }) => ({ filter, options, retainHandling: 2, refusal: 0 }))
     void this.subscriptions.subscribe(requests).then((outcomes) => {
       const failed = outcomes.find(({ refusal }) => isTemporaryReason(refusal))
@@ -258,8 +259,8 @@ export class SubscriptionHandler {
   }
 
   /**
-   * Calls `then` synchronously if the tenant's rate limit allows `amount` now. Otherwise pauses reads until the limit has
-   * granted or refused it, so that no later packet overtakes this one.
+   * Acquires `amount` from the tenant's rate limit, and passes the outcome to the callback `then`, synchronously if
+   * there is no wait. While it waits, reads from the client are paused, so that no later packet overtakes this one.
    */
   #whenAllowed(rate: RateQuota, amount: number, untilMs: number, then: (granted: boolean) => void): void {
     let decided = false

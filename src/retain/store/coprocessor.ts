@@ -200,8 +200,9 @@ class Entry {
     const exists = stored !== undefined && isLive(stored, nowMs)
     if (exists && haveSameMessage(stored, slot)) return 'present'
     if (exists && !replace) return 'skipped'
-    // A topic's timestamp decides whether a publish in flight replaces its retained message. So the restored message
-    // must not get a timestamp that is older than the stored one, or that lies in the future.
+    // Of two retained messages for a topic, the later timestamp wins. A message restored from a backup must not disturb
+    // that order for concurrent publishes. So clamp its timestamp: no older than the stored message's, and not in the
+    // future.
     const floor = stored === undefined ? 0 : readSlot(stored).timestamp
     const timestamp = Math.max(floor, Math.min(own.timestamp, lastTimestamp(nowMs)))
     this.#put(key, stored, timestamp === own.timestamp ? slot : slotOf(slot, timestamp))

@@ -264,8 +264,8 @@ export function readHead(reader: Reader, boundary: Bounds): Head | null {
 }
 
 /**
- * Whether the index of per-tenant retained message counts must be rebuilt, because the range holds messages that it has
- * not counted.
+ * Returns true if the range holds retained messages that its per-tenant counters do not include yet, so that the
+ * counters must be rebuilt.
  */
 export function needsRebuild(reader: Reader, boundary: Bounds): boolean {
   if (usageIndexStart(boundary) === null) return false

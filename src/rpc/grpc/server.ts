@@ -39,7 +39,10 @@ export interface GrpcServerOptions {
   unauthenticatedMax: number
 }
 
-/** Takes over HTTP/2 streams before any of their data is read. */
+/**
+ * Lets another component handle the HTTP/2 streams of certain paths instead of grpc-js. It gets each stream before any
+ * data is read.
+ */
 export interface StreamRouter {
   handles(path: string): boolean
   /** Handles a stream, and returns true if its caller is authenticated. */
@@ -171,7 +174,7 @@ export class GrpcServer {
     http2.on('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders, ...more: unknown[]) => {
       const { session } = stream
       stream.on('error', () => {})
-      // The peer may already have reset the stream. grpc-js would try to respond to it and throw.
+      // Ignore a stream that the peer has already reset, because grpc-js would throw when it tried to respond.
       if (session === undefined || stream.destroyed || stream.closed) return
       count(session as ServerHttp2Session, 1)
       stream.on('close', () => count(session as ServerHttp2Session, -1))
@@ -227,7 +230,10 @@ function peerOf(socket: Pick<Socket, 'remoteAddress' | 'remotePort'>): string {
   return `${socket.remoteAddress}:${socket.remotePort}`
 }
 
-/** Creates a connection injector, and returns it with its HTTP/2 server, which grpc-js only holds in a private field. */
+/**
+ * Creates a grpc-js connection injector, through which gRPC serves sockets that were accepted elsewhere. Also returns
+ * the injector's HTTP/2 server, which must be read from a private field of grpc-js.
+ */
 export function openInjector(server: Server): { injector: ConnectionInjector; http2: Http2Server } {
   const injector = server.createConnectionInjector(ServerCredentials.createInsecure())
   const { http2Servers } = server as unknown as { http2Servers?: Map<Http2Server, unknown> }

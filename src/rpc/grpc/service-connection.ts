@@ -56,7 +56,8 @@ export class ServiceConnection {
       this.#socket = socket
       socket.once('close', () => this.retire())
     })
-    // Force the dns scheme, so that a peer's address cannot name a Unix socket.
+    // Prefix the peer's address with `dns:///`. Otherwise gRPC would treat an address that starts with `unix:` as a
+    // local socket.
     this.client = new Client(`dns:///${node.rpc}`, credentials, OPTIONS)
   }
 

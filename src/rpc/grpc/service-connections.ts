@@ -57,7 +57,7 @@ export class ServiceConnections implements ServiceTransport {
       for (let response = await running.wait(next); response !== null; response = await running.wait(next))
         yield response
     } catch (error) {
-      // The network may have dropped the connection silently, so later calls use a new one.
+      // A timeout may mean that the network has silently dropped the connection, so use a new one for later calls.
       if (error instanceof BrokerError && error.code === 'TIMEOUT') connection.retire()
       throw error
     } finally {

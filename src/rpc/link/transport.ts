@@ -3,19 +3,21 @@ import type { LinkKind } from '../contract.ts'
 
 /** The write side of a connection between two nodes. It preserves order, but does not guarantee delivery. */
 export interface Wire {
-  /** Sends a packet. The caller may overwrite the bytes once the connection is closed. */
+  /**
+   * Sends a packet. The bytes may still be in use after the call returns, but no longer once the connection has closed.
+   */
   write(bytes: Buffer): void
   /** Closes the connection, flushing earlier writes if that needs no waiting. No events follow. */
   close(): void
 }
 
-/** An outgoing connection. */
+/** A connection that this node has opened to another node. */
 export interface DialledWire extends Wire {
   /** Closes the connection and discards unsent data, which TCP would otherwise keep retransmitting for minutes. */
   reset(): void
 }
 
-/** An incoming connection. */
+/** A connection that another node has opened to this node. */
 export interface AcceptedWire extends Wire {
   /**
    * Marks the connection as authenticated, so that it is not closed to enforce the limit on unauthenticated

@@ -14,8 +14,8 @@ export interface ClockReport extends ClockSample {
 const REPORT_BYTES = 32
 
 /**
- * Encodes a node's clock readings as `rank | timeMs | timestamp | wallMs`, each f64 big endian. Trailing bytes are
- * ignored.
+ * Encodes a node's clock readings as four big-endian f64 values: the rank of its cluster clock, the cluster time, a
+ * hybrid logical timestamp and the wall clock time. Decoding ignores trailing bytes.
  */
 export const clockReportCodec: Codec<ClockReport> = {
   bytes: () => REPORT_BYTES,
@@ -162,8 +162,9 @@ export class ClockSync {
 
   #observe(report: ClockReport): void {
     this.#clock.observe(report)
-    // Advance the hybrid logical clock to the peer's timestamp only if both nodes follow the same cluster time, as
-    // shown by equal clock ranks. Otherwise the lower-ranked node is about to adopt the other node's time anyway.
+    // When two nodes synchronize, the one whose clock has the lower rank adopts the other's time. Advance the hybrid
+    // logical clock to the peer's timestamp only if the ranks are equal, which means that both nodes already follow the
+    // same cluster time.
     if (report.rank === this.#clock.rank) this.#clock.hlc.observe(report.timestamp)
   }
 }

@@ -28,7 +28,10 @@ export class BackupWriter {
     return this.#emit(Buffer.concat([encodePreamble(), encodeBlock(BLOCK_KINDS.header, encodeHeader(this.#header))]))
   }
 
-  /** @param body encoded records */
+  /**
+   * Returns the bytes of one backup block.
+   * @param body the block's records, already encoded
+   */
   block(body: Uint8Array): Buffer {
     if (body.length > BLOCK_BYTES_MAX) throw damaged(`a block has ${body.length} bytes, more than ${BLOCK_BYTES_MAX}`)
     for (const record of decodeRecords(body)) this.#sequence.add(record)

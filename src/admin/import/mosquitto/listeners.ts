@@ -4,7 +4,7 @@ import { caFileOf, choiceOf, integerOf, pathOf, type Section, wordsOf } from './
 export interface Listener {
   subject: Subject
   section: Section
-  /** The name and the options under `mqtt.listeners`. */
+  /** The listener's key under `mqtt.listeners` in the generated configuration. `config` holds its options. */
   name: string
   config: ConfigTree
   /** Whether the client certificate is the login, so that no password is checked. */

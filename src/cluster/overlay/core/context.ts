@@ -87,5 +87,8 @@ export class Reply {
   }
 }
 
-/** Maximum encoded size of one node's version record in a digest: three varints of up to 48 bits. */
+/**
+ * A gossip digest lists which version of each node's state the sender has. This is the maximum encoded size of one such
+ * version: three varints of up to 48 bits.
+ */
 const POSITION_BYTES_MAX = 21

@@ -10,7 +10,7 @@ import { hintBytes } from './wire.ts'
  * recent writes are still spreading. A few mismatches are normal during that time.
  */
 const DIFFERENCES_MAX = 5
-/** Upper bound on the size of a message that carries map entries, excluding the entries themselves. */
+/** Maximum size in bytes of the header of a gossip message that carries entries of the last-writer-wins map. */
 const PUSH_HEAD_BYTES = 16
 
 /**

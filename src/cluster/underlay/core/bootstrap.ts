@@ -109,7 +109,8 @@ export class ClusterBootstrap {
   readonly events: BootstrapEvent[] = []
   #cluster: ClusterIdentity | null
   /**
-   * The cluster to join after this node has wiped the single-node cluster that it founded. Set only during that wipe.
+   * A node that founded a single-node cluster may wipe it in order to join another cluster. During that wipe, this is
+   * the cluster to join. Otherwise it is null.
    */
   #dissolving: { into: ClusterIdentity; contact: Address } | null = null
   readonly #options: BootstrapOptions

@@ -58,7 +58,10 @@ export class Swim {
   readonly #prober: Prober
   /** The push/pulls (full membership exchanges over TCP) that await a response, by exchange id. */
   readonly #pushPulls = new Map<number, { address: Address; sinceMs: number }>()
-  /** Time of the last on-demand push/pull per address, oldest first. Bounded in size. */
+  /**
+   * For each address, the time of the last unscheduled push/pull (full membership exchange) with it. Used to limit
+   * their rate. The map is ordered oldest first and is bounded in size.
+   */
   readonly #pushPulledAtMs = new Map<Address, number>()
   #seeds: readonly Address[] = []
   #peers: readonly Address[] = []
@@ -157,8 +160,8 @@ export class Swim {
         this.#pushPullThrottled(input.address, now)
         break
       case 'lag':
-        // A stall of this process shows up both as a late tick and as event loop lag. Ignore the lag if the stall was
-        // already counted from the late tick.
+        // A stall of this process is detected in two ways: the SWIM timer fires late, and the driver reports event loop
+        // lag. Ignore the lag report if the late timer has already counted the same stall.
         if (this.#lastStallAtMs < now - input.lagMs)
           this.#context.health.add(lagPenalty(input.lagMs, this.#context.options))
         break
@@ -231,7 +234,7 @@ export class Swim {
     }
   }
 
-  /** Pings a dead member and includes the `dead` message, which it refutes if it is running. */
+  /** Pings a member that is marked dead, and tells it so. If it is in fact running, it will refute that. */
   #reprobe(member: Member, now: number): void {
     member.reprobeAtMs =
       member.state === 'dead' ? now + this.#context.options.deadProbeIntervalMs : Number.POSITIVE_INFINITY
@@ -303,8 +306,8 @@ export class Swim {
       const ageSeconds = Math.min(2 ** 32 - 1, Math.floor(Math.max(0, now - member.sinceMs) / 1_000))
       const { state, incarnation } = member
       messages.push({ type: 'state', state, incarnation, ageSeconds, record: member.record })
-      // A member's state in a push/pull (full state exchange) does not show whether it stopped cleanly or failed. For a
-      // clean stop, also send the `dead` message with which the member announced it.
+      // The `dead` state does not tell a clean stop from a crash. If the member stopped cleanly, also send the `dead`
+      // message that it issued about itself.
       if (member.stopped) messages.push({ type: 'dead', id: member.id, incarnation, by: member.id })
     }
     return messages
@@ -344,9 +347,9 @@ export class Swim {
   }
 
   /**
-   * Handles a packet that uses a known member's id but comes from a different process, by replying with our record of
-   * that member. If the member has restarted, it responds with its newer record. If the sender is a second node with
-   * the same id, it learns the first node's address.
+   * Handles a packet whose sender has a known member's id but is not the process that we know, by replying with our
+   * record of that member. If the sender is the restarted member, it responds with its newer record. If it is a second
+   * node with the same id, it learns the first node's address.
    */
   #sendKnownRecord(member: Member, address: Address, now: number): void {
     if (now - member.notifiedAtMs < NOTIFY_INTERVAL_MS) return
@@ -455,8 +458,8 @@ export class Swim {
       return null
     }
     if (member !== undefined && state === 'dead' && !isAliveOrSuspect(member)) {
-      // This node and the sender agree that the member is dead. Store the newer record and incarnation without marking
-      // the member alive.
+      // Both this node and the sender consider the member dead. Keep it dead, but take over the sender's record and
+      // incarnation number if they are newer.
       if (record.incarnation > member.record.incarnation) member.record = record
       this.#table.dead(id, incarnation, sender, now)
       return null

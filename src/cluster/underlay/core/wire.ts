@@ -1,5 +1,5 @@
 /**
- * The wire format of SWIM packets. Integers are big-endian.
+ * The wire format of SWIM packets. Integers are big-endian, and `*` means any number of repetitions.
  *
  * ```
  * packet   version u8 = 1 | cluster name | cluster id, may be empty | sender | generation u64 | message *
@@ -8,11 +8,12 @@
  * record   id name | incarnation u48 | generation u64 | address name | metadata
  * metadata length u16 <= 512 | (key, value) *, each: length u16 | UTF-8
  * ```
- * A packet holds as many messages as fit (a compound of memberlist). Bodies may be longer than this version knows, and
- * types may be unknown: both are skipped, so that versions mix while a cluster is upgraded.
+ * A `record` describes one member, and `generation` identifies one run of a node's process. A packet holds as many
+ * messages as fit, like memberlist's compound message. Unknown message types and extra bytes at the end of a body are
+ * skipped, so that different releases can work together during an upgrade.
  *
- * The same packet travels in one UDP datagram or in one TCP frame. Decoding never throws and allocates in proportion to
- * the bytes.
+ * The same format is used in a UDP datagram and in a TCP frame. Decoding never throws, and the memory that it allocates
+ * is proportional to the packet's size.
  */
 
 import { assert } from '../../../base/assert.ts'
@@ -192,8 +193,8 @@ function readState(body: BinaryReader): Message {
   const incarnation = readIncarnation(body)
   const ageSeconds = body.u32()
   const record = readRecord(body)
-  // The message carries two incarnation numbers: one for the reported SWIM state (such as suspect), and one in the
-  // node's member record. The message is malformed if the record's number is the higher one.
+  // A state message carries two incarnation numbers: the one at which the member entered its SWIM state (such as
+  // suspect), and the one in its member record. The message is malformed if the record's number is the higher one.
   if (incarnation < record.incarnation) body.bad = true
   return { type: 'state', state: state ?? 'alive', incarnation, ageSeconds, record }
 }

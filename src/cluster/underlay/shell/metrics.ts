@@ -19,7 +19,7 @@ function collectHosts(core: Underlay, sink: MetricSink): void {
     .filter(({ metadata }) => !metadata.has('parent'))
     .map(shownState)
   for (const state of STATES) {
-    // The member list excludes this node, which counts as alive.
+    // Add 1 to the `alive` count for this node, which is not in its own member list.
     const count = states.filter((other) => other === state).length + (state === 'alive' ? 1 : 0)
     sink.gauge('flockmq_cluster_hosts', 'Cluster members by state, as seen by this node and including it.', count, {
       state,

@@ -36,7 +36,9 @@ export function withoutBlanks(definition: Definition): Definition {
   return JSON.parse(JSON.stringify(definition, clean))
 }
 
-/** Parses the text of the JSON view. Its type must be one of `types`. */
+/**
+ * Parses a connector definition that the user has entered as JSON. Throws unless its `type` field is one of `types`.
+ */
 export function parseDefinition(text: string, types: readonly string[]): Definition {
   let parsed: Partial<Definition> | null
   try {

@@ -1,11 +1,16 @@
 /**
- * Wire format of the feed protocol between nodes. `name` is `nameOf(start)` of an inbox.
+ * Wire format for watching a session's queue from another node. The watching node sends requests to the node that leads
+ * the queue's range, and receives a stream of updates.
  *
  *     requests: format u8 | stream varint | (type u8 | name | fields)...      to the range leader's node
  *     updates:  format u8 | (type u8 | name | fields)...                      one chunk of the response stream
  *
- * From update format 2 on, `tail` and `grown` end with the session's incarnation, because they may arrive after a new
- * session with the same name and sequences has begun. Format 3 adds the attachment number to `attached`.
+ * `format` is the format version, `stream` is the id of the update stream, and `name` is the queue's key prefix as a
+ * string (see `nameOf`). The fields depend on the type.
+ *
+ * From update format 2 on, the update types `tail` and `grown` end with the session's incarnation. They may arrive
+ * after a new session has begun with the same name and sequence numbers. Format 3 adds the attachment number to the
+ * type `attached`.
  *
  * Hot path: a pushed entry is encoded once, and a message for several queues is written once per chunk.
  */
@@ -44,9 +49,9 @@ export interface ForwardedQos0 {
   retain: boolean
   subscriptionIds: readonly number[]
   /**
-   * Where the QoS 0 message belongs in the client's message order. It is delivered after the queue entry with sequence
-   * number `after`. `inbox` names the receiving member of a shared subscription, and is empty for an ordinary
-   * subscription.
+   * Keeps a forwarded QoS 0 message from overtaking the client's queued messages: it is delivered after the queue entry
+   * with sequence number `after`. For a shared subscription, `inbox` names the receiving member. Otherwise `inbox` is
+   * empty.
    *
    * Sent only when the feature gate `qos0-order` is open, because earlier releases cannot read it.
    */
@@ -127,7 +132,10 @@ function writePass(writer: BinaryWriter, request: ForwardedQos0): void {
   writer.varint(position.after)
 }
 
-/** Decodes a batch of requests. Throws STORAGE_FAILED if it is malformed. */
+/**
+ * Decodes a batch of another node's requests about the session queues that it watches. Throws STORAGE_FAILED if the
+ * batch is malformed.
+ */
 export function readWatchRequests(bytes: Uint8Array): { stream: number; requests: WatchRequest[] } {
   const { reading } = begin(bytes, REQUESTS_FORMAT)
   const stream = reading.varint()

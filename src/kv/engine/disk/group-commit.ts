@@ -47,7 +47,10 @@ const GROUP_BYTES_MAX = 16 * 1024 * 1024
 export class GroupCommit {
   readonly #options: GroupCommitOptions
   readonly #pool = new WriteGroupPool()
-  /** Groups of write batches that wait for the disk. New batches are still being added to the last group. */
+  /**
+   * The write batches that wait for the disk, divided into groups that are each written at once. New batches join the
+   * last group.
+   */
   #queue: WriteGroup[] = []
   #inFlight: WriteGroup | null = null
   #sentMs = 0

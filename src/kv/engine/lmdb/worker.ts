@@ -8,7 +8,10 @@ interface LmdbWorkerData extends StorageWorkerData {
   mapBytes: number
 }
 
-/** Creates the batch writer of the LMDB storage worker. Opening the same path shares the main thread's environment. */
+/**
+ * Creates the batch writer of the LMDB worker thread. It opens the same path as the main thread, so both share one LMDB
+ * environment.
+ */
 function createBatchWriter({ path, mapBytes, families }: LmdbWorkerData): BatchWriter {
   return new LmdbBatchWriter(path, openEnvironment(path, { mapBytes, families }))
 }

@@ -36,8 +36,8 @@ import { Writeback } from './writeback.ts'
 export interface RocksOptions extends DiskEngineOptions {
   tuning?: TuningOptions
   /**
-   * A value that many keys share is stored only once. Garbage collection of shared values starts when up to this many
-   * bytes are no longer referenced. Default 64 MiB.
+   * A value that many keys share is stored only once, and must later be garbage collected. A collection starts when the
+   * size of all shared values exceeds twice the size of those known to be in use, plus this many bytes. Default 64 MiB.
    */
   sharedSlackBytes?: number
   /**
@@ -53,8 +53,8 @@ const PREFETCH_FROM_BYTES = 256 * 1024 * 1024
 /** The size in bytes of the cache for deduplicated values, which are stored once and referenced by many keys. */
 const SHARED_CACHE_BYTES = 4 * 1024 * 1024
 /**
- * How long a read blocks before it checks again whether the storage thread has finished a batch that it writes in
- * several steps.
+ * The storage thread writes some batches in several steps, and reads block until it has finished. A blocked read checks
+ * again after at most this many ms.
  */
 const STEP_WAIT_MS = 1_000
 

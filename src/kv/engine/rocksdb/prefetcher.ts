@@ -28,7 +28,10 @@ export class Prefetcher {
     this.#handle = handle
   }
 
-  /** Loads the keys of a scan into RocksDB's block cache. Never rejects. Returns null if the scan is not prefetched. */
+  /**
+   * Preloads the keys that a scan will read into RocksDB's block cache. The promise never rejects. Returns null if the
+   * prefetcher has stopped or too many scans are waiting.
+   */
   prefetch(family: Family, scan: Scan): Promise<void> | null {
     if (this.#ended || this.#waiting.length >= WAITING_MAX) return null
     this.#worker ??= this.#start()

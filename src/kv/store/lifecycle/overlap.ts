@@ -4,8 +4,8 @@ import type { RangeDescriptor } from '../../range/coprocessor.ts'
 import type { Absorption } from '../replica/raft-schema.ts'
 
 /**
- * A replica that has its range's data. `latest` is the range descriptor after the last applied log entry, which may be
- * newer than the one on disk.
+ * A replica that has been initialized with its range's data. `latest` is the range descriptor as of the last applied
+ * log entry, and may be newer than the descriptor on disk.
  */
 interface InitializedReplica {
   readonly range: { readonly latest: RangeDescriptor }
@@ -57,8 +57,8 @@ export function isNeeded(
 
 /**
  * True if the range descriptor `by` is too old to initialize a replica from. That is the case if the range has split
- * since, and this store already has an uninitialized replica of the split-off range. Replaying the split would recreate
- * that replica and erase any Raft vote that it has cast.
+ * since, and this store already has an empty replica of the new range that the split created. Starting from `by` would
+ * replay the split, which would recreate that replica and erase any Raft vote that it has cast.
  */
 export function isOutgrown(
   by: RangeDescriptor,

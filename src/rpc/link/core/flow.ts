@@ -217,8 +217,8 @@ export class Flow {
   }
 
   /**
-   * The time by which the link's driver must next call {@link take} to send due acknowledgements, or {@link check} to
-   * check the keepalive.
+   * The time at which the link next needs a timer call: {@link take} if an acknowledgement is due, or {@link check} if
+   * the keepalive is.
    */
   get wakeAtMs(): number {
     if (!this.#attached) return Number.POSITIVE_INFINITY
