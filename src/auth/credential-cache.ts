@@ -3,11 +3,14 @@ import { ExpiringMap } from './expiring-map.ts'
 
 export interface CredentialCacheOptions {
   /**
-   * Maximum cached correct passwords. Wrong ones have a separate cache a tenth of that size, so guessing evicts no
-   * correct one.
+   * Maximum number of successful password checks that are cached. Failed checks have a separate cache a tenth of that
+   * size, so that password guessing cannot evict successful ones.
    */
   entriesMax: number
-  /** How long a correct password is accepted without hashing it again. */
+  /**
+   * How long a successful password check stays cached. During that time, the password is accepted without hashing it
+   * again.
+   */
   acceptedMs: number
   /** How long a wrong password is refused without hashing it again. Short, because it only absorbs rapid retries. */
   refusedMs: number

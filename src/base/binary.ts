@@ -391,7 +391,10 @@ export class BinaryReader<Bytes extends Uint8Array = Uint8Array> {
     return asBuffer(bytes).toString('latin1')
   }
 
-  /** Reads an MQTT message in its stored format. Only for throwing readers, because a corrupt message always throws. */
+  /**
+   * Reads an MQTT message in its stored format. A corrupt message always throws, so do not call this on a reader that
+   * is configured to report malformed input through a flag.
+   */
   message(): Message {
     const length = this.varint()
     this.#skip(length)

@@ -138,8 +138,8 @@ export class ClusterClock implements Clock {
     this.countSuspend()
     const nowMs = this.now()
     const isReplaced = rank > this.#rank && timeMs < nowMs - TOLERANCE_MS
-    // A joining node (rank 0) adopts the other node's time even if its own wall clock is ahead. Otherwise every join
-    // could push the cluster-wide clock forward.
+    // A node that has no cluster-wide time yet (rank 0) adopts the other node's time, even if its own wall clock is
+    // ahead. Otherwise every joining node could push the cluster-wide clock forward.
     if (isReplaced || this.#rank === 0) this.#set(rank, Math.max(timeMs, this.#floorMs))
     else if (rank > this.#rank || timeMs > nowMs) this.#set(rank, Math.max(timeMs, nowMs))
   }
@@ -168,9 +168,9 @@ export class ClusterClock implements Clock {
   }
 
   /**
-   * Makes this node's time the cluster's authoritative time, which reconnecting nodes must adopt. Called when this node
-   * leads the metadata range, because a leader has compared its clock with a quorum. The call matters only if this
-   * node's time so far came from its wall clock or from an estimate after a reboot.
+   * Declares this node's reading of the cluster-wide clock authoritative, so that reconnecting nodes adopt it. Called
+   * when this node leads the metadata range, because a leader has compared its clock with a quorum. Nothing changes
+   * unless the reading so far came from the wall clock or was estimated after a reboot.
    */
   establish(): void {
     this.countSuspend()

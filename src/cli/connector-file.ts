@@ -6,7 +6,7 @@ import { type ConfigFile, parseConfigText } from '../config/config-file.ts'
 import { type Environment, expandReferences, UnresolvedReference } from '../config/references.ts'
 import { CommandError, EXIT } from './exit.ts'
 
-/** The limit of the HTTP API for a request body. */
+/** Maximum size of a connector definition. It equals the HTTP API's limit for a request body. */
 const BYTES_MAX = 64 * 1024
 
 type Mapping = Record<string, unknown>

@@ -1,7 +1,10 @@
 import { BrokerError } from '../base/errors.ts'
 import type { ConnectorDriver, ConnectorTypeName } from './contract.ts'
 
-/** Drivers are imported on first use, so that a node does not load the libraries of types that it does not run. */
+/**
+ * The driver of each connector type is imported on first use, so that a node loads only the libraries of the connectors
+ * that it runs.
+ */
 const DRIVERS: Partial<Record<ConnectorTypeName, () => Promise<ConnectorDriver>>> = {
   http: async () => (await import('./http/driver.ts')).httpDriver,
   kafka: async () => (await import('./kafka/driver.ts')).kafkaDriver,

@@ -38,7 +38,10 @@ export interface EnvelopeProperties {
 }
 
 export interface EventEnvelope extends BrokerEvent {
-  /** The id of the queue entry, as in {@link MessageEnvelope}. */
+  /**
+   * The id of the event's entry in the connector's queue. Like the id in {@link MessageEnvelope}, it lets a receiver
+   * drop duplicates.
+   */
   id: string
 }
 

@@ -41,8 +41,9 @@ interface Cause {
  */
 const TENANTS_MAX = 100
 /**
- * Limits the log lines of all tenants together, for one event type and reason in one period. Each tenant may log
- * `linesMax` lines until the total reaches `linesMax` times this number. After that, each tenant may log only one line.
+ * Limits the log lines of all tenants together, for one event type and reason in one period. Normally each tenant may
+ * log `linesMax` lines. Once all tenants together have logged this many times `linesMax`, the limit drops to one line
+ * per tenant.
  */
 const FULL_WINDOWS_MAX = 5
 /** Maximum length of a text field in a log line. A client id, user name or topic can have 65,535 bytes. */
@@ -156,8 +157,8 @@ export class EventLog implements EventPlugin {
   }
 
   /**
-   * Logs the messages dropped in the last period. Only the highest counts get their own line, because there may be
-   * thousands of tenants.
+   * Logs how many messages were dropped in the last period, by tenant and reason. Only the highest counts get their own
+   * log line, because there may be thousands of tenants.
    */
   #writeDrops(): void {
     const { logger, linesMax } = this.#options
@@ -201,7 +202,8 @@ function typesFrom(level: EventLevel): EventType[] {
   const types = Object.keys(EVENTS) as EventType[]
   return types.filter((type) => {
     if (type === 'message.dropped' || 'perMessage' in EVENTS[type]) return false
-    // Always listen for disconnects, because their log level depends on whether the broker caused them.
+    // Include disconnect events at every log level. Their level is not fixed: it depends on whether the broker caused
+    // the disconnect.
     return type === 'client.disconnected' || LEVELS.indexOf(EVENTS[type].level) >= least
   })
 }

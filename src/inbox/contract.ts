@@ -188,7 +188,9 @@ export interface ConnectorInboxes {
   configure(key: InboxKey, setup: ConnectorInboxSetup): Promise<ConnectorInboxState | null>
   /** Deletes a queue permanently. Resolves to its last state, or to null if there was no queue. */
   retire(key: InboxKey): Promise<ConnectorInboxState | null>
-  /** Makes the caller the only owner of a queue. Fails with NOT_FOUND if the queue does not exist. */
+  /**
+   * Makes the caller the only owner of a connector's message queue. Fails with NOT_FOUND if the queue does not exist.
+   */
   attach(request: ConnectorOwnerRequest): Promise<SessionHandle>
   backlog(key: InboxKey): Promise<ConnectorBacklog | null>
   /** Records that an insert returned `full`. {@link isFull} is then true until the queue accepts messages again. */
@@ -386,8 +388,8 @@ export interface Insert {
    */
   dedup: Dedup | null
   /**
-   * An early acknowledgement. Called once, when a Raft quorum of every affected range has the message, possibly only in
-   * memory. It is called only on success, and always before the completion callback.
+   * Called once when a Raft quorum of every affected range has the message, possibly only in memory. This allows an
+   * early acknowledgement. It is called only on success, and always before the completion callback.
    */
   received?: (() => void) | undefined
   /**
@@ -596,8 +598,8 @@ export interface InboxHead extends InboxKey {
 /** Identifies the client that set a will message. */
 export interface WillOwner extends InboxKey {
   /**
-   * The user who must be authorized to publish the will. Null skips that check: either the will was just authorized at
-   * disconnection, or this is a retry.
+   * The user whose permission to publish the will must be checked. Null skips the check, either because it was just
+   * made at disconnection, or because an earlier attempt to publish the will is being retried.
    */
   user: string | null
 }
@@ -634,8 +636,8 @@ export interface WillPublisher {
    */
   nodeGone(node: string, incarnation: number): Promise<void>
   /**
-   * Called when this node has lost the lease on its sessions and continues under a new incarnation. The cluster removes
-   * the subscription routes of such a node. The callback must add them again before it resolves.
+   * Called when this node resumes under a new incarnation after losing the lease on its sessions. The cluster removes
+   * the subscription routes of the old incarnation. The callback must add this node's routes again before it resolves.
    */
   renewed(incarnation: number): Promise<void>
   /**

@@ -31,8 +31,8 @@ interface Waiting {
 export class SubscriptionConfirmer implements DelayedWriter {
   readonly #options: Options
   /**
-   * The commands that will mark new subscriptions as fully set up and that wait to be proposed to Raft, by connection
-   * id.
+   * The pending confirmations, by connection id. Each is a command that marks new subscriptions as fully set up, and
+   * has not been proposed to Raft yet.
    */
   readonly #waiting = new Map<string, Waiting>()
 

@@ -48,7 +48,10 @@ export interface MqttOptions {
   tlsProcesses?: { program: string; processesMax: number }
   /** Maximum bytes of unsent output per client. */
   outputBytesPerConnectionMax: number
-  /** Resident memory of this process and its TLS processes above which new connections are refused. */
+  /**
+   * New connections are refused while this process and its TLS child processes together use more resident memory than
+   * this.
+   */
   processBytesMax: number
   /** The size of V8's old-generation heap above which new connections are refused. Default: no limit. */
   heapBytesMax?: number

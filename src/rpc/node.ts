@@ -27,9 +27,9 @@ export interface RpcOptions
   tls: TlsOptions | null
   /** A rate-limited logger for failed TLS handshakes. Default: they are not logged. */
   handshakeLog?: Logger
-  /** The API tokens that may call the typed services. Default: none. */
+  /** The API tokens that may call the gRPC services defined in proto/. Default: none. */
   tokens?: readonly ApiToken[]
-  /** Maximum size of a request to a typed service. Default: 4 MiB. */
+  /** Maximum size of a request to one of the gRPC services defined in proto/. Default: 4 MiB. */
   requestBytesMax?: number
   /** Throws INVALID_ARGUMENT if the tenant in an operator's request is not a valid name. */
   validateTenant?: (tenant: string) => void
@@ -53,7 +53,9 @@ export interface Rpc {
   useTls(tls: TlsOptions): void
   /** Replaces the configured API tokens, for new calls. */
   setTokens(tokens: readonly ApiToken[]): void
-  /** Also accepts the API tokens that are stored in the cluster. */
+  /**
+   * Makes the gRPC services accept the API tokens that are stored in the cluster, in addition to the configured ones.
+   */
   useStoredTokens(tokens: StoredTokens): void
   /** Reports operators' calls to the audit log. */
   useAudit(audit: AuditSink): void

@@ -29,7 +29,7 @@ export interface BackupExportParts {
 export interface BackupScope {
   /** The tenant to back up, or null for the whole cluster. */
   tenant: TenantId | null
-  /** False replaces the connectors' secrets by a placeholder. */
+  /** Whether the backup includes the connectors' secrets. If false, each secret is replaced by a placeholder. */
   withSecrets: boolean
 }
 
@@ -38,7 +38,7 @@ export interface BackupScope {
  * records.
  */
 const READS_MAX = 32
-/** Maximum users, roles, tokens or bans in one read. */
+/** Maximum number of users, roles, tokens or bans that a backup fetches in one storage read. */
 const ROWS_MAX = 2_000
 const CATCH_UP_MS_MAX = 2_000
 const CATCH_UP_POLL_MS = 10
@@ -46,8 +46,9 @@ const CATCH_UP_POLL_MS = 10
 const ANY_KEY = new Uint8Array(1)
 
 /**
- * Reads the stored state of a running cluster as pages of backup records. It keeps nothing between pages, and every
- * read is linearizable. So a backup contains whatever was stored during its whole run, whichever nodes serve it.
+ * Reads the stored state of a running cluster as pages of backup records. It keeps no state between pages and every
+ * read is linearizable, so any node can serve any page. A backup contains all data that existed from its start to its
+ * end.
  */
 export class BackupExport {
   readonly #parts: BackupExportParts
@@ -56,7 +57,10 @@ export class BackupExport {
     this.#parts = parts
   }
 
-  /** Returns about 1 MiB of records. @param after the previous page's `next`, or null for the first page */
+  /**
+   * Returns one page of the backup, with about 1 MiB of records.
+   * @param after the `next` cursor of the previous page, or null for the first page
+   */
   async page(scope: BackupScope, after: string | null): Promise<BackupPage> {
     const given = after === null ? null : decodeCursor(after)
     await this.#catchUp()
@@ -78,7 +82,8 @@ export class BackupExport {
    */
   async #catchUp(): Promise<void> {
     const { meta, metaRanges, records, clock } = this.#parts
-    // This query only serves to learn the leader's current metadata revision, which every response includes.
+    // Query an arbitrary setting to learn the leader's current revision of the cluster metadata. Every response
+    // includes that revision, and the setting's value is not used.
     const query = { type: 'setting', section: TENANT_SECTION, name: BACKUP_GATE } as const
     const [{ revision }] = await Promise.all([metaRanges.query(ANY_KEY, query), records.sync()])
     for (const untilMs = clock.monotonic() + CATCH_UP_MS_MAX; meta.state.revision < revision; ) {
@@ -206,8 +211,8 @@ export class BackupExport {
 }
 
 /**
- * Whether a backup page is full. It counts as full at half of the maximum record count, so that the records of the last
- * storage read cannot exceed that maximum.
+ * Whether a backup page is full. It counts as full at half of the maximum record count, which leaves space for all the
+ * records that one more storage read may add.
  */
 function isFull(encoder: RecordEncoder): boolean {
   return encoder.bytes >= BLOCK_BYTES || encoder.count >= BLOCK_RECORDS_MAX / 2

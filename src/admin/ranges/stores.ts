@@ -10,7 +10,10 @@ export interface StoreInfo extends Pick<StoreView, 'id' | 'alive' | 'full' | 'dr
   stopped?: true
   /** Free disk space, or null if not reported. */
   freeBytes: number | null
-  /** Total size of the store's ranges, as measured by their leaders. */
+  /**
+   * Total size of the ranges that have a replica on this store. Each range's size is the one that its Raft leader
+   * reports.
+   */
   sizeBytes: number
   /** The number of replicas on the store. `leaders` counts those that lead their range. */
   replicas: number

@@ -8,13 +8,13 @@ import type { UnreachableNode } from '../../rpc/index.ts'
 import type { NodeNames } from '../node-names.ts'
 import { MEMBERS_LISTED_MAX, type TopicsClient } from './service.ts'
 
-/** How long to wait for the state of a queue, in ms. */
+/** Timeout in ms for reading the state of a shared subscription's queue. */
 const QUEUE_MS = 1_000
 
 export interface GroupMemberView {
   client: string
   persistent: boolean
-  /** The node that the member is connected to, or null if it is offline. */
+  /** The node to which this member of the shared subscription is connected, or null if the member is offline. */
   node: string | null
   /**
    * The number of unacknowledged messages assigned to this member of the shared subscription. Applies only to members
@@ -26,8 +26,8 @@ export interface GroupMemberView {
 export interface GroupView extends SharedFilter {
   subscription: string
   /**
-   * The number of members of the shared subscription. Null if the members with persistent sessions could not be read.
-   * `members` lists only the first few.
+   * The total number of members of the shared subscription, of which `members` lists only the first few. Null if the
+   * members with persistent sessions could not be read from storage.
    */
   total: number | null
   online: number | null

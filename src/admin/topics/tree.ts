@@ -79,8 +79,8 @@ export class TopicTree {
       level.live.messages += topic.messages
       level.live.messagesPerSecond += Math.round(topic.messagesPerSecond * 100) / 100
     }
-    // The names are merged from several paginated lists: the retained store's and each node's. Stop at the lowest name
-    // at which any list was cut off, because beyond it the merged result could have gaps.
+    // The topic level names come from several paginated lists: one from the retained message store, and one from each
+    // node. End this page at the lowest name at which any list was cut off, because later names could be missing.
     const names = [...merged.keys()].sort(compareUtf8)
     const ends = [retained.next, names[limit] ?? null, ...answers.map(({ answer }) => answer.next)]
     const next = ends.filter((end) => end !== null).sort(compareUtf8)[0] ?? null

@@ -14,7 +14,7 @@ import { withPayload } from './retained.ts'
 import { field, list, object, orNull, SILENT, TEXT } from './session-schemas.ts'
 import { invalid } from './sessions.ts'
 
-/** The interval between two samples of a stream. */
+/** Interval at which the API sends a new sample of published messages on a streaming response. */
 const SAMPLE_MS = 500
 const LEVELS_DEFAULT = 100
 const GROUPS_DEFAULT = 50
@@ -149,7 +149,10 @@ function filterOf({ query: { filter = '' } }: ApiRequest): string {
   )
 }
 
-/** Sends a `sample` event at every interval. The first one is empty, and confirms that the nodes are sampling. */
+/**
+ * Streams samples of published messages to an API client, as one `sample` event per interval. The first event is empty,
+ * and confirms that the nodes have started sampling.
+ */
 async function streamSamples(read: () => Promise<MessageSample>, sink: EventSink, clock: Clock): Promise<() => void> {
   let stopped = false
   let cancel = () => {}

@@ -74,8 +74,8 @@ export class BuiltinAuth implements AuthPlugin, MetricSource {
   }
 
   /**
-   * Authorizes the will of an offline client. If the stored users and roles are not loaded yet, the will is allowed
-   * rather than lost.
+   * Checks whether an offline client may publish its will message. While the stored users and roles are not loaded yet,
+   * every will is allowed, because a refused will would be lost.
    */
   mayPublishWill({ tenant, user, clientId }: AwayClient, { topic }: Pick<Message, 'topic'>): boolean {
     if (!this.#accounts?.records.loaded) return true

@@ -24,7 +24,7 @@ const RETRY_MS = 100
  */
 const WARN_MS = 30_000
 
-/** Validates the configuration of the first user. Returns one line per problem. */
+/** Validates the configured name and password hash of a new cluster's initial user. Returns one line per problem. */
 export function checkFirstUser({ name, passwordHash }: FirstUserOptions): string[] {
   if ((name === null) !== (passwordHash === null)) return ['set both name and passwordHash, or neither']
   try {
@@ -56,14 +56,14 @@ export class FirstUser {
   }
 
   /**
-   * Starts creating the configured first user. Resolves when the cluster has recorded that step as done, or after
-   * `waitMsMax`. Attempts continue in the background until {@link stop}.
+   * Starts creating the cluster's initial user, which the configuration names. Resolves when the cluster has recorded
+   * its creation, or after `waitMsMax`. Attempts continue in the background until {@link stop}.
    */
   async start(waitMsMax: number): Promise<void> {
     const { name } = this.#options
     if (name === null) return
-    // Create the first user again if all stored records are replaced. That happens when this node abandons a cluster
-    // that it founded, in order to join an older one.
+    // A node may abandon a cluster that it founded, in order to join an older one. That replaces all stored users, so
+    // try again to create the initial user that the configuration names.
     this.#unwatch = this.#records.watch((changed) => {
       if (changed === null) this.#retry(name)
     })
@@ -108,8 +108,8 @@ export class FirstUser {
     const user = userWrite(name, this.#options.passwordHash, Math.floor(this.#clock.now()))
     const { conflicts } = await this.#records.write([marker, { ...user, expected: 0 }])
     if (conflicts.length === 0) this.#log.info({ user: user.name, tenant: user.tenant }, 'Created the first user')
-    // A user with this name already exists, so keep it. Store only the marker that the first user was created, so that
-    // the user does not come back if it is deleted later.
+    // The configured initial user already exists, so leave it unchanged. Store only the marker that records its
+    // creation. The marker keeps the user from being created again after an operator deletes it.
     else if (!conflicts.includes(0)) await this.#records.write([marker])
   }
 }

@@ -12,7 +12,10 @@ import { parseStoredPassword } from '../password.ts'
  * The `encode` functions validate and throw INVALID_ARGUMENT. Their result is a write for `RecordStore.write`.
  */
 
-/** The role of users that have none. While a tenant has no role of this name, it grants full access in the tenant. */
+/**
+ * The role that applies to users without an assigned role. It grants full access within the tenant, unless the tenant
+ * defines its own role of this name.
+ */
 export const DEFAULT_ROLE = 'default'
 
 export const USER_LIMITS = {
@@ -36,7 +39,7 @@ export interface User {
   disabled: boolean
   /** The only client id that the user may connect with, or null for any. */
   clientId: string | null
-  /** Unix time in ms. */
+  /** When the user was created, as Unix time in ms. */
   createdMs: number
 }
 
@@ -58,9 +61,9 @@ export interface Token {
   tenant: string | null
   name: string
   role: ApiRole
-  /** The SHA-256 digest of the secret, in lower-case hexadecimal. */
+  /** The SHA-256 digest of the API token's secret, in lower-case hexadecimal. */
   secretHash: string
-  /** Unix time in ms. */
+  /** When the token was created, as Unix time in ms. */
   createdMs: number
   /** Unix time in ms, or null if the token does not expire. */
   expiresMs: number | null
@@ -74,7 +77,7 @@ export function encodeUser({ tenant, name, passwordHash, roles, disabled, client
   validateName('user name', name)
   const subject = `user ${JSON.stringify(name)}`
   if (passwordHash !== null && (typeof passwordHash !== 'string' || parseStoredPassword(passwordHash) === null)) {
-    // The value is left out of the error, because it may be a plaintext password.
+    // Do not quote the invalid password hash in the error, because the caller may have passed a plaintext password.
     throw invalid(subject, 'the password hash has an unsupported format or exceeds the cost limits')
   }
   if (!Array.isArray(roles) || roles.length > USER_LIMITS.rolesMax) {
@@ -172,13 +175,16 @@ function toJson(subject: string, fields: object): Uint8Array {
 
 const UTF8 = new TextDecoder()
 
-/** Parses a stored value. Its fields are not validated: to check a value from elsewhere, encode the result again. */
+/**
+ * Parses the JSON of a stored user, role or token, without validating its fields. To validate a record from another
+ * source, pass the result to the matching `encode` function.
+ */
 function fromJson<Fields>({ name, value }: RecordContent): Fields {
   try {
     const fields: unknown = JSON.parse(UTF8.decode(value))
     if (typeof fields === 'object' && fields !== null) return fields as Fields
   } catch {
-    // The parser's message is dropped, because it quotes the value, which may contain a hash.
+    // Omit the JSON parser's error message. It quotes the stored record, which may contain a password hash.
   }
   throw new BrokerError('STORAGE_FAILED', `Cannot read the record ${JSON.stringify(name)}: it is not a JSON object`)
 }

@@ -3,7 +3,7 @@ import { parentPort } from 'node:worker_threads'
 import { argon2id, bcrypt } from 'hash-wasm'
 import type { HashJob } from './contract.ts'
 
-/** Bcrypt ignores the rest of a longer password. */
+/** Bcrypt uses only this many bytes of a password, and ignores the rest. */
 const BCRYPT_PASSWORD_BYTES_MAX = 72
 
 parentPort!.on('message', async (job: HashJob) => parentPort!.postMessage(await derive(job)))

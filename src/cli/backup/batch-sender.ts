@@ -9,9 +9,12 @@ import type { Target } from '../target.ts'
 
 export interface BatchSenderOptions extends Omit<RestoreOptions, 'continued' | 'unfinished'> {
   target: Target
-  /** How long one batch is retried. */
+  /** Maximum time in ms for which a restore keeps retrying one batch of records. */
   retryMsMax: number
-  /** Whether the node has responded before. If not, a connection error most likely means a wrong address. */
+  /**
+   * Whether the node that receives the restore has responded before. If it has not, a connection error most likely
+   * means that its address is wrong.
+   */
   wasReached: boolean
   onRetry(message: string): void
   onSent(records: number): void
@@ -24,7 +27,10 @@ const IN_FLIGHT_MAX = 3
  */
 const REQUEST_MS_MAX = 60_000
 const RETRY_DELAY_MS = 500
-/** The first retries are not reported, because a node that has just started needs a moment. */
+/**
+ * Number of retries of a restore request that are not shown to the user. Brief failures are normal on a node that has
+ * just started.
+ */
 const SILENT_RETRIES = 3
 const RETRIED_CODES = ['OVERLOADED', 'NOT_LEADER', 'EPOCH_MISMATCH']
 
@@ -42,13 +48,17 @@ export class BatchSender {
     this.#wasReached = options.wasReached
   }
 
-  /** Resolves once the batch is in flight. Rejects if an earlier batch has failed. */
+  /**
+   * Starts sending one batch of a restore, and resolves without waiting for its response. Rejects if an earlier batch
+   * has failed.
+   */
   async send(batch: RestoreBatch): Promise<void> {
     if (batch.continued || batch.stage !== this.#stage) await this.flush()
     else if (this.#inFlight.length >= IN_FLIGHT_MAX) await this.#inFlight.shift()
     this.#stage = batch.stage
     const sent = this.#sendWithRetries(batch)
-    // Prevent an unhandled rejection. The error is still thrown later, when `sent` is awaited.
+    // This empty handler only prevents an unhandled rejection. A failure is still thrown later, when the promise is
+    // awaited.
     sent.catch(() => {})
     this.#inFlight.push(sent)
   }
@@ -57,7 +67,7 @@ export class BatchSender {
     await Promise.all(this.#inFlight.splice(0))
   }
 
-  /** Ends all retries. */
+  /** Stops retrying the batches of the restore that have failed to send. */
   stop(): void {
     this.#stopped.abort()
   }
@@ -90,8 +100,8 @@ export class BatchSender {
 
   #mayRetry(error: unknown): boolean {
     const { status, code } = ((error as Error).cause ?? {}) as Partial<Problem>
-    // There was no HTTP error response. Retry only a network error, which is recognized by its `code`, and only if the
-    // node was reachable earlier.
+    // The request failed without an HTTP status. Retry it only if the cause is a network error (one that has a `code`)
+    // and the node has responded to an earlier request.
     if (status === undefined) return code !== undefined && this.#wasReached
     return status >= 503 || RETRIED_CODES.includes(code ?? '')
   }

@@ -43,7 +43,7 @@ export async function createBackup(file: string, flags: BackupFlags): Promise<nu
       printFailure(message)
     },
   })
-  // With `-`, standard output carries the backup itself.
+  // If the file name is `-`, the backup goes to standard output, so print messages to standard error.
   const output = file === '-' ? process.stderr : process.stdout
   let summary: BackupSummary | undefined
   const chunks = assembleBackup({
@@ -76,7 +76,8 @@ export async function createBackup(file: string, flags: BackupFlags): Promise<nu
 }
 
 async function writeToStdout(chunks: AsyncIterable<Uint8Array>): Promise<void> {
-  // Other commands exit with code 0 on a broken pipe. Here it means that the backup is incomplete.
+  // Other commands exit with code 0 if standard output is a broken pipe. This command must fail, because the backup is
+  // then incomplete.
   process.stdout.prependListener('error', (error) => {
     printFailure(`Cannot write the backup to standard output: ${describeFileError(error)}`)
     process.exit(EXIT.failed)
@@ -84,7 +85,9 @@ async function writeToStdout(chunks: AsyncIterable<Uint8Array>): Promise<void> {
   await pipeline(chunks, process.stdout, { end: false })
 }
 
-/** Returns the selected node, followed by the nodes to continue on if it fails. */
+/**
+ * Returns the nodes to read the backup from: first the one that the user selected, then the fallbacks in case it fails.
+ */
 async function targetsOf(flags: BackupFlags): Promise<Target[]> {
   const target = targetOf(flags)
   const others = flags.fallback?.map((url) => checkedUrl(url, '--fallback')) ?? (await discoverApis(target))

@@ -1,7 +1,7 @@
 import type { BackupProgress, BackupSummary, RecordCounts } from '../../admin/backup/format/index.ts'
 import { formatBytes, formatTable } from '../table.ts'
 
-/** The names of the record types, for users. */
+/** The label that the command line shows for each type of record in a backup. */
 export const RECORD_LABELS: Readonly<Record<keyof RecordCounts, string>> = {
   session: 'sessions',
   subscription: 'subscriptions',

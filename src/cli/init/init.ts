@@ -26,7 +26,7 @@ export interface InitFlags {
 interface InitResult {
   files: string[]
   user: string
-  /** The generated password, or null if the caller supplied one. */
+  /** The password that `flockmq init` generated, or null if the caller supplied one. */
   password: string | null
   seeds: string[]
   /** The commands that start the node and publish a first message. */

@@ -119,7 +119,8 @@ export class UnderlayLoop implements UnderlayPort {
       datagram: (from, bytes) => this.#receive({ type: 'datagram', from, bytes }, from),
       request: (request, bytes, from) => this.#receive({ type: 'request', request, bytes }, from),
       exchanged: (exchange, bytes) => this.step({ type: 'exchanged', exchange, bytes }),
-      // Replayed packets are not logged, because networks duplicate packets in normal operation.
+      // Log why a gossip packet was refused, unless it repeats an earlier packet. Networks duplicate packets in normal
+      // operation.
       refused: (fault, from) => fault !== 'replayed' && this.#membershipLog.refused(fault, from),
     })
     const lag = new LagMeter(this.#options.clock, (lagMs) => this.step({ type: 'lag', lagMs }))
@@ -262,8 +263,8 @@ export class UnderlayLoop implements UnderlayPort {
   }
 
   /**
-   * Passes a gossip packet to the SWIM state machine. That only counts the packets it rejects, so their sender is
-   * logged here.
+   * Passes a gossip packet to the SWIM state machine. The state machine counts rejected packets but does not log them,
+   * so this method logs their sender.
    */
   #receive(input: Input, from: string): void {
     this.step(input)

@@ -8,7 +8,7 @@ import { eventPlaceholders, recordPlaceholders } from './placeholders.ts'
 const BROKERS_MAX = 16
 const HEADERS_MAX = 32
 export const TOPIC_NAME_RULE = '1 to 249 letters, digits, ".", "_" and "-"'
-/** The value of the `key` option that means that Kafka records get no key. */
+/** Setting a Kafka connector's `key` option to this value produces Kafka records without a key. */
 export const NO_KEY = 'none'
 
 const KEY_SENTENCE = `Key of the Kafka record, which may contain placeholders, or ${NO_KEY} for no key.`
@@ -165,7 +165,10 @@ export function parseBrokerAddress(text: string): BrokerAddress | null {
   return host === undefined || Number(port) < 1 || Number(port) > 65_535 ? null : { host, port: Number(port) }
 }
 
-/** Parses `name: template`. Returns null for anything else. */
+/**
+ * Parses a Kafka header from a connector's definition, written as `name: template`. Returns null if the text has
+ * another form.
+ */
 export function parseHeader(text: string): { name: string; template: string } | null {
   const [, name, template] = /^([^\s:{}]{1,255}): *(.*)$/s.exec(text) ?? []
   return name === undefined || template === undefined ? null : { name, template }

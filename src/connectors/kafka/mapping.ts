@@ -26,7 +26,8 @@ export interface OutboundRecord {
   partitionKey: Buffer
   value: Buffer
   /**
-   * The Kafka record headers. A header name can occur more than once, because a Map compares Buffer keys by identity.
+   * The Kafka record headers. Although this is a Map, it can hold the same header name twice: its keys are Buffers,
+   * which are compared by identity.
    */
   headers: Map<Buffer, Buffer> | undefined
   timeMs: number

@@ -1,5 +1,6 @@
 /**
- * Kafka's Java clients wrap Snappy data in the framing of snappy-java, which the library cannot read:
+ * Kafka's Java clients wrap Snappy-compressed data in the framing of snappy-java, which @platformatic/kafka cannot
+ * read. The framing is a header followed by length-prefixed blocks:
  *
  *     magic (8 bytes) | version u32 | compatible version u32 | { length u32 | Snappy block }...
  */
@@ -10,7 +11,10 @@ const HEADER_BYTES = 16
 
 const decompressBlock = compressionsAlgorithms.snappy.decompressSync
 
-/** Makes the library read both framed and plain Snappy data. Idempotent. */
+/**
+ * Patches the Kafka library so that it decompresses Snappy data with or without the framing that Java clients add.
+ * Idempotent.
+ */
 export function acceptFramedSnappy(): void {
   Object.assign(compressionsAlgorithms.snappy, { decompressSync: decompress })
 }

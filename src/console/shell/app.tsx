@@ -7,7 +7,10 @@ import { Loaded } from '../ui/index.ts'
 import { Frame } from './frame.tsx'
 import { SignIn } from './sign-in.tsx'
 
-/** The interval at which the token is checked. The same request detects that the node is down or back. */
+/**
+ * Interval at which the web console checks its API token with the node. The same request detects when the node goes
+ * down or comes back.
+ */
 const CHECK_MS = 5000
 
 export function App(): VNode {
@@ -33,7 +36,7 @@ function SignedIn(): VNode {
   )
 }
 
-/** Reloads the page, so that none of the previous caller's data stays in memory. */
+/** Signs out and reloads the page, so that none of the signed-out user's data stays in the browser's memory. */
 function signOut(): void {
   setToken(null)
   location.reload()

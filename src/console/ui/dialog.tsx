@@ -43,9 +43,12 @@ interface FormDialogProps extends DialogProps {
   action: string
   danger?: boolean
   disabled?: boolean
-  /** When it resolves, the dialog closes and the page's data is reloaded. A rejection is shown in the dialog. */
+  /**
+   * Called when the user submits the form. If it succeeds, the dialog closes and the page's data is reloaded. If it
+   * fails, the dialog shows the error.
+   */
   onSubmit(): unknown
-  /** Further buttons, before Cancel. */
+  /** Additional buttons, which the dialog shows before its Cancel button. */
   extra?: ComponentChildren
 }
 
@@ -76,7 +79,7 @@ export function FormDialog(props: FormDialogProps): VNode {
 
 interface Confirmation {
   title: ComponentChildren
-  /** What the action does, and what is lost. */
+  /** The text of the confirmation dialog. It tells the user what the action does and what will be lost. */
   message: ComponentChildren
   /** The text of the button that runs the action. */
   action: string
@@ -91,7 +94,7 @@ const pending = new Store<Confirmation | null>(null)
 // Close any open confirmation dialog when the user navigates to another view.
 route.subscribe(() => pending.set(null))
 
-/** Asks before it runs a destructive action. */
+/** Shows a dialog that asks the user to confirm a destructive action, and runs the action if the user confirms. */
 export function confirmAction(confirmation: Confirmation): void {
   pending.set(confirmation)
 }

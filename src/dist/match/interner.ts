@@ -7,7 +7,7 @@ const CHAIN = 2
 const TEXT_CHUNK_BITS = 12
 const TEXT_CHUNK_MASK = (1 << TEXT_CHUNK_BITS) - 1
 const SLASH = 0x2f
-/** Memory overhead per string: header, pointer and alignment. */
+/** Estimated memory that each interned string uses beyond its characters: object header, pointer and alignment. */
 const TEXT_OVERHEAD_BYTES = 32
 
 /**

@@ -74,7 +74,7 @@ export class WebhookSink implements EventPlugin, MetricSource {
     else this.#cancel ??= this.#clock.after(this.#options.delayMs, () => this.#send())
   }
 
-  /** Makes one last attempt to send the queued events. */
+  /** Stops the webhook sink, after one last attempt to post the events that are still queued. */
   async stop(): Promise<void> {
     this.#stopping = true
     await this.#sending
@@ -120,7 +120,7 @@ export class WebhookSink implements EventPlugin, MetricSource {
 
   /** Posts one batch. Returns true if it needs no retry, because it was accepted or permanently rejected. */
   async #call(events: readonly BrokerEvent[]): Promise<boolean> {
-    // Retries use the same batch id, so that the receiver can deduplicate.
+    // A retried webhook request has the same batch id as the first attempt, so that the receiver can drop duplicates.
     const body = JSON.stringify({ batch: `${this.#batchPrefix}-${this.#batches}`, events })
     this.#retryAfterMs = 0
     try {

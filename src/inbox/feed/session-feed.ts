@@ -224,8 +224,8 @@ export class SessionFeed implements Feed, WatchingFeed {
    */
   run(): void {
     if (this.#state === 'opening') {
-      // The stored queue may hold earlier messages, and its state is not loaded yet. So QoS 0 messages must wait in
-      // memory. Send only those that exceed the memory limit.
+      // The session's stored queue is not loaded yet and may hold earlier messages. To keep the order, QoS 0 messages
+      // wait in memory. If too many are waiting, send just the excess.
       this.#release(-1)
       return this.#deliver()
     }
@@ -260,8 +260,8 @@ export class SessionFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Grants flow control credit to the range leader on another node, so that it may send up to {@link PUSHED_ENTRIES}
-   * queue entries more than the client has been sent.
+   * Grants flow control credit to the range leader that sends this session's queue entries from another node. The
+   * leader may run up to {@link PUSHED_ENTRIES} entries ahead of the last entry sent to the client.
    */
   #allow(): void {
     const upTo = this.#next - 1 + PUSHED_ENTRIES
@@ -283,8 +283,8 @@ export class SessionFeed implements Feed, WatchingFeed {
     this.#width = response.window - response.head + 1
     this.#sentUpTo = response.sentUpTo
     this.#queuesQos0 = response.queueQos0
-    // Discard the buffered queue entries that the stored session records as already sent. A lagging replica may have
-    // reported them as new, even though the client has acknowledged them.
+    // A lagging replica may have reported old queue entries as new, although the client has already acknowledged them.
+    // So discard the buffered entries that the stored session records as already sent.
     this.#forget(response.sentUpTo)
     this.#lookahead = lookaheadOf(response.messagesMax, this.#options.credit)
     this.run()
@@ -414,9 +414,9 @@ export class SessionFeed implements Feed, WatchingFeed {
     const { incarnation, connection } = this.owner
     const acknowledged = this.#acknowledged
     const first = this.#outstanding.size === 0 ? this.#next : this.#outstanding.keys().next().value!
-    // `floor` promises the session store that all queue entries below it are acknowledged and deleted. While the
-    // session closes, an earlier delete command may still be in flight and could fail. So keep `floor` at or below the
-    // first entry that this earlier command deletes.
+    // A delete command's `floor` tells the session store that all queue entries below that sequence number are already
+    // acknowledged and deleted. While the session closes, an earlier delete command may still be in flight and could
+    // fail. So `floor` must not exceed the first entry of that earlier command.
     const floor = Math.min(first, this.#trim?.ranges[0] ?? first)
     const command: TrimCommand = {
       type: 'trim',

@@ -1,4 +1,7 @@
-/** Deduplicates the publishes that carry a sequence number: wills, and QoS 2 messages from persistent sessions. */
+/**
+ * Keeps duplicate messages out of a session's queue. This applies to wills and to QoS 2 messages from persistent
+ * sessions, which carry a sequence number for that purpose.
+ */
 import type { Dedup } from '../contract.ts'
 import { type DedupMarks, decodeMarks, encodeMarks, type QueueState } from './records.ts'
 import { after, PART_MARKS, partStart, textKey } from './schema.ts'

@@ -73,7 +73,10 @@ function assignAny(txn: InboxTxn, opened: GroupContext, online: readonly GroupMe
   }
 }
 
-/** Reads the next entries that the members have capacity for, at most `limit`, with one batched read. */
+/**
+ * Preloads the next entries of a shared subscription's queue in one batched read. It loads as many as the online
+ * members can accept, and at most `limit`.
+ */
 function loadBacklog(opened: GroupContext, online: readonly GroupMember[], limit: number): void {
   const { inbox, queue } = opened
   const capacity = online.reduce((sum, member) => sum + Math.max(0, capacityOf(opened, member, online.length)), 0)

@@ -108,7 +108,10 @@ export class ProposalStream<Command, Response> {
   #forks: Set<ProposalStream<Command, Response>> | null = null
   #next = 1
   #answered = 0
-  /** Slots before `#head` are set to null, so that completed calls can be garbage collected. */
+  /**
+   * The queue of pending commands, which starts at index `#head`. Earlier elements are set to null, so that completed
+   * commands can be garbage collected.
+   */
   #calls: (Call<Command, Response> | null)[] = []
   #head = 0
   #sent = 0

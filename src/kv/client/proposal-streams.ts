@@ -49,8 +49,8 @@ export class ProposalStreams<Command, Response> {
   }
 
   /**
-   * Returns the newer command queues of the same range as `stream`. To keep commands in order, they must not send until
-   * `stream` is empty.
+   * After a split or merge, a range can have several command queues. Returns those that are newer than the queue
+   * `stream`. To keep commands in order, they must not send until `stream` is empty.
    */
   behind(stream: ProposalStream<Command, Response>): ProposalStream<Command, Response>[] {
     if (stream.age === 0) return []
@@ -90,7 +90,8 @@ export class ProposalStreams<Command, Response> {
       if (own === undefined && stream.length === 0 && stream.age === 0) this.#close(stream)
     }
     // A split or merge has moved pending commands to other ranges, and newer commands must not overtake them. So close
-    // the current queue of each receiving range. Newer commands then start a new queue, which is sent last.
+    // the current command queue of each range that they moved to. Newer commands then go into a new queue, which is
+    // sent after the moved commands.
     for (const { descriptor } of arrived) {
       const taking = this.#open.get(descriptor.id)
       if (taking === undefined || taking.length === 0) continue

@@ -13,7 +13,10 @@ import type {
  * INVALID_ARGUMENT for a batch that exceeds `RECORD_LIMITS`. When they resolve, local reads see the change.
  */
 export interface RecordStore extends RecordReader {
-  /** True once the feature gate `users` is open. Until then the store is empty. */
+  /**
+   * True if users, roles and other records can be stored, which requires the feature gate `users` to be open. Until
+   * then there are no records.
+   */
   readonly writable: boolean
   /** Waits until this node's replica has every change that was committed before the call. It needs a quorum. */
   sync(): Promise<void>

@@ -23,7 +23,10 @@ export interface CatalogOptions {
 export interface Leaderless {
   /** The newest known descriptor of each range that has no leader. It may be out of date. */
   ranges: RangeDescriptor[]
-  /** Services with keys that belong to no known range, because all replicas of that range are down. */
+  /**
+   * The services for which part of the key space is covered by no known range. That happens when all replicas of a
+   * range are down.
+   */
   gaps: ServiceName[]
 }
 
@@ -146,8 +149,8 @@ export class RangeCatalog {
       try {
         return [decodeDescriptor(value)]
       } catch {
-        // This gossiped report on a leaderless range cannot be decoded, because it comes from a later release. Ignore
-        // it. The range's keys are then reported as belonging to no known range.
+        // A node of a later release may gossip a report on a leaderless range that this release cannot decode. Ignore
+        // that report. The range's keys then count as belonging to no known range.
         return []
       }
     })

@@ -25,7 +25,10 @@ export interface StoreStateReport {
 }
 
 const VERSION = 1
-/** Maximum number of replicas in a report. A report with more is malformed. */
+/**
+ * Maximum number of replicas that a gossiped report on a range may list. The decoder rejects a report with more as
+ * malformed.
+ */
 const ITEMS_MAX = 256
 
 export function encodeRangeReport(report: RangeLeaderReport): Uint8Array {

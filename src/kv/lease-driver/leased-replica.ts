@@ -112,8 +112,8 @@ export class LeasedReplica implements ReplicaWatcher {
   }
 
   /**
-   * Returns when {@link tick} must next run. A range that has always had one replica needs no ticks, because it grants
-   * itself leases on demand.
+   * Returns when {@link tick} must next run to maintain this replica's lease. If the range has never had another
+   * replica, no ticks are needed, because the replica grants itself a lease on demand.
    */
   nextMs(nowMs: number): number {
     return isOnlyReplicaEver(this.#replica.group) ? Number.POSITIVE_INFINITY : this.#machine.nextMs(nowMs)

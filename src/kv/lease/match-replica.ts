@@ -92,17 +92,17 @@ export class MatchReplica<Held> {
   }
 
   /**
-   * True while a lease that this replica granted as leader may still be valid. The result feeds Raft's `lease` input,
-   * which keeps the group from quiescing.
+   * True while a lease that this replica granted as leader may still be valid. The result is passed to Raft, which must
+   * not pause its idle heartbeats (quiesce) during that time.
    */
   leasesOut(nowMs: number): boolean {
     return this.#leader?.held(nowMs) ?? false
   }
 
   /**
-   * Call this when this replica becomes the leader of a new term.
-   * @param electedMs the current time, or -Infinity if no earlier lease can exist because this has always been the only
-   * replica
+   * Call this when this replica becomes the Raft leader in a new term.
+   * @param electedMs the current time. Pass -Infinity if the range has never had another replica, because no earlier
+   * leader can then have granted a lease.
    */
   led(electedMs: number): void {
     this.#abandonHeld()
@@ -129,16 +129,18 @@ export class MatchReplica<Held> {
     this.#leader?.confirmed(sentMs)
   }
 
-  /** On the leader: records that the first entry of its term is applied. */
+  /** Call this on the Raft leader once it has applied the first log entry of its own term. */
   established(): void {
     this.#leader?.ready()
   }
 
   /**
-   * Call this after this range has absorbed its right neighbour in a merge. Leases that the neighbour granted may still
-   * be valid. The leader therefore delays acknowledging route changes, as it does after an election.
+   * Call this after this range has absorbed its right neighbour in a merge. Nodes may still be routing publishes under
+   * leases that the neighbour granted. The leader therefore delays acknowledging subscription changes, as it does after
+   * an election.
    *
-   * Once the merge has begun, a replica needs a valid lease on this range too in order to use the neighbour's routes.
+   * Once the merge has begun, a replica may use the neighbour's subscriptions only if it also has a valid lease on this
+   * range.
    */
   adopt(nowMs: number): void {
     this.#leader?.adopt(nowMs)

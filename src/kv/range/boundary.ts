@@ -8,7 +8,10 @@ import type { Coprocessor, Epoch, Reader } from './coprocessor.ts'
  */
 export const CUT_BYTES_MAX = 512
 
-/** Truncates a split key to {@link CUT_BYTES_MAX}. Keys that share the truncated prefix stay in one range. */
+/**
+ * Truncates the key at which a range will be split to at most {@link CUT_BYTES_MAX} bytes. As a result, longer keys
+ * that begin with the same bytes always stay in one range.
+ */
 export function cutAt(key: Uint8Array): Uint8Array {
   return key.length <= CUT_BYTES_MAX ? key : key.subarray(0, CUT_BYTES_MAX)
 }

@@ -112,8 +112,8 @@ export interface Run {
    */
   answered: number
   /**
-   * The sequence numbers between `previous` and `first` whose commands went to another range after a split. Those
-   * commands are still pending. They may yet arrive at this range if the two ranges merge again.
+   * The sequence numbers that this batch skips because a split moved their commands to another range. They lie between
+   * `previous` and `first`. Those commands are still pending, and may yet arrive here if the two ranges merge again.
    */
   apart?: Intervals
 }

@@ -14,8 +14,8 @@ export class HeadCachedReader implements Reader {
   readonly below: Reader
   #start: Uint8Array | undefined
   /**
-   * The cached first key at or after `#start`, found by an earlier scan. No key exists between `#start` and this key.
-   * Undefined if unknown.
+   * The first key that an earlier scan from `#start` found. It is cached so that the next scan can skip the empty
+   * interval before it. Undefined if unknown.
    */
   #head: Uint8Array | undefined
   /** True if the cached first key (`#head`) is known to exist in storage. */
@@ -99,7 +99,7 @@ interface HeadCursorOptions {
 class HeadCursor implements Cursor {
   readonly #options: HeadCursorOptions
   #below: Cursor | null = null
-  /** True until the cursor is first moved. */
+  /** True while this storage cursor is still at its initial position and has never been moved. */
   #fresh = true
   /** The cursor's current key while it is served from the cached first key, before a storage cursor is opened. */
   #known: Uint8Array | null = null

@@ -53,7 +53,10 @@ export interface FrozenRange {
 export type MergeProposal = WithoutHead<MergeEntry>
 type WithoutHead<Each> = Each extends unknown ? Omit<Each, 'logic' | 'nowMs' | 'epochVersion'> : never
 
-/** Log index of a new range's initial state. The first entry has the next index. */
+/**
+ * The Raft log index assigned to a new range's initial state, before any entry exists. The first real log entry gets
+ * this index plus one.
+ */
 export const FIRST_INDEX = 1
 
 interface Published {

@@ -40,7 +40,7 @@ export function recordKey({ table, tenant, name }: RecordKey): Uint8Array {
 /** Returns the key range of a table, of one tenant in it, or of that tenant's names that begin with `prefix`. */
 export function recordBounds(table: RecordTable, tenant?: string, prefix = ''): { start: Uint8Array; end: Uint8Array } {
   const start = keyOf(RECORD, table, tenant === undefined ? '' : `${tenant}\0${prefix}`)
-  // UTF-8 never contains the byte 0xff.
+  // UTF-8 never contains the byte 0xff, so appending it gives an end key that sorts after every name with this prefix.
   return { start, end: Buffer.concat([start, Uint8Array.of(0xff)]) }
 }
 
@@ -67,7 +67,10 @@ export function recordValue(version: number, value: Uint8Array): Uint8Array {
   return writer.view()
 }
 
-/** Reads the revision, a count or the version of a record. Returns 0 if the key does not exist. */
+/**
+ * Reads the number at the start of a stored value. Depending on the key, that is the record store's revision, a count
+ * of records, or one record's version. Returns 0 if the key does not exist.
+ */
 export function readNumber(reader: Pick<Reader, 'get'>, key: Uint8Array): number {
   const value = reader.get(key)
   return value === undefined ? 0 : open(value).varint()

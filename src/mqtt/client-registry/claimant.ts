@@ -3,8 +3,8 @@ import type { ClientMessage } from './message.ts'
 
 export interface ClaimantOptions {
   /**
-   * Maximum time that a CONNECT waits for the node that checks its client id for duplicates. After that the CONNECT is
-   * accepted without a response.
+   * Maximum time that a CONNECT waits for the node that checks its client id for duplicates. If that node has not
+   * responded by then, the CONNECT is accepted anyway.
    */
   responseTimeoutMs: number
   /**
@@ -176,9 +176,9 @@ export class ClientClaimant<Token> {
   }
 
   #restamp(key: string, own: LocalClaim<Token>, by: number): void {
-    // The node responsible for this client id refused the registration, because it knows a newer connection with the
-    // id. If our CONNECT is still waiting, register again with a later timestamp. If it was already accepted after a
-    // timeout, close the connection, which may be the older of the two.
+    // The node responsible for this client id refused to register our connection, because it knows one with a later
+    // timestamp. If our client is still waiting for its CONNACK, register again with a later timestamp. If the client
+    // was already accepted after a timeout, disconnect it, because its connection may really be the older one.
     if (!own.awaitsGrant || ++own.restamps > RESTAMPS_MAX) return this.#close(key, own)
     this.#withdraw(key, own)
     own.time = by + 1
@@ -207,8 +207,8 @@ export class ClientClaimant<Token> {
   #withdraw(key: string, own: LocalClaim<Token>): void {
     const { at } = own
     own.at = null
-    // There is nothing to withdraw if the client id is no longer registered. The node that stored the registration may
-    // have left, or may have discarded it after a `reset` message.
+    // Send no withdrawal if the node responsible for this client id no longer holds its registration. That node may
+    // have left, or may have discarded the registration after a `reset` message.
     if (at === null || this.#claims.get(at.owner) !== at) return
     at.count--
     at.hash = (at.hash ^ hashClaim(key, own.time)) >>> 0

@@ -7,7 +7,7 @@ export interface ClientDirectoryOptions {
    * without being recorded.
    */
   claimsMax: number
-  /** Maximum time that a CONNECT waits for the connections it takes over to close. */
+  /** In a session takeover, the maximum time that the new CONNECT waits for the old connections to close. */
   closeMs: number
   /**
    * Interval in ms at which the request to close a taken-over connection is repeated, until its node confirms the
@@ -46,8 +46,8 @@ interface Claim {
   readonly claimant: Claimant
   readonly time: number
   /**
-   * True if this connection's use of its client id is already approved. The approval may come from a node that was
-   * responsible for the id earlier. In a takeover, an approved connection counts as older than any new CONNECT.
+   * True if this connection has already been granted its client id, by this node or by one that was responsible for the
+   * id earlier. In a takeover, such a connection counts as older than any new CONNECT.
    */
   settled: boolean
   /** True while this connection's CONNECT waits for other connections with the same client id to close. */
@@ -163,8 +163,8 @@ export class ClientDirectory {
     }
     const latest = this.#latest(key)!
     if (latest !== claim && fresh && latest.settled) {
-      // Another connection already held this client id when the CONNECT arrived. The CONNECT is therefore the newer of
-      // the two, even if its timestamp is older.
+      // An established connection already had this client id when the new CONNECT arrived. So the CONNECT is really the
+      // newer of the two, although its timestamp is older. Tell its node to register it again with a later timestamp.
       claim.notifiedMs = nowMs
       this.#emit(claimant.node, { type: 'behind', key, time, by: latest.time })
       return

@@ -159,7 +159,10 @@ export interface Listener {
   refreshCertificates(files: ListenerOptions['tls']): Promise<boolean>
   /** Changes the limits for new connections. Open connections stay open. */
   setLimits(connectionsMax: number | null, connectionRatePerSecond: number): void
-  /** Serves a connection that has already passed the connection limits, here or in another process. */
+  /**
+   * Serves a connection that was already accepted and checked against the connection limits. That check may have run in
+   * another process.
+   */
   adopt(handle: Handle): void
   /**
    * Stops accepting and drops unfinished handshakes. Established transports stay open, because the caller owns them.

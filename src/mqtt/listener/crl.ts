@@ -30,22 +30,25 @@ const RSA_PSS = '2a864886f70d01010a'
  * DER in hexadecimal.
  */
 const DIGESTS: ReadonlyMap<string, readonly (string | null)[]> = new Map([
-  ['2a864886f70d010105', ['sha1']], // RSA
+  ['2a864886f70d010105', ['sha1']], // RSA signature algorithms
   ['2a864886f70d01010b', ['sha256']],
   ['2a864886f70d01010c', ['sha384']],
   ['2a864886f70d01010d', ['sha512']],
   [RSA_PSS, ['sha256', 'sha384', 'sha512']],
-  ['2a8648ce3d040302', ['sha256']], // ECDSA
+  ['2a8648ce3d040302', ['sha256']], // ECDSA signature algorithms
   ['2a8648ce3d040303', ['sha384']],
   ['2a8648ce3d040304', ['sha512']],
-  ['2b6570', [null]], // Ed25519
-  ['2b6571', [null]], // Ed448
+  ['2b6570', [null]], // Ed25519 signatures need no separate hash function.
+  ['2b6571', [null]], // Ed448 signatures need no separate hash function.
 ])
 const BEGIN = '-----BEGIN X509 CRL-----'
 const END = '-----END X509 CRL-----'
 const DAMAGED = 'is truncated or damaged'
 
-/** Parses a file with any number of PEM lists, or with one DER list. Throws an Error that says which one is unusable. */
+/**
+ * Parses a file of certificate revocation lists (CRLs): any number in PEM format, or one in DER format. If a CRL is
+ * unusable, it throws an Error that identifies that CRL.
+ */
 export function parseCrls(file: Buffer): Crl[] {
   const blocks = file.toString('latin1').split(BEGIN).slice(1)
   const encoded: Buffer[] = blocks.map((block) =>
@@ -88,7 +91,7 @@ function parseCrl(der: Buffer): Crl {
     try {
       return verify(digest, signed!.whole, { key, ...padding }, bits)
     } catch {
-      return false // The key type does not fit the signature algorithm.
+      return false // Verification throws if the key's type does not fit the CRL's signature algorithm.
     }
   }
   return {

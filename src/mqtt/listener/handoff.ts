@@ -9,8 +9,9 @@ export interface AcceptedConnection {
   /** Serves the connection in this process. */
   serve(): void
   /**
-   * Removes the connection from the count of open connections. If it was passed to another process, call this once when
-   * it has closed. Do not call it after `serve`.
+   * Removes the connection from the count of open connections. If the connection was passed to another process, call
+   * this method once, after the connection has closed there. Do not call it for a connection that this process handles
+   * through `serve`.
    */
   release(): void
 }

@@ -74,8 +74,8 @@ export class ConnectorDelivery {
    */
   #insert(tenant: TenantId, message: Message, queue: MatchedInbox, dedup: Dedup | null, waiter: PublishCompletion) {
     const { inbox, incarnation } = queue
-    // Queue the entry with QoS 1, so that it stays in the queue until the connector acknowledges it. This does not
-    // change the QoS of the message inside the entry.
+    // Always mark the queue entry as QoS 1, so that it stays queued until the connector acknowledges it. The message
+    // itself keeps the QoS with which it was published.
     const target: InsertTarget = { inbox, incarnation, qos: 1, retain: message.retain, subscriptionIds: NO_IDS }
     const settle = waiter.expect()
     const stored = waiter.storing(this.#backlog, tenant, 1, message.payload.length)

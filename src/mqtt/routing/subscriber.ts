@@ -24,8 +24,8 @@ export interface Subscriber {
    */
   streaming: boolean
   /**
-   * False if the subscriber's ACL denies a topic that its subscription matches. The result is cached in the topic's
-   * fan-out. If the method is absent, the subscriber receives every topic.
+   * False if the subscriber's ACL denies a topic that its subscription matches. The result is cached with the topic's
+   * list of subscribers. If the method is absent, the subscriber receives every topic.
    */
   mayReceive?(topic: string): boolean
   noteLive(topic: string, timestamp: number): void

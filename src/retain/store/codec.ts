@@ -73,7 +73,8 @@ export type RetainResponse =
   | { type: 'none' }
 
 /**
- * Format of a batch in the Raft log:
+ * Format of a batch of commands on retained messages, as stored in the Raft log. The part in braces occurs `count`
+ * times, once per command. `op` is the command's type, which determines its fields.
  *
  *     version u8 | count varint | { op u8 | fields }
  */
@@ -102,7 +103,7 @@ function writeCommand(writer: BinaryWriter, command: RetainCommand): void {
       return writer.u8(command.replace ? 1 : 0)
     case 'clear':
       writer.bytes(command.key)
-      // The timestamp is a length-prefixed float64, which preserves any clock value exactly.
+      // Write the command's timestamp as a length-prefixed float64, which represents any clock value exactly.
       writer.varint(8)
       return writer.f64(command.timestamp)
     case 'purge':

@@ -14,7 +14,10 @@ export interface MessageCodec {
 
 const packages = new Map<string, PackageDefinition>()
 
-/** Returns the codec of a method. This module is imported on the first remote call, to keep it out of start-up. */
+/**
+ * Returns the protobuf codec for a gRPC method. This module is imported on the first remote call, so that it does not
+ * slow down start-up.
+ */
 export function codecOf(method: Method): MessageCodec {
   const { file, service, name } = method
   if (!packages.has(file)) packages.set(file, fromJSON(schemaOf(file).toJSON(), { longs: Number, enums: String }))

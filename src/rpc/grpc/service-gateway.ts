@@ -27,7 +27,10 @@ export interface GatewayOptions {
  * use up the capacity that nodes need.
  */
 const CALLS_MAX = { nodes: 1_024, operators: 128 }
-/** The deadline of a unary call whose caller sets none, unless the method's own is longer. */
+/**
+ * The default deadline of a unary gRPC call whose caller sets none. If the method defines a longer deadline, that one
+ * applies.
+ */
 const DEADLINE_MS = 30_000
 /**
  * The name of the header that carries the authenticated caller's identity through grpc-js to the handler. Any value
@@ -41,10 +44,11 @@ const STOPPING = 'the node is stopping'
 type IncomingCall = ServerUnaryCall<Buffer, Buffer> | ServerWritableStream<Buffer, Buffer>
 
 /**
- * Serves the typed services on the RPC port.
+ * Serves the gRPC services that are defined in proto/ on the RPC port.
  *
- * grpc-js has one message size limit per server, so these services have a server of their own, which gets an HTTP/2
- * stream only after its headers were authenticated. An unauthenticated peer cannot make the node buffer a request.
+ * They need their own grpc-js server, because grpc-js has only one message size limit per server. An HTTP/2 stream is
+ * passed to that server only after its headers are authenticated. An unauthenticated peer therefore cannot make the
+ * node buffer a request.
  */
 export class ServiceGateway implements StreamRouter {
   audit: AuditSink = () => {}

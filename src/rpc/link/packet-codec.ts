@@ -135,9 +135,11 @@ function decode<Name extends keyof Messages>(name: Name, bytes: Buffer): Message
 }
 
 /**
- * Makes the checks that the decoder of protobufjs leaves out. It would read a field as its declared type whatever its
- * wire type, round or wrap a number that is too large, cut a string short at the end of the input, and accept groups
- * and the field number 0.
+ * Rejects malformed protobuf that protobufjs would accept:
+ * - a field whose wire type does not match its declared type;
+ * - a number that is too large, which it would round or wrap;
+ * - a string that is cut off by the end of the input;
+ * - the group wire types, and the field number 0.
  */
 function isWellFormed(type: protobuf.Type, bytes: Uint8Array): boolean {
   const reader = protobuf.Reader.create(bytes)
@@ -161,7 +163,10 @@ function isWellFormed(type: protobuf.Type, bytes: Uint8Array): boolean {
   return true
 }
 
-/** Reads a varint. It is skipped first, because `uint64()` does not always notice a truncated one. */
+/**
+ * Reads a varint. protobufjs's `uint64()` does not always detect a truncated varint, so first find the varint's end
+ * with `skip()`, which does.
+ */
 function readVarint(reader: protobuf.Reader): number {
   const bytes = reader.buf.subarray(reader.pos, reader.skip().pos)
   return toNumber(protobuf.Reader.create(bytes).uint64())

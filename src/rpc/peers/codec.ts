@@ -1,6 +1,9 @@
 import type { Codec } from '../contract.ts'
 
-/** Passes bytes through unchanged. Received values are views into their frame. */
+/**
+ * A codec for RPC messages that are raw bytes. A received value is not copied: it shares memory with the frame that
+ * carried it.
+ */
 export const bytesCodec: Codec<Uint8Array> = {
   bytes: (value) => value.length,
   write: (target, offset, value) => target.set(value, offset),

@@ -309,8 +309,8 @@ export class LinkedPeers implements Peers {
     this.#beforeFrames = []
     for (const callback of callbacks) callback()
     this.#flushPlanned = false
-    // These callbacks run just before outgoing RPC frames are sent, and may register new callbacks. Schedule another
-    // flush to run the new ones.
+    // A callback that runs just before outgoing RPC frames are sent may register further callbacks. If one did,
+    // schedule another flush to run them.
     if (this.#beforeFrames.length > 0) this.#planFlush()
     const senders = this.#flushing
     this.#flushing = []

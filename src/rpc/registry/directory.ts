@@ -17,8 +17,8 @@ export interface TrafficRule {
 }
 
 /**
- * The placeholder prefix of the default traffic rule, which applies to tenants that match no other rule. No tenant name
- * can contain it.
+ * The value that the default traffic rule has in place of a tenant name prefix. That rule applies to tenants that match
+ * no other rule. No tenant name can contain this character.
  */
 export const EVERY_TENANT = '*'
 

@@ -3,7 +3,7 @@ import type { Member } from '../../cluster/member-list.ts'
 import type { Method } from './method.ts'
 
 export interface CallLimits {
-  /** Infinity means no deadline. */
+  /** The deadline of the RPC call in ms, or Infinity for none. */
   deadlineMs: number
   signal: AbortSignal | undefined
 }

@@ -4,11 +4,13 @@ import { RateQuota } from './rate-quota.ts'
 import { limitOf, type QuotaLimits, RATES, type RateName, type Resource, TOTALS, type TotalName } from './resources.ts'
 
 /**
- * The publish quota is checked once per batch of messages. This is the minimum number of batches into which one
- * second's quota is divided.
+ * A tenant's publish rate quota is checked once per batch of messages, not for each message. Batches are sized so that
+ * one second's quota spans at least this many of them.
  */
 const BATCHES_PER_SECOND = 50
-/** The assumed size of a small packet, used to convert a byte rate into a message count. */
+/**
+ * The assumed size of a small MQTT packet. It is used to estimate how many messages a tenant's byte rate quota allows.
+ */
 const PACKET_BYTES = 64
 
 /** A publisher that is paused until its tenant is within its quotas again. */

@@ -26,7 +26,7 @@ export interface MetadataRestoreParts {
 
 /** The cluster metadata is stored in a single range, so a request with any key reaches it. */
 const ANY_KEY = new Uint8Array(1)
-/** Maximum settings that are read or written at the same time. */
+/** Maximum number of settings that a restore reads or writes concurrently. */
 const SETTINGS_IN_FLIGHT_MAX = 100
 
 /**
@@ -133,7 +133,7 @@ function checkedValue(row: RowRecord): Uint8Array {
   try {
     return check(row).value
   } catch (error) {
-    // Do not pass on the message of a JSON syntax error. It quotes the value, which may contain a password hash.
+    // Omit the message of a JSON syntax error. It quotes the record being restored, which may contain a password hash.
     throw invalid(row, error instanceof BrokerError ? errorMessage(error) : 'its value is malformed')
   }
 }

@@ -6,7 +6,10 @@ export interface Grant {
   pattern: string
 }
 
-/** Three ordered lists of ACLs. In each, the first match decides. */
+/**
+ * A client's mosquitto ACLs, as one ordered list for each kind of access: send, subscribe and receive. In each list,
+ * the first matching ACL decides.
+ */
 export interface Grants {
   send: Grant[]
   subscribe: Grant[]

@@ -1,4 +1,7 @@
-/** The options of import and export. They are apart from the code that reads files, which is loaded on first use. */
+/**
+ * Option values for importing and exporting users. They have their own module, so that the code that reads the files
+ * can be loaded lazily.
+ */
 
 export const USER_FORMATS = ['csv', 'jsonl', 'mosquitto'] as const
 export type UserFormat = (typeof USER_FORMATS)[number]
@@ -10,5 +13,8 @@ export type ConflictPolicy = (typeof CONFLICT_POLICIES)[number]
 export const SALT_POSITIONS = ['prefix', 'suffix'] as const
 export type SaltPosition = (typeof SALT_POSITIONS)[number]
 
-/** Begins the comment that stands for a user who cannot be written to a mosquitto password file. */
+/**
+ * An export to a mosquitto password file writes a comment line for each user that the format cannot represent. This is
+ * the prefix of those lines.
+ */
 export const OMITTED = '# omitted '

@@ -11,7 +11,10 @@ export type Chunks = AsyncIterable<Uint8Array> | Iterable<Uint8Array>
 
 /** Input is decoded in pieces of this size, which bounds the work between two results. */
 const PIECE_BYTES = 32 * 1024
-/** Maximum length of a line. A JSON array may be one line. */
+/**
+ * Maximum length of a line in an imported file of users. The limit is high because a JSON file may have all users on
+ * one line.
+ */
 export const LINE_CHARS_MAX = 16 * 1024 * 1024
 
 export function invalidLine(number: number, problem: string): BrokerError {

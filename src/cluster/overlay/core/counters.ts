@@ -12,7 +12,7 @@ export class OverlayCounters {
   deltasSent = 0
   /** Entries sent to peers in anti-entropy deltas, including tombstones. */
   entriesSent = 0
-  /** Entries received from peers that were new to this node, including tombstones. */
+  /** Number of gossiped entries, including tombstones, that this node has received and did not have before. */
   entriesApplied = 0
   hintsSent = 0
   hintsApplied = 0

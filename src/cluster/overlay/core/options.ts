@@ -58,7 +58,7 @@ export const LAN: Readonly<OverlayOptions> = {
   clockDriftMsMax: 300_000,
 }
 
-/** Maximum length in UTF-8 bytes of a group name or a key in the gossiped state. */
+/** Maximum length in UTF-8 bytes of a key in the gossiped state, or of the name of a service discovery group. */
 export const KEY_BYTES_MAX = 256
 /** Maximum size in bytes of a gossiped value, or of a member's metadata. */
 export const VALUE_BYTES_MAX = 16_384
@@ -93,8 +93,8 @@ export const VERSION_LEAP_MAX = 2 ** 40
 export function checkOverlayOptions(options: OverlayOptions): void {
   assert(options.gossipIntervalMs <= options.syncIntervalMs, 'gossipIntervalMs must not exceed syncIntervalMs')
   assert(options.gossipNodes >= 1, 'gossipNodes must be at least 1')
-  // Nodes compare their copies of the gossiped key-value map by exchanging 256 checksums. These take 1,024 bytes and
-  // must fit into one packet.
+  // To compare their copies of the shared key-value map, nodes exchange a list of 256 checksums of its contents. The
+  // list takes 1,024 bytes and must fit into one gossip packet.
   assert(options.packetBytesMax >= 1_100, 'packetBytesMax must be at least 1,100 to hold the hint checksums')
   const largest = KEY_BYTES_MAX + VALUE_BYTES_MAX + 256
   assert(

@@ -82,8 +82,9 @@ export class PeerState extends Source {
     const contained =
       resync === null ? this.entries.version : Math.max(resync.entries.version, resync.entries.purgedVersion)
     if (delta.purgedVersion > contained) return this.#beginResync(delta)
-    // This node is fetching a fresh copy of a peer's gossiped entries. Ignore the delta if its sender has missed
-    // deletions that the fresh copy already reflects. Such a delta could bring the deleted keys back.
+    // This node is rebuilding its copy of another node's gossiped entries, from updates that any node may send. Ignore
+    // an update whose sender has missed deletions that the new copy already reflects. It could bring the deleted keys
+    // back.
     if (resync !== null) return delta.last < resync.entries.purgedVersion ? 'stale' : this.#continueResync(delta)
     const changes = extend(this.entries, delta)
     if (typeof changes !== 'string') this.entries.forget(delta.purgedVersion)

@@ -60,7 +60,10 @@ export interface AdvertiseOptions {
   /** The IP address that the node listens on. */
   ip: string
   port: number
-  /** Resolves the seeds. Called only if the listen address is a wildcard. */
+  /**
+   * Resolves the addresses of the seed nodes. They are needed only if the listen address is a wildcard, to find the
+   * local address that reaches them.
+   */
   seeds: () => Promise<readonly Address[]>
 }
 

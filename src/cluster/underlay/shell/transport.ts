@@ -78,8 +78,8 @@ export class Transport {
     const outgoing = { to: endpoint, bytes: sealed, answered, timeoutMs }
     if (isIP(endpoint.host) !== 0 && this.#client.begin(outgoing, ended)) return
     this.#counters.exchangesRefused++
-    // Report the failed exchange asynchronously. The caller is still performing the SWIM state machine's effects and
-    // must not be re-entered.
+    // Report the failure of the gossip request asynchronously. The caller is still performing the SWIM state machine's
+    // effects and must not be re-entered.
     queueMicrotask(() => ended(null))
   }
 

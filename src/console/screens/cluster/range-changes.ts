@@ -5,7 +5,7 @@ export type Range = Result<'GET /ranges'>['ranges'][number]
 export interface RangeChange {
   at: number
   range: string
-  /** The id of the node whose replica has changed, if the change concerns one. */
+  /** The id of the node whose replica of the range has changed. Null if the change is not specific to one replica. */
   node: string | null
   text: string
 }

@@ -10,7 +10,7 @@ import { type Tested, TestResult } from './test-result.tsx'
 
 type Types = Result<'GET /connector-types'>['types']
 
-/** Creates a connector, or edits the one with this name. */
+/** The console page for editing the connector `name`, or for creating a connector if `name` is null. */
 export function EditorPage({ name }: { name: string | null }): VNode {
   const tenant = useTenant()
   const load = (signal: AbortSignal) =>
@@ -51,7 +51,10 @@ function Editor({ types, stored, backHref }: { types: Types; stored: Connector |
   // Keep a separate draft for each connector type, so that switching the type does not discard the user's input.
   const [drafts, setDrafts] = useState<Readonly<Record<string, Definition>>>({})
   const definition = drafts[type] ?? stored?.definition ?? { type, out: [{}] }
-  /** The text of the JSON view, or null while the form is shown. */
+  /**
+   * The user can edit a connector's definition in a form or as JSON. This is the JSON text, or null while the form is
+   * shown.
+   */
   const [json, setJson] = useState<string | null>(null)
   const [problem, setProblem] = useState<string | null>(null)
   const [test, setTest] = useState<{ of: string; result: Tested } | null>(null)

@@ -37,8 +37,8 @@ export function useLevels(prefix: string, from: string, limit: number): Resource
 /** The topic tree. Only expanded levels are loaded, one page at a time. */
 export function Tree(props: TreeProps): VNode {
   const [open, setOpenTopics] = useState<readonly string[]>([])
-  // Above `OPEN_MAX` expanded topics, those at the start of the list are collapsed. A topic's ancestors are added after
-  // it, so that they stay expanded longest.
+  // The list of expanded topics keeps only its last `OPEN_MAX` entries, and the others are collapsed. Append a topic's
+  // ancestors after the topic itself, so that they are collapsed later than it is.
   const expand = (topics: readonly string[]) =>
     setOpenTopics((old) => [...old.filter((each) => !topics.includes(each)), ...topics].slice(-OPEN_MAX))
   const setOpen = (topic: string, isOpen: boolean) => {

@@ -4,7 +4,7 @@ import { call, useLoad } from '../../api/index.ts'
 import { formatBytes, formatCount } from '../../format.ts'
 import { Checkbox, FormDialog, Loading, Notice, Select, Text, toast } from '../../ui/index.ts'
 
-/** The API's limit for an uploaded file. */
+/** Maximum size of a file of users that the HTTP API accepts for import. */
 const FILE_BYTES_MAX = 4 * 1024 * 1024
 
 /** Imports a file of users. A dry run shows the outcome first. */

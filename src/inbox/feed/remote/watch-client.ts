@@ -71,7 +71,10 @@ const IDLE_MS = 4_000
  */
 const FIND_MS = 50
 const FIND_RETRY_MS = 500
-/** Requests to a range leader are batched until the end of the event loop turn, or until they reach this many bytes. */
+/**
+ * Requests for session queue updates are sent to a range leader in batches. A batch is sent at the end of the event
+ * loop turn, or earlier if it reaches this many bytes.
+ */
 const BATCH_BYTES = 256 * 1024
 
 /**

@@ -7,7 +7,8 @@ import { Worker } from 'node:worker_threads'
  * load TypeScript. The thread then starts from a script that bundles the worker's source first.
  */
 export function startWorker(program: URL, name: string, workerData: object): Worker {
-  // A thread inherits the flags of the process, and cannot run a file if they include `--input-type`, as in `node -e`.
+  // A worker thread inherits the flags of the process, and cannot run a file if they include `--input-type` (used with
+  // `node -e`). In that case, start the thread without flags.
   const flags = process.execArgv.some((flag) => flag.startsWith('--input-type')) ? { execArgv: [] } : {}
   if (!import.meta.url.endsWith('.ts')) return new Worker(program, { name, workerData, ...flags })
   const bundler = new URL('../../../../test/bundle-worker.js', import.meta.url)

@@ -43,7 +43,8 @@ export class LmdbBatchWriter implements BatchWriter {
     this.#internal = internal
     this.#databases = databases
     this.#trees = trees
-    // Keys too long for LMDB are stored in a tree of numbered nodes. Number 0 is its root, so new numbers start at 1.
+    // Keys that exceed LMDB's length limit are stored in a tree whose nodes are numbered. Load the next unused node
+    // number. It is at least 1, because 0 is the root.
     this.#nextNode = Math.max(1, decodeNumber(this.getInternal(NODE_KEY)))
   }
 
@@ -87,9 +88,10 @@ export class LmdbBatchWriter implements BatchWriter {
   }
 
   /**
-   * Checks for free space before a write. When a write fails, LMDB 3.5.6 overflows the buffer of its error message,
-   * which can crash the process later. The margin is large because a small write may rewrite many pages.
-   * @param bytes the size of the group
+   * Whether there is enough free space for a write. It is checked in advance, because a failed write makes LMDB 3.5.6
+   * overflow its error message buffer, which can crash the process later. The check requires much more than `bytes`,
+   * because a small write may rewrite many pages.
+   * @param bytes the total size of the batches to write
    */
   #hasSpace(bytes: number): boolean {
     const needed = MIB + Math.min(64 * bytes, 16 * MIB + 4 * bytes)

@@ -12,7 +12,7 @@ export interface PressureLimits {
    * `freeShareMin` requires more free space, the larger value applies.
    */
   freeBytesMin: number
-  /** Minimum free fraction of the disk, 0 to 1. */
+  /** The fraction of the disk, from 0 to 1, that must be free for writes that need space to be accepted. */
   freeShareMin: number
   /** Number of level-0 files above which writes are rejected. RocksDB starts throttling at 20. */
   level0FilesMax: number
@@ -123,8 +123,8 @@ export function checkDiskPressure(
 }
 
 /**
- * Returns an error if the disk is almost full or overloaded and any command in the batch needs space. The client can
- * resend the commands that need none.
+ * Rejects a whole batch of commands if the disk is almost full or overloaded and any of them needs disk space. Returns
+ * the error, or null to accept the batch. The client can resend the commands that need no space in a separate batch.
  */
 export function rejectIfNeedsSpace<Command>(
   pressure: BrokerError | null,

@@ -30,7 +30,7 @@ export interface RaftGroupOptions {
    * snapshot's log index and term. See {@link RaftOptions.emptiedFor}.
    */
   emptiedFor?: { index: number; term: number } | null
-  /** Index of the last entry applied. */
+  /** The index of the last Raft log entry that has been applied to the state machine. */
   applied: number
   random: Random
   limits?: Partial<RaftLimits>
@@ -284,7 +284,7 @@ export class RaftGroup {
     const { log } = this
     const { logBytesGroup, logBytesMax } = limits
     log.resultsPersisted(persistedIndex)
-    // Compact the Raft log in bulk, not after every entry.
+    // Do not compact the Raft log while it is small, so that entries are deleted in bulk rather than one at a time.
     if (log.bytes <= logBytesGroup / SPARE_PART) return NO_WRITES
     if (this.leads) this.learnReplicatedIndex(this.neededFrom(persistedIndex))
     const spare = Math.min(persistedIndex, this.#replicatedIndex)

@@ -51,19 +51,20 @@ export class RangeLog implements LogStorage {
    */
   #terms: TermRun[]
   #bytes = 0
-  /** The size of each retained entry, oldest first. */
+  /** The size in bytes of each entry in the Raft log, oldest first. */
   #sizes: number[] = []
   #cache: Entry[] = []
   #cacheBytes = 0
   /**
-   * The last Raft log entry that was appended in memory only, by {@link settle}. Entries up to this one are never
-   * written to disk.
+   * A range with a single replica need not write applied Raft log entries to disk (see {@link settle}). This is the
+   * position of the last entry that was skipped in this way. No entry up to it will be written later.
    */
   #settled = { index: 0, term: 0 }
   #state: HardState
   /**
-   * Selects when log entries leave the cache. True for a range with several replicas: an entry is evicted once the
-   * results of applying it are on disk. False for a range with one replica: an entry is evicted when it is first read.
+   * Determines when Raft log entries are evicted from the cache. If true (a range with several replicas), an entry
+   * stays until the results of applying it are on disk. If false (a single replica), it is evicted when it is first
+   * read.
    */
   cached = false
 
@@ -98,12 +99,12 @@ export class RangeLog implements LogStorage {
     return this.#state
   }
 
-  /** The total size of the retained log entries, in bytes. */
+  /** The total size in bytes of the Raft log entries that have not been compacted away. */
   get bytes(): number {
     return this.#bytes
   }
 
-  /** Returns the size of the retained entries up to `index`. */
+  /** Returns the total size in bytes of the Raft log entries up to `index` that have not been compacted away. */
   bytesUpTo(index: number): number {
     let bytes = 0
     for (let i = Math.min(index, this.#lastIndex) - this.firstIndex(); i >= 0; i--) bytes += this.#sizes[i]!
@@ -111,8 +112,8 @@ export class RangeLog implements LogStorage {
   }
 
   /**
-   * Returns the log position and configuration of the snapshot that Raft can send. The replica that owns this log sets
-   * the function.
+   * Returns the log position and the Raft configuration at which a snapshot can currently be sent to a follower. The
+   * replica that owns this log assigns this callback.
    */
   snapshotMeta: () => SnapshotMeta | null = () => null
 

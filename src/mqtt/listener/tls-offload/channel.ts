@@ -76,7 +76,7 @@ export class Channel implements Carrier {
     return stream
   }
 
-  /** Number of client connections that are open on this pipe. */
+  /** Number of client connections that are multiplexed over this pipe between the node and a TLS child process. */
   get streams(): number {
     return this.#streams.size
   }
@@ -131,8 +131,8 @@ export class Channel implements Carrier {
 
   #flush(): void {
     if (this.#end > this.#start) this.#pipe.write(this.#slab.subarray(this.#start, this.#end))
-    // Reuse the output buffer from its start only if the pipe has sent everything. Otherwise keep appending after the
-    // bytes that are still being sent.
+    // Write at the start of the output buffer again only if all earlier output has been sent to the other process.
+    // Otherwise append after the bytes that are still being sent.
     if (this.#pipe.writableBytes === 0) this.#end = 0
     this.#start = this.#end
   }
