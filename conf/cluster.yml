@@ -40,8 +40,8 @@ store:
   # Memory for memtables (RocksDB only). The write-ahead log grows to four times this size. With gigabytes of
   # queued messages, 256MiB halves disk I/O. (bytes from 4MiB to 1GiB)
   #memtableBytes: 52MiB
-  # Disk stall threshold. While a disk write takes longer, the node reports the stall in /readyz and refuses
-  # to store new messages. (an integer from 100 to 600000 ms)
+  # Duration after which a disk write counts as stalled. Until it completes, the node reports the stall in
+  # /readyz and refuses to store new messages. (an integer from 100 to 600000 ms)
   #hangMs: 5000
   # Starts the node even though its disk has lost acknowledged writes. Set it for one start only, once you
   # know what was lost.
@@ -319,7 +319,7 @@ plugins:
     #audience: []
     # Tolerated clock skew between the token issuer and the broker. (an integer from 0 to 300 seconds)
     #clockToleranceSeconds: 5
-    # Refuses tokens without an exp claim. A connection is closed when its token expires.
+    # Whether a token must have an expiry time (exp claim). A connection is closed when its token expires.
     #expiryRequired: true
     # The CONNECT field that contains the JWT. (one of password, username)
     #tokenFrom: password

@@ -35,7 +35,7 @@ export const STORE_OPTIONS = {
     max: 600_000,
     unit: 'ms',
     sentence:
-      'Disk stall threshold. While a disk write takes longer, the node reports the stall in /readyz and refuses to store new messages.',
+      'Duration after which a disk write counts as stalled. Until it completes, the node reports the stall in /readyz and refuses to store new messages.',
   },
   acceptLoss: {
     type: 'boolean',

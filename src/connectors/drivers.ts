@@ -14,6 +14,6 @@ const DRIVERS: Partial<Record<ConnectorTypeName, () => Promise<ConnectorDriver>>
 export async function loadDriver(type: ConnectorTypeName): Promise<ConnectorDriver> {
   const load = DRIVERS[type]
   if (load === undefined)
-    throw new BrokerError('INVALID_ARGUMENT', `This node has no driver for connector type ${type}`)
+    throw new BrokerError('INVALID_ARGUMENT', `This node does not support the connector type ${type}`)
   return load()
 }

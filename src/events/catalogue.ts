@@ -142,7 +142,7 @@ export const EVENTS = {
   'will.published': { level: 'debug', sentence: 'Will published', detail: TOPIC_AND_QOS },
   'will.failed': {
     level: 'warn',
-    sentence: 'Cannot publish a will message: retrying unless a quota is exceeded',
+    sentence: 'Cannot publish a will message: retrying, unless the cause is an exceeded quota',
     reasons: ['unavailable', 'timeout', 'quota', 'overload', 'internal'],
     detail: { ...TOPIC_AND_QOS, message: 'string' },
   },

@@ -160,7 +160,7 @@ export class InboxServer implements proto.InboxRpc {
     if (head.connection === null) return head
     throw new BrokerError(
       'CONFLICT',
-      `Client "${head.inbox}" is connected: change its subscriptions with the Mqtt service`,
+      `Client "${head.inbox}" is connected: change its subscriptions through the gRPC service Mqtt instead`,
     )
   }
 }

@@ -105,7 +105,10 @@ export function operationFromProto(
   if (move !== null) return { type: 'move', from: node('move.from', move.from), to: node('move.to', move.to) }
   if (split === null) return { type: 'merge' }
   if (!/^([0-9a-f]{2})*$/i.test(split.key)) {
-    throw new BrokerError('INVALID_ARGUMENT', '"split.key" must be a key in hexadecimal, or empty for the middle')
+    throw new BrokerError(
+      'INVALID_ARGUMENT',
+      '"split.key" must be a key in hexadecimal, or empty to split the range in the middle',
+    )
   }
   return { type: 'split', key: split.key === '' ? null : split.key.toLowerCase() }
 }

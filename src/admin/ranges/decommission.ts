@@ -257,7 +257,10 @@ export class Decommissioner {
       return
     }
     if (this.#options.isWorker?.(host))
-      return log.info({ node: names.of(host), host }, 'Unused worker removed from the cluster')
+      return log.info(
+        { node: names.of(host), host },
+        'Removed a worker process that is no longer in use from the cluster',
+      )
     log.info({ node: names.of(host), host }, 'Node decommissioned: removed from the cluster permanently')
     if (host === self) depart()
   }

@@ -147,7 +147,7 @@ export class RangeAdmin {
     if (right === null)
       throw new BrokerError(
         'NOT_FOUND',
-        `Cannot merge range "${id}": this node does not know its right neighbour yet; try again`,
+        `Cannot merge range "${id}": this node has not yet discovered the next range in key order; try again`,
       )
     await store.merge(id, right)
     return { done: true, message: `Merged range "${right}" into range "${id}"` }

@@ -102,7 +102,10 @@ export class Tokens implements StoredTokens {
     }
     await this.#records.sync()
     if (this.#records.count('tokens', tenant ?? '') >= TOKENS_MAX) {
-      throw new BrokerError('QUOTA_EXCEEDED', `There are already ${TOKENS_MAX} tokens ${scopeOf(tenant)}: delete some`)
+      throw new BrokerError(
+        'QUOTA_EXCEEDED',
+        `There are already ${TOKENS_MAX} tokens ${scopeOf(tenant)}, which is the limit: delete one first`,
+      )
     }
     const key = Buffer.from(formatPosition({ tenant: tenant ?? '', name }))
     const secret = STORED_TOKEN_PREFIX + Buffer.concat([randomBytes(RANDOM_BYTES), key]).toString('base64url')

@@ -45,7 +45,7 @@ export function gateRoutes(gates: FeatureGateAdmin): ApiRoute[] {
       ...hold,
       method: 'DELETE',
       summary:
-        'End the hold that keeps new features disabled during an upgrade. Each is enabled permanently once all nodes support it.',
+        'Stop keeping new features disabled after an upgrade. Each feature is enabled permanently once all nodes support it.',
       handle: () => gates.hold(false),
     },
   ]

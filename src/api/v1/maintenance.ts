@@ -48,7 +48,7 @@ export function maintenanceRoutes(levels: LogLevels, drain: Drain): ApiRoute[] {
       ...log,
       method: 'PUT',
       role: 'operate',
-      summary: 'Set the log level of one node or all nodes, until they restart.',
+      summary: 'Set the log level of one node or all nodes. The change lasts until the node restarts.',
       body: {
         type: 'object',
         required: ['level'],

@@ -130,7 +130,7 @@ export function settingsRoutes(admin: SettingsAdmin): ApiRoute[] {
     {
       ...change,
       path: COMMON,
-      summary: 'Change some of the default settings for all tenants, atomically.',
+      summary: 'Change the given default settings for all tenants atomically, and keep the others.',
       handle: (request) => admin.change(null, changeIn(request)),
     },
     {

@@ -87,7 +87,7 @@ export function topicRoutes({ tree, samples, groups, clock }: TopicRouteParts): 
       role: 'read',
       tag: 'messages',
       summary:
-        'List one level of the tree of retained and live topics. Nodes count live topics from the first call until a minute after the last.',
+        'List one level of the topic tree: topics with retained messages or live traffic. Traffic is counted from the first request to this route until a minute after the last.',
       query: {
         prefix: {
           type: 'string',

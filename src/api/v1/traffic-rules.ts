@@ -60,7 +60,8 @@ export function trafficRoutes(admin: TrafficRulesAdmin): ApiRoute[] {
       ...one,
       method: 'PUT',
       result: RULE,
-      summary: 'Direct tenants whose name starts with the prefix to the nodes with a given tag.',
+      summary:
+        'Set a traffic rule, which assigns tenants to the nodes with a given tag. It applies to tenant names that start with the prefix.',
       body: { type: 'object', required: ['tag'], properties: { tag: TAG, otherwise: OTHERWISE } },
       handle: ({ params, body, caller }) => {
         const { tag, otherwise = 'any' } = body as Pick<TrafficRule, 'tag'> & Partial<TrafficRule>
@@ -71,7 +72,7 @@ export function trafficRoutes(admin: TrafficRulesAdmin): ApiRoute[] {
       ...one,
       method: 'DELETE',
       result: object({ prefix: TEXT }),
-      summary: 'Delete the traffic rule that directs tenants with this name prefix to tagged nodes.',
+      summary: 'Delete the traffic rule for a tenant name prefix.',
       handle: ({ params, caller }) => admin.remove(params.prefix!, caller.name),
     },
   ]

@@ -51,7 +51,7 @@ export const JWT_OPTIONS = {
   expiryRequired: {
     type: 'boolean',
     default: true,
-    sentence: 'Refuses tokens without an exp claim. A connection is closed when its token expires.',
+    sentence: 'Whether a token must have an expiry time (exp claim). A connection is closed when its token expires.',
   },
   tokenFrom: {
     type: 'choice',

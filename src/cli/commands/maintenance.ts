@@ -29,7 +29,7 @@ export function addMaintenanceCommands(program: Command, finish: (exitCode: numb
     )
     .action(async (node, flags) => finish(await drain(node, flags)))
   withNode(program.command('log-level'))
-    .description('Show or change the log level of running nodes, until their next restart.')
+    .description('Show or change the log level of running nodes. A change lasts until the node restarts.')
     .addArgument(new Argument('[level]', 'new log level').choices([...LOG_LEVELS, AS_CONFIGURED]))
     .option('--node <node>', 'change the log level of only this node (name or id)')
     .option('--json', 'print JSON')

@@ -192,6 +192,9 @@ function warnAboutEnvironment(config: Config, lock: DirectoryLock, log: Logger):
   if (process.getuid?.() === 0) log.warn({}, 'Running as root: use an unprivileged user instead')
   const filesMax = openFilesMax()
   if (filesMax < Math.min(config.mqtt.limits.connectionsMax, 10_000)) {
-    log.warn({ filesMax }, 'The open file limit restricts connections: raise it (ulimit -n, LimitNOFILE)')
+    log.warn(
+      { filesMax },
+      'The open file limit is low and caps the number of connections: raise it (ulimit -n, LimitNOFILE)',
+    )
   }
 }

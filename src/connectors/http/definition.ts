@@ -59,7 +59,13 @@ export const HTTP_OPTIONS = {
     sentence: 'Client events, such as connects and disconnects, to send to the HTTP endpoint.',
     options: { types: { type: 'list', default: [], sentence: 'Event types, such as client.*.' } },
   },
-  out: { type: 'records', entryName: 'rule', max: RULES_MAX, sentence: 'Messages to post.', entries: OUT_RULE_OPTIONS },
+  out: {
+    type: 'records',
+    entryName: 'rule',
+    max: RULES_MAX,
+    sentence: 'Rules that select the MQTT messages to post to the HTTP endpoint.',
+    entries: OUT_RULE_OPTIONS,
+  },
   tls: { type: 'group', sentence: 'TLS settings for the connection to the HTTP endpoint.', options: TLS_OPTIONS },
 } as const satisfies OptionTable
 

@@ -121,7 +121,7 @@ export const KAFKA_OPTIONS = {
   },
   tls: {
     type: 'group',
-    sentence: 'TLS towards Kafka.',
+    sentence: 'TLS settings for the connection to Kafka.',
     options: {
       enabled: { type: 'boolean', default: false, sentence: 'Whether to connect to Kafka over TLS.' },
       ...TLS_OPTIONS,

@@ -208,7 +208,10 @@ export class ConnectorCatalog {
     if (setting === null) return { record: null, version: 0 }
     const record = decodeRecord(setting.value)
     if (record !== null) return { record, version: setting.version }
-    throw new BrokerError('CONFLICT', `Connector "${key}" was stored by a newer version; use a node that runs it`)
+    throw new BrokerError(
+      'CONFLICT',
+      `Connector "${key}" was stored by a newer version of FlockMQ; send the request to an upgraded node`,
+    )
   }
 
   /**

@@ -121,7 +121,7 @@ export class InboxPartitionQueue implements PartitionQueue {
   }
 
   #lose(cause: string): void {
-    const error = new BrokerError('UNAVAILABLE', `Lost the connector's queue: ${cause}`)
+    const error = new BrokerError('UNAVAILABLE', `The connector lost access to its backlog queue: ${cause}`)
     if (this.#end(error)) this.#attached?.lost(error)
   }
 

@@ -46,7 +46,7 @@ function shareSplitStep(view: ClusterView, range: RangeView): Step | null {
   const share = `${Math.round(range.writeLoad)} of the ${view.loads.total(service)} writes per second of "${service}"`
   return {
     action: { type: 'split', key },
-    reason: `splitting to spread the load over ${nodes} nodes: this range takes ${share}`,
+    reason: `splitting to spread the load over ${nodes} nodes: this range receives ${share}`,
   }
 }
 

@@ -97,7 +97,10 @@ function attempt<Report>(bytes: Uint8Array, read: (reader: BinaryReader) => Repo
 function count(reader: BinaryReader): number {
   const items = reader.varint()
   if (items > ITEMS_MAX)
-    throw new BrokerError('INVALID_ARGUMENT', `A store's report lists ${items} items, but the limit is ${ITEMS_MAX}`)
+    throw new BrokerError(
+      'INVALID_ARGUMENT',
+      `Cannot decode the status report of a store: a list has ${items} items, but the limit is ${ITEMS_MAX}`,
+    )
   return items
 }
 

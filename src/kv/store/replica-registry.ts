@@ -87,6 +87,6 @@ export class ReplicaRegistry implements MergeParticipants, SnapshotTarget {
 
   /** Returns the error for a range or service that this store does not have. */
   notServed(name: string): BrokerError {
-    return new BrokerError('RANGE_NOT_FOUND', `Store "${this.#storeId}" does not serve "${name}"`)
+    return new BrokerError('RANGE_NOT_FOUND', `Store "${this.#storeId}" has no range or service "${name}"`)
   }
 }

@@ -16,7 +16,7 @@ const BANNED: Readonly<Record<BanKind, Refusal>> = {
 const REVOKED: Refusal = { reasonCode: REASON.NOT_AUTHORIZED, reason: 'The client certificate is revoked' }
 const NOT_LOADED: Refusal = {
   reasonCode: REASON.SERVER_UNAVAILABLE,
-  reason: 'This node has not received the bans of the cluster yet',
+  reason: 'This node has not loaded the ban list of the cluster yet',
 }
 
 interface Connecting {

@@ -171,7 +171,10 @@ export class SubscriptionHandler {
     const { events, log } = this.#services
     reportDenied(events, client, denied)
     this.subscriptions.unsubscribe(denied.map(({ filter }) => filter)).catch((error: unknown) => {
-      log.warn({ err: error, tenant, clientId }, 'Closing connection: could not remove a denied subscription')
+      log.warn(
+        { err: error, tenant, clientId },
+        'Closing connection: could not remove a subscription that is no longer authorized',
+      )
       // If a subscription that the ACL now denies cannot be removed, disconnect the client: its subscriptions are
       // checked against the ACL again when it reconnects.
       void client.disconnect(

@@ -41,7 +41,7 @@ export function loadEmbeddedConfig(given: BrokerConfig): EmbeddedConfig {
     const names = [...plugins.keys()].join(', ')
     throw new BrokerError(
       'CONFIG_INVALID',
-      `node.workers: must be 1 with plugins that are passed as objects (${names}); name modules instead`,
+      `node.workers: must be 1 with plugins that are passed as objects (${names}); to use more workers, give each plugin as a module path or package name`,
     )
   }
   return { ...loaded, plugins, isTemporary }

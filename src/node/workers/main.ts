@@ -71,7 +71,10 @@ class WorkerNode {
 
   async #start({ index, parent, version: expected, config, logLevel }: WorkerStart): Promise<RunningNode> {
     if (version() !== expected) {
-      throw new BrokerError('CONFLICT', `FlockMQ ${version()} was installed while ${expected} runs: restart the node`)
+      throw new BrokerError(
+        'CONFLICT',
+        `Cannot start a worker: FlockMQ ${version()} is installed, but the main process still runs ${expected}; restart the node`,
+      )
     }
     const { path, hostId, lock } = openDataDirectory(config.node.data)
     process.once('exit', lock.removePidFile)

@@ -189,7 +189,7 @@ export class WorkerPool {
     worker.startPoll = this.#polls
     try {
       if (worker.failedStarts >= FAILED_STARTS_MAX) {
-        log.warn({ worker: index }, 'Worker cannot start: replacing its data directory')
+        log.warn({ worker: index }, 'Worker failed to start repeatedly: retrying with an empty worker data directory')
         worker.failedStarts = 0
         this.#options.retire(index)
       }

@@ -83,7 +83,10 @@ async function admitBacklog({ inbox }: ConnectorRestoreParts, connector: Connect
     ),
   )
   if (outcomes.includes('skipped')) {
-    throw new BrokerError('UNAVAILABLE', `Cannot restore connector "${name}": its queues do not exist yet`)
+    throw new BrokerError(
+      'UNAVAILABLE',
+      `Cannot restore connector "${name}": the queues for its backlog have not been created yet`,
+    )
   }
 }
 

@@ -25,7 +25,11 @@ export async function listenIp(host: string, resolve: Resolve): Promise<string> 
     const [ip] = preferIpv4(await resolve(host))
     if (ip !== undefined) return ip
   } catch (cause) {
-    throw new BrokerError('CONFIG_INVALID', `Cannot listen on cluster.host "${host}": no such name`, { cause })
+    throw new BrokerError(
+      'CONFIG_INVALID',
+      `Cannot listen on cluster.host "${host}": the host name cannot be resolved`,
+      { cause },
+    )
   }
   throw new BrokerError('CONFIG_INVALID', `Cannot listen on cluster.host "${host}": it has no address`)
 }

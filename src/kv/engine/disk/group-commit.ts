@@ -107,7 +107,7 @@ export class GroupCommit {
 
   #add(fill: (group: WriteGroup) => void): Promise<void> {
     if (this.#failure !== null) return Promise.reject(this.#failure)
-    if (this.#closing) return Promise.reject(new BrokerError('CLOSED', 'Cannot write: the engine is closed'))
+    if (this.#closing) return Promise.reject(new BrokerError('CLOSED', 'Cannot write: the storage engine is closed'))
     return new Promise((resolve, reject) => {
       let group = this.#queue.at(-1)
       if (group === undefined || group.used >= GROUP_BYTES_MAX) {

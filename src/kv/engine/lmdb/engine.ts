@@ -116,7 +116,7 @@ export class LmdbEngine extends DiskEngine implements Engine {
   }
 
   get(family: Family, key: Uint8Array): Uint8Array | undefined {
-    if (this.#released) throw new BrokerError('CLOSED', 'Cannot read: the engine is closed')
+    if (this.#released) throw new BrokerError('CLOSED', 'Cannot read: the storage engine is closed')
     try {
       return this.#treeOf(family).get(key)
     } catch (cause) {
@@ -125,7 +125,7 @@ export class LmdbEngine extends DiskEngine implements Engine {
   }
 
   cursor(family: Family, bounds: Bounds): Cursor {
-    if (this.#released) throw new BrokerError('CLOSED', 'Cannot read: the engine is closed')
+    if (this.#released) throw new BrokerError('CLOSED', 'Cannot read: the storage engine is closed')
     const state = guardRead(() => this.#environment.useReadTransaction())
     const cursor = new LmdbCursor(this.#treeOf(family), state, bounds, (closed) => void this.#cursors.delete(closed))
     this.#cursors.add(cursor)

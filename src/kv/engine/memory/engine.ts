@@ -36,7 +36,8 @@ export class MemoryEngine implements Engine {
   }
 
   write(batch: Batch): Promise<void> {
-    if (this.#closed) return Promise.reject(new BrokerError('CLOSED', 'Cannot write a batch: the engine is closed'))
+    if (this.#closed)
+      return Promise.reject(new BrokerError('CLOSED', 'Cannot write a batch: the storage engine is closed'))
     this.apply(batch)
     return RESOLVED
   }

@@ -68,7 +68,8 @@ export class SimulatedEngine implements Engine {
   }
 
   write(batch: Batch): Promise<void> {
-    if (this.#state === 'closed') return Promise.reject(new BrokerError('CLOSED', 'Cannot write: the engine is closed'))
+    if (this.#state === 'closed')
+      return Promise.reject(new BrokerError('CLOSED', 'Cannot write: the storage engine is closed'))
     if (this.#state === 'failed')
       return Promise.reject(new BrokerError('STORAGE_FAILED', 'Cannot write: the disk failed'))
     return new Promise((resolve, reject) => {

@@ -37,7 +37,10 @@ export function memberChanges(
   for (const { store, role } of changes) {
     const known = replicas.find((replica) => replica.store === store)
     if (known === undefined && role === 'none') {
-      throw new BrokerError('NOT_FOUND', `Cannot remove store "${store}" from range "${range}": it holds no replica`)
+      throw new BrokerError(
+        'NOT_FOUND',
+        `Cannot remove store "${store}" from range "${range}": the store has no replica of that range`,
+      )
     }
     if (role === 'voter' && known?.role !== 'voter' && lag !== null) {
       const why = known === undefined ? 'make it a learner first' : whyLate(lag[store] ?? null)

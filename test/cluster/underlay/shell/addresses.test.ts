@@ -122,6 +122,8 @@ describe('names', () => {
   test('a listen name prefers its IPv4 address', async () => {
     names.localhost = ['::1', '127.0.0.1']
     expect(await listenIp('localhost', resolve)).toBe('127.0.0.1')
-    await expect(listenIp('unknown', resolve)).rejects.toThrow('Cannot listen on cluster.host "unknown": no such name')
+    await expect(listenIp('unknown', resolve)).rejects.toThrow(
+      'Cannot listen on cluster.host "unknown": the host name cannot be resolved',
+    )
   })
 })

@@ -119,7 +119,7 @@ describe.concurrent('refused nodes and configurations', () => {
   test.each([
     [{ host: '0.0.0.0' }, 'is not a loopback address: set cluster.secret'],
     [{ host: '::' }, 'is not a loopback address'],
-    [{ host: 'no.such.host.invalid' }, 'no such name'],
+    [{ host: 'no.such.host.invalid' }, 'the host name cannot be resolved'],
     [{ clusterName: 'two words' }, 'cluster.name "two words"'],
     [{ seeds: ['a:b:c'] }, 'cluster.seeds "a:b:c" must be host:port'],
     [{ advertise: '1.2.3.4:x' }, 'cluster.advertise "1.2.3.4:x"'],
