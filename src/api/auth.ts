@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util'
 import {
   ANONYMOUS,
   type ApiToken,
@@ -31,6 +32,8 @@ export class ApiAuthenticator {
   readonly #stored: StoredTokens | undefined
   readonly #throttle: AuthThrottle
   readonly #log: Logger
+  /** One callback per watched request without a stored token. Each checks whether its caller still has access. */
+  readonly #rechecks = new Set<() => void>()
 
   /** With no tokens, every caller is an admin. The configuration allows that only on a loopback address. */
   constructor(tokens: readonly ApiToken[], clock: Clock, log: Logger, stored?: StoredTokens) {
@@ -43,6 +46,7 @@ export class ApiAuthenticator {
   /** Replaces the tokens that come from the configuration. */
   setTokens(tokens: readonly ApiToken[]): void {
     this.#tokens = new TokenTable(tokens)
+    for (const recheck of this.#rechecks) recheck()
   }
 
   /** Returns the API caller that the request's bearer token identifies, or throws if authentication fails. */
@@ -72,13 +76,21 @@ export class ApiAuthenticator {
   }
 
   /**
-   * Calls `onRevoked` when the request's API token is revoked. Returns a function that stops watching. Returns null if
-   * the request does not use a token that is stored in the cluster.
+   * Calls `onRevoked` when the request's API token is revoked or changed, or when a request without a token would now
+   * need one. Returns a function that stops watching.
    */
-  watch(authorization: string | undefined, onRevoked: () => void): (() => void) | null {
+  watch(authorization: string | undefined, onRevoked: () => void): () => void {
     const stored = storedTokenOf(authorization)
-    if (stored === null || this.#tokens.find(stored) !== null) return null
-    return this.#stored?.watch(stored, onRevoked) ?? null
+    if (stored !== null && this.#stored && this.#tokens.find(stored) === null)
+      return this.#stored.watch(stored, onRevoked)
+    const given = bearerTokenOf(authorization) ?? ''
+    const current = () => (this.#tokens.isEmpty && stored === null ? ANONYMOUS : this.#tokens.find(given))
+    const caller = current()
+    const recheck = () => {
+      if (!isDeepStrictEqual(current(), caller)) onRevoked()
+    }
+    this.#rechecks.add(recheck)
+    return () => this.#rechecks.delete(recheck)
   }
 }
 

@@ -59,7 +59,10 @@ export interface Api {
   address: string
   /** Metrics of the HTTPS certificate, which the caller adds to the node's metrics; null without TLS. */
   metrics: MetricSource | null
-  /** Replaces the configured tokens. If a caller loses access, all event streams end and must authenticate again. */
+  /**
+   * Replaces the configured tokens. If a caller loses access, its downloads are aborted, and all event streams end and
+   * must authenticate again.
+   */
   setTokens(tokens: readonly ApiToken[]): void
   /** Switches to these certificate files, and loads them if they have changed. Resolves with true if it loaded them. */
   refreshCertificates(files: ApiOptions['tls']): Promise<boolean>

@@ -65,8 +65,9 @@ export function createServer(callers: ApiAuthenticator, tls: TlsFiles | null, lo
     if (guard !== undefined) checkAllowed(caller, guard, request.params as ApiRequest['params'])
     // Abort a GET response when its API token stops being valid, because event streams and downloads can run for long.
     // Requests with other HTTP methods run to completion, so that a caller can delete its own token.
-    const cancel = request.method === 'GET' ? callers.watch(authorization, () => reply.raw.destroy()) : null
-    if (cancel !== null) finished(reply.raw, cancel)
+    // A response that has already ended is left to flush, so that its client sees a clean end.
+    const abort = () => void (reply.raw.writableEnded || reply.raw.destroy())
+    if (request.method === 'GET') finished(reply.raw, callers.watch(authorization, abort))
   })
   boundBodies(server)
   server.addHook('onSend', async (_request, reply) => void reply.header('x-content-type-options', 'nosniff'))

@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { BrokerError } from '../../src/base/errors.ts'
-import { openTestApi } from './helpers.ts'
+import { openTestApi, token } from './helpers.ts'
 
 async function serve(body: () => AsyncIterable<Uint8Array>): Promise<string> {
   const route = { method: 'GET', path: '/file', role: 'read', tag: 'things', summary: 'Downloads.' } as const
@@ -44,4 +44,32 @@ test('concurrent downloads are limited, and a client that leaves ends its downlo
   const again = await fetch(url)
   expect(again.status).toBe(200)
   await again.body!.cancel()
+})
+
+const [kept, other] = [token('kept', 'read'), token('other', 'admin')]
+
+test.each([
+  ['is removed', [kept, other], [kept]],
+  ['loses its role', [kept, other], [kept, { ...other, role: 'read' as const }]],
+  ['becomes required', [], [kept]],
+])('a download is aborted when its configured token %s', async (_, before, after) => {
+  let finish = () => {}
+  const finishing = new Promise<void>((resolve) => (finish = resolve))
+  async function* body() {
+    yield Buffer.from('first')
+    await finishing
+    yield Buffer.from(' last')
+  }
+  const route = { method: 'GET', path: '/file', role: 'read', tag: 'things', summary: 'Downloads.' } as const
+  const api = await openTestApi({ tokens: before, routes: [{ ...route, download: () => ({ body: body() }) }] })
+  onTestFinished(() => api.stop())
+  const download = (as?: { token: string }) =>
+    fetch(`${api.address}/api/v1/file`, { headers: as ? { authorization: `Bearer ${as.token}` } : {} })
+  const revoked = await download(before[1])
+  const unaffected = before.length === 0 ? null : await download(kept)
+  expect(revoked.status).toBe(200)
+  api.setTokens(after)
+  finish()
+  await expect(revoked.text()).rejects.toThrow('terminated')
+  expect(await (unaffected ?? (await download(kept))).text()).toBe('first last')
 })
