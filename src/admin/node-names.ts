@@ -34,6 +34,11 @@ export class NodeNames {
     throw new BrokerError('NOT_FOUND', `Unknown node "${nameOrId}"; the nodes are ${known}`)
   }
 
+  /** Returns the id of the node that a worker belongs to. Any other id is returned unchanged. */
+  nodeOf(id: string): string {
+    return this.#members().find((member) => member.id === id)?.parent ?? id
+  }
+
   /** Replaces every node id in the text with the node's name. */
   replaceIds(text: string): string {
     const members = this.#members()

@@ -250,7 +250,7 @@ class Search {
     const { filter, state, sort, after, limit } = this.#query
     if (state === 'offline') return []
     const request = { tenant: this.#tenant, filter, order: ORDERS[sort], after, limit }
-    const options = { only: this.#nodeId, deadlineMs: NODE_DEADLINE_MS }
+    const options = { only: this.#nodeId, withWorkers: true, deadlineMs: NODE_DEADLINE_MS }
     return this.#answersOf(await this.#options.nodes.all((stub) => stub.searchClients(request), options))
   }
 
@@ -282,11 +282,12 @@ class Search {
 
   /**
    * Whether a session passes the query's `state` and `node` filters.
-   * @param node the node that the client is connected to, or null if the client is offline
+   * @param node the node or worker that the client is connected to, or null if the client is offline
    */
   #isPlaced(node: string | null): boolean {
     const { state } = this.#query
-    return (state === null || (state === 'online') === (node !== null)) && (this.#nodeId ?? node) === node
+    if (state !== null && (state === 'online') !== (node !== null)) return false
+    return this.#nodeId === null || (node !== null && this.#options.names.nodeOf(node) === this.#nodeId)
   }
 
   /**
