@@ -95,6 +95,8 @@ test('workers serve every kind of listener, and the node appears once', async ()
   expect(await a.api('/overview')).toMatchObject({ level: 'healthy', nodes: [{ name: 'a', connections: 4 }] })
   for (const { replicas } of (await a.api('/ranges')).ranges) expect(replicas).toMatchObject([{ kind: 'voter' }])
   expect((await a.api('/tenants/default/sessions?node=a')).sessions).toMatchObject(Array(4).fill({ node: 'a' }))
+  const { sessions } = await a.api('/tenants/default/clients?node=a&search=t')
+  expect(sessions).toMatchObject(['tcp', 'tls'].map((client) => ({ client, node: 'a' })))
 })
 
 test('a client id is unique across workers', async () => {
@@ -183,6 +185,16 @@ test('rebalance, drain and shutdown reach the clients of all workers', async () 
   expect(last).toEqual(Array(2).fill(['disconnect 0x8b']))
   expect(pids.map(rssMib)).toEqual([null, null])
   expect(b.cli.stdout).not.toMatch(/ ERROR /)
+})
+
+test('a decommission removes a node and its workers while another node with workers is stopped', async () => {
+  const c = await startNode('c', 2, [`cluster.seeds=${a.address('cluster')}`, 'node.roles=mqtt,api'])
+  const ids = [1, 2].map((i) => JSON.parse(readFileSync(join(c.data, `workers/${i}/flockmq.json`), 'utf8')).hostId)
+  await a.api('/decommission/c', 'POST', { yes: true })
+  expect(await c.cli.finished).toMatchObject({ code: 0 })
+  for (const id of ids) {
+    await vi.waitFor(async () => expect(await a.api(`/decommission/${id}`)).toMatchObject({ state: 'gone' }), WAIT)
+  }
 })
 
 test('startBroker runs workers, and leaves no process when it stops', async () => {

@@ -15,6 +15,7 @@ function departureOf(it: BrokerWorld, machine: Machine): Decommissioner {
   const departure = new Decommissioner({
     meta: ranges.metaRanges,
     state: () => ranges.meta.state,
+    hasMetaReplica: () => ranges.meta.records.loaded,
     self: machine.hostId,
     names: new NodeNames(() => members),
     clusterState: () => ranges.balanceController.clusterState(null),
@@ -80,6 +81,32 @@ test('a decommission that has begun does not ban a node while a range needs it',
   for (const machine of down) it.start(machine)
   await until(it, () => it.up.some(({ node }) => node!.ranges.led('retain').length > 0))
 })
+
+test.each(['is down', 'restarts'])(
+  'a leaving node that %s while it loses its replicas still finishes',
+  async (fault) => {
+    const it = await settledCluster(1, 4)
+    const ranges = () => it.machines[0]!.node!.ranges.storeReports.ranges()
+    const voters = ranges().flatMap(({ descriptor }) => (descriptor.service === 'cluster' ? votersOf(descriptor) : []))
+    const leaving = it.machines.findLast(({ hostId }) => !voters.includes(hostId))!
+    const host = leaving.hostId
+    const other = it.machines.find((machine) => machine !== leaving)!.node!.ranges
+    if (fault === 'is down') it.kill(leaving)
+    await it.world.resolve(other.metaRanges.mutate(new Uint8Array(1), { type: 'leave', host, leaving: true }))
+    await until(it, () =>
+      other.storeReports.ranges().every(({ descriptor }) => descriptor.replicas.every(({ store }) => store !== host)),
+    )
+    if (fault === 'is down') it.start(leaving)
+    await until(it, () => leaving.node!.ranges.store.ranges().length === 0)
+    if (fault === 'restarts') {
+      it.kill(leaving)
+      it.start(leaving)
+    }
+    expect(leaving.node!.ranges.meta.state.members.get(host)?.leaving).not.toBe(true)
+    departureOf(it, leaving)
+    await until(it, () => other.meta.state.gone.has(host))
+  },
+)
 
 test('no dead node is decommissioned while a range has no reachable replica', async () => {
   const it = await settledCluster(1, 7)

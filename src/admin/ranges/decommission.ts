@@ -11,12 +11,15 @@ import {
 } from '../../kv/balance/index.ts'
 import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
 import { UnknownStores } from '../../kv/controller/unknown-stores.ts'
-import { META_LIMITS, type MetaCommand, type MetaState } from '../../kv/meta/index.ts'
+import { META_LIMITS, type MetaCommand, type MetaState, MetaWatch } from '../../kv/meta/index.ts'
 import type { NodeNames } from '../node-names.ts'
 
 export interface DecommissionerOptions {
   meta: MetaRanges
+  /** Returns the cluster metadata as of the last entry that this node's replica of it has applied. */
   state(): MetaState
+  /** False while this node has no replica of the cluster metadata, so that `state` does not advance. */
+  hasMetaReplica(): boolean
   self: NodeId
   names: NodeNames
   clusterState(): ClusterState
@@ -86,6 +89,11 @@ export class Decommissioner {
   /** For each node being decommissioned, the number of consecutive checks that found no replicas on it. */
   readonly #emptyChecks = new Map<string, number>()
   readonly #forgotten = new UnknownStores()
+  /** The copy of the cluster metadata that is polled while this node has no replica of it. */
+  #watch: MetaWatch | null = null
+  #polling = false
+  /** True after the write that removes this node has failed. It may have been committed nevertheless. */
+  #removalUnknown = false
   #stopTimer: (() => void) | null = null
   #stopped = false
 
@@ -95,6 +103,7 @@ export class Decommissioner {
 
   start(): void {
     this.#stopTimer = this.#options.clock.after(CHECK_MS, () => {
+      void this.#pollMetadata()
       this.#checkLeavingNodes()
       this.#pruneDeadMember()
       this.#removeRetiredWorkers()
@@ -109,14 +118,14 @@ export class Decommissioner {
 
   /** Returns the progress of a node's decommission, or the plan for one that has not started. */
   info(nameOrId: string, unreachable: readonly string[] = []): DecommissionInfo {
-    const { state, names } = this.#options
-    if (state().gone.has(nameOrId))
-      return { node: names.of(nameOrId), id: nameOrId as NodeId, state: 'gone', plan: null }
+    const { names } = this.#options
+    const { members, gone } = this.#state()
+    if (gone.has(nameOrId)) return { node: names.of(nameOrId), id: nameOrId as NodeId, state: 'gone', plan: null }
     // Look up the node in the cluster metadata first: gossip forgets long-dead nodes that may still be listed as
     // replicas.
-    const id = state().members.has(nameOrId) ? (nameOrId as NodeId) : names.find(nameOrId)
-    if (state().gone.has(id)) return { node: names.of(id), id, state: 'gone', plan: null }
-    const leaving = state().members.get(id)?.leaving === true
+    const id = members.has(nameOrId) ? (nameOrId as NodeId) : names.find(nameOrId)
+    if (gone.has(id)) return { node: names.of(id), id, state: 'gone', plan: null }
+    const leaving = members.get(id)?.leaving === true
     return {
       node: names.of(id),
       id,
@@ -137,7 +146,7 @@ export class Decommissioner {
     await this.#write({ type: 'leave', host: id, leaving: true }, info.node)
     // Repeat the safety check now that this decommission is committed. Two concurrent decommissions may both have
     // passed the first check without seeing each other. The later one sees both in the second check.
-    await this.#waitWhile(() => this.#options.state().members.get(id)?.leaving === false)
+    await this.#waitWhile(() => this.#state().members.get(id)?.leaving === false)
     const conflict = refusalOf(await this.#afterElections(nameOrId, unreachable), yes)
     if (conflict === null) return { ...info, state: 'leaving' }
     await this.#write({ type: 'leave', host: id, leaving: false }, info.node)
@@ -173,9 +182,40 @@ export class Decommissioner {
     }
   }
 
+  /**
+   * Polls the cluster metadata while this node has no replica of it. The balancers remove that replica from a leaving
+   * node and give it no new one, so a node that lags or restarts would otherwise never learn that it is leaving.
+   */
+  async #pollMetadata(): Promise<void> {
+    const { meta, hasMetaReplica, log } = this.#options
+    this.#watch = hasMetaReplica() ? null : (this.#watch ?? new MetaWatch())
+    const watch = this.#watch
+    if (watch === null || this.#polling) return
+    this.#polling = true
+    try {
+      do watch.handleResponse(await meta.query(ANY_KEY, watch.next()))
+      while (watch.busy && !this.#stopped)
+    } catch (error) {
+      log.debug({ err: error }, 'Cannot read the cluster metadata from another node: will retry')
+    } finally {
+      this.#polling = false
+    }
+  }
+
+  /** Returns the newest cluster metadata that this node has. */
+  #state(): MetaState {
+    const local = this.#options.state()
+    const polled = this.#watch?.state
+    return polled !== undefined && polled.revision > local.revision ? polled : local
+  }
+
   #checkLeavingNodes(): void {
-    const { state, self } = this.#options
-    for (const { host, leaving } of state().members.values()) {
+    const { self } = this.#options
+    if (this.#removalUnknown && this.#state().gone.has(self)) {
+      this.#removalUnknown = false
+      void this.#finish(self)
+    }
+    for (const { host, leaving } of this.#state().members.values()) {
       const empty =
         leaving && this.#isResponsibleFor(host) && this.#plan(host).done && (host !== self || this.#isEmpty())
       const checks = empty ? (this.#emptyChecks.get(host) ?? 0) + 1 : 0
@@ -250,18 +290,16 @@ export class Decommissioner {
     try {
       await this.#write({ type: 'gone', host }, names.of(host))
     } catch (error) {
+      this.#removalUnknown ||= host === self
       log.warn(
         { err: error, node: names.of(host), host },
         'Failed to record the removal of a decommissioned node: will retry',
       )
       return
     }
-    if (this.#options.isWorker?.(host))
-      return log.info(
-        { node: names.of(host), host },
-        'Removed a worker process that is no longer in use from the cluster',
-      )
-    log.info({ node: names.of(host), host }, 'Node decommissioned: removed from the cluster permanently')
+    const fields = { node: names.of(host), host }
+    if (this.#options.isWorker?.(host)) log.info(fields, 'Removed an unused worker process from the cluster')
+    else log.info(fields, 'Node decommissioned: removed from the cluster permanently')
     if (host === self) depart()
   }
 

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import { NodeNames } from '../../../src/admin/node-names.ts'
 import { Decommissioner } from '../../../src/admin/ranges/decommission.ts'
+import { BrokerError } from '../../../src/base/errors.ts'
 import type { NodeId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
@@ -24,6 +25,7 @@ function world(leadsMeta = false) {
     written.push(command)
     if (command.type === 'leave') register(command.host, command.leaving)
     if (command.type === 'gone') state.apply({ type: 'gone', gone: { host: command.host, goneMs: 0 } })
+    if (command.type === 'gone' && view.lostResponses-- > 0) throw new BrokerError('TIMEOUT', 'No response')
     return { type: 'done', revision: 1 }
   }
   const view = {
@@ -34,6 +36,8 @@ function world(leadsMeta = false) {
     held: 1,
     gossiped: true,
     led: true,
+    isWorker: false,
+    lostResponses: 0,
   }
   const clusterState = (): ClusterState => ({
     self: null,
@@ -81,6 +85,8 @@ function world(leadsMeta = false) {
   const departure = new Decommissioner({
     meta: { mutate } as unknown as MetaRanges,
     state: () => state,
+    hasMetaReplica: () => true,
+    isWorker: () => view.isWorker,
     self: HOSTS[0]!,
     log: silentLogger,
     clock: time.clock,
@@ -129,6 +135,22 @@ test('a leaving node removes itself only once it has no replicas', async () => {
     code: 'CONFLICT',
     message: expect.stringMatching(/nA has already been removed/),
   })
+})
+
+test('a leaving node stops even if the response to its removal is lost', async () => {
+  const { departure, view, time, departed } = world()
+  Object.assign(view, { lostResponses: 1, on: ['B', 'C', 'D'], held: 0 })
+  await departure.begin('nA', true)
+  await time.run(10_000)
+  expect(departed()).toBe(true)
+})
+
+test('a running worker that is decommissioned stops, so that its node can replace it', async () => {
+  const { departure, view, time, departed } = world()
+  Object.assign(view, { isWorker: true, on: ['B', 'C', 'D'], held: 0 })
+  await departure.begin('A', true)
+  await time.run(10_000)
+  expect(departed()).toBe(true)
 })
 
 test('a dead node that gossip has forgotten can be decommissioned by id', async () => {
