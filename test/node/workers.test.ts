@@ -94,9 +94,17 @@ test('workers serve every kind of listener, and the node appears once', async ()
   expect((await a.api('/services')).services.mqtt).toHaveLength(1)
   expect(await a.api('/overview')).toMatchObject({ level: 'healthy', nodes: [{ name: 'a', connections: 4 }] })
   for (const { replicas } of (await a.api('/ranges')).ranges) expect(replicas).toMatchObject([{ kind: 'voter' }])
-  expect((await a.api('/tenants/default/sessions?node=a')).sessions).toMatchObject(Array(4).fill({ node: 'a' }))
-  const { sessions } = await a.api('/tenants/default/clients?node=a&search=t')
-  expect(sessions).toMatchObject(['tcp', 'tls'].map((client) => ({ client, node: 'a' })))
+  // On a loaded machine, a worker can miss the deadline of its first call. The response then lists it under `silent`.
+  const listed = async (query: string) => {
+    const { sessions } = await vi.waitFor(async () => {
+      const page = await a.api(`/tenants/default/${query}`)
+      expect(page.silent).toEqual([])
+      return page
+    }, WAIT)
+    return sessions
+  }
+  expect(await listed('sessions?node=a')).toMatchObject(Array(4).fill({ node: 'a' }))
+  expect(await listed('clients?node=a&search=t')).toMatchObject(['tcp', 'tls'].map((client) => ({ client, node: 'a' })))
 })
 
 test('a client id is unique across workers', async () => {
