@@ -34,7 +34,10 @@ const WAIT_MS = 4_500
 const POLL_MS = 50
 const WAITING_MAX = 10_000
 const WAITING_BYTES_MAX = 64 * 1024 * 1024
-/** Maximum number of tenants for which the expiry time of the leases on their subscription ranges is cached. */
+/**
+ * A lease confirms that this node's copy of a tenant's subscriptions is current. The time at which that confirmation
+ * ends is cached for at most this many tenants.
+ */
 const TENANTS_MAX = 10_000
 
 interface Waiting {

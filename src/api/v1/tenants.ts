@@ -159,7 +159,10 @@ function changeIn(request: ApiRequest) {
   const { settings, version = null } = (request.body ?? {}) as { settings?: unknown; version?: unknown }
   if (typeof settings !== 'object' || settings === null || Object.keys(settings).length === 0) {
     const example = '{"settings":{"maximumQos":1}}'
-    throw new BrokerError('INVALID_ARGUMENT', `The body must be JSON with "settings" by name, such as ${example}`)
+    throw new BrokerError(
+      'INVALID_ARGUMENT',
+      `The body must be JSON whose field "settings" maps names to values, such as ${example}`,
+    )
   }
   if (version !== null && !Number.isSafeInteger(version)) {
     throw new BrokerError(

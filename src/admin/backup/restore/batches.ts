@@ -19,8 +19,8 @@ export interface RestoreBatch {
 }
 
 /**
- * Target size of a restore batch. A batch of this size ends before the next session or other independent record. A long
- * queue is split across batches only when the batch reaches twice this size.
+ * Target size of a restore batch. Once a batch has reached it, the batch is ended at the next point that does not divide
+ * a session or queue. A long queue is divided only if the batch reaches twice this size.
  */
 const BATCH_RECORDS = 2_000
 const BATCH_BYTES = 512 * 1024
