@@ -22,8 +22,9 @@ export interface GuardedAuthOptions extends GuardOptions {
 }
 
 /**
- * Wraps the auth plugin for the MQTT server, so that it never throws and always responds in time. A plugin failure
- * becomes a temporary refusal: 0x88, or null for a publish check.
+ * Wraps the auth plugin for the MQTT server, so that it never throws and always responds in time. If the plugin fails,
+ * the request is refused temporarily, with reason code 0x88 (Server unavailable). A publish check reports such a
+ * failure by returning null.
  */
 export class GuardedAuth implements AuthPlugin, MetricSource {
   readonly name: string

@@ -31,9 +31,9 @@ export interface EnvelopeProperties {
   responseTopic?: string
   /** The MQTT 5 Correlation Data, encoded in base64. */
   correlationData?: string
-  /** Name and value pairs in their original order. A name may occur more than once. */
+  /** The MQTT 5 user properties, as name and value pairs in their original order. A name may occur more than once. */
   userProperties?: readonly (readonly [string, string])[]
-  /** The message's lifetime in seconds, counted from the envelope's `timeMs`. */
+  /** The message's lifetime in seconds, counted from its timestamp, {@link MessageEnvelope.timeMs}. */
   messageExpiryInterval?: number
 }
 
@@ -70,7 +70,10 @@ export function encodeEvent({ type, tenant, clientId, timeMs, reasonCode, detail
   return Buffer.from(JSON.stringify({ type, tenant, clientId, timeMs, reasonCode, detail }))
 }
 
-/** Returns the envelope of a queued client event, whose payload {@link encodeEvent} wrote. */
+/**
+ * Converts a client event from a connector's queue into the JSON object that is sent to the remote system. {@link
+ * encodeEvent} wrote the queued payload.
+ */
 export function eventEnvelope(id: string, message: Message): EventEnvelope {
   return { id, ...(JSON.parse(asBuffer(message.payload).toString()) as BrokerEvent) }
 }

@@ -25,7 +25,10 @@ export class HeldQos0 {
     return this.#held.length
   }
 
-  /** Holds a QoS 0 message until the queue entry with the sequence number `after` has been pushed to the client. */
+  /**
+   * Holds a QoS 0 message back, so that it does not overtake earlier messages in the client's stored queue. It waits
+   * until the queue entry with the sequence number `after` has been sent to the client.
+   */
   add(entry: FeedEntry, after: number): void {
     this.#held.push({ entry, after })
     this.#bytes += bytesOf(entry)

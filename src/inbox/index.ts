@@ -42,8 +42,8 @@ export interface InboxOptions extends Omit<InboxStoreClientOptions, 'ranges' | '
   ) => InboxRanges
   incarnations: Incarnations
   /**
-   * The cluster functions that this node needs to obtain node leases, its right to serve sessions. If absent, the node
-   * is treated as the only one that its cluster has ever had.
+   * The cluster functions through which this node obtains its leases, the time-limited rights to serve sessions. If
+   * absent, the node assumes that its cluster has never had another node.
    */
   leases?: LeasePorts | undefined
 }

@@ -57,9 +57,8 @@ const MESSAGE_BYTES = 250
 type ResultCallback = (error: Error | null, result: InsertResult | null) => void
 
 /**
- * {@link Qos0Router.whenSent} lets a caller wait until all QoS 0 messages accepted so far are sent. A generation is the
- * set of messages accepted between two such calls. `waiting` counts its unsent messages, and `callbacks` run once all
- * are sent.
+ * Tracks the QoS 0 messages accepted between two calls of {@link Qos0Router.whenSent}, which waits until all earlier
+ * messages are sent. `waiting` counts those that are not sent yet. `callbacks` run once all are sent.
  */
 interface Generation {
   waiting: number
@@ -95,8 +94,8 @@ interface WaitingInbox extends Lookup {
   name: string
   items: Fifo<WaitingMessage | WaitingInsert>
   /**
-   * QoS 0 messages wait while this node looks up where their session is connected. This is the number that were already
-   * waiting when the current lookup started. Later messages need a new lookup.
+   * The number of waiting QoS 0 messages that the current lookup of the session's node applies to. These are the
+   * messages that arrived before the lookup started. Later ones need a new lookup.
    */
   covered: number
   /**
@@ -343,8 +342,8 @@ export class Qos0Router implements InsertLog {
   #choose(name: string, { command, hops }: WaitingMessage, receivers: readonly Receiver[]): Receiver | undefined {
     if (receivers.length <= 1) return receivers[0]
     const { forwarder, scheduler, observer } = this.#options
-    // The list of receivers may include a group member that has just disconnected from this node, so check that a local
-    // member is really reading the group's queue.
+    // `receivers` may still list this node although its member of the shared subscription has just disconnected. So
+    // check that a local client is really reading the subscription's queue.
     const isHere = observer.groups.get(name)?.some(({ acceptsQos0 }) => acceptsQos0) ?? false
     const usable = receivers.filter(({ node }) =>
       node === scheduler.options.node ? isHere : forwarder?.reaches(node as NodeId),

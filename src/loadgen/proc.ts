@@ -34,7 +34,10 @@ export function rssMib(pid: number): number | null {
   }
 }
 
-/** Returns the child processes of the main thread, or none if the kernel does not list them. */
+/**
+ * Returns the ids of the processes that the main thread of `pid` has started. Returns an empty list if the kernel does
+ * not provide them.
+ */
 export function childrenOf(pid: number): number[] {
   try {
     return readFileSync(`/proc/${pid}/task/${pid}/children`, 'latin1').split(' ').filter(Boolean).map(Number)

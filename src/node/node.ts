@@ -88,7 +88,7 @@ interface NodeCore extends Pick<Assembly, 'config' | 'context' | 'plugins'> {
   clock: ClusterClock
 }
 
-/** The parts of a node, besides its {@link NodeParts}, that exist once its listeners are open. */
+/** The components that a node has once its MQTT listeners are open, in addition to those in {@link NodeParts}. */
 interface StartedParts extends Pick<NodeWorkers, 'retired'>, Pick<HttpParts, 'clientsLog'> {
   bans: BanList
   audit: NodeAudit
@@ -140,8 +140,8 @@ export async function assemble(assembly: Assembly): Promise<RunningNode> {
   const services = startNodeServices(core, clientsLog)
   stops.push(() => services.stop())
   ranges.start()
-  // `lossy` means that a marker in the data directory records that the disk has lost writes. The store's first synced
-  // write removes the affected replicas, so clear the marker only after that write.
+  // If the disk has lost writes (`lossy`), a marker in the data directory records that. The marker must stay until the
+  // affected replicas are removed. The store's first synced write removes them, so clear the marker after that write.
   if (lossy) void ranges.store.flushed().then(settled)
   open(ranges)
   const base = { config, cluster, ranges, services, plugins, clock, log }

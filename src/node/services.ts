@@ -77,8 +77,8 @@ export interface ServiceOptions {
   /** Access to the MQTT servers of the other nodes. Absent if this node runs without a cluster. */
   others?: RemoteMqttServers
   /**
-   * Allocates this node's incarnation numbers, which tell its current leases from its earlier ones: see
-   * `StoredIncarnations`.
+   * Allocates this node's incarnation numbers (see `StoredIncarnations`). They distinguish the node's current leases,
+   * its time-limited rights to serve sessions, from earlier ones.
    */
   incarnations: Incarnations
   /**
@@ -115,7 +115,7 @@ export interface Services extends MetricSource {
 /** Access to the MQTT servers of the other nodes. */
 export interface RemoteMqttServers {
   peers: Peers
-  /** The incarnation of this process, higher than that of any earlier process of this node. */
+  /** A number that identifies this run of the node. It is higher after every restart. */
   incarnation: number
   /** Whether this node accepts MQTT clients. */
   hasClients: boolean
@@ -143,11 +143,14 @@ export interface RangeLayer extends MetricSource {
    * local ranges.
    */
   led?(service: ServiceName): readonly RangeDescriptor[]
-  /** Whether a feature gate is open. If this method is absent, all gates are open, because there are no other nodes. */
+  /**
+   * Whether a feature that needs the support of every node is enabled (its gate is open). Without this method there are
+   * no other nodes, so all features are enabled.
+   */
   isOpen?(gate: string): boolean
   /**
-   * The leases which confirm that this node's replicas of the subscription routing table are current. Absent if this
-   * node runs without a cluster.
+   * Time-limited confirmations (leases) from the range leaders that this node's copy of the subscription routing table
+   * is current. Absent if this node runs without a cluster.
    */
   matchLeases?: MatchLeases
   health(): HealthReason[]
@@ -185,8 +188,8 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
     ...(leases === undefined ? {} : { leased: { leases, clock } }),
     changed: routeEventReporter(plugins.events),
   })
-  // The session store allocates an incarnation number for this node's leases. Remember that number, because the ids of
-  // this node's subscription routes are derived from it.
+  // The session store allocates the node's incarnation number, which distinguishes its current right to serve sessions
+  // from earlier ones. Remember that number, because the ids of this node's subscription routes are derived from it.
   let nodeIncarnation = 0
   const incarnations: Incarnations = { next: () => (nodeIncarnation = options.incarnations.next()) }
   const inbox = createInbox({

@@ -25,7 +25,7 @@ const DEADLINE_MS = 3_000
  * adapters send on it, and only to such nodes.
  */
 export class LegacyControl {
-  /** Whether requests are handled. False while the node is starting or stopping. */
+  /** Whether this node handles incoming control requests. False while it is starting or stopping. */
   serving = false
   readonly #peers: Peers
   readonly #handlers = new Map<string, ControlHandler>()

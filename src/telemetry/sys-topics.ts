@@ -51,6 +51,7 @@ export class SysTopics {
   #connectionsMax = 0
 
   /**
+   * Computes the current values of the `$SYS` topics.
    * @param stats the current statistics, by node id
    * @param nowMs monotonic time
    * @returns values by topic, without the `$SYS/broker/` prefix

@@ -18,9 +18,9 @@ export interface SourceFiles {
 }
 
 /**
- * How the result differs from the original:
+ * How a setting that was imported from another broker differs from the original:
  * - `permissive`: FlockMQ allows something that the other broker refused.
- * - `unconverted`: a setting or an entry is left out, which allows nothing more.
+ * - `unconverted`: a setting or an entry is left out, but clients gain no permission from that.
  * - `changed`: it is converted, but behaves differently.
  * - `unneeded`: it concerns only the other broker's process.
  */
@@ -80,7 +80,7 @@ export class Conversion {
     tree[last] = value
   }
 
-  /** Adds a file to the output directory, and returns its absolute path. */
+  /** Adds a file to the output of the import. Returns the absolute path that the file will have once it is written. */
   addFile(name: string, content: string): string {
     this.files.set(name, content)
     return resolve(this.#directory, name)
@@ -122,7 +122,10 @@ export function invalidSource({ where, name }: Subject, problem: string): Broker
   return new BrokerError('CONFIG_INVALID', `${where}: ${name.slice(0, NAME_LENGTH_MAX)}: ${problem}`)
 }
 
-/** Returns `wanted`, with a number appended if it is taken, and marks the result as taken. */
+/**
+ * Returns a name that is not in `taken`, and adds it to that set. The name is `wanted`, with a number appended if
+ * necessary.
+ */
 export function uniqueName(wanted: string, taken: Set<string>): string {
   let name = wanted
   for (let number = 2; taken.has(name); number++) name = `${wanted}-${number}`

@@ -18,7 +18,10 @@ export interface DecommissionerOptions {
   meta: MetaRanges
   /** Returns the cluster metadata as of the last entry that this node's replica of it has applied. */
   state(): MetaState
-  /** False while this node has no replica of the cluster metadata, so that `state` does not advance. */
+  /**
+   * Whether this node has a replica of the cluster metadata. Without one, the metadata that `state` returns is not
+   * updated.
+   */
   hasMetaReplica(): boolean
   self: NodeId
   names: NodeNames
@@ -33,7 +36,10 @@ export interface DecommissionerOptions {
    * nodes.
    */
   leadsMeta(): boolean
-  /** Returns the workers that are to be removed: those that this node no longer runs, and those of removed nodes. */
+  /**
+   * Returns the ids of the worker processes that must be removed from the cluster. These are the workers that this node
+   * no longer runs, and the workers of removed nodes.
+   */
   retiredWorkers?(): readonly NodeId[]
   isWorker?(host: NodeId): boolean
   /** Called once this node has been removed from the cluster, to stop it permanently. */
@@ -67,8 +73,9 @@ const MEMBERS_MANY = META_LIMITS.membersMax / 2
  */
 const FORGOTTEN_MS = 3_600_000
 /**
- * From this many members on, a member without replicas is removed once it has been dead for DEAD_MS. The member list
- * can fill up quickly, for example if a container without a volume joins as a new node on every restart.
+ * Once the cluster has this many members, those that hold no replicas are removed after being dead for DEAD_MS. This
+ * keeps the member list from filling up, for example if a container without a volume joins as a new node on every
+ * restart.
  */
 const MEMBERS_TOO_MANY = META_LIMITS.membersMax * 0.875
 const DEAD_MS = 600_000
@@ -82,17 +89,21 @@ const ANY_KEY = new Uint8Array(1)
 
 /**
  * Removes nodes from the cluster permanently. This class marks a node as leaving, and the balancers move its replicas
- * away. The node then records its own removal once it is empty. If it is dead, the leader of the meta range does so.
+ * away. Once the node has no replicas, it records its own removal. For a dead node, the leader of the range that stores
+ * the cluster metadata records it.
  */
 export class Decommissioner {
   readonly #options: DecommissionerOptions
   /** For each node being decommissioned, the number of consecutive checks that found no replicas on it. */
   readonly #emptyChecks = new Map<string, number>()
   readonly #forgotten = new UnknownStores()
-  /** The copy of the cluster metadata that is polled while this node has no replica of it. */
+  /** While this node has no replica of the cluster metadata, it polls for that metadata. This holds the polled copy. */
   #watch: MetaWatch | null = null
   #polling = false
-  /** True after the write that removes this node has failed. It may have been committed nevertheless. */
+  /**
+   * True if it is unknown whether this node has been removed from the cluster. The write that removes it returned an
+   * error, but may still have been committed.
+   */
   #removalUnknown = false
   #stopTimer: (() => void) | null = null
   #stopped = false
@@ -315,8 +326,8 @@ export class Decommissioner {
     const stores = clusterState.stores.map((store) =>
       unreachable.includes(store.id) ? { ...store, alive: false } : store,
     )
-    // After `flockmq recover`, a lost node is still listed in the cluster metadata, but no longer in gossip or in any
-    // replica set.
+    // After `flockmq recover`, a lost node is listed only in the cluster metadata, not in gossip or in any replica set.
+    // Add it to `stores`, so that its decommission can be planned.
     if (state().members.has(host) && !stores.some(({ id }) => id === host)) stores.push(forgottenStore(host))
     return decommissionPlan({ ...clusterState, stores }, clock.now(), rules(), host)
   }

@@ -1,6 +1,6 @@
 /**
- * Plans how many connections each node moves, and where. It is pure, so all nodes derive the same plan from the same
- * counts.
+ * Plans a rebalance: how many clients each node redirects, and to which nodes. The functions are pure, so all nodes
+ * derive the same plan from the same connection counts.
  */
 import type { NodeId } from '../../base/ids.ts'
 import type { RedirectRequest } from '../../mqtt/index.ts'

@@ -43,8 +43,8 @@ export async function runImport(origin: Origin, file: string, flags: ImportFlags
   if (out === '') throw new CommandError(EXIT.usage, '--out needs the path of a directory')
   if (existsSync(out) && !statSync(out).isDirectory())
     throw new CommandError(EXIT.usage, `--out: "${out}" is not a directory`)
-  // mosquitto resolves relative paths against its working directory. BifroMQ resolves them against the directory of its
-  // configuration file.
+  // Choose the base directories for relative paths in the imported configuration. mosquitto uses its working directory,
+  // and BifroMQ uses the directory of its configuration file.
   const disk = sourceFiles(flags.root, origin === 'mosquitto' ? ['.', dirname(file)] : [dirname(file)])
   const inputs = new Set<string>()
   const source: SourceFiles = {

@@ -10,9 +10,12 @@ export const FILE_NAMES = {
 } as const
 
 export interface InitialSettings {
-  /** The directory's path must be absolute, so that the generated configuration works from any working directory. */
+  /**
+   * The directory in which the new node is set up. The path must be absolute, so that the generated configuration works
+   * from any working directory.
+   */
   directory: string
-  /** The gossip addresses of the nodes of a cluster. Empty for a single node. */
+  /** The gossip addresses through which the new node finds its cluster. Empty if it runs alone. */
   seeds: readonly string[]
   tls: boolean
   user: string

@@ -126,7 +126,10 @@ export class KafkaConsumer {
     this.#stayInGroup().catch((error) => this.#fail(error))
   }
 
-  /** Stops reading immediately. Leaving the group lets another member take over without waiting for the session timeout. */
+  /**
+   * Stops reading immediately, and leaves the Kafka consumer group. Another consumer can then take over the partitions
+   * without waiting for Kafka's session timeout.
+   */
   close(): void {
     if (this.#isClosed) return
     this.#isClosed = true

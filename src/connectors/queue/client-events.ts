@@ -30,7 +30,10 @@ export class ClientEventFeed {
    * retry writes twice.
    */
   readonly #publisher: InboxId
-  /** The client events that wait to be written, by connector partition, oldest first. */
+  /**
+   * The client events that wait to be written to the connector's queues, oldest first. The key is the partition number,
+   * which identifies one of those queues.
+   */
   readonly #waiting = new Map<number, { number: number; message: Message }[]>()
   readonly #writers = new Set<Promise<void>>()
   #count = 0
@@ -118,8 +121,8 @@ export class ClientEventFeed {
   #insert(key: InboxKey, message: Message, number: number, floor: number): Promise<boolean> {
     const { inbox } = this.#parts
     if (inbox.connectors.isFull(key)) return Promise.resolve(false)
-    // `standing: true` marks this entry as a client event. In a session's queue that flag marks a retained message, but
-    // a connector's queue holds none, so the flag is free for this use.
+    // Mark this queue entry as a client event by setting `standing`. In a session's queue, that flag means "retained
+    // message". A connector's queue does not need that meaning, so the flag is reused.
     const target: InsertTarget = {
       inbox: key.inbox,
       incarnation: 0,

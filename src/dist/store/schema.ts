@@ -100,8 +100,8 @@ function memberKey(member: GroupMember): string {
 }
 
 /**
- * Returns the 32-bit detail that is stored with a route (subscription options or member count), or null if this kind of
- * receiver has none.
+ * Returns the extra 32-bit value that is stored with a route. For a persistent session, that is its subscription
+ * options. For a shared subscription, it is the number of members on one node. Other routes have none, and give null.
  */
 export function detailOf(receiver: Receiver): number | null {
   if (receiver.kind === 'inbox') return packOptions(receiver.options)

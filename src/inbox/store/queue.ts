@@ -59,7 +59,10 @@ export function insert(txn: InboxTxn, command: InsertCommand): Response {
   return 'ok'
 }
 
-/** Returns true if a connector's queue must refuse a new message, and records the refusal. */
+/**
+ * Returns true if a connector's queue must refuse a new message. In that case it also makes the queue refuse all
+ * messages for {@link REFUSING_MS}, so that later ones cannot overtake the refused one.
+ */
 function refuse(txn: InboxTxn, inbox: InboxState, queue: QueueState): boolean {
   const record = inbox.connector.get()!
   if (!refusesMessages(queue, record, txn.nowMs)) return false

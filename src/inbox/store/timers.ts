@@ -166,8 +166,8 @@ export function nextDue(reader: Reader, boundary: Bounds): number | null {
  * index's header (`head`), or null if the range is empty. `head` is null if the index has not been created yet.
  */
 function findIndex(reader: Reader, { start }: Bounds): { rangeStart: Uint8Array; head: IndexHead | null } | null {
-  // The timer index is looked up 50 times per second under load. Try a cached point read first, because opening a
-  // cursor costs 0.1 ms.
+  // Under load, this function runs 50 times per second. So first try to read the index's header by its key, which is
+  // cached. Opening a cursor would cost 0.1 ms.
   const known = reader.get(timerHeadKey(start))
   if (known !== undefined) return { rangeStart: start ?? NO_KEY, head: decodeHead(known) }
   return readFirst(reader.cursor(), () => ({ rangeStart: start ?? NO_KEY, head: null }))

@@ -11,7 +11,10 @@ export type WillMoment =
   | 'disconnected'
   /** The connection ended without a normal DISCONNECT (0x00). This includes DISCONNECT with Will Message (0x04). */
   | 'lost'
-  /** The node of the client's connection has died, or its lease on the session has ended. */
+  /**
+   * The node that the client was connected to has died, or its time-limited right to serve the session (its lease) has
+   * ended.
+   */
   | 'abandoned'
   /** A new connection takes over the session while the connection that set the will is still attached. */
   | 'taken-over'
@@ -33,7 +36,7 @@ export interface WillCase {
   delaySeconds: number
   /** The session's current Session Expiry Interval. */
   expirySeconds: number
-  /** True if the will is being decided because a new connection has arrived, and its CONNECT has Clean Start set. */
+  /** True if a new connection for this session has arrived with Clean Start set. */
   cleanStart: boolean
 }
 
@@ -93,8 +96,8 @@ export function settleWill(
   }
   inbox.will.set(null)
   if (decision !== 'fire') return
-  // A will is normally authorized against its user just before it is published. When a connection is lost, the client's
-  // node has just done that, so a null user skips the second check.
+  // The will's `user` is normally authorized again just before the will is published. After a lost connection, the
+  // client's node has already done that check. A null user keeps it from being repeated.
   const user = given.moment === 'lost' ? null : inbox.session.get()!.user
   fire(txn, inbox, incarnation, { user, ...will })
 }
@@ -161,9 +164,9 @@ export function fired(txn: InboxTxn, inbox: InboxState, number: number): 'done' 
 }
 
 /**
- * Returns the counter that numbers a client's QoS 2 publishes and wills for duplicate detection. If no counter is
- * stored, a new one starts at the session's incarnation number, which is higher than any number that the client id has
- * used.
+ * Returns the counter that numbers a client's QoS 2 publishes and wills, to detect duplicates. If none is stored, a new
+ * counter starts at `incarnation`, the number that the session got when it was created. That is higher than any number
+ * that this client id has used before.
  */
 export function numbersOf(inbox: InboxState, incarnation: number): PublishNumbers {
   return inbox.numbers.get() ?? { next: incarnation, received: [], firing: [] }

@@ -12,13 +12,16 @@ export interface ClusterState {
   self: string | null
   stores: readonly StoreView[]
   ranges: readonly RangeView[]
-  /** Services with a range that is missing from `ranges`, because none of its replicas is reachable. Default: none. */
+  /**
+   * The services for which `ranges` is incomplete. A range is missing there if none of its replicas is reachable.
+   * Default: none.
+   */
   gaps?: readonly ServiceName[]
 }
 
 /**
- * The state of one node's store, as the balancers see it. A store that has no `StoreView` at all counts as dead, but
- * its replicas are not replaced.
+ * The state of one node's store, as the balancers see it. If a store is missing from the balancers' list, they treat it
+ * as not alive. However, they do not replace its replicas, as they would for a store that is listed as dead.
  */
 export interface StoreView {
   id: string
@@ -34,7 +37,10 @@ export interface StoreView {
    * takes on no new ones.
    */
   draining: boolean
-  /** The node's roles: `mqtt`, and the services for which it may hold voters. */
+  /**
+   * The node's roles. `mqtt` means that it accepts clients. Any other role names a storage service, and lets the node
+   * hold voting replicas of that service's ranges.
+   */
   roles: readonly string[]
   freeBytes: number
   /** The size of the store's disk in bytes; 0 if not reported. */

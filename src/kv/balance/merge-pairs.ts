@@ -16,7 +16,10 @@ export interface MergeView extends PlacementView {
   isSettled(range: RangeView): boolean
 }
 
-/** True if two adjacent ranges have been small and cold for long enough to merge, wherever their replicas are. */
+/**
+ * True if two adjacent ranges are small enough to merge and have had little load for long enough. The location of their
+ * replicas is not checked.
+ */
 export function isMergeable(view: MergeView, left: RangeView, right: RangeView): boolean {
   const { loadAware, mergeCoolDownMs } = view.rules
   const { mergeBytes, splitLoad, preSplit } = view.service(left)

@@ -16,7 +16,10 @@ export interface RangeTransport<Command, Response, Query, QueryResult> {
   readonly here?: string
   /** Returns all ranges of the service that this node knows. The result may be stale. */
   knownRanges(): readonly RangeDescriptor[]
-  /** Returns false if no quorum of the range's voters appears to be reachable. If omitted, a quorum is assumed. */
+  /**
+   * Returns false if no quorum of the range's voters appears to be reachable. If a transport lacks this method, the
+   * quorum counts as reachable.
+   */
   reachesMajority?(range: RangeDescriptor): boolean
   /**
    * Discards the commands for this range that have timed out but are still in transit. Otherwise they could be applied

@@ -96,8 +96,9 @@ export class Readiness implements MetricSource {
     const living = liveMembers(this.#options.underlay).map(identityOf)
     for (const service of STATEFUL_ROLES) {
       if (living.some(({ roles }) => roles.includes(service))) continue
-      // No live node is configured to run this service. In a new cluster the service works anyway, because the founding
-      // node holds its ranges for now. Even so, a node that is still starting reports that it is not ready.
+      // No live node has this service among its roles. In a new cluster the service may still have a quorum, because
+      // the founding node holds its ranges for now. Do not rely on that: a node that is still starting reports that it
+      // is not ready.
       const reasons = this.#starting && availability.hasQuorum(service) ? blocking : impairing
       reasons.push({ part: service, message: `No live node has "${service}" in its node.roles: start one` })
     }
@@ -137,8 +138,9 @@ export class Readiness implements MetricSource {
   }
 
   /**
-   * Delays a report that this node is not ready. Returns `reason` only once the node has been unready for {@link
-   * GOSSIP_DELAY_MS} without interruption, and null until then. For a starting node, returns `reason` immediately.
+   * Delays the report that another node would serve clients better, so that gossip has time to show whether that node
+   * is impaired too. Returns `reason` once it has persisted for {@link GOSSIP_DELAY_MS}, and null until then. A
+   * starting node gets `reason` immediately.
    */
   #lasting(reason: string | null): string | null {
     if (reason === null) {
@@ -175,7 +177,8 @@ export class Readiness implements MetricSource {
     const { underlay, peers, store } = this.#options
     const view = this.#viewOf(underlay.self, true, this.#report())
     view.diskFull = store.health().some(({ part }) => part === 'disk')
-    // A starting node counts a peer as connected only once a link to that peer has actually opened.
+    // A starting node has no evidence yet that it can reach other nodes. Until one RPC connection has opened, treat all
+    // of them as unreachable.
     const isOpen = ({ id }: MemberRecord) => LINK_KINDS.some((kind) => peers.linkState(id, kind) === 'open')
     if (this.#starting && !others.some(isOpen)) view.failedLinks = new Set(others.map(({ id }) => id))
     return view
@@ -195,8 +198,8 @@ export class Readiness implements MetricSource {
       id: host.id,
       name,
       up,
-      // Other nodes' worker processes do not count as alternatives for clients, because a client cannot choose to
-      // connect to a particular worker.
+      // Readiness depends on whether another node could serve this node's clients. Worker processes of other nodes do
+      // not count for that, because a client cannot choose to connect to a particular worker.
       servesClients:
         roles.includes('mqtt') && (parentOf(host) === undefined || host.id === this.#options.underlay.self.id),
       draining: store?.draining ?? false,

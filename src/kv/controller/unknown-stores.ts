@@ -8,8 +8,8 @@ export class UnknownStores {
   readonly #sinceMs = new Map<string, number>()
 
   /**
-   * Returns how long each unknown store has been missing, in ms. The duration matters because a node that has just
-   * started does not know its peers yet.
+   * Returns how long each store in `named` has been unknown to gossip, in ms. A short absence means little, because a
+   * node that has just started does not know its peers yet.
    * @param named stores that hold replicas or are being decommissioned
    * @param known stores that gossip knows
    * @param nowMs monotonic time

@@ -5,14 +5,17 @@ import { MatchHolder } from './match-holder.ts'
 import { MatchLeader } from './match-leader.ts'
 import { type LeaseOptions, MATCH_LEASE } from './options.ts'
 
-/** A lease message between replicas of one range. It may be lost, delayed, duplicated or reordered. */
+/**
+ * A message between replicas of one range about leases, which are time-limited rights to use the local route table. It
+ * may be lost, delayed, duplicated or reordered.
+ */
 export type MatchMessage =
   | { type: 'request'; request: LeaseRequest }
   | { type: 'answer'; answer: LeaseResponse }
   | { type: 'applied'; report: AppliedReport }
 
 export interface MatchReplicaOptions {
-  /** This replica's name, which other replicas use to address lease messages to it. */
+  /** This replica's name. Other replicas of the range use it as the address when they send messages to this one. */
   name: string
   /** The incarnation of this process, which changes with every start. */
   incarnation: number
@@ -26,7 +29,10 @@ export interface MatchReplicaOptions {
   lease?: LeaseOptions
 }
 
-/** The effects of the lease state machine. The driver must execute them in the order of these fields. */
+/**
+ * The actions that {@link MatchReplica} asks its caller to perform. The caller must perform them in the order of these
+ * fields.
+ */
 export interface MatchReady<Held> {
   messages: { to: string; message: MatchMessage }[]
   /**
@@ -80,8 +86,8 @@ export class MatchReplica<Held> {
   }
 
   /**
-   * The time at which the current lease expires unless it is renewed. The time is in the past if there is no valid
-   * lease.
+   * The time at which this replica's lease, its right to use the local route table, expires unless it is renewed. The
+   * time is in the past if there is no valid lease.
    */
   get untilMs(): number {
     return this.#holder.untilMs
@@ -92,8 +98,8 @@ export class MatchReplica<Held> {
   }
 
   /**
-   * True while a lease that this replica granted as leader may still be valid. The result is passed to Raft, which must
-   * not pause its idle heartbeats (quiesce) during that time.
+   * As leader, this replica grants leases, which let replicas use their local route tables. Returns true while any of
+   * them may still be valid. During that time, Raft must not pause its idle heartbeats (quiesce).
    */
   leasesOut(nowMs: number): boolean {
     return this.#leader?.held(nowMs) ?? false
@@ -101,8 +107,9 @@ export class MatchReplica<Held> {
 
   /**
    * Call this when this replica becomes the Raft leader in a new term.
-   * @param electedMs the current time. Pass -Infinity if the range has never had another replica, because no earlier
-   * leader can then have granted a lease.
+   * @param electedMs the current time. A new leader must allow for leases (rights to use a local route table) that
+   * earlier leaders granted. Pass -Infinity if the range has never had another replica, because no such lease can then
+   * exist.
    */
   led(electedMs: number): void {
     this.#abandonHeld()
@@ -129,7 +136,7 @@ export class MatchReplica<Held> {
     this.#leader?.confirmed(sentMs)
   }
 
-  /** Call this on the Raft leader once it has applied the first log entry of its own term. */
+  /** Records that this replica, as Raft leader, has applied the first log entry of its own term. */
   established(): void {
     this.#leader?.ready()
   }
@@ -146,7 +153,10 @@ export class MatchReplica<Held> {
     this.#leader?.adopt(nowMs)
   }
 
-  /** Makes the next {@link tick} request a lease immediately, without waiting for the renewal interval. */
+  /**
+   * Makes the next {@link tick} ask the leader for a lease (the right to use the local route table), without waiting
+   * for the renewal interval.
+   */
   requestNow(): void {
     this.#holder.requestNow()
   }
@@ -206,8 +216,8 @@ export class MatchReplica<Held> {
   }
 
   /**
-   * Drops this replica's leases because the monotonic clock may have stalled, as after a machine suspend. Call this before
-   * any other method.
+   * Handles a possible stall of the monotonic clock, as after a machine suspend. This replica's leases may have expired
+   * unnoticed, so they are dropped. After a stall, call this before any other method.
    */
   clockStalled(nowMs: number): void {
     this.#holder.clockStalled()

@@ -166,7 +166,7 @@ function writeAppend(bytes: BinaryWriter, message: Extract<Message, { type: 'app
   }
 }
 
-/** Writes a membership change, in the form that both messages and stored log entries use. */
+/** Encodes a Raft membership change. Raft messages and stored log entries share this encoding. */
 export function writeChange(bytes: BinaryWriter, { members, leave }: ConfigChange): void {
   bytes.u8(leave === 'auto' ? 0 : 1)
   bytes.varint(members.length)
@@ -182,7 +182,7 @@ export function writeSnapshot(bytes: BinaryWriter, { index, term, config }: Snap
   writeConfig(bytes, config)
 }
 
-/** Writes a group's membership, in the form that both messages and stored records use. */
+/** Encodes a Raft group's voters and learners. Raft messages and stored records share this encoding. */
 export function writeConfig(bytes: BinaryWriter, config: ConfState): void {
   for (const ids of [config.voters, config.outgoing, config.learners, config.learnersNext]) bytes.varints(ids)
   bytes.u8(config.autoLeave ? 1 : 0)

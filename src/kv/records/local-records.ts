@@ -26,7 +26,8 @@ export class LocalRecords implements RecordReader {
   }
 
   /**
-   * The revision of the stored records: the number of commands applied by this replica that have changed any record.
+   * A counter that shows whether the stored records (such as users and roles) have changed. It counts the commands
+   * applied by this replica that changed any record.
    */
   get revision(): number {
     return readNumber(this.#open(), revisionKey)
@@ -56,7 +57,10 @@ export class LocalRecords implements RecordReader {
     for (const listener of this.#listeners) listener(null)
   }
 
-  /** Reports the storage writes of an applied log entry. They must already be readable. */
+  /**
+   * Notifies the listeners of the records that an applied log entry has changed. The entry's `writes` must already be
+   * visible to reads.
+   */
   applied(writes: readonly Write[]): void {
     const changed: RecordKey[] = []
     for (const write of writes) {

@@ -87,7 +87,10 @@ export class Store implements MetricSource {
     return new LocalTransport(service, this.#context) as RangeTransport<Command, Response, Query, QueryResult>
   }
 
-  /** Creates the initial ranges of an open service that has none. Only one node in a cluster may ever do this. */
+  /**
+   * Creates the first ranges of a storage service. The service must already be open on this store and have no ranges.
+   * Only one node in a cluster may ever do this.
+   */
   begin(service: ServiceName, beginning: Partial<InitialRanges> = {}): void {
     const found = this.#registry.services.get(service)
     assert(found !== undefined, `Service "${service}" is not open`)
@@ -96,7 +99,7 @@ export class Store implements MetricSource {
     this.#context.runQueue.schedule()
   }
 
-  /** Deletes all ranges of all services. Resolves when the deletion is on disk. */
+  /** Deletes this store's replicas of all ranges, for every service. Resolves when the deletion is on disk. */
   reset(): Promise<void> {
     for (const service of this.#registry.services.values()) service.reset()
     return this.flushed()

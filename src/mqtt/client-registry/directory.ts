@@ -22,8 +22,8 @@ export interface ClientDirectoryOptions {
 }
 
 /**
- * Summarizes the connected client ids that another node has registered here, as a count and a checksum. Each
- * incarnation of that node has its own summary.
+ * Summarizes the connected client ids that another node has registered here, as a count and a checksum. When that node
+ * restarts, it gets a new summary.
  */
 interface Claimant {
   readonly node: string
@@ -31,13 +31,14 @@ interface Claimant {
   count: number
   hash: number
   /**
-   * How many of the other node's client ids could not be recorded, because the directory had reached `claimsMax`. The two
-   * nodes compare checksums of the registered ids. A mismatch is expected and ignored while this count is above zero.
+   * How many of the other node's client ids were not recorded here, because the limit `claimsMax` was reached. While
+   * this is above zero, the two nodes' checksums of the registered ids are expected to differ, so a mismatch is
+   * ignored.
    */
   unstored: number
   /**
-   * True if the node that registered these client ids has restarted, left, or asked to discard them. All of its
-   * registrations are then void.
+   * True if the other node has restarted, has left, or has asked to discard its registrations. All client ids that it
+   * registered here as connected are then void.
    */
   dead: boolean
 }
@@ -85,7 +86,7 @@ export class ClientDirectory {
 
   /**
    * Handles a message in which another node registers or withdraws the client ids of its connections. Returns false if
-   * the message is from an earlier incarnation of the sender.
+   * the message is outdated because the sender has restarted since.
    */
   received(node: string, incarnation: number, message: ClientMessage, nowMs: number): boolean {
     let claimant = this.#claimants.get(node)
@@ -163,8 +164,9 @@ export class ClientDirectory {
     }
     const latest = this.#latest(key)!
     if (latest !== claim && fresh && latest.settled) {
-      // An established connection already had this client id when the new CONNECT arrived. So the CONNECT is really the
-      // newer of the two, although its timestamp is older. Tell its node to register it again with a later timestamp.
+      // The new CONNECT has an older timestamp than an established connection with the same client id. That timestamp
+      // is misleading, because the other connection was there first. Tell the new client's node to register the client
+      // id again with a later timestamp.
       claim.notifiedMs = nowMs
       this.#emit(claimant.node, { type: 'behind', key, time, by: latest.time })
       return
@@ -257,7 +259,10 @@ export class ClientDirectory {
     if (!this.#byKey.has(key)) this.#contested.delete(key)
   }
 
-  /** Removes the recorded client ids of departed nodes, a bounded number per tick. */
+  /**
+   * Removes the client ids that departed nodes had registered here as connected. Each tick scans only a limited number
+   * of entries.
+   */
   #clean(): void {
     if (this.#sweep === null) {
       if (!this.#hasVoidClaims) return

@@ -147,7 +147,10 @@ export class Forwarder implements OtherNodes, MetricSource {
     this.#barrier.await(done)
   }
 
-  /** Hands all messages that await forwarding to the links to other nodes, and stops retrying. */
+  /**
+   * Stops forwarding. Messages that are still waiting are handed to the RPC layer one last time, and nothing is retried
+   * afterwards.
+   */
   stop(): void {
     this.#flush()
     this.#stopped = true

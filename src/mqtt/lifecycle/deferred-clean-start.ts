@@ -12,7 +12,7 @@ const SLICE = 64
 
 interface PendingDeletion {
   key: InboxKey
-  /** When the client connected with Clean Start, in ms since the Unix epoch. */
+  /** The time at which the client connected with Clean Start, in ms since the Unix epoch. */
   sinceMs: number
 }
 

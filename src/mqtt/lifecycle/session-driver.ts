@@ -59,7 +59,8 @@ const NO_SUBSCRIPTIONS: readonly InboxSubscription[] = []
 type Close = Extract<Effect, { type: 'close' }>
 
 /**
- * The node-wide services that the session driver needs, for itself and for the connection components that it creates.
+ * The node-wide services that {@link SessionDriver} needs. They include the services of the per-connection components
+ * that it creates.
  */
 export type DriverServices = Services<
   'assignClientId' | 'auth' | 'counters' | 'exclusions' | 'settings' | 'table' | 'traffic'
@@ -108,7 +109,7 @@ export class SessionDriver implements SessionHandler, AttachingClient {
   #exchange: object | null = null
   #authRequest: AuthRequest | null = null
   #openedAtMs = 0
-  /** The pending call that attaches the session, or null once its outcome is handled. */
+  /** The pending call that binds this connection to the client's session. Null once its outcome has been handled. */
   #attaching: ReturnType<typeof attach> | null = null
   #abortOnClose: AbortController | null = null
   #released: Promise<void> | null = null

@@ -110,8 +110,8 @@ export class SharedAckTimeout {
     const here = table.group(tenant, group, filter, ordered)
     if (here?.members.some(({ subscriber }) => subscriber !== this.#sender && !here.suspended.has(subscriber)))
       return true
-    // The group's members can be looked up only by topic. So turn the filter into a topic that it matches, by replacing
-    // each wildcard with `_`.
+    // The route table finds a shared subscription's members only by topic, not by filter. So build a topic that the
+    // filter matches, by replacing each wildcard with `_`.
     const { groups } = dist.match(tenant, filter.replaceAll(/[+#]/g, '_'))
     const members = groups.find((each) => isSame({ ...each, tenant }, key))?.members ?? []
     if (members.some((member) => member.kind === 'node' && member.node !== node && member.count > 0)) return true

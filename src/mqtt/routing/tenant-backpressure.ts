@@ -27,8 +27,8 @@ export class TenantBackpressure {
   readonly #sizes = new Map<TenantId, number>()
   #last: TenantId | null = null
   /**
-   * How much the most recent tenant has written since any other tenant last wrote. Each command counts 1, plus 1 per
-   * KiB of payload. A large value means that this tenant is the only writer.
+   * Used to detect that only one tenant is writing. It measures how much that tenant has written since any other tenant
+   * last wrote. Each command counts 1, plus 1 per KiB of payload.
    */
   #run = ALONE_AFTER
 

@@ -6,7 +6,7 @@ interface AclSubject {
   enforceExclusions(): void
 }
 
-/** Connections checked against a changed ACL per event loop turn, which takes about 1 ms. */
+/** After an ACL change, this many connections are rechecked in each event loop turn. That takes about 1 ms. */
 const SLICE = 64
 
 /**

@@ -41,8 +41,8 @@ export class StoredSubscriptions {
       this.#inbox.confirm(owner, [filter])
       return options.qos
     } catch (error) {
-      // Adding the route failed, but the subscription existed before this request. Keep it in the stored session,
-      // marked as pending. The client's next connection then adds it to the routing table.
+      // The subscription could not be added to the routing table. It existed before this request, so keep it in the
+      // stored session, marked as pending. The client's next connection then adds it to the routing table.
       if (outcome === 'replaced') return failureReason(error)
       // The subscription could not be added to the routing table, so remove it from the stored session too. This
       // removal fails if the client has reconnected meanwhile. In that case the subscription stays, and the new

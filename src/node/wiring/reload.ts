@@ -24,8 +24,8 @@ export interface ReloadParts {
   mqtt: MqttServer | null
   listening: readonly Listener[]
   /**
-   * Returns the HTTP server, or null in a worker process. It is a promise because the server offers the reload API, and
-   * so starts after the reloader is created.
+   * Returns the HTTP server, or null in a worker process. The result is a promise because the server starts later: it
+   * serves the API for reloading the configuration, so the reloader must exist first.
    */
   api(): Promise<Api | null>
   workers: WorkerPool | null

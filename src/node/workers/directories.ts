@@ -1,6 +1,7 @@
 /**
- * The workers' part of a node's data directory. `workers/N` is the data directory of worker N. An empty file
- * `workers/retired/ID` records a worker that will never start again, until the cluster has removed it.
+ * Manages the directories of a node's worker processes, inside the node's data directory. `workers/N` is the data
+ * directory of worker N. A worker that will never start again is recorded as an empty file `workers/retired/ID`. That
+ * file stays until the cluster has removed the worker.
  */
 import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -20,7 +21,10 @@ export function retireWorkers(dataPath: string, kept: number): void {
   }
 }
 
-/** Deletes a worker's data directory, which holds only copies. A later worker with its number gets a new id. */
+/**
+ * Deletes the data directory of a worker process. That is safe, because it holds only copies of data stored elsewhere.
+ * A later worker with the same index gets a new node id.
+ */
 export function retireWorker(dataPath: string, index: number): void {
   const path = workerPath(dataPath, index)
   const id = idOf(path)
@@ -40,7 +44,10 @@ export function retiredWorkers(dataPath: string): NodeId[] {
   return namesIn(retiredPath(dataPath)) as NodeId[]
 }
 
-/** Deletes the record of a retired worker that the cluster has removed. */
+/**
+ * Deletes the file that marks a worker process as permanently stopped. Call it once the cluster has removed that
+ * worker.
+ */
 export function forgetWorker(dataPath: string, id: NodeId): void {
   rmSync(join(retiredPath(dataPath), id), { force: true })
 }
@@ -53,7 +60,10 @@ function namesIn(path: string): string[] {
   return existsSync(path) ? readdirSync(path) : []
 }
 
-/** Returns null if the worker has never started, or if the file with its id is damaged. */
+/**
+ * Reads a worker process's node id from its data directory. Returns null if the worker has never started, or if the
+ * file with the id is damaged.
+ */
 function idOf(path: string): NodeId | null {
   try {
     return readFormat(path)

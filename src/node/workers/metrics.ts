@@ -7,14 +7,20 @@ import type { WorkerProcess } from './worker-process.ts'
 /** The metrics that are summed over a node's processes. */
 const SUMMED =
   /^flockmq_(auth|clients|deliver|dist_(cache|publishes)|event_(sink|plugin)|inbox_feeds_watching|listener|messages|mqtt|node_(lease_closed|held_for_gone)|plugin|quota|sub_broker|tenant)/
-/** Exceptions to {@link SUMMED}: values that every process has a copy of. */
+/**
+ * Metrics that match {@link SUMMED} but must not be added up across a node's processes, because each process reports
+ * the same value.
+ */
 const COPIED = /^flockmq_(auth_users$|listener_certificate_|plugin_circuit_open$)/
-/** A scrape waits this long for a worker, and then uses that worker's previous values. */
+/**
+ * How long a metrics request waits for the values of a worker process. After that, it uses the worker's previous
+ * values.
+ */
 const FETCH_MS_MAX = 2_000
 
 type Samples = Map<string, MetricSample>
 
-/** A sink that records a worker's summed metrics for its main process. */
+/** Collects the metrics of a worker process that the main process adds to the node's totals. */
 export class SampleRecorder implements MetricSink {
   readonly samples: MetricSample[] = []
 
@@ -35,12 +41,18 @@ export class SampleRecorder implements MetricSink {
   }
 }
 
-/** Reports the sources of the main process with the workers' values added, and a few metrics about each worker. */
+/**
+ * Reports the metrics of a whole node, by adding the values of its worker processes to those of its main process. Also
+ * reports a few metrics about each worker.
+ */
 export class NodeMetrics implements MetricSource {
   readonly #own: readonly MetricSource[]
   readonly #pool: Pick<WorkerPool, 'workers' | 'processes'>
   readonly #latest = new Map<WorkerProcess, MetricSample[]>()
-  /** The last counts of the processes that have ended, so that a restart does not make a counter fall. */
+  /**
+   * The final counter values of worker processes that have exited. They stay in the totals, so that a worker's restart
+   * does not make a counter fall.
+   */
   readonly #ended: Samples = new Map()
 
   constructor(own: readonly MetricSource[], pool: Pick<WorkerPool, 'workers' | 'processes'>) {
@@ -98,7 +110,10 @@ export class NodeMetrics implements MetricSource {
   }
 }
 
-/** Returns a sink that adds the matching entry of `sums` to each value, and removes that entry. */
+/**
+ * Wraps `sink` so that each reported metric is increased by the workers' total for it, which is taken from `sums`. Each
+ * total is removed from `sums` when it is used.
+ */
 function adding(sink: MetricSink, sums: Samples): MetricSink {
   const take = (name: string, labels: MetricLabels | undefined) => {
     const key = keyOf(name, labels)

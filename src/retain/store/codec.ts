@@ -28,7 +28,10 @@ export interface RestoreCommand {
   type: 'restore'
   key: Uint8Array
   slot: Uint8Array
-  /** If true, a different retained message on the same topic is overwritten, even if it is newer. */
+  /**
+   * If true, the message from the backup overwrites a different retained message on the same topic, even if that one is
+   * newer.
+   */
   replace: boolean
 }
 

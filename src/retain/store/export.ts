@@ -20,9 +20,12 @@ export interface ExportResult {
   next: Uint8Array | null
 }
 
-/** Maximum size of a page. A single larger message gets a page of its own. */
+/** Maximum size of one page in a bulk read of retained messages. A single larger message gets a page of its own. */
 const PAGE_BYTES_MAX = 2 ** 20
-/** Maximum keys that one query reads. It blocks the event loop for about 3 us per key on RocksDB. */
+/**
+ * Maximum number of keys that one bulk read of retained messages scans. On RocksDB, each key blocks the event loop for
+ * about 3 us.
+ */
 const PAGE_KEYS_MAX = 4_000
 
 export function exportPage({ from, to }: ExportQuery, reader: Reader, context: QueryContext): ExportResult {
@@ -52,7 +55,9 @@ export function exportPage({ from, to }: ExportQuery, reader: Reader, context: Q
   }
 }
 
-/** Returns the keys that an export query reads, so that they can be prefetched from disk. */
+/**
+ * Returns the span of keys that a bulk read of retained messages will scan, so that they can be prefetched from disk.
+ */
 export function exportScan({ from, to }: ExportQuery): Scan | null {
   return compareBytes(from, to) < 0 ? { start: from, end: to, keysMax: PAGE_KEYS_MAX, bytesMax: PAGE_BYTES_MAX } : null
 }

@@ -18,7 +18,7 @@ const CALLS_MAX = 4_096
 export class ServiceConnections implements ServiceTransport {
   readonly #identity: NodeIdentity
   readonly #clock: Clock
-  /** All open connections, including retired ones that still carry calls. */
+  /** All open connections. This includes those that take no new calls but are still finishing earlier ones. */
   readonly #open = new Set<ServiceConnection>()
   #tls: TlsOptions | null
   #closed = false

@@ -5,7 +5,10 @@ import type { PeerClocks, Peers } from '../contract.ts'
 import { CLOCK_SKEW_MS_MAX, type ClockVerdict } from '../link/core/index.ts'
 import { ClockSync } from './clock-sync.ts'
 
-/** Tracks the clock skew that links have measured to each peer, and logs each change once. */
+/**
+ * Tracks how far each other node's clock differs from this node's, as measured over the RPC connections. Logs each
+ * change once.
+ */
 export class ClockSkewMonitor implements PeerClocks {
   readonly apart = new Map<NodeId, number>()
   readonly skewed = new Map<NodeId, number>()

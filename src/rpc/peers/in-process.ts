@@ -82,7 +82,10 @@ export class InProcessCalls {
     return stream
   }
 
-  /** Queues a call's result for delivery at the end of the event loop turn. */
+  /**
+   * Queues the result of an RPC call from this node to itself. The caller receives it at the end of the event loop
+   * turn.
+   */
   settle(call: LocalCall, error: BrokerError | null, answer: unknown): void {
     this.#context.deadlines.remove(call)
     if (this.#results.length === 0) this.#context.defer(this.#deliver)

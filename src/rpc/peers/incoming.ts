@@ -15,8 +15,8 @@ interface Served {
 }
 
 /**
- * Drives the links that peers have opened to this node: the acceptor state machine, its connections, and the calls
- * being served.
+ * Handles the RPC connections that other nodes open to this one. It runs the state machine for the accepting side, and
+ * owns the connections and the calls being served.
  */
 export class IncomingLinks {
   readonly #context: PeersContext

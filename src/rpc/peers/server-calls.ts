@@ -15,8 +15,8 @@ export interface ServerCallsContext {
   /** True once this node is draining and rejects new requests. */
   draining: () => boolean
   /**
-   * Counts a received RPC message that has no handler. The next callback, `unreadable`, counts one that could not be
-   * decoded.
+   * Counts a received RPC message that has no handler. Messages that cannot be decoded are counted by `unreadable`
+   * instead.
    */
   unknown: () => void
   unreadable: () => void
@@ -52,8 +52,8 @@ export class ServerCalls {
   }
 
   /**
-   * Handles an RPC message from the peer. `late` is true if the message's frame was still pending when an earlier
-   * connection broke.
+   * Handles an RPC message from the peer. `late` is true if a broken connection delayed the message, so that its caller
+   * may no longer be waiting.
    */
   received(message: BodyReader, late: boolean): void {
     switch (message.type) {
@@ -272,7 +272,10 @@ class Sink extends ServedCall implements StreamSink<unknown> {
   readonly #codec: Codec<unknown>
   #credit: number
   #ended = false
-  /** True if the stream last reported that it cannot accept chunks, so `onReady` must be called when it can again. */
+  /**
+   * True if the RPC handler was told that this response stream is full. `onReady` must then be called when the stream
+   * accepts chunks again.
+   */
   #waiting = false
 
   constructor(serverCalls: ServerCalls, id: number, from: NodeId, credit: number, codec: Codec<unknown>) {

@@ -8,7 +8,10 @@ const INCLUDED_FILES_MAX = 1_000
 export interface Directive extends Subject {
   /** The rest of the line. mosquitto has no quoting, and no comments after a value. */
   value: string
-  /** Whether a converter has dealt with the directive. All others are reported at the end. */
+  /**
+   * Whether the import has processed this mosquitto directive. Unprocessed directives are reported to the user at the
+   * end.
+   */
   handled: boolean
 }
 
@@ -107,7 +110,10 @@ export class Section {
     return directive && flagOf(directive)
   }
 
-  /** Returns a boolean mosquitto directive and marks it as handled, but only if it is set to `value`. */
+  /**
+   * If the boolean mosquitto directive `name` is set to `value`, marks it as handled by the import and returns it.
+   * Otherwise returns undefined.
+   */
   takeIf(name: string, value: boolean): Directive | undefined {
     return this.flag(name) === value ? this.take(name) : undefined
   }

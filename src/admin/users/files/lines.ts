@@ -9,7 +9,7 @@ export interface Line {
 
 export type Chunks = AsyncIterable<Uint8Array> | Iterable<Uint8Array>
 
-/** Input is decoded in pieces of this size, which bounds the work between two results. */
+/** The file is decoded in pieces of this many bytes. This limits the work needed to produce one batch of lines. */
 const PIECE_BYTES = 32 * 1024
 /**
  * Maximum length of a line in an imported file of users. The limit is high because a JSON file may have all users on

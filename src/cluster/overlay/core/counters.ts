@@ -27,9 +27,12 @@ export class OverlayCounters {
   /** Gossip payloads dropped because their sender is not a cluster member. */
   fromNonMembers = 0
   unknownMessages = 0
-  /** Anti-entropy deltas ignored because they belong to an unknown node or to another incarnation of a node. */
+  /**
+   * Gossip state updates (anti-entropy deltas) that were ignored because they describe an unknown node, or a different
+   * run of a known node.
+   */
   foreignDeltas = 0
-  /** Anti-entropy deltas ignored because they had already been applied. */
+  /** Gossip state updates (anti-entropy deltas) that were ignored because they had already been applied. */
   staleDeltas = 0
   /** Gossip state updates (anti-entropy deltas) that were ignored because earlier versions are missing on this node. */
   gaps = 0

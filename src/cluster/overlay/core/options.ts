@@ -80,13 +80,13 @@ export const HINT_VALUE_BYTES_MAX = 1_024
  */
 export const HINT_TTL_MS_MAX = 3_600_000
 /**
- * The highest version of a node's gossiped state that a packet may carry. A node's version starts at 0 and grows by 1
- * per write.
+ * Upper limit for the version number of a node's gossiped state in a packet. That version starts at 0 and grows by 1
+ * with each write.
  */
 export const VERSION_MAX = 2 ** 48
 /**
- * The maximum by which a received version of a node's gossiped state may exceed the known version. A larger jump is
- * rejected as corrupt.
+ * Limits how far the version of a node's gossiped state may jump in one received update. A larger jump is rejected as
+ * corrupt.
  */
 export const VERSION_LEAP_MAX = 2 ** 40
 

@@ -25,7 +25,10 @@ export interface BootstrapOptions {
   address: Address
   /** Whether any seed address is configured. */
   seeded: boolean
-  /** `cluster.expect`: the number of nodes that must meet to form the cluster. 0 and 1 mean unset. */
+  /**
+   * The option `cluster.expect`: how many nodes must discover each other before they form a cluster. The values 0 and 1
+   * both count as not set.
+   */
   expect: number
   /** The identity of the node's cluster, or null if the node has never been in one. */
   cluster: ClusterIdentity | null
@@ -54,8 +57,8 @@ export type BootstrapInput =
   /** Another node has been seen in this node's cluster. */
   | { type: 'member-joined' }
   /**
-   * The driver's response to a request to wipe the local single-node cluster (`dissolve`). `done` is false if it could
-   * not be wiped.
+   * Reports the result of a `dissolve` request, which wipes this node's single-node cluster so that the node can join
+   * another. `done` is false if the wipe failed.
    */
   | { type: 'dissolved'; done: boolean }
   | { type: 'moved'; address: Address }

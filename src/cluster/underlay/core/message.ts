@@ -56,8 +56,8 @@ export interface Accusation {
   id: NodeId
   incarnation: number
   /**
-   * The node that reports the member as suspect or dead. A node that reports itself `dead` is stopping cleanly and is
-   * expected back.
+   * The node that makes this `suspect` or `dead` report. If a node reports itself as `dead`, it is shutting down
+   * cleanly and is expected to return.
    */
   by: NodeId
 }
@@ -90,7 +90,10 @@ export interface StateMessage {
 export interface Hello {
   type: 'hello'
   address: Address
-  /** Sequence number of the sender's rounds of discovery messages, counted from the start of its process. */
+  /**
+   * A node sends discovery messages in rounds. This is the number of the sender's current round, counted from the start
+   * of its process.
+   */
   seq: number
   /**
    * Echoes the sequence number of the last discovery message that the sender received from the recipient, or 0 if there
@@ -109,7 +112,10 @@ export interface Hello {
   digest: number
   /** When the sender's cluster formed, in ms since 1970. 0 if it has none. */
   formedAtMs: number
-  /** True if the sender's cluster has never had a second member and holds no user data. */
+  /**
+   * True if the sender's cluster has never had a second member and holds no user data. Such a cluster may be wiped, so
+   * that its node can join another one.
+   */
   fresh: boolean
   /** True if the sender wants a discovery message in reply. */
   wantsReply: boolean
@@ -128,8 +134,8 @@ export interface Payload {
 
 export const KNOWN_MAX = 16
 /**
- * Maximum size of a message body, including a payload, because the length field has 16 bits. Exceeding it fails an
- * assertion.
+ * Maximum size of the body of a membership protocol message, including any payload. The limit exists because the length
+ * field has 16 bits. Exceeding it fails an assertion.
  */
 export const MESSAGE_BYTES_MAX = 65_535
 /**

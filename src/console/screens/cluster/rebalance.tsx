@@ -7,7 +7,9 @@ import { Button, FormDialog, Loaded, Notice, Table, Text, TextField, toast } fro
 const total = (values: readonly number[]) => values.reduce((sum, value) => sum + value, 0)
 const numberOf = (text: string) => (text === '' ? undefined : Number(text))
 
-/** Previews how many clients each node would give up, and starts the rebalance. */
+/**
+ * The dialog that starts a rebalance of client connections. It previews how many clients would be moved off each node.
+ */
 export function RebalanceDialog({ onClose }: { onClose(): void }): VNode {
   const [spread, setSpread] = useState('')
   const [rate, setRate] = useState('')

@@ -4,7 +4,8 @@ import { WATCH } from './channels.ts'
 import { type ForwardedQos0, WatchRequestWriter } from './codec.ts'
 
 /**
- * The messages collected for another node are sent without waiting for the next flush once they reach this many bytes.
+ * QoS 0 messages for another node are sent in batches. A batch that reaches this many bytes is sent immediately,
+ * without waiting for the next flush.
  */
 const BATCH_BYTES = 256 * 1024
 
@@ -17,7 +18,10 @@ export class Qos0Forwarder {
   readonly #refused: (messages: readonly ForwardedQos0[]) => void
   readonly #writers = new Map<NodeId, { writer: WatchRequestWriter; messages: ForwardedQos0[] }>()
 
-  /** @param refused called with the QoS 0 messages that are lost because the link to their node did not accept them */
+  /**
+   * @param refused called with the QoS 0 messages that are lost because the RPC connection to their destination node
+   * did not accept them
+   */
   constructor(peers: Peers, refused: (messages: readonly ForwardedQos0[]) => void) {
     this.#peers = peers
     this.#refused = refused

@@ -118,8 +118,8 @@ export interface Place {
 }
 
 /**
- * Encodes a group's configuration, which is stored in `meta` next to the descriptor. `next` is the lowest unused
- * replica id.
+ * Encodes a Raft group's configuration. It is stored in the column family `meta`, next to the range descriptor. `next`
+ * is the lowest unused replica id.
  */
 export function encodeConfig(config: ConfState, next: number): Uint8Array {
   const writer = createEntryWriter(64)
@@ -186,8 +186,8 @@ export interface UninitializedRecord {
    */
   emptiedFor: { index: number; term: number } | null
   /**
-   * The range's descriptor (key boundaries and replicas), as far as this empty replica knows it. It either came from
-   * another node, or was kept when the replica's data was cleared to install a snapshot.
+   * The range's key boundaries and replicas, as last known to this replica, which holds no data yet. This descriptor
+   * either came from another node, or was kept when the replica's data was cleared to install a snapshot.
    */
   descriptor: RangeDescriptor
 }
@@ -224,8 +224,8 @@ export function encodePlaces(places: readonly Place[]): Uint8Array {
 }
 
 /**
- * Decodes the payload of a Raft configuration entry. The payload is empty in the entry that leaves a joint
- * configuration.
+ * Decodes the payload of a Raft configuration entry, which gives the store of each added replica. The entry that ends a
+ * joint configuration has an empty payload.
  */
 export function decodePlaces(bytes: Uint8Array): Place[] {
   if (bytes.length === 0) return []

@@ -41,8 +41,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   readonly applier: Applier
   readonly merger: Merger = new Merger(this)
   /**
-   * During a merge, the local replica of the left-hand range that is absorbing this one. That replica waits for this
-   * one, and is woken whenever this one makes progress.
+   * Set while this range is being merged into its left neighbour. It is the neighbour's local replica, which waits for
+   * this replica and must be woken whenever this replica makes progress.
    */
   awaitedBy: ReplicaHandle | null = null
   readonly #context: StoreContext
@@ -193,8 +193,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   }
 
   /**
-   * The range's descriptors that are in use: the one that clients see, and newer ones that are not on disk yet. There
-   * can be several newer ones, for example after a merge followed by a split.
+   * Returns all versions of this range's descriptor that are in use. Clients see one version, and newer ones may still
+   * wait to be written to disk. Several can be waiting, for example after a merge followed by a split.
    */
   get boundaries(): ReadonlySet<RangeDescriptor> {
     return new Set([this.descriptor, ...this.applier.pendingDescriptors(), this.range.latest])

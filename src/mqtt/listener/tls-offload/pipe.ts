@@ -1,9 +1,13 @@
 import type { Transport } from '../contract.ts'
 import type { Stream } from './stream.ts'
 
-/** Relays bytes in both directions between a client and its stream to the node, with backpressure. */
+/**
+ * For TLS offloading: relays bytes in both directions between a client's connection and the stream that carries its
+ * traffic to the broker node. Applies backpressure.
+ */
 export function bridge(client: Transport, node: Stream): void {
-  // Copy the bytes: input is valid only during the call, and the write may be queued.
+  // Copy the bytes received from the client. Their buffer is valid only during this callback, but the write may be
+  // queued until later.
   const toNode = (bytes: Buffer) => {
     if (!node.write(Buffer.from(bytes))) client.pause()
   }

@@ -1,8 +1,8 @@
 import { Buffer } from 'node:buffer'
 
 /**
- * Creates and verifies the proofs that both sides know the cluster secret, without sending it. The driver supplies the
- * keys.
+ * In the handshake, each node proves that it knows the cluster secret without sending it. This interface creates and
+ * verifies those proofs. The I/O layer supplies the secret keys.
  */
 export interface Authenticator {
   /** Returns {@link NONCE_BYTES} fresh random bytes. */
@@ -17,8 +17,9 @@ export interface Authenticator {
 }
 
 /**
- * Returns the bytes that a proof covers: the sender's role and the whole handshake so far. A proof therefore cannot be
- * replayed, reflected to its sender, or reused for another node, link kind or incarnation.
+ * Returns the bytes that are signed to prove knowledge of the cluster secret: the sender's role and the whole handshake
+ * so far. Such a proof therefore cannot be replayed or reflected to its sender. Nor can it be reused for another node,
+ * another kind of connection, or after a restart.
  */
 export function transcript(role: 'initiator' | 'acceptor', hello: Buffer, challenge: Buffer, terms: Buffer): Buffer {
   const lengths = Buffer.alloc(8)

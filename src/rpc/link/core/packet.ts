@@ -2,10 +2,16 @@ import { Buffer } from 'node:buffer'
 import type { ClockSample } from '../../../base/cluster-clock.ts'
 import type { LinkKind } from '../../contract.ts'
 
-/** One message of the gRPC stream: `flockmq.link.v1.Packet` in proto/flockmq/link.proto. */
+/**
+ * One message on the gRPC stream that connects two nodes. It is defined as `flockmq.link.v1.Packet` in
+ * proto/flockmq/link.proto.
+ */
 export type Packet = FramePacket | HelloPacket | ChallengePacket | SealedTerms | RefusalPacket
 
-/** An RPC link packet that carries a numbered frame of messages, or only an acknowledgement if `number` is 0. */
+/**
+ * A packet on the RPC connection between two nodes. It carries a numbered batch of messages (a frame). If `number` is
+ * 0, it carries only an acknowledgement.
+ */
 export interface FramePacket {
   type: 'frame'
   number: number
@@ -24,8 +30,8 @@ export interface FramePacket {
    */
   late: boolean
   /**
-   * The accepting node's wall clock in ms since 1970. It is sent only in acknowledgement-only packets, and is 0
-   * otherwise.
+   * The wall clock of the node that accepted the connection, in ms since 1970. Only packets that carry just an
+   * acknowledgement include it. In all other packets it is 0.
    */
   wallMs: number
   /** The body of an RPC link frame, as a view into the received packet. */
@@ -113,8 +119,8 @@ export interface RefusalPacket {
 }
 
 /**
- * Converts the packets of a node-to-node RPC link to and from protobuf. The link's state machine gets it from its I/O
- * driver.
+ * Converts the packets that two nodes exchange on an RPC connection to and from protobuf. The I/O layer passes this
+ * codec to the connection's state machine.
  */
 export interface PacketCodec {
   encodeHello(hello: Omit<HelloPacket, 'type'>): Buffer
@@ -124,7 +130,10 @@ export interface PacketCodec {
   encodeRefusal(reason: RefusalReason): Buffer
   /** Decodes a packet, or returns null if it is malformed. The body of a frame is a view into `bytes`. */
   decodePacket(bytes: Buffer): Packet | null
-  /** Decodes the session parameters of a proof or welcome, or returns null if they are malformed. */
+  /**
+   * Decodes the session parameters that the handshake packets `proof` and `welcome` carry. Returns null if they are
+   * malformed.
+   */
   decodeTerms(bytes: Buffer): Terms | null
 }
 
@@ -132,7 +141,7 @@ export const LINK_VERSION = 1
 /** Size in bytes of the header of an RPC link frame. */
 export const FRAME_HEADER_BYTES = 34
 export const NONCE_BYTES = 16
-/** The protobuf tags (field number and wire type) of a frame's fields. */
+/** The protobuf tag (field number and wire type) of each field of a {@link FramePacket}. */
 const TAG = { number: 0x09, ack: 0x11, credit: 0x19, flags: 0x20, body: 0x2a, wallMs: 0x59 } as const
 const WALL_BYTES = 9
 const PING_BIT = 1
@@ -186,8 +195,8 @@ function writeFixed64(target: Buffer, at: number, value: number): void {
 }
 
 /**
- * Reads a frame with the layout that {@link stampFrame} and {@link encodeWall} write. Returns null for any other bytes,
- * which may still be a valid packet. Hot path: see bench/micro/rpc.ts.
+ * The fast decoder for RPC frames (hot path: see bench/micro/rpc.ts). It accepts only the fixed layout that {@link
+ * stampFrame} and {@link encodeWall} write. It returns null for any other bytes, even if they are a valid packet.
  */
 export function readFrame(bytes: Buffer): FramePacket | null {
   if (bytes.length < FRAME_HEADER_BYTES) return null
