@@ -204,8 +204,9 @@ class Decisions {
   }
 
   /**
-   * False if the rules deny every topic that the filter matches. It may be true for a filter that only several deny
-   * rules cover together, which is harmless because each delivery is checked.
+   * Returns false if the ACL certainly denies every topic that the filter matches. Deny rules are tested one at a time,
+   * so the result can be true even though several of them together deny the whole filter. That is harmless, because
+   * each delivery is checked too.
    */
   mayAllowPart(filter: string): boolean {
     if (!hasWildcard(filter)) return this.decide(filter)

@@ -50,8 +50,8 @@ function usesFile({ origins }: LoadedConfig): boolean {
 }
 
 /**
- * Compares the running and the new configuration, option by option. Each method returns the values that are in effect
- * after the reload.
+ * Compares the running configuration with the reloaded one, option by option. The methods record which changes apply
+ * now and which need a restart, and return the values to use after the reload.
  */
 class ConfigDiff {
   readonly applied: string[] = []

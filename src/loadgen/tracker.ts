@@ -113,8 +113,8 @@ export class SharedTracker implements Tracker {
   readonly #highest: Float64Array
 
   /**
-   * @param windowMin the most messages that can be in flight at once. The tracking window has this size, rounded up to
-   * a power of two.
+   * @param windowMin the minimum number of sequence numbers to track, which is rounded up to a power of two. Pass the
+   * maximum number of messages in flight.
    */
   constructor(members: number, windowMin: number) {
     this.#window = new Uint8Array(2 ** Math.ceil(Math.log2(windowMin)))
@@ -127,8 +127,7 @@ export class SharedTracker implements Tracker {
     const mask = window.length - 1
     const skipped = this.giveUp(sequence - mask)
     if (sequence < this.#base || window[sequence & mask] === 1) {
-      // This message is a duplicate, or arrived after it was counted as lost. Either way it has already been accounted
-      // for.
+      // This message is a duplicate, or arrived after it was counted as lost. Either way, do not count it as received.
       this.duplicated++
       return skipped
     }
@@ -167,7 +166,10 @@ export class CopyCounter {
   readonly #next: Float64Array
   readonly #copies: number
 
-  /** @param windowMin the most messages that can be in flight at once. It sets the size of the ring of counters. */
+  /**
+   * @param windowMin the minimum size of the ring buffer that holds one counter per message. Pass the maximum number of
+   * messages in flight.
+   */
   constructor(copies: number, windowMin: number) {
     this.#copies = copies
     this.#counts = new Uint32Array(2 ** Math.ceil(Math.log2(windowMin)))

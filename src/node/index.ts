@@ -63,8 +63,8 @@ function loadPlugins(
       tenantFrom: certificates(name).tenantFromCert,
       userFrom: certificates(name).userFromCert,
     }),
-    // Whether user names may come from client certificates. A node without the mqtt role has no listeners to check, so
-    // it assumes that other nodes may use such names.
+    // True if some listener takes user names from client certificates. A node without the mqtt role has no listeners,
+    // so it assumes that a listener on another node does.
     certificateUsers:
       !config.node.roles.includes('mqtt') ||
       Object.values(config.mqtt.listeners).some(({ tls }) => tls.userFromCert !== 'none'),

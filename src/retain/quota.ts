@@ -6,7 +6,10 @@ import type { RetainRanges } from './ranges.ts'
 import { afterSubtree, tenantStart } from './store/schema.ts'
 import type { Usage } from './store/usage-index.ts'
 
-/** A tenant's retained message usage in other ranges is queried again after this many writes. */
+/**
+ * To enforce a tenant's retained message quota, this node caches how much the tenant stores in each range. It refreshes
+ * those totals after this many writes.
+ */
 const REFRESH_EVERY = 256
 const TENANTS_MAX = 1_024
 /** Maximum number of ranges that are queried for one tenant's retained message usage. */
@@ -14,8 +17,8 @@ const RANGES_MAX = 1_024
 
 interface RangeUsage extends Usage {
   /**
-   * The range's boundary version at the time when this usage was queried. The version changes with every split or
-   * merge.
+   * The version of the range's key boundaries when its retained message totals were queried. The version changes with
+   * every split or merge.
    */
   version: number
 }
@@ -78,7 +81,10 @@ export class RetainQuota {
     return usages
   }
 
-  /** Caches the tenant's retained message usage in the range that holds `key`, as reported in that range's response. */
+  /**
+   * Caches how many retained messages and bytes the tenant has in one range, as reported by that range. `key` is any
+   * key in the range.
+   */
   note(tenant: TenantId, key: Uint8Array, usage: Usage): void {
     const known = this.#known.get(tenant)
     if (known === undefined) return
@@ -87,8 +93,8 @@ export class RetainQuota {
   }
 
   /**
-   * Forces a new query of the tenant's usage if the range that holds `key` has split or merged, because retained
-   * messages have then moved between ranges.
+   * Checks whether the range that holds `key` has split or merged, which moves retained messages between ranges. If so,
+   * the tenant's cached per-range totals are stale, and they are marked to be queried again.
    */
   #checkRange(key: Uint8Array, known: TenantUsage): void {
     const { id, epoch } = this.#ranges.locate(key)

@@ -69,8 +69,9 @@ export class RemoteWriteBarrier {
   }
 
   #request(node: NodeId, tenant: TenantId): Promise<void> {
-    // Do not wait for an unreachable node. Waiting matters only if that node has just forwarded a retained message to
-    // this one, which it cannot do while it is unreachable.
+    // A new subscription need not wait for an unreachable node to finish storing retained messages. The wait only
+    // protects against missing a message that the node has just forwarded here, and an unreachable node cannot forward
+    // any.
     if (this.#peers.linkState(node, STORED.kind) === 'waiting') return Promise.resolve()
     return new Promise((resolve) => {
       this.#peers.request(node, STORED, Buffer.from(tenant), { deadlineMs: WAIT_MS }, () => resolve())

@@ -8,8 +8,9 @@ export const BACKLOGS_MS_MAX = 3_000
 const READS_MAX = 8
 
 /**
- * Reads the backlog of each partition of each connector. A connector's entry is null if the read failed or took too
- * long, so that a range without a quorum does not hide the rest of the status.
+ * Reads the backlog of each connector, with one value for each of its queues (partitions). A connector's result is null
+ * if the read failed or took too long. One range without a quorum thus does not hide the status of the other
+ * connectors.
  */
 export async function readBacklogs(
   control: Pick<ConnectorControl, 'backlogs'>,

@@ -79,8 +79,9 @@ export class TopicTree {
       level.live.messages += topic.messages
       level.live.messagesPerSecond += Math.round(topic.messagesPerSecond * 100) / 100
     }
-    // The topic level names come from several paginated lists: one from the retained message store, and one from each
-    // node. End this page at the lowest name at which any list was cut off, because later names could be missing.
+    // This page merges several sorted lists of subtopic names: one from the retained message store, and one from each
+    // node. Each list may be truncated. End the page at the earliest truncation, because names after it could be
+    // missing.
     const names = [...merged.keys()].sort(compareUtf8)
     const ends = [retained.next, names[limit] ?? null, ...answers.map(({ answer }) => answer.next)]
     const next = ends.filter((end) => end !== null).sort(compareUtf8)[0] ?? null

@@ -203,8 +203,8 @@ export class HttpAuth implements AuthPlugin, MetricSource {
   }
 
   /**
-   * Returns the cache key of a CONNECT. It covers everything that can identify the client, except its address, which
-   * may change.
+   * Returns the key under which the webhook's decision on a CONNECT is cached. It is computed from everything that can
+   * identify the client except its network address, which may change between connections.
    */
   #keyOf({ clientId, username, password, certificate, listener, userProperties }: AuthRequest): string {
     return createHmac('sha256', this.#key)

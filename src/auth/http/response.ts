@@ -112,7 +112,7 @@ function objectOf(body: string): Record<string, unknown> {
   try {
     value = JSON.parse(body)
   } catch {
-    // The body is left out of the error, because it may contain a secret.
+    // The error does not quote the webhook's response body, which may contain a secret.
     throw new InvalidPluginResponse('the response is not valid JSON')
   }
   if (typeof value !== 'object' || value === null) throw new InvalidPluginResponse('the response is not a JSON object')

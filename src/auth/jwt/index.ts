@@ -80,8 +80,8 @@ export class JwtAuth implements AuthPlugin, MetricSource {
   }
 
   /**
-   * A number that changes when a signing key is revoked, so that connections recheck their permissions. A shared secret
-   * cannot be revoked without a restart.
+   * A number that changes when a JWT signing key is revoked, so that connections recheck their permissions. This does
+   * not apply to a configured shared secret, which can only be revoked by a restart.
    */
   get generation(): number {
     return this.#signers.generation
@@ -169,8 +169,8 @@ export class JwtAuth implements AuthPlugin, MetricSource {
       // The JWT library throws a TypeError for input that is not a JWT at all.
       if (error instanceof errors.JOSEError || error instanceof TypeError) return 'the token is malformed'
       if (error instanceof BrokerError) throw error
-      // An unusable signing key affects only the tokens that name it, so this error must not open the circuit breaker
-      // for all clients.
+      // One unusable signing key affects only the JWTs that refer to it. Use an error type that does not open the
+      // circuit breaker, which would affect all clients.
       throw new InvalidPluginResponse((error as Error).message, { cause: error })
     }
   }

@@ -73,8 +73,8 @@ export class ConfiguredConnectors {
    */
   pending(): string[] {
     const { records } = this.#catalog
-    // Also include connectors that were saved earlier but whose record has disappeared. Records disappear when this
-    // node abandons the cluster that it founded and joins an older cluster.
+    // The connectors to write include those that were written before but are now missing from the cluster's storage.
+    // That happens when this node abandons the cluster that it founded and joins an older one.
     const unstored = [...this.#declarations].filter(([key, declaration]) => {
       const outcome = this.#outcomes.get(declaration)
       return outcome === undefined || (outcome === 'stored' && !records.has(key))

@@ -7,8 +7,8 @@ import { TenantFairQueue } from '../../base/fair-queue.ts'
  */
 const ROUND_ENTRIES = 128
 /**
- * The scheduler limits how many queue entries it reads per round. Each read also has a fixed cost, which counts as this
- * many extra entries.
+ * The fixed overhead of one read from a stored queue, expressed as a number of entries. It counts towards the limit on
+ * the entries read per round, `ROUND_ENTRIES`.
  */
 const READ_ENTRIES = 4
 /**
@@ -17,8 +17,8 @@ const READ_ENTRIES = 4
  */
 const ROUND_MS = 4
 /**
- * Maximum queue entries that may be requested from one node and not yet received. If that node's disk is slow, further
- * reads wait on this node instead of timing out on that one.
+ * Limits reads of session queues that another node stores: at most this many entries may be requested from one node and
+ * not yet received. If its disk is slow, further reads wait here instead of being sent and timing out.
  */
 const OUTSTANDING_ENTRIES_MAX = 2_048
 
@@ -56,8 +56,8 @@ export class QueueReadScheduler {
   }
 
   /**
-   * Queues a read of a stored message queue. It starts immediately if the scheduler's current round has not reached its
-   * limit of entries.
+   * Schedules a read from a stored message queue. Reads run in rounds with a limited number of entries. This one starts
+   * immediately if the current round is below that limit.
    */
   add(read: PageRead): void {
     let source = this.#sources.get(read.source)

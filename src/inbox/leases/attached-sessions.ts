@@ -7,7 +7,10 @@ import { nameOf } from '../store/schema.ts'
 export interface AttachedSession {
   /** The prefix of the persistent session's keys in the session store. */
   key: Uint8Array
-  /** This node's incarnation at the time when the connection attached to the session. */
+  /**
+   * The incarnation number that this node had when the connection attached to the session. The number changes when the
+   * node restarts or the cluster treats it as failed.
+   */
   nodeIncarnation: number
   /**
    * Called when this node may no longer serve the persistent session, for example because the node's lease on it has
@@ -87,9 +90,9 @@ export class AttachedSessions {
   }
 
   /**
-   * Retries the commands that detach closed connections from their sessions and are not committed yet. Commands from
-   * earlier incarnations of this node are dropped, because the session store detaches all sessions of an incarnation
-   * when its lease is revoked.
+   * Retries the uncommitted commands that detach closed connections from their sessions. A command is dropped if this
+   * node's lease (its right to serve sessions) has been revoked since, because the session store then detaches all of
+   * those sessions itself.
    */
   settle(ranges: InboxRanges, nodeIncarnation: number): void {
     if (this.#sending > 0) return

@@ -31,19 +31,21 @@ interface LastGrant {
 }
 
 /**
- * This node normally sends a lease renewal only to the store that granted the previous lease. After this many ms
- * without a grant, it sends the renewal to all voters of the range.
+ * This node must keep renewing its lease, the right to serve a range's sessions. It normally sends the request only to
+ * the replica that last granted the lease. After this many ms without a grant, it sends the request to all of the
+ * range's voters.
  */
 const LAST_GRANT_MS = 750
 /**
- * If the machine sleeps for longer than this many ms, its leases are treated as expired. A shorter sleep fits in the
- * safety margin reserved for closing connections.
+ * If the machine sleeps for longer than this many ms, this node assumes that its rights to serve sessions (leases) have
+ * expired. A shorter sleep is covered by the safety margin that each lease leaves for closing connections.
  */
 const SLEPT_MS = 500
 
 /**
- * Holds this node's node leases: time-limited rights to serve the sessions that an `inbox` range stores. The node needs
- * one from every `inbox` range, because its clients' sessions may be in any of them.
+ * Obtains and renews this node's leases. A lease is a time-limited right to serve the sessions that one range of the
+ * session store (`inbox`) holds. The node needs one from every such range, because its clients' sessions may be in any
+ * of them.
  */
 export class InboxLeaseHolder implements LeaseWatch {
   untilMs = Number.POSITIVE_INFINITY
@@ -55,14 +57,15 @@ export class InboxLeaseHolder implements LeaseWatch {
   /** Number of times that this node learned that the cluster had treated it as failed (fenced it). */
   fenced = 0
   /**
-   * How often this node disconnected suspended clients because range splits or merges left it unable to prove that it
-   * still owned their sessions.
+   * A node suspends its clients while it is late in renewing its right to serve their sessions (its lease). If the
+   * sessions' range splits or merges repeatedly meanwhile, the node cannot prove that it still has that right, and
+   * disconnects the clients. This counts how often that happened.
    */
   discontinuities = 0
   readonly owners = new AttachedSessions()
   /**
-   * Adds the subscription routes of this node's clients to the routing table again, under the node's new incarnation.
-   * Resolves when all are added.
+   * Called after the cluster has treated this node as failed. Adds its clients' subscriptions to the routing table
+   * again, with the node's new incarnation number. Resolves when all are added.
    */
   renew: (incarnation: number) => Promise<void> = async () => {}
   readonly #options: InboxLeaseHolderOptions
@@ -72,19 +75,19 @@ export class InboxLeaseHolder implements LeaseWatch {
   #spans: readonly RangeDescriptor[] = []
   readonly #lastGrants = new Map<string, LastGrant>()
   /**
-   * This node registers its incarnation with each session range, using the `enter` command. This map holds the
-   * registered incarnation by range id, or null while the command is in flight.
+   * For each range that stores sessions, by id: the incarnation number with which this node has registered there (the
+   * `enter` command). Null while that command is in flight.
    */
   readonly #entered = new Map<string, number | null>()
   /**
-   * The session ranges on which this node's lease is overdue for renewal. Clients with sessions in them are suspended.
-   * A range split or merge resets this to null, which forces a new check of which connections to suspend.
+   * The ranges whose clients are suspended, because this node is late in renewing its right to serve their sessions
+   * (its lease). Set to null after a range split or merge, so that all connections are checked again.
    */
   #suspended: readonly RangeDescriptor[] | null = null
   /**
-   * The old descriptors of session ranges that were split or merged while this node's lease on them was overdue.
-   * Clients with sessions in these key spans are suspended. They resume when the range that kept the old id grants a
-   * new lease.
+   * The former descriptors of ranges that split or merged while this node was late in renewing its lease, the right to
+   * serve their sessions. Clients with sessions in these key spans stay suspended until the range that kept the old id
+   * grants a new lease.
    */
   #unconfirmed: RangeDescriptor[] = []
   #waiting: { key: Uint8Array; done: () => void }[] = []
@@ -119,7 +122,10 @@ export class InboxLeaseHolder implements LeaseWatch {
     this.tick()
   }
 
-  /** Whether this node holds a valid lease for the range that contains the session. */
+  /**
+   * A node needs a lease (a time-limited permission) from a range to serve the sessions stored in it. Returns whether
+   * this node has a valid one for the session stored at `key`.
+   */
   holds(key: Uint8Array): boolean {
     if (this.#options.ports.lonely()) return true
     const range = spanAt(this.#spans, key)
@@ -127,8 +133,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Registers a connection that has just attached its stored session, and suspends it if this node's lease from the
-   * session's range is overdue.
+   * Starts tracking a connection that has just attached to its persistent session. The connection is suspended
+   * immediately if this node is late in renewing its right to serve that session (its lease).
    */
   addOwner(connection: string, owner: Omit<AttachedSession, 'isSuspended'>): void {
     const isSuspended = this.#isSuspended(owner.key)
@@ -137,8 +143,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Whether another node's process is known to have ended. Its clean sessions can then be taken over immediately,
-   * without waiting until its lease expires and it is fenced.
+   * Whether another node's process is known to have ended. Client ids with a clean session on that node can then
+   * reconnect here immediately, without waiting until the cluster declares the node failed.
    */
   async isDead(node: string): Promise<boolean> {
     const { ports } = this.#options
@@ -146,8 +152,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Resolves when this node holds the lease that it needs to attach the session to a connection. Rejects if that takes
-   * longer than `msMax`.
+   * Waits until this node has the right (a lease) to serve the session stored at `key`. Rejects if that takes longer
+   * than `msMax`.
    */
   async ready(key: Uint8Array, msMax: number): Promise<void> {
     if (this.#isReady(key)) return
@@ -168,8 +174,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Called when a range responds that it has fenced this node's incarnation, that is, treats it as failed. The node may
-   * then no longer serve its sessions, and continues under a new incarnation.
+   * Called when a range responds that it treats this node as failed (has fenced it). The node has then lost the right
+   * to serve its sessions. It closes their connections and takes a new incarnation number, as if it had restarted.
    */
   isFenced(incarnation: number): void {
     if (incarnation !== this.incarnation || this.#machine.state === 'fenced') return
@@ -178,8 +184,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Called when a range with a replica on this node may have a new leader. Immediately requests renewal of every
-   * overdue lease of this node.
+   * Called when a range with a replica on this node may have a new leader. If this node is late in renewing its right
+   * to serve any range's sessions (its lease), it retries immediately.
    */
   onLeaderChange(): void {
     const nowMs = this.#nowMs()
@@ -191,12 +197,15 @@ export class InboxLeaseHolder implements LeaseWatch {
     if (nowMs >= this.untilMs) this.tick()
   }
 
-  /** Renews leases, suspends or closes connections whose leases are overdue, and retries pending detaches. */
+  /**
+   * Renews this node's leases, its time-limited rights to serve sessions. Suspends or closes the connections whose
+   * lease was not renewed in time, and retries the commands that detach closed connections from their sessions.
+   */
   tick(): void {
     if (this.#ranges === null) return
     const nowMs = this.#nowMs()
-    // Suspend connections before closing any, so that a connection whose session this node no longer has a lease for
-    // does not flush its buffered output.
+    // First suspend the connections whose sessions this node has lost the right to serve (its lease is overdue). If
+    // they are closed below, they then do not flush their buffered output to the client.
     this.#updateSuspended()
     this.#learnRanges()
     if (this.#slept() && this.#machine.clockStalled().length > 0) this.#closeLost()
@@ -209,8 +218,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Deregisters this node from all ranges that store sessions (the `exit` command) if it serves no sessions any more.
-   * The ranges then need not treat it as failed when its leases expire.
+   * Called at shutdown. If this node serves no more sessions, it sends the `exit` command to every range that stores
+   * sessions. The ranges then do not treat the node as failed when it stops renewing its leases.
    */
   async leave(): Promise<void> {
     const ranges = this.#ranges
@@ -223,8 +232,8 @@ export class InboxLeaseHolder implements LeaseWatch {
       const key = range.start ?? FIRST_KEY
       return ranges.mutate(key, { type: 'exit', key, node, incarnation }, { deadlineMs: 1_000 })
     })
-    // Failing to deregister this node from a range (`exit`) is harmless: the range stops accepting this process's
-    // commands anyway once the node restarts or its lease expires.
+    // Ignore failures of the `exit` commands, which tell the ranges that this node is shutting down. A range stops
+    // accepting this process's commands anyway once the node restarts or its lease expires.
     await Promise.allSettled(exits)
   }
 
@@ -238,8 +247,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Suspends the connections whose session lease is overdue, and resumes the others. Also sets the time of the next
-   * check.
+   * Suspends each connection for which this node is late in renewing its right to serve the session (its lease), and
+   * resumes the others. Also sets the time of the next check.
    */
   #updateSuspended(): void {
     const nowMs = this.#nowMs()
@@ -262,12 +271,12 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Handles session ranges that were split or merged while this node's lease on them was overdue. The affected clients
-   * are suspended. They may resume only if the old range has not fenced this node (revoked its right to serve them).
+   * Handles a range that split or merged while this node was late in renewing its lease, the right to serve the range's
+   * sessions. The clients of those sessions are suspended. They may resume only if the range has not revoked the lease
+   * meanwhile.
    *
-   * After a split or merge, only the left-hand range remembers a fence. If there was just one such change, the clients
-   * wait until that range grants a lease. If there were several, a fence cannot be ruled out, so the clients are
-   * disconnected.
+   * After a split or merge, only the left-hand range remembers a revocation. So after one such change, the clients wait
+   * until that range grants a lease. After several, a revocation cannot be ruled out, and the clients are disconnected.
    */
   #carryOver(before: readonly RangeDescriptor[], after: readonly RangeDescriptor[]): void {
     const nowMs = this.#nowMs()
@@ -320,8 +329,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Registers this node's incarnation in each session range that has granted it a lease. The range then rejects the
-   * commands of the node's earlier incarnations (fences them).
+   * Sends this node's current incarnation number to each range that has granted it a lease to serve sessions. From then
+   * on, the range rejects commands with a lower number, such as those from before a restart.
    */
   #enterHeld(): void {
     const nowMs = this.#nowMs()
@@ -351,8 +360,8 @@ export class InboxLeaseHolder implements LeaseWatch {
       const known = before.find(({ id }) => id === span.id)
       if (known?.epoch.version === span.epoch.version) continue
       changed = true
-      // After a split, this node's lease on the original range also applies to the new range. That lease was granted
-      // before the split, so it covers the keys of both.
+      // After a split, this node's right to serve the original range's sessions (its lease) carries over to the new
+      // range. The lease was granted before the split, so it covers the keys of both.
       const from = known === undefined ? parentOf(span, before) : null
       this.#machine.enter(span.id, span.epoch.version, from)
     }
@@ -380,7 +389,10 @@ export class InboxLeaseHolder implements LeaseWatch {
     this.#options.log.warn({ connections: closed }, message)
   }
 
-  /** Recovers from being fenced: closes all connections that own sessions and continues under a new incarnation. */
+  /**
+   * Recovers after the cluster has treated this node as failed. Closes all connections that are attached to stored
+   * sessions, and takes a new incarnation number, as if the node had restarted.
+   */
   #reincarnate(): void {
     const { log, node, incarnations } = this.#options
     this.fenced++

@@ -6,8 +6,9 @@ import type { Command, RestoreCommand } from './command.ts'
 const OVERHEAD_BYTES = 64
 
 /**
- * Returns a function that estimates a command's size in the Raft log, for queue and batch limits. A message shared by
- * consecutive commands counts only once, so a fan-out to ten thousand session queues is not rejected for its size.
+ * Returns a function that estimates a command's size in the Raft log, for queue and batch limits. If consecutive
+ * commands carry the same MQTT message, its bytes count only once. Otherwise one publish to ten thousand session queues
+ * could be rejected as too large.
  */
 export function commandBytesOf(): (command: Command) => number {
   let last: Message | null = null

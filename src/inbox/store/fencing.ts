@@ -29,8 +29,8 @@ export interface NodeRecord {
    */
   present: number
   /**
-   * The node's highest incarnation that this range treats as failed (fenced), or 0 if there is none. All earlier
-   * incarnations are fenced too.
+   * This range treats the node's processes with this incarnation number or a lower one as failed, and rejects their
+   * commands. 0 if there are none.
    */
   fenced: number
   /**
@@ -39,8 +39,8 @@ export interface NodeRecord {
    */
   swept: Uint8Array | null
   /**
-   * True while the routing table may still hold subscriptions from failed (fenced) incarnations of this node, which
-   * must be removed. Of all ranges that store sessions, only the first in key order does this cleanup.
+   * True if the routing table may still contain subscriptions that an earlier process of this node left behind. Only
+   * one range removes them: of the ranges that store sessions, the first in key order.
    */
   owesRoutes: boolean
 }
@@ -49,8 +49,8 @@ const FROM_START = Buffer.alloc(0)
 const VERSION = 1
 
 /**
- * Returns whether this incarnation of a node may hold sessions in this range. A newer incarnation is admitted, and the
- * previous one is rejected from then on (fenced).
+ * Returns whether a node's process, identified by its incarnation number, may hold sessions in this range. A higher
+ * number than before is accepted and recorded. From then on, the range rejects the previous number.
  */
 export function admit(txn: InboxTxn, node: string, incarnation: number): boolean {
   const record = readNode(txn, node)
@@ -71,8 +71,8 @@ export function enter(txn: InboxTxn, { node, incarnation }: NodeCommand): Respon
   const before = readNode(txn, node)
   if (!admit(txn, node, incarnation)) return 'fenced'
   const record = readNode(txn, node)
-  // The node's earlier incarnations may have left subscription routes behind, even after a clean shutdown. Schedule
-  // their removal. Only the first range of the key space does this, on behalf of all ranges.
+  // The node's earlier processes may have left subscriptions in the routing table, even after a clean shutdown.
+  // Schedule their removal. Only the first range in key order does this, on behalf of all ranges.
   if (before.present === incarnation || !isFirst(txn) || record.owesRoutes) return 'done'
   record.fenced = Math.max(record.fenced, incarnation - 1)
   record.owesRoutes = true
@@ -90,8 +90,8 @@ export function fence(txn: InboxTxn, { node, incarnation }: NodeCommand): Respon
 }
 
 /**
- * Records that a node's incarnation has shut down cleanly. Its further commands are rejected, and it has no sessions
- * left to detach.
+ * Records in this range that a node's process, identified by its incarnation number, has shut down cleanly. The range
+ * rejects any further commands from that process. No sessions need to be detached, because the process holds none.
  */
 export function exit(txn: InboxTxn, { node, incarnation }: NodeCommand): Response {
   const record = readNode(txn, node)
@@ -112,9 +112,9 @@ export function routed(txn: InboxTxn, { node, incarnation }: NodeCommand): Respo
 }
 
 /**
- * Records that a node holds sessions in this range. This recreates the node records during the scan that rebuilds the
- * range's timer index, for example after a split. It is called for each connected session or shared subscription
- * member.
+ * Records that a node holds sessions in this range. A new range, such as after a split, has no such records. They are
+ * recreated by the scan that rebuilds its timer index, which calls this for each connected session and shared
+ * subscription member.
  */
 export function recordHolder(txn: InboxTxn, node: string, incarnation: number): void {
   const record = readNode(txn, node)
@@ -131,8 +131,8 @@ export function recordHolder(txn: InboxTxn, node: string, incarnation: number): 
 }
 
 /**
- * Each range records which node incarnations may hold its sessions. When two ranges merge, this function returns the
- * writes that combine both sets of records in the left-hand range.
+ * Each range has one record per node, which says whether that node's process may hold sessions in the range. When two
+ * ranges merge, this returns the writes that combine their records in the left-hand range.
  */
 export function mergeNodes(
   reader: Reader,
@@ -160,7 +160,8 @@ function joined(left: NodeRecord, right: NodeRecord): NodeRecord {
 }
 
 /**
- * Returns a range's record for each node, which says which of the node's incarnations may hold sessions in the range.
+ * Returns a range's node records. Each says which process of a node, identified by its incarnation number, may hold
+ * sessions in the range.
  */
 export function readNodes(reader: Reader, rangeStart: Uint8Array | undefined): { node: string; record: NodeRecord }[] {
   const prefix = nodesStart(rangeStart)
@@ -192,8 +193,8 @@ function keyOf(txn: InboxTxn, node: string): Uint8Array {
 }
 
 /**
- * Returns true if an earlier command in the current batch has changed the record of `node`. That record says which of
- * the node's incarnations may hold sessions in this range.
+ * Whether an earlier command in the current batch has changed this range's record for `node`. The record says which of
+ * the node's processes may hold sessions in the range.
  */
 export function isChanging(txn: InboxTxn, node: string): boolean {
   return txn.hasWritten(keyOf(txn, node))

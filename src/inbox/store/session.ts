@@ -17,14 +17,14 @@ import type { InboxState, InboxTxn } from './transaction.ts'
 import { fireAgain, numbersOf, settleWill, type WillMoment } from './will.ts'
 
 /**
- * The assumed limit of unacknowledged messages for a new connection. It applies until the connection tells the session
- * store how many queued messages it wants to send.
+ * How many unacknowledged messages the session store assumes that a new connection allows. It applies only until the
+ * connection reports how many queued messages it wants to send to its client.
  */
 const FIRST_CREDIT = 32
 
 /**
- * Returns how many queued messages a connection may reserve before sending them. A full queue cannot drop reserved
- * messages, so the result is capped at a quarter of the queue's limit.
+ * A connection reserves messages in its session's queue ahead of sending them. Returns how many it may reserve.
+ * Reserved messages cannot be dropped when the queue is full, so the result is at most a quarter of the queue's limit.
  * @param credit the connection's limit of unacknowledged messages
  */
 export function lookaheadOf(messagesMax: number, credit: number): number {
@@ -38,7 +38,8 @@ export function attach(txn: InboxTxn, command: AttachCommand): AttachResponse | 
   if (before === null && inbox.isConnector) return 'none'
   if (before?.connection === command.connection) return attachResponse(txn, inbox, before, null, null)
   if (before?.attached && isElsewhere(txn, before, command)) {
-    // Notify the node that currently holds the session, so that it closes the old connection if it is still reachable.
+    // The client is reconnecting, but its session is still attached to an old connection on another node. Notify that
+    // node, so that it closes the old connection if the notification reaches it.
     claim(txn, inbox, before, command)
     txn.effects.push({ type: 'contended', node: before.node, incarnation: before.nodeIncarnation })
     return 'held'
@@ -298,8 +299,9 @@ export function endSession(
   disarmExpiry(txn, inbox, session)
   const numbers = inbox.numbers.get()
   if (numbers !== null) {
-    // The ending session's will may still be in flight. Keep the will's sequence number until its publication is
-    // confirmed. Subscribers' queues use that number to drop a retry as a duplicate.
+    // The session is being deleted, but its will may still be in flight. Keep the will's sequence number until the
+    // publication is confirmed. A retried publication then has the same number, so subscribers' queues drop it as a
+    // duplicate.
     const firing = numbersOf(inbox, incarnation).firing
     inbox.numbers.set(firing.length === 0 ? null : { ...numbers, received: [] })
   }

@@ -39,8 +39,8 @@ export function setSweeping(txn: InboxTxn, sweeping: boolean): void {
 }
 
 /**
- * Format version of the header of the session timer index. An index with version 1 is rebuilt on upgrade. It lacks the
- * records that are needed to mark a node's sessions offline when the node's lease expires.
+ * Format version of the header of a range's index of session timers. An index with version 1 is rebuilt on upgrade,
+ * because it lacks the records needed to mark a failed node's sessions as offline.
  */
 const HEAD_VERSION = 2
 const COMPLETE = 1

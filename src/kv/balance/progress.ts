@@ -24,8 +24,8 @@ export function balancingProgress(state: ClusterState, nowMs: number, rules: Rul
   const pending = new Set(balance({ ...state, self: null }, nowMs, unlimited).map(({ range }) => range))
   const view = new ClusterView(state, nowMs, rules)
   for (const range of view.ranges) {
-    // A range that has just changed has only an estimated load. Count it as pending until its load is measured, because
-    // the measurement may lead to another change.
+    // A range's load is only an estimate right after a split, a merge or another change. Report its balancing as
+    // unfinished until the load is measured, because the result may make a balancer change the range again.
     const measuring = view.weight(range) > 0 && Math.min(range.changedForMs, range.ledForMs) < rules.loadCoolDownMs
     if (measuring || !view.ready(range) || responsibleBalancer(view, range) !== null) pending.add(range.descriptor.id)
   }

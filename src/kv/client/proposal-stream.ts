@@ -71,8 +71,8 @@ export class ProposalStream<Command, Response> {
   /** Whether a retry is waiting for its backoff timer. */
   waiting = false
   /**
-   * True if the current attempt to send the commands followed a backoff delay. A redirect to another leader is then
-   * followed without a second delay.
+   * True if the client already waited for a backoff delay before its current attempt to send the commands. If that
+   * attempt is redirected to another leader, the client resends immediately instead of waiting again.
    */
   waited = false
   /** Whether this range's pending commands are already scheduled for the range client's next flush. */
@@ -96,14 +96,16 @@ export class ProposalStream<Command, Response> {
    */
   refusals = 0
   /**
-   * The send order of the command queues after a range split or merge, lowest first. A normal queue has 0. A queue of
-   * commands that were moved from another range has a positive value.
+   * Decides the send order when a range has several command queues after a split or merge. A range's normal queue has
+   * 0. Queues of commands that were moved from another range have positive values, and those with lower values are sent
+   * first.
    */
   age = 0
   closed = false
   /**
-   * The command queues that have the same stream id as this one, including itself; null if there are no others. A range
-   * split or merge creates them: it moves pending commands to a new queue, which keeps the id.
+   * A client numbers its commands within a stream, which has an id. A range split or merge moves some pending commands
+   * to a new queue with the same stream id. This set holds all queues that share this queue's id, including itself, or
+   * is null if there are no others.
    */
   #forks: Set<ProposalStream<Command, Response>> | null = null
   #next = 1

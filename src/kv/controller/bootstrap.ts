@@ -14,7 +14,7 @@ export interface MetaBootstrapOptions {
   /** Returns this node's copy of the cluster metadata. */
   state(): MetaState
   clusterName: string
-  /** This process's incarnation, which is higher than that of any earlier process of this node. */
+  /** This process's incarnation number, which is higher after every restart of the node. */
   incarnation: number
   services: readonly string[]
   /** The feature gates that this release supports. */
@@ -32,9 +32,9 @@ const RETRY_MS = 1_000
 const ANY_KEY = new Uint8Array(1)
 
 /**
- * Writes a node's startup records to the meta range. The founder records the cluster's identity and its first ranges,
- * and every node registers its new incarnation. It retries until it succeeds, because a node cannot work without the
- * meta range.
+ * Writes a starting node's records to the meta range, which stores the cluster's metadata. Every node registers its new
+ * incarnation number. The node that founds the cluster also records the cluster's identity and first ranges. The writes
+ * are retried until they succeed, because a node cannot work without the meta range.
  */
 export class MetaBootstrap {
   readonly #options: MetaBootstrapOptions
@@ -81,8 +81,8 @@ export class MetaBootstrap {
   }
 
   /**
-   * Registers this node's incarnation in the cluster metadata and, on the founding node, the cluster's identity and
-   * first ranges. Returns false if the write must be retried.
+   * Writes this node's startup records to the cluster metadata. Every node writes its incarnation number, and the node
+   * that founds the cluster also writes the cluster's identity and first ranges. Returns false if this must be retried.
    */
   async #write(clusterId: string): Promise<boolean> {
     const { underlay, services, clusterName, features, incarnation, log } = this.#options

@@ -31,7 +31,10 @@ interface ChangeTimes {
 interface PublishedReport {
   report: RangeLeaderReport
   publishedMs: number
-  /** When this store first reported the range with its current term and boundaries. */
+  /**
+   * When this node first gossiped a report on the range with its current Raft term and key boundaries. Reports are sent
+   * more often for a short time after that.
+   */
   sinceMs: number
 }
 
@@ -173,7 +176,7 @@ export class StoreReports {
       if (report === null) continue
       const { id } = report.descriptor
       const known = reported.get(id)
-      // A deposed leader may still advertise the range, so the highest term wins.
+      // A former leader may still be gossiping a report on this range. Use the report with the highest Raft term.
       if (known === undefined || known.report.term < report.term) reported.set(id, { leader: host, report })
     }
     this.#latest = reported

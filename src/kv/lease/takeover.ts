@@ -13,9 +13,10 @@ export const FAST_TAKEOVER = 'fast-takeover'
  */
 export const SILENT_MS = 3_000
 /**
- * How long a node may serve its sessions after it sent a lease request that was granted, in ms. When this time is up,
- * the node suspends the sessions' connections until the next grant. The value is below {@link SILENT_MS} by a margin
- * that covers 2 % of clock drift and 500 ms of undetected machine sleep.
+ * Each granted lease request lets a node serve a range's sessions for this many ms, counted from when it sent the
+ * request. After that, the node suspends those clients' connections until the next grant. The value is below {@link
+ * SILENT_MS}, after which the leader may treat the node as failed. The margin covers 2 % of clock drift and 500 ms of
+ * undetected machine sleep.
  */
 export const ACTIVE_MS = 2_400
 /**
@@ -36,8 +37,8 @@ const GRACE_MS = 750
  */
 export class Takeovers {
   /**
-   * The monotonic time at which this leader began to track lease requests. A node's silence is measured from this time
-   * at the earliest, because the leader may have missed earlier requests.
+   * The monotonic time at which this leader began to track lease renewals. Time before it does not count towards
+   * treating a node as failed, because the leader may have missed that node's earlier renewals.
    */
   #startMs: number
   readonly #lastRequestMs = new Map<string, number>()
@@ -48,8 +49,9 @@ export class Takeovers {
   }
 
   /**
-   * The leader measures how long each node has gone without requesting a lease. This method restarts that measurement
-   * for all nodes. Call it when the range's boundaries have changed, or when this leader could not receive requests.
+   * The leader measures how long each node has gone without renewing its lease, in order to detect failed nodes. This
+   * restarts the measurement for all nodes. Call it when the range's boundaries have changed, or when this leader could
+   * not receive requests.
    */
   restart(nowMs: number): void {
     this.#startMs = nowMs
@@ -62,16 +64,17 @@ export class Takeovers {
   }
 
   /**
-   * Records that a client on another node is waiting to take over a session that this incarnation of `host` still
-   * holds.
+   * Records that a client has reconnected to another node and is waiting for its session, which the node `host` still
+   * holds. `incarnation` identifies the process of `host` that holds it.
    */
   wanted(host: string, incarnation: number, nowMs: number): void {
     if (this.#wanted.get(host)?.incarnation !== incarnation) this.#wanted.set(host, { incarnation, sinceMs: nowMs })
   }
 
   /**
-   * Returns the nodes that may now be fenced (treated as failed) before their leases expire. Each node is returned only
-   * once.
+   * Returns the nodes that the leader can now treat as failed (fence) without waiting for their leases to expire. Such
+   * a node has stopped renewing its lease while a client waits to take over one of its sessions. Each node is returned
+   * only once.
    */
   takeDue(nowMs: number): NodeIncarnation[] {
     const due: NodeIncarnation[] = []

@@ -173,8 +173,8 @@ class Entry {
   }
 
   /**
-   * Assigns the store that may create a service's first range. It uses compare-and-set, so that two stores can never
-   * both be assigned.
+   * Records which node may create the first range of a service. It uses compare-and-set, so that two nodes can never
+   * both get that permission.
    */
   #assign({ service, store, expected }: MetaCommand & { type: 'assign' }): MetaResponse | null {
     const known = this.#get(originKey(service))

@@ -36,8 +36,9 @@ export class Campaign {
 }
 
 /**
- * Sends vote requests to all voters. A real request waits until the candidate's state is on disk. Otherwise a candidate
- * that lost its term and log tail in a crash could use votes that were granted for the longer log.
+ * Sends vote requests to all voters. Unlike a pre-vote, a real request waits until the candidate's term and log are on
+ * disk. Otherwise the candidate could lose them in a crash, and then win with votes that were granted for log entries
+ * that it no longer has.
  */
 export function requestVotes(replica: RaftState, { pre, term, transfer }: Campaign): void {
   const { id: from, log, membership, out } = replica
@@ -60,8 +61,8 @@ export function shouldConsiderVote(replica: RaftState, request: VoteRequest): bo
 }
 
 /**
- * Refuses a vote request. A pre-vote is rejected explicitly. A real vote request gets no response, because the current
- * leader will contact that candidate.
+ * Refuses a vote request because this replica still has a live leader. A pre-vote gets an explicit rejection. A real
+ * vote request gets no response, because the leader will contact the candidate anyway.
  */
 export function refuseVote(replica: RaftState, request: VoteRequest): void {
   if (request.pre) answer(replica, request, false)

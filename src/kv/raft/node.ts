@@ -45,8 +45,8 @@ export class RaftNode {
   /** The pre-vote in progress, if any. */
   #preVote: Campaign | null = null
   /**
-   * The election in progress, if any. Starting a new pre-vote does not end it, because voters with slow disks may still
-   * send their votes.
+   * This replica's real election (not a pre-vote), if one is in progress. It stays open when a new pre-vote starts,
+   * because voters with slow disks may still send their votes.
    */
   #campaign: Campaign | null = null
   /** The leader state, while this replica leads. */
@@ -128,9 +128,8 @@ export class RaftNode {
     const persisted = hardState === null ? null : this.#startWrite(votes)
     const leadership = this.#takeLeadership()
     const { messages, afterPersist, accepted, refused, reads } = out.take()
-    // Ask the driver to call `ready` again if committed entries remain to be applied. The exception is when this call
-    // could read none, because the log storage does not have them yet. The driver then calls `ready` once they are
-    // available.
+    // `more` tells the driver to call `ready` again, because committed entries remain to be applied. It stays false if
+    // the log storage could not supply any of them yet. The driver then calls `ready` once they are available.
     const more = committed.length > 0 && log.hasToApply()
     return {
       snapshot,
@@ -323,8 +322,8 @@ export class RaftNode {
   #resolvePreVoteConflict(rival: VoteRequest, own: Campaign): void {
     const lags = !this.#replica.log.isUpToDate(rival.lastIndex, rival.lastTerm)
     if (yieldsToRival(this.#replica, rival)) this.#preVote = null
-    // The rival candidate rejected this replica's pre-vote earlier, when the rival still had a leader. The rival is now
-    // campaigning, so it has lost that leader and would grant the pre-vote. Start the pre-vote again.
+    // Another candidate has sent a pre-vote request. It rejected our own pre-vote earlier, when it still had a leader.
+    // Its request shows that it has lost that leader and would now vote for us, so restart our pre-vote.
     else if (lags && own.isRefusedBy(rival.from)) this.#startCampaign(true, false)
   }
 

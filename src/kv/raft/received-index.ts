@@ -29,8 +29,8 @@ export class ReceivedIndexTracker {
   }
 
   /**
-   * Whether an append of these entries should ask the follower to confirm receipt immediately, before it writes them to
-   * disk.
+   * Whether the leader should ask a follower to confirm these entries as soon as it has them in memory. That is needed
+   * if they may include a proposal that wants to be acknowledged before it is on disk.
    */
   needsReceipt(first: number, last: number): boolean {
     return this.waits && first <= this.#to && last >= this.#from
@@ -49,8 +49,8 @@ export class ReceivedIndexTracker {
   }
 
   /**
-   * Returns the highest log index that a quorum has received in memory. Proposals up to that index can be acknowledged
-   * early, before they are on disk. Returns 0 if there is no new proposal to acknowledge in this way.
+   * A proposal can ask to be acknowledged as soon as a quorum has it in memory, before it is on disk. Returns the
+   * highest log index that a quorum has in memory, or 0 if no further proposal can be acknowledged yet.
    * @param stored returns a replica's match index
    */
   takeQuorumIndex(quorum: Quorum, stored: (id: ReplicaId) => number): number {

@@ -111,8 +111,8 @@ export class ClientSessions {
   }
 
   /**
-   * Reject before changing any state. A rejection writes nothing to disk, so an in-memory change would be lost in a
-   * restart, and this replica would then differ from the others.
+   * Checks a client's batch of commands for duplicates and gaps. Returns how many of the commands were already applied,
+   * or the error that rejects the whole batch.
    */
   admit(run: Run, nowMs: number, writes: Write[]): RunAdmission {
     const known = this.#streams.get(run.stream)
@@ -261,7 +261,8 @@ function advanced(mark: Mark, run: Run, repeated: number, nowMs: number): Mark {
   if (mark.open === undefined && run.apart === undefined) return { number, nowMs }
   const from = repeated === 0 ? run.previous + 1 : run.first + repeated
   // A client's sequence numbers may have gaps. A gap normally means that the client abandoned those commands, so they
-  // count as applied. The exception is `run.apart`, the commands that are pending on another range.
+  // count as applied. But the numbers listed in `run.apart` belong to commands that the client is still sending to
+  // another range, so they stay unapplied.
   const apart = repeated === 0 ? intersect(run.apart ?? NO_INTERVALS, [[from, run.first - 1]]) : NO_INTERVALS
   const between = intersect(apart, notApplied(mark, number))
   const open = join(without(without(mark.open ?? NO_INTERVALS, from, last), 0, run.answered), between)

@@ -14,8 +14,8 @@ export class HeadCachedReader implements Reader {
   readonly below: Reader
   #start: Uint8Array | undefined
   /**
-   * The first key that an earlier scan from `#start` found. It is cached so that the next scan can skip the empty
-   * interval before it. Undefined if unknown.
+   * The first key that the previous scan found at or after `#start`, or undefined if unknown. There are no keys between
+   * the two, so the next scan can start here.
    */
   #head: Uint8Array | undefined
   /** True if the cached first key (`#head`) is known to exist in storage. */

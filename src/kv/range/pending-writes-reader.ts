@@ -12,10 +12,11 @@ interface Pending {
 }
 
 /**
- * A reader that overlays the engine's contents with the writes of applied entries that have not been written yet.
+ * A reader that shows the storage engine's contents plus the writes of Raft entries that are applied but not yet
+ * stored.
  *
- * Usually one entry is applied and written before the next is applied. Then no index is built and reads go straight to
- * the engine.
+ * Usually each entry is stored before the next is applied. Reads then go straight to the engine, and no lookup table of
+ * pending writes is built.
  */
 export class PendingWritesReader implements Reader {
   readonly #below: Reader

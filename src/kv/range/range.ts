@@ -25,7 +25,10 @@ export interface RangeOptions<Command, Response, Query, QueryResult, Effect> {
   coprocessor: Coprocessor<Command, Response, Query, QueryResult, Effect>
   descriptor: RangeDescriptor
   applied: AppliedState
-  /** Reads the service's whole column family from the engine, without pending writes. */
+  /**
+   * Reads the storage engine's column family that holds this range's data. It is not limited to the range's keys, and
+   * does not see pending writes.
+   */
   stored: Reader
   /**
    * Encodes command responses for storage, so that a retried command gets its original response. If null, responses are
@@ -200,8 +203,8 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
   }
 
   /**
-   * Checks that commands for `keys`, routed with boundary version `epochVersion`, may be proposed. Returns the error,
-   * or null.
+   * Checks whether this range can accept commands for `keys`. `epochVersion` is the version of the range's key
+   * boundaries that the client knows, and must be current. Returns the error, or null if the commands may be proposed.
    */
   check(epochVersion: number, keys: readonly Uint8Array[]): BrokerError | null {
     if (this.#halted !== null) return this.#haltedError()
@@ -314,8 +317,8 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
   }
 
   /**
-   * Checks that a query for `key`, routed with boundary version `epochVersion`, may be served. Returns the error, or
-   * null.
+   * Checks whether this range can serve a query for `key`. `epochVersion` is the version of the range's key boundaries
+   * that the client knows, and must be current. Returns the error, or null if there is none.
    */
   checkQuery(epochVersion: number, key: Uint8Array, linearizable = true): BrokerError | null {
     const { descriptor } = this.#published

@@ -15,7 +15,10 @@ export interface CallCodec<Command> {
 const VERSION = 1
 const NAME_BYTES_MAX = 255
 const STREAM_BYTES_MAX = 1_024
-/** Maximum keys that one batch of commands from another node may list. More indicates a bug or a hostile peer. */
+/**
+ * A batch of commands from another node lists the storage keys that it uses. A batch with more keys than this is
+ * rejected as malformed, because only a bug or a hostile peer would send it.
+ */
 const KEYS_MAX = 65_536
 
 /**

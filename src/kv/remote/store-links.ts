@@ -16,7 +16,10 @@ const RAFT: MessageChannel<Uint8Array> = {
   message: BYTES,
 }
 
-/** Snapshots use a separate connection, so that they cannot delay heartbeats. */
+/**
+ * The RPC channel for Raft snapshots. It uses a different connection from other Raft traffic, so that a large snapshot
+ * cannot delay heartbeats.
+ */
 const SNAPSHOT: MessageChannel<Uint8Array> = {
   type: 'message',
   number: CHANNEL.snapshot,

@@ -15,7 +15,10 @@ import type {
 import { isLast } from './schema.ts'
 import { checksumOfLast, checksumOfOffer } from './wire.ts'
 
-/** A snapshot chunk of any size may be sent as soon as the bandwidth limiter's token balance is above zero. */
+/**
+ * The number of tokens that the bandwidth limiter must have before a snapshot chunk is sent. Any amount above zero is
+ * enough, however large the chunk is.
+ */
 const ANY_TOKENS = Number.MIN_VALUE
 
 /**

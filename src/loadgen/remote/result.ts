@@ -13,8 +13,8 @@ export interface BenchResult {
   /** The duration of the measurement. `received`, `receivedPerSecond` and the latency cover only this period. */
   seconds: number
   /**
-   * The number of messages that subscribers received. The scenarios `connect` and `idle` count accepted connections
-   * instead.
+   * The number of messages that subscribers received. In the benchmark scenarios `connect` and `idle`, it is the number
+   * of accepted connections instead.
    */
   received: number
   receivedPerSecond: number

@@ -8,8 +8,9 @@ import { ReachableMembers } from './reachable-members.ts'
 import { ClientRegistry, REGISTRY, type RegistryOptions, TICK_MS } from './registry.ts'
 
 /**
- * The RPC channel of the client registry. It shares the node-to-node link that carries Raft traffic, for two reasons: a
- * CONNECT then never waits behind message deliveries, and that link's heartbeats detect a failure within 3 s.
+ * The RPC channel of the client registry, which allows one connection per client id in the cluster. It uses the
+ * node-to-node link that carries Raft traffic, so that a CONNECT never waits behind message deliveries. That link's
+ * heartbeats also detect a failure within 3 s.
  */
 const CLIENTS: MessageChannel<Uint8Array> = {
   type: 'message',
@@ -26,7 +27,7 @@ const CLIENTS: MessageChannel<Uint8Array> = {
 export interface ClaimedConnection {
   /**
    * True once the client has published a message that may have been forwarded to another node. After a disconnect, its
-   * client id then stays registered until those messages have arrived.
+   * client id then stays reserved until those messages have arrived, so that its next connection cannot overtake them.
    */
   readonly hasForwarded: boolean
   /**
@@ -58,9 +59,9 @@ export interface ClusterClients {
    */
   abandon(connection: ClaimedConnection): void
   /**
-   * Releases the client id registration of a closed connection whose session is detached. The registration is withdrawn
-   * only after the connection's publishes have reached the other nodes, so that a later connection cannot overtake
-   * them.
+   * Frees a client id in the cluster-wide registry, after its connection has closed and detached from its session. It
+   * first waits until the connection's publishes have reached the other nodes. Otherwise the client's next connection
+   * could publish messages that overtake them.
    */
   release(connection: ClaimedConnection): void
 }
@@ -83,7 +84,10 @@ export interface Token {
    */
   connection: ClaimedConnection | null
   respond: ((granted: boolean) => void) | null
-  /** True if publishes of an earlier local connection with this client id may still be in flight. */
+  /**
+   * True if an earlier connection with this client id on this node may still have publishes in flight. Releasing the
+   * client id must then wait for them, even if this connection published nothing.
+   */
   follows: boolean
 }
 
@@ -256,8 +260,8 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
     this.#flushScheduled = false
     const { peers, incarnation } = this.#options
     for (const [node, messages] of this.#machine.messages()) {
-      // Registry messages that the RPC link drops are not resent. The nodes periodically compare checksums of their
-      // registrations, which detects the loss and triggers a resync.
+      // If the RPC link drops these messages, they are not resent. The nodes periodically compare checksums of their
+      // registered client ids, which detects the loss and triggers a resync.
       peers.send(node as NodeId, CLIENTS, encodeMessages(incarnation, messages))
     }
   }

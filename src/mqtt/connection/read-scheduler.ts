@@ -2,7 +2,8 @@ import { TenantFairQueue } from '../../base/fair-queue.ts'
 
 /**
  * A new connection is handled immediately only if the current event loop turn started less than this many ms ago.
- * Processing a single CONNECT takes longer than this.
+ * Otherwise it is queued. The value is shorter than the time to process one CONNECT, so a second CONNECT in the same
+ * turn is queued.
  */
 const FRESH_MS = 0.1
 /**
@@ -13,12 +14,13 @@ const OPENING_SHARE = 0.25
 const OPENING_MS_MAX = 1
 
 /**
- * Limits the time spent parsing in one event loop turn, so that a flood on some sockets cannot delay timers, other
- * clients or cluster traffic. A connection that finds the budget used up pauses and resumes in a later turn. Tenants
- * are served round robin, and each tenant's connections in FIFO order, so a tenant gains no time by flooding on more
+ * Limits the time spent parsing MQTT packets in one event loop turn, so that a flood on some sockets cannot delay
+ * timers, other clients or cluster traffic. Once the time is used up, connections with input pause until a later turn.
+ * They resume round robin by tenant, and in FIFO order within a tenant, so a tenant gains no time by flooding on more
  * connections.
  *
- * Connections that are still connecting wait in a separate queue, so messages never wait behind them.
+ * Clients that have not completed their CONNECT wait in a separate queue, so that connected clients never wait behind
+ * them.
  */
 export class ReadScheduler {
   readonly #limitMs: number
@@ -61,7 +63,10 @@ export class ReadScheduler {
     return this.#waiting.count > 0
   }
 
-  /** True if a client that has not completed its CONNECT must wait for a later event loop turn. */
+  /**
+   * True if handling a new client's CONNECT must be postponed to a later event loop turn, because other new clients are
+   * already waiting or this turn is already busy.
+   */
   mustDeferConnect(nowMs = this.#monotonic()): boolean {
     return this.#opening.count > 0 || nowMs - this.#startMs > FRESH_MS
   }
@@ -109,8 +114,8 @@ export interface Resumable {
   /** True until the connection's CONNECT has been accepted. */
   readonly isConnecting?: boolean
   /**
-   * True if resuming this connection starts asynchronous work, whose duration the scheduler cannot measure. The
-   * scheduler then handles no further new connection in that event loop turn.
+   * True if resuming this connection starts asynchronous work. The scheduler cannot measure that work against its time
+   * limit, so it handles no more new connections in the same event loop turn.
    */
   readonly continuesAsync?: true
   resume(): void

@@ -111,7 +111,10 @@ export class PeerSender {
   #unsentBytes = 0
   readonly #waiting = new Fifo<Waiting>()
   #waitingBytes = 0
-  /** The bytes that were in the RPC link's send buffer when the current batch of forwarded messages was started. */
+  /**
+   * The bytes in the RPC link's send buffer, read once at the start of each batch. It is used to check the buffer
+   * limits without querying the link for every message.
+   */
   #linkBytes = 0
   #flushScheduled = false
 
@@ -384,7 +387,10 @@ function orderedGroupOf({ tenant, filters, group }: TopicNames): GroupKey | null
   return { tenant: tenant as TenantId, group: group.name, filter: filters[0]!, ordered: true }
 }
 
-/** Copies the current message out of the batch, whose buffer will be reused. */
+/**
+ * Returns a copy of the message at which `reader` is positioned. The copy is needed because the batch's buffer will be
+ * reused.
+ */
 function messageIn(reader: BatchReader, topic: string, publisher: string): Message {
   const { batch, qos, retain, expirySeconds, timestamp } = reader
   const payload = Buffer.from(batch.subarray(reader.start, reader.end))

@@ -64,7 +64,9 @@ class ReceivedTopic {
   #match: { readonly alive: boolean } = { alive: false }
   #fanout: Fanout | null = null
 
-  /** @param found called with the estimated size in bytes of each subscriber list that is cached for this topic */
+  /**
+   * @param found called whenever a list of this topic's subscribers is cached, with the list's estimated size in bytes
+   */
   constructor(names: TopicNames, parts: ReceiverParts, found: (bytes: number) => void) {
     this.#found = found
     this.names = names
@@ -104,7 +106,10 @@ export class Receiver {
   readonly #topics = new ByteCache<ReceivedTopic>(TOPICS)
   #cacheBytes = 0
   readonly #publishers = new ByteCache<string>(PUBLISHERS)
-  /** The highest incarnation number seen from each node that forwards messages here. */
+  /**
+   * The highest incarnation number seen from each node that forwards messages here. A batch with a lower number was
+   * sent before that node restarted, and is ignored.
+   */
   readonly #incarnations = new Map<string, number>()
   /** The topics of the batch being decoded, indexed by the number with which its messages refer to them. */
   readonly #numbered: ReceivedTopic[] = []

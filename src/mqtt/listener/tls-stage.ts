@@ -13,18 +13,18 @@ import { parseCertificates } from './pem.ts'
 import { Issuers } from './revocations.ts'
 
 /**
- * Limits how many TLS handshakes start per event loop turn. Each handshake blocks this thread for a millisecond or
- * more, which delays all messages.
+ * Limits how many TLS handshakes start in one event loop turn, because each blocks this thread for a millisecond or
+ * more and delays all messages.
  *
- * A turn starts one handshake, plus one more for every `MS_PER_START` ms that the previous turn took. This value must
- * exceed the duration of the slowest handshake. Otherwise the handshakes of one long turn would make the next turn just
- * as long (bench: `isolation tls-storm`).
+ * A turn starts one handshake, plus one more for every `MS_PER_START` ms that the previous turn took. `MS_PER_START`
+ * must exceed the duration of the slowest handshake. Otherwise a long turn would start enough handshakes to make the
+ * next turn just as long (bench: `isolation tls-storm`).
  */
 const MS_PER_START = 8
 const STARTS_MAX = 4
 /**
- * Maximum time in ms that a TLS handshake counts towards the concurrency limit. A slower one is waiting for its client
- * and costs almost nothing. Otherwise `handshakesMax` silent clients could block all others.
+ * A TLS handshake stops counting towards the concurrency limit after this many ms. By then it is only waiting for its
+ * client, which costs almost nothing. Without this timeout, `handshakesMax` silent clients could block all others.
  */
 const SLOT_MS = 1_000
 
@@ -41,8 +41,8 @@ export class TlsStage {
   readonly #requireClientCert: boolean
   readonly #next: Next
   /**
-   * Handshakes in progress, keyed by local and remote address, because that is all the server reports about a finished
-   * one.
+   * The TLS handshakes in progress, keyed by local and remote address. When `tls.Server` reports a finished handshake,
+   * those addresses are the only way to find its entry.
    */
   readonly #running = new Map<string, Handshake>()
   /** The running TLS handshakes that count towards the concurrency limit. */
@@ -69,8 +69,8 @@ export class TlsStage {
     this.#server = createServer({
       ...secureOptions(credentials),
       ALPNProtocols: [options.type === 'wss' ? 'http/1.1' : 'mqtt'],
-      // With `requestCert` alone, Node still verifies the client certificate, and #onSecure acts on the result. With
-      // `rejectUnauthorized` the server would drop the client without reporting why.
+      // Leave `rejectUnauthorized` off, because it would drop a client with a bad certificate without reporting why.
+      // Node.js still verifies the certificate, and #onSecure acts on the result.
       requestCert: credentials.ca !== null,
       rejectUnauthorized: false,
       handshakeTimeout: context.handshakeTimeoutMs,
@@ -183,8 +183,9 @@ function issuersOf({ ca }: Credentials): Issuers {
 function describeMissingCertificate(socket: TLSSocket): string {
   const { raw, subject, issuer } = socket.getPeerCertificate()
   if (raw === undefined) return 'the client sent no certificate, and tls.requireClientCert is set'
-  // Node.js does not verify the certificate again when a client resumes a TLS session. So if there is no verification
-  // error, the certificate has expired since the original handshake.
+  // The client's certificate was rejected. If Node.js reports no verification error, the client resumed a TLS session,
+  // for which Node.js skips verification. The rejection then means that the certificate has expired since the original
+  // handshake.
   const problem = describeRejectedCertificate(socket.authorizationError ?? 'CERT_HAS_EXPIRED')
   return `${problem}: subject ${quoted(String(subject?.CN ?? ''))}, issuer ${quoted(String(issuer?.CN ?? ''))}`
 }

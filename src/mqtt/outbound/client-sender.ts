@@ -123,8 +123,9 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   }
 
   /**
-   * Removes a queue entry that the ACL denies. A QoS 2 entry that an earlier connection may have sent is replaced by its
-   * PUBREL, which frees the packet id at the client without revealing the message.
+   * Filters out a queued message whose topic the client's ACL denies. If it has QoS 2 and an earlier connection may
+   * already have sent it, a PUBREL is sent in its place. That frees the packet id at the client without revealing the
+   * message.
    */
   #filterEntry(feed: Feed, entry: FeedEntry, queue: 'own' | 'shared'): FeedEntry | [] {
     const { message, qos, dup, packetId, sequence } = entry
@@ -135,7 +136,10 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     return []
   }
 
-  /** Reports a shared subscription's message as dropped, because no other member gets it. */
+  /**
+   * Reports that a shared subscription's message was dropped because this client's ACL denies its topic. The message is
+   * not passed to another member of the group.
+   */
   #reportDenied(topic: string, qos: number): void {
     this.#services.events.drop('not-authorized', this.#client.tenant, this.clientId, topic, qos as QoS)
   }
@@ -199,8 +203,8 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   }
 
   /**
-   * Returns a batch of a persistent session's queued messages, without the retained messages that have become stale
-   * while they were queued.
+   * Filters a batch of a persistent session's queued messages before they are sent. It removes retained messages that
+   * are no longer needed, for example because the client already gets a newer message on the same topic.
    */
   withoutStaleRetained(feed: Feed, entries: readonly FeedEntry[]): readonly FeedEntry[] {
     return this.#streaming ? this.#retained!.filterEntries(feed, entries) : entries

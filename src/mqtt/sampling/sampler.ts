@@ -15,8 +15,8 @@ const TREES_MAX = 8
  */
 const SAMPLES_MAX = 32
 /**
- * How long a node keeps counting a tenant's topics (TREE_LEASE_MS) or sampling its messages (SAMPLE_LEASE_MS) after an
- * operator last read the results.
+ * Observing topics stops by itself when an operator stops polling for the results. Per-topic message counting stops
+ * after `TREE_LEASE_MS`, and message sampling after `SAMPLE_LEASE_MS`.
  */
 const TREE_LEASE_MS = 60_000
 const SAMPLE_LEASE_MS = 5_000
@@ -25,8 +25,8 @@ const TICK_MS = 1_000
 interface Lease<Value> {
   tenant: TenantId
   /**
-   * Identifies what is observed. For a tree of topic counters, it is the tenant. For a message sample, it is the
-   * reader's id and topic filter.
+   * The lookup key of something that an operator is watching. For per-topic message counters, it is the tenant. For
+   * sampled messages, it is the reader's id and the topic filter.
    */
   key: string
   value: Value

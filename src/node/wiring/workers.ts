@@ -25,10 +25,10 @@ export interface NodeWorkers {
 }
 
 /**
- * Creates the pool of worker processes without starting it. Workers beyond the configured number are marked for removal
- * from the cluster.
- * @param lossy true if the disk has lost writes. All earlier workers are then removed, because their data may be newer
- * than the node's own.
+ * Creates the pool of worker processes without starting it. Each worker is a cluster member, so workers from earlier
+ * runs that exceed the configured number are marked for removal from the cluster.
+ * @param lossy true if this node's disk has lost writes. All workers from earlier runs are then removed, because their
+ * data may be newer than the node's own.
  */
 export function openWorkers(
   parts: Omit<NodeParts, 'mqtt' | 'workers'>,

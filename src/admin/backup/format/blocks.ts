@@ -18,7 +18,10 @@ export const BLOCK_KINDS = { header: 1, records: 2, trailer: 3 } as const
 
 /** A block of a backup file is ended once it reaches this many bytes. */
 export const BLOCK_BYTES = 2 ** 20
-/** Maximum size of a block's body. It fits a full block followed by a message of the largest packet size, 16 MiB. */
+/**
+ * Maximum size of the body of a backup file's block. It is large enough for an almost full block to take one more
+ * message of the maximum packet size, 16 MiB.
+ */
 export const BLOCK_BYTES_MAX = 20 * 2 ** 20
 /** Maximum records in a block, which bounds the memory that decoding it takes. */
 export const BLOCK_RECORDS_MAX = 65_536

@@ -26,7 +26,10 @@ export type ConnectorQueueRecord = Typed<'connectorQueue', proto.ConnectorQueue>
 export type QueuedRecord = Typed<'queued', proto.Queued, { message: Message | null; qos: QoS }>
 export type RetainedRecord = Typed<'retained', proto.Retained, { tenant: TenantId; message: Message }>
 
-/** A backup record for something that has a message queue. The queued messages follow this record in the backup. */
+/**
+ * The backup record of a session, a shared subscription or a connector's queue. Its queued messages follow it in the
+ * backup.
+ */
 export type QueueOwner = SessionRecord | GroupRecord | ConnectorQueueRecord
 
 export type BackupRecord =

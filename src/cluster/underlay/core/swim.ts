@@ -238,7 +238,8 @@ export class Swim {
   #reprobe(member: Member, now: number): void {
     member.reprobeAtMs =
       member.state === 'dead' ? now + this.#context.options.deadProbeIntervalMs : Number.POSITIVE_INFINITY
-    // Skip pinging the dead member if a live member now uses its address.
+    // Members marked dead are pinged in case they are running after all. Skip the ping if a live member now uses the
+    // same address.
     if (member.state !== 'dead' || this.#table.isAddressOfLive(member.record.address)) return
     if (this.#leaving === 'no')
       this.#sendAccusation(member, member.record.address, this.#table.accusation(member, this.own.id), now)
@@ -306,8 +307,8 @@ export class Swim {
       const ageSeconds = Math.min(2 ** 32 - 1, Math.floor(Math.max(0, now - member.sinceMs) / 1_000))
       const { state, incarnation } = member
       messages.push({ type: 'state', state, incarnation, ageSeconds, record: member.record })
-      // The `dead` state does not tell a clean stop from a crash. If the member stopped cleanly, also send the `dead`
-      // message that it issued about itself.
+      // A member that stopped cleanly is listed as `dead`, just like one that crashed. To let the peer tell them apart,
+      // also send the message in which the member declared itself dead.
       if (member.stopped) messages.push({ type: 'dead', id: member.id, incarnation, by: member.id })
     }
     return messages
@@ -347,9 +348,9 @@ export class Swim {
   }
 
   /**
-   * Handles a packet whose sender has a known member's id but is not the process that we know, by replying with our
-   * record of that member. If the sender is the restarted member, it responds with its newer record. If it is a second
-   * node with the same id, it learns the first node's address.
+   * Called when a packet carries a known member's id but comes from a different process. Replies with our record of
+   * that member. If the member has restarted, it responds with its newer record. If two nodes have the same id, the
+   * sender learns the other one's address.
    */
   #sendKnownRecord(member: Member, address: Address, now: number): void {
     if (now - member.notifiedAtMs < NOTIFY_INTERVAL_MS) return
@@ -410,7 +411,7 @@ export class Swim {
       return null
     }
     const own = this.own.record
-    // Ignore gossip that merely echoes this process's own earlier announcement.
+    // Gossip about this node that only repeats what this process announced earlier needs no refutation.
     if (record.generation === own.generation && record.incarnation <= own.incarnation) return null
     if (record.generation !== own.generation) this.own.challenge(record.address, now)
     return this.#selfAccused(record.incarnation, by)
@@ -458,8 +459,8 @@ export class Swim {
       return null
     }
     if (member !== undefined && state === 'dead' && !isAliveOrSuspect(member)) {
-      // Both this node and the sender consider the member dead. Keep it dead, but take over the sender's record and
-      // incarnation number if they are newer.
+      // The peer's member table lists this member as dead, and so does ours. The member stays dead, but we adopt the
+      // peer's record and incarnation number for it if they are newer.
       if (record.incarnation > member.record.incarnation) member.record = record
       this.#table.dead(id, incarnation, sender, now)
       return null

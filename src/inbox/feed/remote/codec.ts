@@ -8,9 +8,10 @@
  * `format` is the format version, `stream` is the id of the update stream, and `name` is the queue's key prefix as a
  * string (see `nameOf`). The fields depend on the type.
  *
- * From update format 2 on, the update types `tail` and `grown` end with the session's incarnation. They may arrive
- * after a new session has begun with the same name and sequence numbers. Format 3 adds the attachment number to the
- * type `attached`.
+ * An update may arrive after its session has been replaced by a new one with the same name and sequence numbers. From
+ * format 2 on, the update types `tail` and `grown` therefore end with the session's incarnation, a number that tells
+ * the two sessions apart. From format 3 on, the type `attached` includes how many times a connection has attached to
+ * the session.
  *
  * Hot path: a pushed entry is encoded once, and a message for several queues is written once per chunk.
  */
@@ -24,14 +25,14 @@ import { createRecordReader, damaged, type RecordReader } from '../../store/wire
 
 export type WatchRequest =
   /**
-   * Subscribes to the updates of a session's queue. If `connection` is set, subscribes to the messages that a shared
-   * subscription's queue assigns to that connection.
+   * Asks the range's leader to send updates of the session queue `name`. If `connection` is set, `name` is a shared
+   * subscription's queue instead, and the leader sends the messages that it assigns to that connection.
    */
   | { type: 'watch'; name: string; connection: string }
   | { type: 'unwatch'; name: string; connection: string }
   /**
-   * Flow control for a watched session queue. The range leader may send the queue's entries up to sequence number
-   * `upTo`. Beyond that, it only reports the sequence number of the newest entry.
+   * Flow control for a session queue that another node follows. The range leader may send that node the queue's entries
+   * up to sequence number `upTo`. For later entries, it sends only the newest sequence number.
    */
   | { type: 'limit'; name: string; upTo: number }
   | ForwardedQos0
@@ -65,8 +66,8 @@ export type FeedUpdate =
    */
   | { type: 'watching'; name: string; connection: string }
   /**
-   * The sending node does not lead the range that stores the session's queue, so it will send no more updates of that
-   * queue.
+   * Tells the node that watches a session's queue that no more updates will come, because the sender does not lead the
+   * range that stores the queue.
    */
   | { type: 'lost'; name: string; connection: string }
   | { type: 'tail'; name: string; sequence: number; incarnation: number | undefined }
@@ -85,7 +86,10 @@ const REQUEST_TYPES = ['watch', 'unwatch', 'limit', 'pass', 'pass-after'] as con
 const UPDATE_TYPES = ['watching', 'lost', 'tail', 'grown', 'assigned', 'attached', 'ended'] as const
 const REASONS = ['expired', 'removed', 'replaced'] as const
 
-/** Encodes a batch of requests about watched session queues, for the node that leads their ranges. */
+/**
+ * Encodes a batch of requests for the node that leads a range of session queues. With these requests, this node starts,
+ * stops or limits the updates that it receives about each queue.
+ */
 export class WatchRequestWriter {
   readonly #writer = new BinaryWriter(1_024)
   #empty = true
@@ -133,7 +137,7 @@ function writePass(writer: BinaryWriter, request: ForwardedQos0): void {
 }
 
 /**
- * Decodes a batch of another node's requests about the session queues that it watches. Throws STORAGE_FAILED if the
+ * Decodes a batch of requests from a node that subscribes to updates of session queues. Throws STORAGE_FAILED if the
  * batch is malformed.
  */
 export function readWatchRequests(bytes: Uint8Array): { stream: number; requests: WatchRequest[] } {

@@ -26,15 +26,19 @@ export const ROOT = 0
  * The name of the LMDB database for the storage engine's internal keys, which are stored without a prefix or checksum.
  */
 export const INTERNAL_FAMILY = 'own'
-/** The internal key that stores the next free node number (u64 BE) of the tree that holds long keys. */
+/**
+ * Keys that are too long for LMDB are stored as a tree with numbered nodes. This internal key holds the next unused
+ * node number (u64 BE).
+ */
 export const NODE_KEY = Buffer.from('node')
 
 const CRC_BYTES = 4
 const NODE_BYTES = 6
 
 /**
- * Returns the LMDB key under which a key chunk is stored in one node of the key tree.
- * @param key at most CHUNK_BYTES long
+ * Long keys are split into chunks, which are stored in the numbered nodes of a tree. Returns the LMDB key for one chunk
+ * in the tree node `node`.
+ * @param key the chunk, at most CHUNK_BYTES long
  */
 export function lmdbKeyOf(node: number, key: Uint8Array): Buffer {
   const start = prefixBytes(node)
@@ -46,14 +50,14 @@ export function lmdbKeyOf(node: number, key: Uint8Array): Buffer {
 }
 
 /**
- * Returns the length in bytes of the prefix shared by all LMDB keys of one node in the tree that stores long keys in
- * chunks.
+ * Long keys are stored in chunks, as a tree. All LMDB keys of one tree node start with the same prefix. Returns that
+ * prefix's length in bytes.
  */
 export function prefixBytes(node: number): number {
   return node === ROOT ? 1 : 1 + NODE_BYTES
 }
 
-/** Returns the exclusive upper bound of the LMDB keys of one node in the tree that stores long keys in chunks. */
+/** Returns the LMDB key at which a scan of one tree node ends (exclusive). The tree stores long keys in chunks. */
 export function endOf(node: number): Buffer {
   return node === ROOT ? Buffer.from([2]) : lmdbKeyOf(node + 1, NOTHING)
 }

@@ -3,8 +3,8 @@ import type Binding from 'rocksdb/binding.js'
 import { BrokerError } from '../../../base/errors.ts'
 
 /**
- * The CPU features that the prebuilt RocksDB binary may use, because it is built for AMD Zen and later
- * (`-march=znver1`).
+ * The CPU features that this machine needs in order to run the prebuilt RocksDB binary, which is compiled for AMD Zen
+ * and later (`-march=znver1`).
  */
 const FLAGS = ['avx2', 'bmi2', 'fma', 'movbe']
 

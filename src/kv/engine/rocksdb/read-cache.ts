@@ -2,8 +2,8 @@ import { SLAB_PART_BYTES_MAX, Slab } from '../../../base/slab.ts'
 import { equalKeys, hashOfKey, within } from '../bytes.ts'
 import type { Batch, Family, Write } from '../engine.ts'
 
-// Hot path: a RocksDB get takes 7 to 12 us and a cache hit 0.3 us. The cache adds 0.3 us to each write of a cached
-// family (bench/micro/rocksdb.ts).
+// Hot path: a RocksDB get takes 7 to 12 us, and a hit in this read cache 0.3 us. Keeping the cache up to date adds 0.3
+// us to each write to a cached column family (bench/micro/rocksdb.ts).
 
 /** Each column family's share of the read cache. The Raft log has none, because it is read only after a restart. */
 const SHARES: [Family, number][] = [
@@ -92,8 +92,8 @@ export class FamilyCache {
   #youngBytes = 0
   readonly #slab = new Slab()
   /**
-   * The most recent deletions of key ranges (`deleteRange`), oldest first. They are numbered consecutively, and the
-   * last one has the number {@link #range}.
+   * The most recent deletions of key ranges (`deleteRange`), oldest first. Each deletion gets the next sequence number,
+   * and {@link #range} holds that of the newest.
    */
   #ranges: { start: Uint8Array; end: Uint8Array }[] = []
   #range = 0
@@ -105,8 +105,8 @@ export class FamilyCache {
    */
   #changingRanges: { start: Uint8Array; end: Uint8Array }[] = []
   /**
-   * Marks the keys that are being written. Each write in flight hashes its key to a slot of this table, and stores the
-   * current `#writeNumber` there.
+   * A hash table that marks the keys being written, so that a concurrent read of such a key is not cached. A key is
+   * marked if the slot for its hash holds the current `#writeNumber`.
    */
   readonly #touched = new Uint32Array(TOUCHED)
   #writeNumber = 1

@@ -1,8 +1,8 @@
 import type { ErasedRange } from '../erased-types.ts'
 
 /**
- * Holds the leader's checksum at a log index, to compare with the local checksum once this replica has applied that
- * index.
+ * Detects whether this replica's state differs from the leader's. It keeps the checksum that the leader reported for a
+ * log index, and compares it with the local one once this replica has applied that index.
  */
 export class ExpectedChecksum {
   readonly #range: ErasedRange

@@ -1,11 +1,14 @@
 import { TokenBucket } from '../../../base/token-bucket.ts'
 
 /**
- * TLS handshakes per second that the main thread handles itself. At this rate they take under 1 % of its time and do
- * not affect p99 latency.
+ * The main thread performs up to this many TLS handshakes per second itself, without offloading clients to a child
+ * process. At this rate, handshakes take under 1 % of its time and do not affect p99 latency.
  */
 const STEADY_PER_SECOND = 2
-/** Number of TLS handshakes allowed above the steady rate before new clients are offloaded to a child process. */
+/**
+ * How many TLS handshakes in excess of `STEADY_PER_SECOND` the main thread tolerates in a burst. After that, new TLS
+ * clients are handed to a child process.
+ */
 const BURST = 20
 
 /**

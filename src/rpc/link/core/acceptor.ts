@@ -121,7 +121,10 @@ export class Acceptor {
   readonly #options: AcceptorOptions
   readonly #handshakes = new Map<number, PendingHandshake>()
   readonly #connections = new Map<number, Session>()
-  /** The link sessions that other nodes have opened, by node id and then by link kind. */
+  /**
+   * The RPC sessions (state that survives reconnects) that other nodes have opened, by node id and then by the kind of
+   * link.
+   */
   readonly #sessions = new Map<NodeId, Map<LinkKind, Session>>()
   #ready: AcceptorReady = emptyReady()
   #wakeAtMs = Number.POSITIVE_INFINITY
@@ -288,8 +291,8 @@ export class Acceptor {
   }
 
   /**
-   * Finds or creates the link session that the peer names in its handshake. Returns `unknown` if the peer must discard
-   * that session, and null if the connection was refused.
+   * Finds or creates the RPC session (state that survives reconnects) that a connecting peer names in its handshake.
+   * Returns `unknown` if the peer must discard that session, and null if the connection was refused.
    */
   #sessionFor(connection: number, hello: HelloPacket, offer: Terms): Session | 'unknown' | null {
     const peer = hello.node as NodeId
