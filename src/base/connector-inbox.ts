@@ -1,7 +1,10 @@
 /**
- * Names the stored queues (inboxes) of connectors: `U+0001 c NAME / ID / PARTITION / PARTITIONS`. The prefix avoids
- * collisions: no client id can start with U+0001, and shared subscriptions use U+0001 with `o` or `s`. Stored data
- * depends on these names and on the partition hash, so neither may change.
+ * Builds the names of the stored queues (inboxes) of connectors. A name is U+0001 and the letter `c`, followed by
+ * `connector name/connector id/partition number/partition count`.
+ *
+ * The prefix avoids collisions with other queues: no client id can start with U+0001, and shared subscriptions use
+ * U+0001 with `o` or `s`. Stored data depends on these names and on the hash that picks a partition, so neither may
+ * change.
  */
 import { hashText, murmurFinish } from './hash.ts'
 import type { InboxId } from './ids.ts'

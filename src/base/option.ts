@@ -118,8 +118,8 @@ export interface MapOption extends Described {
   /** What one entry of this map option is called, such as `listener`. */
   readonly entryName: string
   /**
-   * True if the map's entries hold only the options that the user configured. The code that uses the map must then
-   * apply the defaults itself.
+   * True if defaults are not filled in for the entries of this configuration map. Each entry then holds only the
+   * options that the user set, and the code that reads it must apply the defaults.
    */
   readonly sparse?: boolean
   /** The additional options that an entry accepts, for each value of the entry's `type` option. */

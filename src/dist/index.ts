@@ -44,7 +44,10 @@ export interface DistService extends Dist {
   ready(): boolean
   /** Starts collecting the changes to a tenant's routes. Throws UNAVAILABLE unless {@link ready} is true. */
   watch(tenant: TenantId): RouteWatch
-  /** Removes the routes of earlier incarnations of a node, and resolves with their count. */
+  /**
+   * Removes the subscription routes that `node` created before `incarnation`, such as before a restart. Resolves with
+   * the number removed.
+   */
   fence(node: string, incarnation: number): Promise<number>
   /**
    * Suspends the routing of QoS 1 and 2 messages while some of this node's subscription routes are missing. Returns a
@@ -58,8 +61,9 @@ export interface DistService extends Dist {
  */
 const COMMAND_BYTES = 300
 /**
- * Timeout of one attempt to add or remove a route. A newly elected leader may wait 1.5 s for its predecessor's leases
- * to expire before it responds. A shorter timeout would therefore only cause useless retries.
+ * Timeout of one attempt to add or remove a subscription route. A newly elected leader may delay its response by 1.5 s,
+ * until the routing leases that the previous leader granted have expired. A shorter timeout would only cause useless
+ * retries.
  */
 const ATTEMPT_MS = 2_000
 

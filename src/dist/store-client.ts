@@ -32,7 +32,10 @@ export class DistStoreClient implements Dist {
   readonly #barrier: MatchBarrier | null
   readonly #changed: RouteChanged
 
-  /** @param barrier makes a route change wait until the other nodes have applied it; null on a standalone node */
+  /**
+   * @param barrier delays the result of a subscription change until the other nodes have applied the change. Null on a
+   * standalone node.
+   */
   constructor(ranges: RouteRanges, table: RouteTable, barrier: MatchBarrier | null, changed: RouteChanged = () => {}) {
     this.#changed = changed
     this.#ranges = ranges
@@ -120,8 +123,9 @@ export class DistStoreClient implements Dist {
   }
 
   /**
-   * Removes the subscription routes that earlier incarnations of `node` left behind, whose subscribers no longer exist.
-   * Resolves with the number removed. Call it after {@link ready} is true and before the node adds new routes.
+   * Removes the subscription routes that `node` created before `incarnation`, such as before a restart. Their
+   * subscribers no longer exist. Resolves with the number removed. Call it after {@link ready} is true and before the
+   * node adds new routes.
    */
   async fence(node: string, incarnation: number): Promise<number> {
     let count = 0

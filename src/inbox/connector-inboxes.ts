@@ -101,8 +101,8 @@ export class ConnectorInboxClient implements ConnectorInboxes {
   }
 
   async #probe(key: InboxKey): Promise<void> {
-    // If the check of the queue's backlog fails, stop treating the queue as full. The next insert is then attempted, so
-    // its caller sees the real error instead of "queue full".
+    // If the queue's size cannot be read, forget that the queue was full. The next insert then goes to storage, and its
+    // caller sees the real error instead of "queue full".
     const backlog = await this.backlog(key).catch(() => null)
     if (backlog?.refuses) this.#probeLater(key)
     else this.#full.delete(nameOf(key))

@@ -69,8 +69,8 @@ export function insertAll(
 }
 
 /**
- * Returns the Raft proposal options for appending one message to several session queues. They call `received` once,
- * when every QoS 1 and 2 append has reached a quorum of its range's replicas.
+ * One message can be appended to several session queues, each through a Raft proposal. Returns options for those
+ * proposals that call `received` once, when every QoS 1 and 2 append has reached a quorum.
  */
 function whenAllReceived(targets: readonly InsertTarget[], received: () => void): MutateOptions {
   let open = 1
@@ -118,10 +118,10 @@ export function toCommand(tenant: TenantId, { message, dedup }: Insert, target: 
 }
 
 /**
- * Collects the results of appending one message to several session queues. The first error is reported without waiting
- * for the other results, so that later publishes cannot overtake the failed one.
+ * Collects the results of appending one message to several session queues. It reports the first error immediately, so
+ * that the client's later publishes can be stopped before they overtake the failed one.
  *
- * The count of pending appends includes one extra until all have started, so that it cannot reach zero early.
+ * The count of pending appends is kept one too high until all have started, so that it cannot reach zero early.
  */
 class PendingInsert {
   readonly #results: InsertResult[]

@@ -23,8 +23,8 @@ export async function waitForAdmission(
   clock: Clock,
 ): Promise<void> {
   const startedMs = clock.monotonic()
-  // A starting node waits until its cluster has registered it. Skip the wait if the cluster has never had another
-  // member.
+  // Wait until the cluster has registered this starting node. A node that has always been the only member of its
+  // cluster need not wait.
   while (!ranges.registered && underlay.cluster?.lonely === false) {
     const msMax = liveMembers(underlay).length > 1 ? REGISTRATION_MS_MAX : CONTACT_MS_MAX
     if (clock.monotonic() - startedMs >= msMax) return

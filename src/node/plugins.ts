@@ -62,7 +62,9 @@ export interface Plugins extends MetricSource {
   readonly auth: GuardedAuth
   readonly settings: SettingsSource
   readonly events: EventBus
-  /** Tenant usage and quotas, from the tenant settings and the throttle plugin. */
+  /**
+   * Tracks each tenant's usage against its quotas. The quotas come from the tenant settings and the throttle plugin.
+   */
   readonly quotas: Quotas
   readonly balancer: BalancerPlugin
   /** The plugin that modifies MQTT user properties, or null if they are forwarded unchanged. */

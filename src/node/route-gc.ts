@@ -8,8 +8,9 @@ const RETRY_MS = 1_000
 const SWEEP_MS = 20_000
 
 /**
- * Maintains the subscription routes that point to nodes. It removes the routes left by dead node processes. It also
- * recreates this node's own routes after the node has lost its lease.
+ * Maintains the entries of the cluster's routing table that point to nodes. It removes the entries that dead node
+ * processes left behind. It also recreates this node's own entries after its lease has expired, because the cluster
+ * then removes them as if the node had died.
  */
 export class NodeRouteGc {
   readonly #parts: { dist: DistService; table: LocalTable; clock: Clock; log: Logger }
@@ -44,7 +45,7 @@ export class NodeRouteGc {
     this.#stopTimer()
   }
 
-  /** Removes the routes that a node created in `incarnation` or an earlier one. */
+  /** Removes the subscription routes that `node` created up to and including its incarnation number `incarnation`. */
   async removeRoutesOf(node: string, incarnation: number): Promise<void> {
     const { dist, log } = this.#parts
     if (!dist.ready())
@@ -61,8 +62,9 @@ export class NodeRouteGc {
   }
 
   /**
-   * Recreates all subscription routes of this node under a new incarnation number. Subscriber lookups for QoS 1 and 2
-   * publishes are suspended until that is done, so that local subscribers miss no acknowledged publish.
+   * Adds all of this node's subscriptions to the cluster's routing table again, tagged with the node's new incarnation
+   * number. QoS 1 and 2 publishes are not routed until that is done, so that local subscribers miss no acknowledged
+   * publish.
    */
   async renew(incarnation: number): Promise<void> {
     const { dist, table, clock, log } = this.#parts

@@ -25,8 +25,8 @@ export function verifyNode(engine: Engine, report: StoreReport): VerifiedRange[]
 }
 
 /**
- * Checks that an acknowledged subscription has an entry in the routing table, for the same session incarnation and with
- * the same options.
+ * Checks that a session's acknowledged subscription is also in the routing table, with the same options. The entry must
+ * belong to this incarnation of the session, not to an earlier session with the same client id.
  */
 function routeCheck(routes: Reader): SubscriptionCheck {
   return ({ tenant, inbox }, incarnation, { filter, options }, damage) => {

@@ -44,9 +44,9 @@ export class RetainStoreClient implements Retain {
     const key = keyOf(tenant, message.topic)
     checkLimits(options)
     const ended = this.#pendingWrites.begin(tenant)
-    // A later publish must replace this retained message, whichever node receives it. The message with the higher
-    // timestamp wins, so delay the acknowledgement until all nodes' clocks have passed this message's timestamp. This
-    // wait runs in parallel with the commit.
+    // Of two retained messages on a topic, the one with the higher timestamp wins. A publish that follows this
+    // acknowledgement must win, even on a node whose clock is behind. So delay the acknowledgement until all nodes'
+    // clocks have passed this message's timestamp. The wait runs in parallel with the commit.
     const propagated = this.#clocks?.propagate() ?? null
     let hasFailed = false
     let { received } = options

@@ -24,8 +24,8 @@ export interface BackupCursor {
   cluster: string
   stage: (typeof STAGES)[number]
   /**
-   * A backup runs in stages. This is the position at which the current stage continues, or null at its start. Only the
-   * stages that read message queues use the position's `inside` field.
+   * The position at which the backup's current stage continues, or null at the start of that stage. Its `inside` field
+   * is a position within a message queue, so only the stages that read queues use it.
    */
   position: ExportPosition | null
 }

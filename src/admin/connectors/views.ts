@@ -7,7 +7,10 @@ import type { Backlog, ConnectorView } from '../../connectors/contract.ts'
 import type { ConnectorPartition } from '../../rpc/generated/connectors.ts'
 import type { UnreachableNode } from '../../rpc/services/contract.ts'
 
-/** The states of a partition, worst first. A connector is in the worst state of any of its partitions. */
+/**
+ * A connector's work is split into partitions, and these are their possible states, worst first. The connector as a
+ * whole shows the worst state of any partition.
+ */
 export const CONNECTOR_STATES = [
   'unassigned',
   'unknown',

@@ -22,8 +22,8 @@ export interface RangeCollectorOptions {
   nodes: { replicas(node: NodeId, query: RangeQuery): Promise<ReplicaReportPage> }
   members(): readonly Member[]
   /**
-   * Whether a store belongs to a node's worker process. A worker's copies of the subscription routes and cluster
-   * metadata are not listed as replicas.
+   * Whether a store belongs to a worker process rather than to a node's main process. Workers hold copies of some
+   * ranges (subscription routes and cluster metadata), which are left out of the list of replicas.
    */
   isWorker?(store: string): boolean
   names: NodeNames

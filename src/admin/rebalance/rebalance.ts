@@ -114,8 +114,8 @@ export class Rebalance {
   }
 
   /**
-   * Returns the nodes to which all clients of a given node should be redirected, or null if no other node accepts
-   * clients now.
+   * Returns the nodes that should take over the clients of `node` when it is drained. Returns null if no other node
+   * accepts clients now.
    */
   async redirectTargetsFor(node: NodeId): Promise<RedirectRequest['to'] | null> {
     return planDrainTargets((await this.#loads()).loads, node)

@@ -38,16 +38,17 @@ export class EventHistory {
     const before = readCursor(after)
     const { answers, silent } = await this.#nodes.all((stub) => stub.listRecentEvents({ ...query, before }))
     const merged = answers.flatMap(({ node, answer: { events, more } }) => {
-      // If the paging cursor has no position for this node yet, set it just after the node's newest event. Events that
-      // the node records from now on then do not appear on later pages.
+      // The paging cursor holds one position per node. If this node has none yet, start at its newest event, so that
+      // events recorded later do not appear on the following pages.
       before[node.id] ??= (events[0]?.event.sequence ?? -1) + 1
       return events.map(({ tenant, event }, index) => {
         return { node, tenant, event: fromTraceEvent(event), isCut: more && index === events.length - 1 }
       })
     })
     merged.sort((a, b) => b.event.timeMs - a.event.timeMs)
-    // A node may have more events than it returned. End the page at the last returned event of such a node, because its
-    // remaining events may be newer than the other nodes' events that follow.
+    // The page merges the events of all nodes, newest first, but a node may have returned only some of its events. End
+    // the page at that node's last returned event. Continuing could skip its remaining events, which may be next in
+    // time order.
     const cut = merged.findIndex(({ isCut }) => isCut)
     const page = merged.slice(0, cut === -1 ? query.limit : Math.min(query.limit, cut + 1))
     const events = page.map(({ node, tenant, event: { sequence, timeMs, ...event } }): HistoryEvent => {

@@ -42,8 +42,8 @@ export class TenantPolicies {
     for (const name of roles) {
       const record = this.#records.get({ table: 'roles', tenant: this.#tenant, name })
       if (record !== null) rules.push(...decodeRole(record).rules.map(toAclRule))
-      // If the tenant has not defined the default role, that role allows everything that the user's earlier roles have
-      // not denied.
+      // The default role need not be defined. If it is not, it allows everything except what the roles before it in the
+      // user's list deny.
       else if (name === DEFAULT_ROLE) return rules.length === 0 ? null : indexOf(rules, 'allow')
     }
     return indexOf(rules, 'deny')

@@ -76,8 +76,8 @@ async function recoverDataDir(dataDir: DataDirectory, wanted: readonly string[] 
       })
     const todo = ranges.filter(({ refused, alone }) => refused === null && !alone)
     if (!yes || todo.length === 0) return { ranges, done: false }
-    // Delete the data directories of this node's worker processes. They hold only copies of ranges, which may be newer
-    // than the recovered state.
+    // Delete the data directories of this node's worker processes. They hold only copies of ranges, and those copies
+    // could contain writes that the recovered ranges lack.
     retireWorkers(dataDir.path, 0)
     // Write the recovered state of all ranges in one atomic batch: a partly recovered range would be worse than an
     // unrecovered one.
@@ -90,8 +90,8 @@ async function recoverDataDir(dataDir: DataDirectory, wanted: readonly string[] 
 }
 
 /**
- * Returns the nodes that hold other replicas of the ranges and currently accept connections, as a map from node id to
- * name.
+ * Finds the running nodes that hold other replicas of the ranges to be recovered. A node counts as running if it
+ * accepts connections. Returns a map from node id to name.
  */
 async function runningNodes(dataDir: DataDirectory, ranges: readonly Recovery[]): Promise<Map<string, string>> {
   const holders = new Set(ranges.flatMap(({ others }) => others))

@@ -77,7 +77,8 @@ function parseNodes(lists: readonly string[] | undefined): { host: string; port:
     if (endpoint === null) throw usage(`--cluster: "${text}" is not allowed; must be host, host:port or [ip6]:port`)
     const node = { host: checkedHost('--cluster', endpoint.host), port: endpoint.port }
     const address = addressOf(node.host, node.port)
-    // Reject a duplicate address. The cluster would wait for more nodes than exist, and never form.
+    // A new cluster forms only when as many nodes have started as are listed here. A duplicate address would make it
+    // wait forever, so reject it.
     if (nodes.has(address)) throw usage(`--cluster: "${text}" is listed twice`)
     nodes.set(address, node)
   }

@@ -56,7 +56,10 @@ interface Route {
   encodedMark: Uint8Array
 }
 
-/** Sends batches in order over one connection, within the remote broker's limits. */
+/**
+ * Sends a bridge's messages to the remote MQTT broker, in ordered batches over one connection. It respects that
+ * broker's limits.
+ */
 export class Sender {
   readonly limits: SendLimits
   readonly #client: MqttClient
@@ -67,12 +70,12 @@ export class Sender {
   readonly #routes = new Map<string, Route>()
   readonly #packet = new PublishOut()
   /**
-   * Settles once the latest batch of messages has been written to the remote broker. The next field settles once the
-   * results of that batch are known.
+   * `#written` settles once the latest batch of messages has been written to the remote broker. `#finished` settles
+   * once the results of that batch are known.
    */
   #written: Promise<unknown> = Promise.resolve()
   #finished: Promise<unknown> = Promise.resolve()
-  /** Nothing is written after a failure, because it would overtake the failed message. */
+  /** Set once sending a message has failed. No later message is then sent, because it would overtake the failed one. */
   #failure: Error | null = null
 
   constructor(client: MqttClient, connector: Connector<MqttDefinition>, clock: Clock, retry: RetryState) {
@@ -155,9 +158,8 @@ export class Sender {
   }
 
   /**
-   * Completes a batch of messages that was sent to the remote broker, and returns their results. If a message failed,
-   * it instead saves the state needed for a retry and throws that message's error. It runs only after all earlier
-   * batches have succeeded.
+   * Returns the results of a batch of messages that was sent to the remote broker. If a message failed, saves the state
+   * for a retry and throws that message's error instead. Called only after all earlier batches have succeeded.
    */
   #finish(batch: readonly OutboundMessage[], outcomes: readonly Outcome[]): SendResult[] {
     const retry = this.#retry
@@ -182,8 +184,8 @@ export class Sender {
     const { attemptsMax } = this.#connector.definition
     const permanent = PERMANENT.has(error.hint)
     if (!permanent && attemptsMax === null) return
-    // The connection broke, but any of the messages in flight may have caused that. Retry them one at a time to find
-    // out which.
+    // The connection broke. One of the messages in flight may have made the remote broker disconnect, so retry them one
+    // at a time to find out which.
     if (error.code === 'UNAVAILABLE' && !retry.isolate) {
       retry.isolate = true
       return

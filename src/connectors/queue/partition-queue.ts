@@ -7,7 +7,10 @@ import { type Feed, type FeedEntry, ownerNameOf, type SessionHandle } from '../.
 import type { Connector, OutboundMessage, PartitionQueue } from '../contract.ts'
 import { partitionKey, type QueueParts } from './parts.ts'
 
-/** Maximum unacknowledged messages of one partition in memory. The rest of the backlog stays on disk. */
+/**
+ * Limits how many unacknowledged messages from one of a connector's queues are held in memory, by count and by bytes.
+ * The rest of the backlog stays on disk.
+ */
 const IN_MEMORY = { credit: 2_048, bytesMax: 16 * 1024 * 1024 }
 
 type Parts = Pick<QueueParts, 'inbox' | 'events' | 'clock' | 'random'>
@@ -72,8 +75,8 @@ export class InboxPartitionQueue implements PartitionQueue {
     assert(this.#wake === null, 'A partition queue has one pending read at a time')
     const { inbox, clock } = this.#parts
     for (;;) {
-      // Check this node's lease on the queue before returning messages. If the process was paused, the lease may have
-      // expired unnoticed, and then nothing may be sent.
+      // This node may read the queue only while it holds a time-limited lease. The lease may have expired unnoticed
+      // while the process was paused, so check it before returning messages.
       const nowMs = clock.monotonic()
       if (nowMs >= inbox.lease.untilMs) inbox.lease.check(nowMs)
       if (this.#ended !== null) throw this.#ended
@@ -138,8 +141,8 @@ export class InboxPartitionQueue implements PartitionQueue {
   }
 
   /**
-   * Gives up ownership of the stored queue, so that another node can take it over. If this fails, the ownership ends
-   * with this node's lease.
+   * Releases this node's ownership of the stored queue, so that another node can take it over. A failure is ignored:
+   * the ownership also ends when this node's lease expires.
    */
   async #release(): Promise<void> {
     if (this.#attached === null) return

@@ -7,7 +7,10 @@ import { Icon } from './icon.tsx'
 export interface Column<Row> {
   header: string
   cell(row: Row): ComponentChildren
-  /** Both kinds of column are right-aligned. An `actions` column, which holds buttons, also hides its header. */
+  /**
+   * Marks a column of numbers or of action buttons. Both are right-aligned, and an `actions` column also hides its
+   * header.
+   */
   kind?: 'number' | 'actions'
   /** Hides the column on a narrow screen. */
   wide?: boolean

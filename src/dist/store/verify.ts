@@ -24,8 +24,8 @@ export function verifyDist(reader: Reader, _boundary: Bounds, report: VerifyRepo
 }
 
 /**
- * Returns the stored route with the same filter and receiver, regardless of incarnation and options, or null if there
- * is none.
+ * Returns the stored route that has the same filter and receiver as `route`, or null if there is none. Its other fields
+ * may differ.
  */
 export function findRoute(reader: Reader, route: Route): Route | null {
   const key = routeKey(route)

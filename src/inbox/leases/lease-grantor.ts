@@ -15,8 +15,8 @@ export interface InboxLeaseGrantorOptions {
   defer: (callback: () => void) => void
   log: Logger
   /**
-   * Called after a node has lost its lease. Removes that node's subscriptions from the routing table, except those made
-   * by incarnations later than `incarnation`. See `WillPublisher`.
+   * Called after a node has lost its right to serve sessions (its lease). Removes the subscriptions that the node made
+   * up to and including its incarnation number `incarnation` from the routing table. See `WillPublisher`.
    */
   nodeGone: (node: string, incarnation: number) => Promise<void>
   /**
@@ -35,9 +35,9 @@ interface Leadership {
   /** The pending Raft commands by which this leader fences nodes, that is, revokes their leases. */
   readonly proposed: Set<string>
   /**
-   * When a node loses its lease, its subscriptions must be removed from the routing table. This maps each node that
-   * still awaits the removal to its newest incarnation that lost a lease. Only the leader of the first session range
-   * (`inbox`) does this cleanup.
+   * The nodes that have lost their right to serve sessions (lease), and whose subscriptions must still be removed from
+   * the routing table. `incarnation` is the node's latest incarnation that lost a lease. Only the leader of the first
+   * session range (`inbox`) does this cleanup.
    */
   readonly owed: Map<string, { incarnation: number; inFlight: boolean; retryAtMs: number }>
 }
@@ -48,8 +48,8 @@ interface Replica {
 }
 
 /**
- * After an event loop stall of this many ms, other nodes' lease renewals may be waiting unread, so the timers that
- * expire their leases restart.
+ * An event loop pause longer than this many ms counts as a stall. This node could not read other nodes' lease renewals
+ * during a stall, so it then restarts their expiry timers.
  */
 const STALL_MS = 2_000
 const RETRY_MS = 1_000
@@ -98,8 +98,8 @@ export class InboxLeaseGrantor {
   }
 
   /**
-   * Called after this node, as a range leader, has updated the leases that it grants. That happens when a range's
-   * leader, key bounds or list of permitted nodes changes.
+   * Called after this node, as a range's leader, has updated its record of which nodes may serve the range's sessions.
+   * That happens when the range's leader, key bounds or list of permitted nodes changes.
    */
   onChange: () => void = () => {}
 
@@ -117,7 +117,10 @@ export class InboxLeaseGrantor {
     return [...this.#replicas.values()].map(({ watched }) => watched.range.latest)
   }
 
-  /** Processes leadership changes and expired leases. Called periodically and after each change. */
+  /**
+   * Reacts to changes of range leadership, and to nodes whose right to serve sessions (lease) has expired. Called
+   * periodically and after each change.
+   */
   poll(): void {
     const nowMs = this.#options.clock.monotonic()
     const hasStalled = nowMs - this.#polledMs > STALL_MS
@@ -130,8 +133,8 @@ export class InboxLeaseGrantor {
   }
 
   /**
-   * Restarts the timers that expire other nodes' leases. Called after this process was stalled or suspended, when their
-   * renewals may have gone unread.
+   * Gives other nodes more time to renew their leases, by restarting the expiry timers. Called after this process was
+   * stalled or suspended, because it could not read their renewals meanwhile.
    */
   restartTimers(): void {
     const nowMs = this.#options.clock.monotonic()
@@ -158,8 +161,8 @@ export class InboxLeaseGrantor {
       if (!leads || replica.led !== led || this.#replicas.get(range) !== replica) return
       const nowMs = clock.monotonic()
       this.#syncReplica(replica, nowMs)
-      // Grant the node no lease if this replica's leadership has changed, or if its range is about to be merged into
-      // another range.
+      // Leave the lease request unanswered if this replica's leadership has changed since it arrived, or if the range
+      // is about to be merged into another one.
       if (replica.led !== led || replica.watched.range.merge.frozen !== null) return
       led.machine.confirmed(requestedMs)
       reply(led.machine.handleRequest(request, nowMs))
@@ -167,8 +170,8 @@ export class InboxLeaseGrantor {
   }
 
   /**
-   * Called when a client is waiting to take over a session that is attached to another node. If that node is
-   * unresponsive, its lease may then be revoked before it would normally expire.
+   * Called when a client is waiting to take over its session from another node. If that node is unresponsive, its lease
+   * (its right to serve sessions) may be revoked early, so that the client need not wait for the lease to expire.
    */
   contended(range: string, { node, incarnation }: ContendedEffect): void {
     if (!this.#options.fastTakeover()) return
@@ -222,8 +225,9 @@ export class InboxLeaseGrantor {
       .map(({ node, record }) => ({ host: node, incarnation: record.fenced }))
     if (!led.ready) led.machine.ready(attached, fenced, version)
     else {
-      // This range has absorbed another one in a merge, and its leader does not know which leases the other range had
-      // granted. To be safe, assume that every node with connected sessions holds a lease.
+      // This range has absorbed another one in a merge. Its leader does not know which nodes the other range had
+      // allowed to serve sessions. To be safe, assume that every node with connected sessions still holds that right (a
+      // lease).
       led.machine.bounded(version)
       for (const { host, incarnation } of fenced) led.machine.fenced(host, incarnation)
       led.machine.adopt(attached, version, nowMs)
@@ -244,8 +248,9 @@ export class InboxLeaseGrantor {
       const name = `${node} ${incarnation}`
       if (led.proposed.has(name)) continue
       led.proposed.add(name)
-      // Revoke the node's lease by proposing directly on this replica, so that the proposal fails if leadership
-      // changes. The range client would instead retry at the new leader, which may have renewed the lease by then.
+      // Propose the revocation of the node's lease on this replica only, so that it fails if the replica is no longer
+      // the leader. Going through the range client would retry it at the new leader, which may have renewed that lease
+      // meanwhile.
       watched.propose({ type: 'fence', key, node, incarnation } satisfies Command, () => led.proposed.delete(name))
     }
     for (const [node, owed] of led.owed) {

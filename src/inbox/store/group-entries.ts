@@ -105,8 +105,8 @@ export function returnedEntries(
 }
 
 /**
- * Makes space in a shared subscription's full queue. Among the messages that members left unacknowledged and that await
- * reassignment, it drops the oldest. Returns false if there is none.
+ * Makes space in a shared subscription's full queue, by dropping the oldest returned message. A returned message is one
+ * that a member left unacknowledged and that awaits another member. Returns false if there is none.
  */
 export function dropReturned(txn: InboxTxn, opened: GroupContext): boolean {
   const { inbox, queue, group } = opened

@@ -77,8 +77,8 @@ export function chooseVoters(view: PlacementView, range: RangeView): VoterTarget
 }
 
 /**
- * A range's number of voters changes in small steps. Returns the next number on the way from `now` to `wanted`.
- * Intermediate numbers are odd.
+ * A range's number of voters changes in small steps. Returns the number after the next step from `now` towards
+ * `wanted`. Unless that step reaches `wanted`, it stops at an odd number.
  */
 function nextCount(now: number, wanted: number): number {
   const size = Math.min(Math.max(wanted, now - SIZE_STEP_MAX), now + SIZE_STEP_MAX)
@@ -171,8 +171,9 @@ function exchange(view: PlacementView, range: RangeView, chosen: readonly string
 }
 
 /**
- * Returns how busy `store` already is, when choosing where to place `range`. This is the write load of the same
- * service's other ranges on that store. Returns 0 if `range` is placed by voter counts rather than by load.
+ * Measures how busy `store` is, as a candidate for holding `range`. The measure is the write load that other ranges of
+ * the same service put on that store. Returns 0 if load plays no part in placing `range`, which is then placed by voter
+ * counts.
  */
 function competingLoad(view: PlacementView, range: RangeView, store: string): number {
   return view.weight(range) > 0 ? view.voterLoads.of(store, range.descriptor.service) : 0

@@ -71,9 +71,9 @@ interface RatedRange extends RangeState {
 }
 
 /**
- * Computes which ranges each node can use, for the readiness probe. A node reports that it is not ready if another node
- * can use more ranges. Nodes that exchange gossip rank each other in the same way, so this rule always leaves one of
- * them ready.
+ * Computes which ranges each node can use. The readiness probe uses this: a node reports that it is not ready if
+ * another node can use more ranges. Nodes that exchange gossip reach the same ranking, so at least one of them stays
+ * ready.
  */
 export class Availability {
   readonly #view: AvailabilityView
@@ -259,8 +259,8 @@ export class Availability {
 }
 
 /**
- * Whether two nodes can connect to each other. Each node opens its own outgoing links, and Raft and the leases need
- * both directions.
+ * Whether each of two nodes can connect to the other. A node sends only over connections that it opened itself, so Raft
+ * and lease renewals need both directions to work.
  */
 function isConnected(a: NodeView, b: NodeView): boolean {
   return !a.failedLinks.has(b.id) && !b.failedLinks.has(a.id)

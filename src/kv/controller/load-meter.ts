@@ -14,8 +14,8 @@ interface Measurement {
   taken: RangeStats['taken']
   mean: Load
   /**
-   * An estimate of the load. It is reported instead of the measured load during the first {@link WARM_UP_MS} of the
-   * measurement.
+   * An estimate of the range's load. A new measurement has too little data at first, so this estimate is reported
+   * during its first {@link WARM_UP_MS}.
    */
   estimate: Load
 }
@@ -35,8 +35,8 @@ interface History extends Load {
 const LOAD_MS = 5_000
 const WARM_UP_MS = 3_000
 /**
- * How long a range's load history is kept after its status report disappears. The report is briefly missing at every
- * leader change.
+ * Each range's leader reports the range's status, but that report is briefly missing at every leader change. So a
+ * range's load history is kept for this long after its report disappears.
  */
 const KEEP_MS = 60_000
 /** A range's peak load is tracked over a sliding time window, which is divided into this many periods. */
@@ -112,9 +112,9 @@ export class LoadMeter {
     const own = this.#histories.get(id)
     if (own !== undefined) return scaled(own, end !== undefined && within(end, own.descriptor) ? 0.5 : 1)
     if (start === undefined) return IDLE
-    // A range that was just split off has no load history, so assume half the load of the range that it came from. If
-    // that range's history still covers the key `start`, it predates the split and must be halved. If it ends at
-    // `start`, it has been halved already.
+    // A range that was just split off has no load history, so assume half the load of its parent range. If the parent's
+    // recorded boundaries still include the key `start`, its load predates the split and must be halved. If they end at
+    // `start`, its load has been halved already.
     for (const other of this.#histories.values()) {
       const { descriptor } = other
       if (descriptor.service !== service) continue

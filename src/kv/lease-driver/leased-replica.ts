@@ -6,9 +6,11 @@ import type { RaftGroup } from '../store/replica/raft-group.ts'
 import type { HeldResponse, ReplicaWatcher } from '../store/replica/watcher.ts'
 import type { WatchedReplica } from '../store/replica-observer.ts'
 
-/** The clock, transport and callbacks that {@link MatchLeases} provides to each {@link LeasedReplica} of a store. */
+/**
+ * What {@link MatchLeases} provides to each {@link LeasedReplica} of a store: the clock, the transport and callbacks.
+ */
 export interface LeasedReplicaContext {
-  /** The store id, which identifies its replicas in the lease protocol. */
+  /** The id of this store. Its replicas use it as their name when they request or grant leases. */
   readonly name: string
   readonly lease: LeaseOptions
   /**
@@ -20,8 +22,7 @@ export interface LeasedReplicaContext {
   /** Called when a lease on a local replica of the subscriptions becomes valid, or a range's key boundaries change. */
   changed(): void
   /**
-   * Called after a replica's lease state machine has handled an input, so that the timer can be set to its next
-   * deadline.
+   * Called after each step of a replica's state machine, so that the timer can be set to that replica's next deadline.
    */
   stepped(replica: LeasedReplica, nowMs: number): void
   released(replica: LeasedReplica, heldMs: number): void
@@ -39,8 +40,8 @@ interface Held {
  */
 const HELD_MAX = 10_000
 /**
- * Maximum lease requests queued while the leader confirms its leadership with a quorum. Each lease holder sends only a
- * few.
+ * The leader grants a lease only after a quorum has confirmed that it still leads. This is the maximum number of lease
+ * requests that may wait for that confirmation. Each replica sends only a few.
  */
 const PENDING_REQUESTS_MAX = 1_024
 
@@ -69,7 +70,8 @@ export class LeasedReplica implements ReplicaWatcher {
   #closed = false
 
   /**
-   * Creates the match lease driver for one replica.
+   * Creates the driver that maintains one replica's lease, which is its time-limited right to route publishes from its
+   * own copy of the subscriptions.
    * @param incarnation a number that no replica on this store has used before
    */
   constructor(replica: WatchedReplica, context: LeasedReplicaContext, incarnation: number) {
@@ -92,16 +94,16 @@ export class LeasedReplica implements ReplicaWatcher {
 
   /**
    * The id of the range that is absorbing this one in a merge, or null if this range is not frozen for a merge. The
-   * absorbing range may already have taken over this range's subscriptions. Routing from them therefore needs a valid
-   * lease on both ranges.
+   * absorbing range may already be changing this range's subscriptions. Routing from the local copy therefore needs a
+   * lease (a guarantee that a replica is current) on both ranges.
    */
   get left(): string | null {
     return this.#frozen?.left ?? null
   }
 
   /**
-   * The time at which this replica's lease expires. Until then, its copy of the subscriptions counts as current and may
-   * be used to route publishes.
+   * The time until which this replica's copy of the subscriptions is guaranteed to be current (its lease). Only until
+   * then may the copy be used to route publishes.
    */
   get untilMs(): number {
     return this.#machine.untilMs
@@ -112,8 +114,8 @@ export class LeasedReplica implements ReplicaWatcher {
   }
 
   /**
-   * Returns when {@link tick} must next run to maintain this replica's lease. If the range has never had another
-   * replica, no ticks are needed, because the replica grants itself a lease on demand.
+   * Returns when {@link tick} must next run to renew this replica's right to route publishes (its lease). Returns
+   * Infinity if the range has never had another replica, because this one then grants itself a lease on demand.
    */
   nextMs(nowMs: number): number {
     return isOnlyReplicaEver(this.#replica.group) ? Number.POSITIVE_INFINITY : this.#machine.nextMs(nowMs)
@@ -203,8 +205,8 @@ export class LeasedReplica implements ReplicaWatcher {
   }
 
   /**
-   * Handles a lease request on the leader. A lease is counted from the last time that a quorum confirmed the
-   * leadership. If that was too long ago, the request waits for a new confirmation.
+   * On the leader, handles a replica's request for a lease. A lease's validity starts at the last time that a quorum
+   * confirmed this leader. If that was too long ago, the request waits for a new confirmation.
    */
   #onLeaseRequest(grant: (nowMs: number) => void, nowMs: number): void {
     if (nowMs - this.#confirmedMs < this.#context.lease.renewMs) {

@@ -6,7 +6,8 @@ import { RecordVerifier } from '../records/verify.ts'
 import { readRecord, readTotals, recordsStart, totalsKey } from './schema.ts'
 
 /**
- * Checks that every record of the meta range can be decoded, and that no setting is newer than the range's revision.
+ * Verifies the range that stores the cluster's metadata. Every record must decode, and no setting may have a higher
+ * revision number than the range as a whole.
  */
 export function verifyMeta(reader: Reader, report: VerifyReport): void {
   const { revision } = readTotals(reader.get(totalsKey))

@@ -2,8 +2,8 @@ import type { NodeId } from '../../base/ids.ts'
 import { CHANNEL, type Codec, type MessageChannel, type Peers } from '../../rpc/index.ts'
 
 /**
- * Identifies a batch of commands sent to a range. `stream` is the globally unique id of the sender's sequence of
- * batches, and `number` is the number that the sender gave this batch.
+ * Identifies a batch of commands that was sent to a range. Each sender numbers its batches: `number` is this batch's
+ * number, and `stream` is a globally unique id for that sender's numbering.
  */
 interface Receipt {
   stream: string
@@ -33,8 +33,9 @@ const RECEIVED: MessageChannel<Receipt> = {
 }
 
 /**
- * Delivers early acknowledgements, which report that a quorum has received a batch in memory. An RPC request has only
- * one response, so they travel as separate messages. If one is late or lost, the response replaces it.
+ * Tells the sender of a batch of commands early that a quorum has the batch in memory. This acknowledgement is a
+ * separate message, because an RPC request can have only one response. If it is late or lost, the sender relies on the
+ * final response instead.
  */
 export class MemoryAcks {
   readonly #peers: Peers

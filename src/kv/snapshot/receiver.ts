@@ -29,8 +29,8 @@ export interface ReceiverOptions {
    */
   boundaries: readonly Bounds[]
   /**
-   * The Raft state that the driver wants written with the snapshot's first batch. It clears the log, keeps the term and
-   * vote, and resets the commit index to 0.
+   * The Raft state to write together with the snapshot's first batch. These writes clear the log and reset the commit
+   * index to 0. The term and vote stay unchanged.
    */
   firstWrites: readonly FamilyWrite[]
   /**
@@ -55,8 +55,8 @@ export interface ReceiverOptions {
  */
 export class SnapshotReceiver {
   /**
-   * The result of the snapshot install, or null while it is in progress. After `installed`, the driver opens the
-   * replica from disk; after `failed`, it opens it uninitialized.
+   * The result of installing the snapshot, or null while that is in progress. After `installed`, the caller opens the
+   * replica from disk. After `failed`, the caller opens it as an uninitialized replica.
    */
   outcome: 'installed' | 'failed' | null = null
   /** Why the snapshot install failed, if it did. */

@@ -14,17 +14,17 @@ export interface StoreOptions {
   engine: Engine
   clock: Clock
   /**
-   * Reports the timestamp of each replica's last applied log entry, so that the node can advance its clock to it.
-   * Timestamps in a range never decrease. If the node's clock lagged behind them, deadlines would stall and new
-   * messages would look older than stored ones.
+   * Called with the timestamp of each replica's last applied log entry, so that the node can advance its clock to that
+   * time. This is needed because a range's timestamps never decrease. With a clock that lags behind them, deadlines
+   * would stall and new messages would look older than stored ones.
    */
   observeTime?: (timeMs: number) => void
   random: Random
   storeId: string
   log: Logger
   /**
-   * True if the disk has lost acknowledged writes. The store then drops and rebuilds each replica whose range has other
-   * replicas. Default false.
+   * True if the disk is known to have lost acknowledged writes. The store then discards its replicas and rebuilds them
+   * from other nodes, but keeps any that is its range's only replica. Default false.
    */
   lossy?: boolean
   /** Schedules an iteration of the store loop. Default setImmediate. */

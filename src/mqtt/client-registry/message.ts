@@ -8,8 +8,8 @@ export type ClientMessage =
   // Each client id is tracked by one node, its owner. The node that a client is connected to sends the following
   // messages to that owner.
   /**
-   * Claims the client id `key` for a connection. `fresh` is true for a new connection whose CONNECT is still waiting
-   * for the outcome.
+   * Registers a connection as the holder of the client id `key` in the cluster-wide registry. `fresh` is true for a new
+   * connection, whose CONNACK waits for the registry's response.
    */
   | { type: 'claim'; key: string; time: number; fresh: boolean }
   /** Removes a client id from the cluster-wide registry of connected clients, because its connection has closed. */

@@ -64,7 +64,10 @@ export type ConnectionServices = Services<
   'clock' | 'defer' | 'events' | 'flushQueue' | 'inbox' | 'limits' | 'readScheduler'
 >
 
-/** Handles the events of a connection, and all packets except PUBLISH and its acknowledgements. */
+/**
+ * Handles a connection's lifecycle events and its other packets: all except PUBLISH and the acknowledgements of a
+ * PUBLISH.
+ */
 export interface SessionHandler extends Client {
   onPacket(packet: Packet): void
   onDecodeError(error: DecodeError): void
@@ -133,8 +136,9 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
     this.#services = services
     this.output = new WriteBuffer(transport, services.flushQueue, client.traffic)
     this.#reader = new FrameReader(services.limits.packetBytesMax)
-    // Use `bind`, not `x.y = () => {}`: V8 allocates such a closure in the old generation, where it would keep this
-    // connection alive for minutes.
+    // Assign these handlers with `bind`, not as arrow functions. V8 allocates an arrow function that is assigned to a
+    // property in the heap's old generation. From there it would keep this connection from being garbage collected for
+    // minutes.
     transport.onData = this.#onData.bind(this)
     transport.onDrain = this.#drained.bind(this)
     transport.onClose = this.#onClose.bind(this)
@@ -237,9 +241,9 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
       transport.onClose = () => done(false)
       scan()
       if (this.#transportClosed) done(false)
-      // The client's DISCONNECT may not have been read yet. If reads were not paused, the event loop's next I/O poll
-      // delivers all remaining input, so stop searching after that poll (two deferrals ensure that it has run). If
-      // reads were paused, keep searching, because the kernel and the client may hold much more input.
+      // The client's DISCONNECT may still be in the socket. If reads are not paused, the next I/O poll delivers all
+      // remaining input, so search once more after it (deferring twice waits for that poll). If reads are paused, the
+      // kernel and the client may hold much more input, so the search continues as it arrives.
       else if (!this.paused) defer(() => defer(() => done(this.#skipToDisconnect() ?? false)))
     })
   }
@@ -329,8 +333,8 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
     const nowMs = this.#services.clock.monotonic()
     this.#client.onActivity(nowMs)
     const { lease } = this.#services.inbox
-    // If the process was stalled, this node's lease on its stored sessions may have expired. Close the connections that
-    // depend on that lease before handling any input.
+    // This node may serve persistent sessions only while it holds a time-limited lease. If the process was stalled, the
+    // lease may have expired unnoticed. In that case, close the affected connections before handling any input.
     if (nowMs >= lease.untilMs) lease.check(nowMs)
     if (!this.#hasInput && !this.#mayBeConnect(chunk)) return
     this.#reader.push(chunk)
@@ -405,8 +409,8 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
   }
 
   /**
-   * Counts `publishes` against the client's publish rate limit. Returns how many packets may be parsed before the limit
-   * must be checked again.
+   * Charges this number of publishes to the client's publish rate limit. Returns how many more packets may be parsed
+   * before this method must be called again.
    */
   #chargeRate(publishes: number): number {
     if (this.#rateLimiter === null) return PACKETS_PER_CHECK

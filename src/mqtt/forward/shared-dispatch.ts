@@ -169,8 +169,8 @@ export class SharedDispatcher {
   }
 
   /**
-   * Finds a reachable node whose shared subscription members had no capacity for this message. That is a node that
-   * declined the message or was skipped. Returns null if there is none.
+   * Used when no member of the shared subscription had capacity for this message. Returns a reachable node that can be
+   * forced to take it: one that declined it or was skipped as full. Returns null if there is none.
    */
   #findFullNode({ groupMessage, tried, full }: Offer): string | null {
     for (const member of groupMessage.group.members) {

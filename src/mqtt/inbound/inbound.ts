@@ -113,8 +113,8 @@ export class Inbound implements PublishHandler, PublishOrder {
   /** The plugin that rewrites the user properties of published messages, or null if there is none. */
   readonly #userProperties: UserPropertiesPlugin | null
 
-  // The current run: consecutive QoS 0 packets that go unchanged to the same subscribers, as [start, end) of one
-  // buffer.
+  // Consecutive QoS 0 packets that go unchanged to the same subscribers are batched as a "run". These fields describe
+  // the current run, which occupies the bytes [start, end) of one buffer.
   #runFanout: Fanout | null = null
   #runSlot: TopicSlot | null = null
   #runBuffer: Buffer | null = null
@@ -319,9 +319,9 @@ export class Inbound implements PublishHandler, PublishOrder {
     const { qos, packetId } = view
     const { router } = this.#services
     const type = qos === 1 ? PACKET.PUBACK : PACKET.PUBREC
-    // Do not make a resent QoS 2 publish of a persistent session wait for the routing lease, because a failed wait
-    // refuses the publish. The first attempt may have stored a deduplication record for the packet id, and that refusal
-    // would leak the record.
+    // A QoS 1 or 2 publish normally waits for a lease that proves the routing table is current, and is refused if the
+    // wait fails. A persistent session's resent QoS 2 publish skips that wait. Its first attempt may have stored a
+    // deduplication record, which a refusal would leave behind permanently.
     const isNumbered = qos === 2 && view.dup && this.#client.persistent
     if (qos > 0 && !isNumbered && !router.hasMatchLease(this.#client.tenant)) return this.#awaitRoutes(slot)
     if (qos > 0 && this.#refusals?.affects(packetId, slot.entry.topic)) {
@@ -659,15 +659,15 @@ export class Inbound implements PublishHandler, PublishOrder {
   }
 
   /**
-   * When a session is resumed, loads the packet ids of the publishes that were refused on its earlier connections and
-   * may be retransmitted.
+   * Called when a session is resumed. `packetIds` identifies the publishes that the broker refused on the session's
+   * earlier connections. They are remembered because the client may retransmit them.
    */
   inheritRefusals(packetIds: readonly number[]): void {
     const client = this.#client
     if (packetIds.length === 0 || client.session.state !== 'open') return
     if (client.version === 5) return this.#ensureRefusals().inherit(packetIds)
-    // Delete the stored records of publishes that were refused while the client used MQTT 5. It has now resumed the
-    // session with MQTT 3.x, which cannot refuse a publish.
+    // The client has resumed an MQTT 5 session with MQTT 3.x, in which the broker cannot refuse a publish. The stored
+    // packet ids of earlier refused publishes are therefore useless, so delete them.
     const store = refusalStore(this.#services.inbox, client.owner!)
     for (const packetId of packetIds) store.remove(packetId).catch((error: unknown) => client.closeOnError(error))
   }

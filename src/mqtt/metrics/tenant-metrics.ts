@@ -88,7 +88,8 @@ export class TenantTraffic implements MetricSource {
    */
   endTick(): void {
     const isFull = this.#byTenant.size >= this.#tenantsMax
-    // Clear the cached lookup of a tenant's counters, so that the next lookup marks that tenant as active again.
+    // Clear the cached lookup of a tenant's counters. A cache hit does not mark the tenant as active, so the next
+    // lookup must miss.
     this.#lastTenant = null
     for (const [name, traffic] of this.#byTenant) {
       traffic.heldBytes = traffic.countedBytes

@@ -80,8 +80,8 @@ export interface OutboundOptions {
 }
 
 /**
- * Splits a persistent session's packet ids in two. Messages from the session's own stored queue use the ids below this
- * value. All other messages use this value and above. See `FeedEntry.packetId`.
+ * A persistent session has two pools of packet ids, and this is the boundary between them. Messages from the session's
+ * own stored queue use the lower ids. All other messages use this id and the higher ones. See `FeedEntry.packetId`.
  */
 const OTHER_IDS = 32_768
 
@@ -403,8 +403,8 @@ export class Outbound {
     this.inFlight--
     this.acknowledged++
     if (entry.taken) this.#ids.free(id)
-    // The shared subscription's queue stores this packet id with the message, and may retransmit both after a crash. So
-    // keep the id reserved until the queue has removed the message.
+    // The message came from a shared subscription's queue, which stores the packet id with it. After a crash, the queue
+    // may resend the message under that id. So keep the id reserved until the queue has removed the message.
     else if (this.#ids.state(id) !== 0) this.#ids.set(id, AWAITS_TRIM)
     entry.feed.acknowledge(entry.sequence)
     this.resume()

@@ -87,9 +87,8 @@ export class TransientSubscriptions implements Subscriptions {
   }
 
   /**
-   * Resolves immediately: a clean session need not wait for its pending subscription changes before it closes. For
-   * clean sessions, the cluster's routing table records only which nodes have subscribers, so those changes do not
-   * refer to the session.
+   * Resolves immediately, because a clean session can close while its subscription changes are still pending. Those
+   * changes do not refer to the session: the cluster's routing table records only that this node has a subscriber.
    */
   async settled(): Promise<void> {}
 
@@ -106,8 +105,8 @@ export class TransientSubscriptions implements Subscriptions {
       traffic.subscribed('transient', this.#services.clock.monotonic() - beganMs)
       return { request, refusal: 0, fresh }
     } catch (error) {
-      // Adding the route failed, so undo the local subscription. The client then gets no messages for the filter, even
-      // if the route is applied later after all.
+      // The subscription could not be added to the cluster's routing table, so remove it locally too. Even if the
+      // failed write takes effect later, the client then gets no messages for a filter that it was refused.
       if (this.#filters.delete(request.filter)) this.#remove(request.filter)
       return { request, refusal: failureReason(error), fresh }
     }

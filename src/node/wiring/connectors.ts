@@ -29,7 +29,7 @@ export interface NodeConnectors {
   close(): Promise<void>
 }
 
-/** Wires the connectors' queues, runners and manager. No partition runs until the manager is started. */
+/** Wires the connectors' queues, runners and manager. No connector runs until the manager is started. */
 export function openConnectors(parts: Omit<NodeParts, 'mqtt'>): NodeConnectors {
   const { config, cluster, ranges, services, plugins, clock, log } = parts
   const { inbox, dist, router, table, hlc, traffic } = services.parts

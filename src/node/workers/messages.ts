@@ -24,7 +24,10 @@ export type WorkerCommand =
   | { type: 'log-level'; level: LogLevel }
   | { type: 'move'; request: RedirectRequest | null }
   | { type: 'drain'; drain: Pick<RedirectRequest, 'perSecond' | 'to'> | null }
-  /** Requests a report. `othersBytes` is the resident memory of the node's other processes. */
+  /**
+   * Asks the worker to report its readiness, connections and resource usage. `othersBytes` is the resident memory of
+   * the node's other processes.
+   */
   | { type: 'poll'; othersBytes: number }
   | ({ id: number } & WorkerRequest)
 

@@ -42,7 +42,8 @@ export class NodeRedirector implements RedirectControl {
     this.#pool.draining = true
     const loads = this.#loads()
     const [own, ...others] = divideRequest({ ...drain, count: sum(loads), keep: 0 }, loads)
-    // The main process refuses all new clients, so it needs all targets.
+    // During a drain, the main process redirects every newly arriving client. So give it the full list of target nodes,
+    // not just its share.
     this.#main.redirector.drain({ perSecond: own!.perSecond, to: drain.to })
     for (const [i, process] of this.#pool.processes.entries()) process.send({ type: 'drain', drain: others[i]! })
   }
@@ -58,7 +59,10 @@ export class NodeRedirector implements RedirectControl {
   }
 }
 
-/** Divides a request among processes with these numbers of connections. Each takes the next part of the targets. */
+/**
+ * Divides a request to redirect clients among a node's processes, in proportion to their connection counts (`loads`).
+ * The list of target nodes is divided in the same way, in order.
+ */
 export function divideRequest({ count, keep, perSecond, to }: RedirectRequest, loads: number[]): RedirectRequest[] {
   const total = Math.max(1, sum(loads))
   let before = 0
@@ -75,7 +79,8 @@ export function divideRequest({ count, keep, perSecond, to }: RedirectRequest, l
       return share > 0 ? [{ reference, count: share }] : []
     })
     const own = until - from
-    // A process without connections needs a rate too, because one may be in flight to it.
+    // Give a redirect rate even to a process that has no connections, because a new connection may be about to reach
+    // it.
     const rate = (perSecond * Math.max(1, load)) / total
     return {
       count: own,

@@ -78,8 +78,8 @@ export class ServiceConnection {
    */
   ready(path: string): Promise<void> {
     this.#handshake ??= this.#authenticate(path).catch((error: unknown) => {
-      // After a failed handshake, stop using the connection. If the cause is that the peer runs an older release, keep
-      // the connection: it remembers that result, so later calls need not repeat the handshake.
+      // The handshake failed, so stop using this connection. The exception is a peer that runs an older release:
+      // keeping its connection caches that finding, so later calls need not repeat the handshake.
       if (!(error instanceof LegacyNodeError)) this.retire()
       throw error
     })

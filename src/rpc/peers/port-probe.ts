@@ -12,8 +12,8 @@ export class PortProbe {
   readonly #transport: LinkTransport
   readonly #clock: Clock
   /**
-   * The callers that arrived while a probe of the peer's port was already in flight, by peer. That probe began too
-   * early for them, so they share the next one.
+   * For each peer, the callers that wait for the next probe of its port. A caller cannot use a probe that was already
+   * in flight when it called, because that result may be outdated.
    */
   readonly #queued = new Map<string, ((refused: boolean) => void)[]>()
 

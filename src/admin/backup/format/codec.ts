@@ -105,8 +105,8 @@ function readRecord(type: protobuf.Type, reader: protobuf.Reader): BackupRecord 
   } catch (error) {
     throw damaged(`a record cannot be decoded (${errorMessage(error)})`)
   }
-  // Most records in a backup are messages. For speed, they have their own converters and skip the generic conversion
-  // below.
+  // Queued and retained messages make up most of a backup. For speed, dedicated functions convert them instead of the
+  // generic code below.
   if (decoded.queued) return queuedOf(decoded.queued)
   if (decoded.retained) return retainedOf(decoded.retained)
   const name = RECORD_TYPES.find((each) => decoded[each])

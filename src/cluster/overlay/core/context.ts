@@ -72,8 +72,8 @@ export class Reply {
   }
 
   /**
-   * Adds to the gossip reply a request for one node's entries. `position` names that node and the version after which
-   * entries are wanted.
+   * Asks the peer, as part of this gossip reply, to send the newer entries of one node's state. `position` names that
+   * node and the version after which entries are wanted.
    */
   want(position: Position): void {
     if (this.freeBytes < POSITION_BYTES_MAX) return

@@ -62,10 +62,11 @@ export class LocalState extends Source {
   }
 
   /**
-   * Handles a peer that reports a version of this node's gossiped state that this node never wrote. The peer would
-   * ignore all updates up to that version. So this node jumps to a higher version and forces a full resynchronization.
+   * Handles a peer that claims to have a newer version of this node's gossiped state than this node itself. That peer
+   * would ignore all updates up to the claimed version. So this node jumps past that version and forces a full
+   * resynchronization.
    *
-   * Returns false if the reported version is not ahead of ours, or is too high for any peer to accept.
+   * Returns false if the claimed version is not newer, or is too high for any peer to accept.
    */
   refute(claimed: number): boolean {
     const { entries } = this

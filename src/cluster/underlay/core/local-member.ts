@@ -40,9 +40,11 @@ export class LocalMember {
   }
 
   /**
-   * Refutes a false report about this node by raising our incarnation above the reported one. The report either calls
-   * this node suspect or dead, or describes another process with our node id. Returns false if our incarnation is
-   * already higher: the sender then only needs our current member record.
+   * Refutes a false SWIM report about this node, by raising this node's incarnation number above the reported one. A
+   * report is false if it calls this node suspect or dead, or describes another process with this node's id.
+   *
+   * Returns false if this node's number is already higher. It is then enough to send the reporter the current member
+   * record.
    */
   refute(incarnation: number, by: NodeId): boolean {
     if (incarnation < this.record.incarnation) return false
@@ -66,8 +68,8 @@ export class LocalMember {
   }
 
   /**
-   * True if this ack proves that a second process is running with this node's id. The ack must answer the ping that was
-   * sent to the suspected duplicate, within 5 s.
+   * To detect a second process with this node's id, this node pings the suspected address. Returns true if the ack
+   * numbered `seq` answers that ping within 5 s, which proves that the second process is running.
    */
   proves(seq: number, now: number): boolean {
     return this.#challenge !== null && this.#challenge.seq === seq && now - this.#challenge.atMs < 5_000

@@ -30,7 +30,10 @@ export function shownState({ state, stopped }: { state: MemberState; stopped?: b
   return state === 'dead' && stopped === true ? 'stopped' : state
 }
 
-/** A node's description of itself. Only that node creates its records, each with a higher incarnation. */
+/**
+ * What a node tells the cluster about itself. Only that node creates its records, and each new one has a higher SWIM
+ * incarnation number.
+ */
 export interface MemberRecord {
   readonly id: NodeId
   readonly incarnation: number

@@ -214,8 +214,8 @@ export class Prober {
     this.#probe = null
     const { counters, health } = this.#context
     counters.probesFailed++
-    // If the intermediaries of an indirect probe sent no nacks, or there were none to ask, the problem is probably at
-    // this node. Lifeguard, IV-A.
+    // The probe failed. If the members that were asked to probe indirectly did not even send a nack, or there were none
+    // to ask, the fault is probably this node's. So worsen its own health score (Lifeguard, IV-A).
     const missed = probe.nacksExpected - Math.min(probe.nacks, probe.nacksExpected)
     health.add(probe.nacksExpected === 0 ? 1 : missed)
     this.#table.suspect(probe.target.id, probe.incarnation, this.#own.id, now)

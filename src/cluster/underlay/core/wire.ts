@@ -193,8 +193,9 @@ function readState(body: BinaryReader): Message {
   const incarnation = readIncarnation(body)
   const ageSeconds = body.u32()
   const record = readRecord(body)
-  // A state message carries two incarnation numbers: the one at which the member entered its SWIM state (such as
-  // suspect), and the one in its member record. The message is malformed if the record's number is the higher one.
+  // The message gives a member's SWIM state (such as suspect) with its incarnation number, and also the member's record
+  // with an incarnation number of its own. A state cannot be older than the record that it comes with, so reject that
+  // as malformed.
   if (incarnation < record.incarnation) body.bad = true
   return { type: 'state', state: state ?? 'alive', incarnation, ageSeconds, record }
 }

@@ -3,7 +3,7 @@ import { type Batch, FAMILIES, type Family, type Write } from '../engine.ts'
 import { BATCH_HEADER_BYTES, DELETE, DELETE_RANGE, INTERNAL_FAMILY_INDEX, PUT, WRITE_HEADER_BYTES } from './layout.ts'
 import { findShared, referenceTo, type Share, sharedKeyOf } from './value-dedup.ts'
 
-// Hot path: every stored byte is copied here once, at about 0.2 us per write (bench/micro/rocksdb.ts).
+// Hot path: this file copies every stored byte once, at about 0.2 us per write (bench/micro/rocksdb.ts).
 
 export const FAMILY_INDEXES = Object.fromEntries(
   FAMILIES.map((family, familyIndex) => [family, familyIndex]),

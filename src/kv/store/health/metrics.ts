@@ -24,8 +24,9 @@ export interface RangeStats {
   /** Whether the Raft group is in a joint configuration. */
   joint: boolean
   /**
-   * Whether the replica set may differ from `descriptor`, or is about to. Raft uses a configuration as soon as it is
-   * appended, but the descriptor changes only when it is committed. Older nodes do not report this.
+   * True while the range's set of replicas is changing, so that `descriptor` may list an outdated set. Raft uses a new
+   * configuration as soon as it is appended, but `descriptor` is updated only when it is committed. Nodes of older
+   * releases omit this field.
    */
   changing?: boolean
   quiescent: boolean
@@ -38,7 +39,10 @@ export interface RangeStats {
   logBytes: number
   /** Commands and queries accepted since the replica was opened. */
   taken: { commands: number; queries: number }
-  /** Commands rejected because of a wrong leader, a stale epoch, overload or shutdown. */
+  /**
+   * Number of commands that this replica rejected: it was not the leader, the sender had an outdated version (epoch) of
+   * the range, or the replica was overloaded or shutting down.
+   */
   refused: number
   splitHint: Uint8Array | null
   /**

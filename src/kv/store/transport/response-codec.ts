@@ -4,8 +4,8 @@ import { BrokerError } from '../../../base/errors.ts'
 import type { ResponseCodec } from '../../range/client-sessions.ts'
 import { createEntryReader, createEntryWriter } from '../../range/wire.ts'
 
-// Hot path: every replica encodes the responses of every entry. For six numbers this codec takes 1 us. V8's serializer
-// takes 4.5 us and leaves an off-heap object for the garbage collector to visit.
+// Hot path: every replica encodes the responses to the commands of every Raft log entry. Encoding six numbers takes 1
+// us with this codec. V8's serializer takes 4.5 us and leaves an off-heap object for the garbage collector to visit.
 
 /**
  * The first byte of a response in the compact custom encoding. V8's serializer, the fallback encoding, starts with 0xff
@@ -30,8 +30,8 @@ const TAG = {
 const LONE_SURROGATE = /\p{Surrogate}/u
 
 /**
- * Encodes responses for the disk and the network. Plain values use a compact custom format. Other values fall back to
- * V8's serializer, whose output an older Node.js version may reject.
+ * Encodes the responses to a range's commands, for the disk and the network. Plain values use a compact custom format.
+ * Other values fall back to V8's serializer, whose output an older Node.js version may reject.
  */
 export const RESPONSE_CODEC: ResponseCodec = {
   encode(responses) {
@@ -51,7 +51,7 @@ export const RESPONSE_CODEC: ResponseCodec = {
   },
 }
 
-/** Encodes a value in the compact custom format. Returns false if that format cannot represent it. */
+/** Writes a value in this codec's compact binary format. Returns false if the format cannot represent the value. */
 function write(writer: BinaryWriter, value: unknown): boolean {
   switch (typeof value) {
     case 'number':

@@ -1,9 +1,11 @@
 /**
- * Multiplexes many connections over one pipe between a node and one of its TLS processes. Both ends run the same code.
+ * Multiplexes many client connections over one pipe between a node and one of its TLS child processes. Both ends run
+ * the same code. The pipe carries frames of this form (LE is little endian):
  *
- *     frame = stream u32 LE | kind u8 | length u24 LE | payload
+ *     frame = connection's stream id u32 LE | frame kind u8 | payload length u24 LE | payload
  *
- * Hot path: all frames of a turn are copied into one slab and written with one call (bench: `pairs --tls`).
+ * Hot path: all frames of an event loop turn are copied into one buffer and written with one call (bench: `pairs
+ * --tls`).
  */
 import type { Clock } from '../../../base/clock.ts'
 import type { Slot } from '../../../base/slot-list.ts'
@@ -131,8 +133,8 @@ export class Channel implements Carrier {
 
   #flush(): void {
     if (this.#end > this.#start) this.#pipe.write(this.#slab.subarray(this.#start, this.#end))
-    // Write at the start of the output buffer again only if all earlier output has been sent to the other process.
-    // Otherwise append after the bytes that are still being sent.
+    // Rewind the output buffer only if the pipe has sent everything. Otherwise the pipe is still using the earlier
+    // bytes, so new output must go after them.
     if (this.#pipe.writableBytes === 0) this.#end = 0
     this.#start = this.#end
   }
@@ -156,7 +158,7 @@ export class Channel implements Carrier {
     }
   }
 
-  /** Dispatches all complete frames and returns the number of bytes consumed. */
+  /** Handles every complete frame that was read from the pipe. Returns the number of input bytes consumed. */
   #takeFrames(length: number): number {
     const input = this.#input
     let at = 0
@@ -168,7 +170,8 @@ export class Channel implements Carrier {
       const payload = input.subarray(at + HEADER_BYTES, end)
       at = end
       if (kind === KIND.CONTROL) this.#onControlMessage(id, JSON.parse(payload.toString()))
-      // Frames may still arrive for a client connection that is already closed on this side of the pipe.
+      // Ignore data for an unknown client connection. This process may have closed it while the other process was still
+      // sending.
       else this.#streams.get(id)?.item?.receive(kind, payload)
     }
     return at
