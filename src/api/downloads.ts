@@ -6,7 +6,10 @@ import type { Download } from './routes.ts'
 
 /** Maximum binary responses in progress on one node. Each holds a few chunks in memory. */
 const DOWNLOADS_MAX = 8
-/** A download is aborted after this long without progress, so that a stalled client does not keep its slot. */
+/**
+ * A download is aborted after this many ms without progress. Concurrent downloads are limited, so a stalled client
+ * would otherwise block others.
+ */
 const IDLE_MS_MAX = 60_000
 
 /** Sends binary responses, and reads each body only as fast as its client receives it. */
@@ -19,8 +22,9 @@ export class Downloads {
   }
 
   /**
-   * An error before the first chunk is thrown, and so becomes a problem response. A later one closes the connection
-   * without the final chunk, so the client cannot mistake the response for a complete one.
+   * Streams a download to the HTTP client. An error before the first chunk is thrown, and becomes an HTTP error
+   * response. A later error closes the connection without the final chunk, so that the client cannot mistake the
+   * download for a complete one.
    */
   async serve(reply: FastifyReply, start: () => Download | Promise<Download>): Promise<FastifyReply> {
     if (this.#open >= DOWNLOADS_MAX) {

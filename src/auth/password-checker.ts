@@ -10,7 +10,10 @@ export interface PasswordCheckerOptions {
   clock: Clock
   /** Maximum number of concurrent password hashes. Each occupies one of libuv's 4 pool threads, or a worker thread. */
   hashesMax?: number | undefined
-  /** Maximum number of queued password hashes. Further logins are refused with 0x89. */
+  /**
+   * Maximum number of password checks that may wait for their hash to be computed. Further logins are refused with
+   * reason code 0x89 (Server busy).
+   */
   hashesWaitingMax?: number | undefined
 }
 
@@ -31,8 +34,8 @@ const HASHES_MAX = 2
  */
 const HASHES_WAITING_MAX = 256
 /**
- * Maximum time that a password hash may be queued. It is shorter than the default timeout for plugin calls; see
- * `node/plugins.ts`.
+ * Maximum time in ms that a password check may wait for its hash computation to start. It is shorter than the default
+ * timeout for plugin calls; see `node/plugins.ts`.
  */
 const HASH_WAIT_MS_MAX = 4_000
 const CACHE_OPTIONS = { entriesMax: 100_000, acceptedMs: 24 * 3600_000, refusedMs: 5_000 }

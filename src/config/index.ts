@@ -134,7 +134,8 @@ function keepUnexpandedDirectory({ node }: Config, written: unknown): string[] {
 }
 
 /**
- * Moves the settings that set a connector's `type` to the front, because the type decides which other keys are valid.
+ * Reorders configuration settings so that those which set a connector's `type` come first. The type must be read first,
+ * because it decides which other keys are valid.
  */
 function typesFirst<Setting>(settings: readonly Setting[], isType: (setting: Setting) => boolean): Setting[] {
   return [...settings.filter(isType), ...settings.filter((setting) => !isType(setting))]
@@ -162,8 +163,8 @@ function isServiceLink(name: string, text: string): boolean {
 }
 
 /**
- * Lower bound of the default `processBytesMax`. In a tiny container, a share of its memory would be less than an idle
- * broker uses.
+ * Lower bound for the default of the memory limit `processBytesMax`. That default is a fraction of the available
+ * memory, which in a tiny container would be less than an idle broker uses.
  */
 const PROCESS_BYTES_MIN = 256 * 1024 * 1024
 const HELD_BYTES_MIN = 64 * 1024 * 1024

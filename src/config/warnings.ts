@@ -107,8 +107,8 @@ function unusedOfListeners({ mqtt, plugins }: Config, listeners: [string, Listen
     if (plugins.auth === 'jwt' || plugins.auth === 'http') {
       unused.push([under(key, 'tls.userFromCert'), `with plugins.auth: ${plugins.auth}, which names the user itself`])
     }
-    // An auth webhook or plugin module receives the client certificate and may use it, so no warning about the
-    // certificate is given for either.
+    // Warn about an unused `tls.ca` only if the authentication method is known to ignore client certificates. A webhook
+    // or plugin module receives the certificate and may use it.
     const ignoresCertificate = ['none', 'builtin', 'file', 'jwt'].includes(plugins.auth) && tls.userFromCert === 'none'
     if (isSecure(listener) && ignoresCertificate && !tls.requireClientCert) {
       unused.push([
@@ -178,7 +178,10 @@ function checkTenants({ tenants, mqtt, plugins }: Config): string[] {
   return warnings
 }
 
-/** Only secrets that protect this broker are checked. Credentials for other services are chosen by those services. */
+/**
+ * Returns a warning for each secret that protects this broker and is too short. Credentials for external services are
+ * not checked, because those services choose them.
+ */
 function checkSecretLengths({ api, cluster }: Config): string[] {
   const secrets = new Map<string, readonly (string | null)[]>([
     ['cluster.secret', cluster.secret],

@@ -151,8 +151,9 @@ export class InboxUsageScan {
   /** The id of the range whose per-tenant totals receive this scan's counts, or null if that range has been closed. */
   #range: string | null
   /**
-   * If the scanned range was just created by a split, the id of the range that it was split from. Otherwise null. The
-   * usage that the scan finds is subtracted from that original range's totals.
+   * After a split, the id of the original range from which the scanned range was split off. Otherwise null. The
+   * original range's totals still include the sessions that moved, so the usage found by this scan is subtracted from
+   * them.
    */
   #from: string | null
   #more: boolean

@@ -47,8 +47,8 @@ export async function runConnect(context: Context): Promise<Measured> {
 }
 
 /**
- * Clients that connect and disconnect before memory is read, so that lazily compiled code is not counted as connection
- * memory.
+ * The number of warm-up clients, which connect and disconnect before the broker's memory is measured. They trigger lazy
+ * compilation, so that the compiled code is not counted as connection memory.
  */
 const warmUpClients = 200
 

@@ -95,7 +95,7 @@ export class Link implements Received {
   /** The broker's Receive Maximum from CONNACK. */
   receiveMaximum = 65535
   sessionPresent = false
-  /** When the last `open` began to connect, in microseconds of the generator's clock. */
+  /** The time at which the latest call of `open` began to connect, in microseconds of the load generator's clock. */
   openedAt = 0
   /** The buffer of received bytes. The offsets that are passed to `onPublish` refer to it. */
   protected bytes: Buffer = input
@@ -109,7 +109,10 @@ export class Link implements Received {
   #closing = false
   #onClosed: (() => void) | undefined
   readonly #v5: boolean
-  /** Whether the transport may keep the bytes of a write after the call has returned. */
+  /**
+   * True if the transport (TLS or a custom stream) may still use a buffer after `write` has returned. Such a transport
+   * must be given a copy of the reusable output buffer.
+   */
   readonly #keepsWrites: boolean
 
   constructor(options: LinkOptions) {
@@ -245,8 +248,8 @@ export class Link implements Received {
     slabEnd = 0
     const socket = this.#socket
     if (!socket || socket.destroyed || this.#closing) return
-    // The output buffer is reused, so pass a copy if the socket cannot finish the write within this call. With TLS and
-    // streams it never can.
+    // The output buffer is reused, so give the socket a copy if it cannot finish the write synchronously. A TLS socket
+    // or custom stream never can, so it always gets a copy.
     if (socket.writableLength > 0 || this.#keepsWrites) {
       socket.write(Buffer.from(output))
       return

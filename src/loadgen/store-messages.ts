@@ -25,8 +25,8 @@ export function addPublishers(context: Context, flow: Flow, topicLists: readonly
 }
 
 /**
- * Publishes until `total` messages are acknowledged. Returns the message count, rate and CPU cost, in an object whose
- * keys are taken from `names`.
+ * Publishes until `total` messages are acknowledged. Returns the message count, the rate and the CPU cost. `names`
+ * gives the property name to use for each of these three results.
  */
 export async function storeMessages(
   { meter }: Context,

@@ -24,7 +24,9 @@ export type MqttParts = Services<
 > & {
   /** The bans of the cluster. If absent, no client is banned. */
   bans?: BanList
-  /** Set if the node has workers, which serve the connections that its main process accepts. */
+  /**
+   * Passes connections that the main process accepts to the node's worker processes. Absent if the node has no workers.
+   */
   handoff?: Handoff | undefined
   /** Runs a callback in the next event loop turn. Default: `setImmediate`. */
   defer?: (callback: () => void) => void

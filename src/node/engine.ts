@@ -28,8 +28,8 @@ export interface OpenedEngine {
   /** True if the disk has lost acknowledged writes. */
   lossy: boolean
   /**
-   * Deletes the file that marks the disk as having lost writes. Call this once the affected replicas are dropped and
-   * that change is durable.
+   * When the disk is found to have lost writes, a marker file records that until the damaged replicas are dropped. This
+   * method deletes the marker. Call it once their removal is durable.
    */
   settled(): void
 }

@@ -243,7 +243,9 @@ export class RangeNode implements MetricSource {
     return rules
   }
 
-  /** Returns the faults of the local store. {@link readiness} also covers the state of the cluster. */
+  /**
+   * Returns the health problems of this node's own store. For problems of the cluster as well, see {@link readiness}.
+   */
   health(): HealthReason[] {
     return this.store.health()
   }
@@ -454,15 +456,18 @@ export class RangeNode implements MetricSource {
   }
 }
 
-/** The roles of a node's store. Every node with a stateful role can also hold the `cluster` metadata range. */
+/**
+ * Returns the roles that decide which services' ranges a node may host. A node with any role that stores data also gets
+ * the role `cluster`, so that it can host the cluster metadata.
+ */
 function rolesOf(host: MemberRecord): readonly string[] {
   const { roles } = identityOf(host)
   return isStateful(roles) ? [...roles, 'cluster'] : roles
 }
 
 /**
- * Whether this node may create the cluster's first ranges. No other node must have created them already. That is
- * certain only if this node is still founding the cluster, or has always been its only member.
+ * Whether this node may create the cluster's first ranges. It must be certain that no other node has already created
+ * them. That holds only while this node is founding the cluster, or if it has always been the only member.
  */
 function mayBootstrap({ underlay }: RangeCluster): boolean {
   return underlay.cluster?.founding === true || underlay.cluster?.lonely === true

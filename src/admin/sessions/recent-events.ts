@@ -5,7 +5,10 @@ import type { ListRecentEventsRequest } from '../../rpc/generated/diagnostics.ts
 import { bytesOf, type TracedEvent } from './trace.ts'
 
 export interface RecentEvent extends TracedEvent {
-  /** Empty if the client did not authenticate. The tenant that it claimed is then in `detail`. */
+  /**
+   * The tenant that the event belongs to. Empty for a client that did not authenticate; the tenant that such a client
+   * claimed is in `detail`.
+   */
   tenant: string
 }
 
@@ -61,7 +64,10 @@ export function tenantOfEvent({ tenant, detail }: Pick<RecentEvent, 'tenant' | '
   return tenant || String(detail.claimedTenant ?? '')
 }
 
-/** Keeps this node's latest events in memory. Events about single messages are left to traces. */
+/**
+ * Keeps this node's latest broker events in memory. Events about individual MQTT messages are not kept; operators use a
+ * trace to see those.
+ */
 export class RecentEvents {
   readonly #bus: EventBus
   readonly #clock: Clock
@@ -114,8 +120,8 @@ export class RecentEvents {
       this.#endWatch?.()
       this.#endWatch = null
     }
-    // Skip the event for a clean session that ended because its client disconnected. It adds nothing to
-    // `client.disconnected`.
+    // Do not record the end of a clean session if the cause is that its client disconnected. The `client.disconnected`
+    // event already shows that.
     else if (event.detail.reason !== 'disconnected') this.#record(event)
   }
 

@@ -90,9 +90,10 @@ export class SessionSubscriptions implements ClusterSubscriptions {
   }
 
   /**
-   * Runs an operation on the client's node if the client is connected, otherwise on its persistent session.
-   * @param online runs the operation for a connected client; its `result` is null if no node that responded has the
-   * client
+   * Runs an operation for one client, whether it is connected or offline.
+   * @param online tries the operation on the node that the client is connected to. Its `result` is null if none of the
+   * responding nodes has that connection.
+   * @param offline runs the operation on the client's persistent session instead
    */
   async #onlineOrOffline<Result>(
     tenant: TenantId,
@@ -109,8 +110,8 @@ export class SessionSubscriptions implements ClusterSubscriptions {
       try {
         if (head.connection === null) return await offline(head)
       } catch (error) {
-        // A CONFLICT from the stored session means that the client has reconnected meanwhile. Retry the operation on
-        // the node that it is now connected to.
+        // The client was offline, so the operation ran on its stored session. A CONFLICT error means that the client
+        // has reconnected in the meantime. In that case, retry the operation on the client's new node.
         if (!(error instanceof BrokerError && error.code === 'CONFLICT')) throw error
       }
       if (left === 0 || silent.length > 0) {

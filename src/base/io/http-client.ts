@@ -31,7 +31,10 @@ export interface HttpClientOptions {
   /** Maximum concurrent HTTP calls. Each uses one connection, which is kept alive for later calls. */
   connectionsMax: number
   responseBytesMax: number
-  /** Truncate a response that is too long instead of failing. For callers that only need the status. */
+  /**
+   * If a response body exceeds the size limit, truncate it instead of failing the call. This suits callers that only
+   * need the HTTP status.
+   */
   truncatesResponses?: true
   /** TLS settings for the server of an `https` URL. They do not apply to a proxy. */
   tls?: Pick<ConnectionOptions, 'ca' | 'cert' | 'key' | 'rejectUnauthorized' | 'servername'>

@@ -96,7 +96,10 @@ export class RouteTable implements RangeObserver<RouteChange> {
     this.#cache.addCost(entry as CachedTopic, bytes)
   }
 
-  /** True when the table contains exactly the stored routes: all ranges are open and loaded on this node. */
+  /**
+   * True if this in-memory table holds all of the cluster's subscription routes and no stale ones. That requires every
+   * range of routes to be open and fully loaded on this node.
+   */
   ready(): boolean {
     if (this.#loading.length > 0 || this.#mayHaveStaleRoutes) return false
     const spans = Array.from(this.#ranges.values(), ({ descriptor: { start, end } }) => ({ start, end, held: true }))

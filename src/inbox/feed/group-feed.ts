@@ -215,8 +215,9 @@ export class GroupFeed implements Feed, WatchingFeed {
       if (error !== null && this.#state !== 'closed') {
         return this.#scheduler.retry(this, () => this.received(sequence, packetId, done), error)
       }
-      // The shared subscription's queue may have refused to record the client's PUBREC. That is harmless for a clean
-      // session, whose messages are deleted from the queue anyway when it leaves the group.
+      // For a clean session, report success even if the shared subscription's queue refused to record the client's
+      // PUBREC. The record is not needed, because the message is deleted from the queue anyway when the client leaves
+      // the group.
       if (error === null && isTransientMember(this)) return done(null)
       done(error === null && response === 'conflict' ? conflict(this.member) : error)
     })

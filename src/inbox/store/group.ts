@@ -45,7 +45,10 @@ const OFFLINE = { node: '', nodeIncarnation: 0, credit: 0, assigned: 0, waiting:
  * record, which every batch of commands rewrites.
  */
 const TRANSIENT_MEMBERS_MAX = 1_000
-/** One batched read takes at most this many entries, and fewer if entries of average size would exceed `READ_BYTES`. */
+/**
+ * Maximum number of queue entries in one batched read. The batch is smaller if that many entries of average size would
+ * exceed `READ_BYTES`.
+ */
 const READ_ENTRIES_MAX = 256
 const READ_BYTES = 1024 * 1024
 /**
@@ -236,9 +239,11 @@ function assignedEntry(txn: InboxTxn, opened: GroupContext, member: GroupMember,
 }
 
 /**
- * Deletes entries from a shared group's queue once the member has fully acknowledged them. Skips those that are not
- * assigned to this member. The entries are read only for their sizes, in batches, because single reads would cost more
- * than all other work for a message (bench: `persistent-shared`).
+ * Deletes the messages that a member has fully acknowledged from a shared subscription's queue. Skips messages that are
+ * not assigned to this member.
+ *
+ * Each message must first be read to learn its size. These reads are batched, because single reads would cost more than
+ * all other work for a message (bench: `persistent-shared`).
  */
 function endEntries(txn: InboxTxn, opened: GroupContext, member: GroupMember, sequences: readonly number[]): void {
   const { inbox, queue } = opened

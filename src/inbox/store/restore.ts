@@ -26,8 +26,9 @@ import type { InboxState, InboxTxn } from './transaction.ts'
 import { numbersOf } from './will.ts'
 
 /**
- * A session is restored from a backup in several parts, and its client must wait to connect until the last one. In case
- * the restore is interrupted, the wait also ends this many ms after the most recent part.
+ * A session is restored from a backup in several parts, and its client cannot connect until the last part is stored. If
+ * no further part arrives for this many ms, the client may connect anyway, so that an interrupted restore does not lock
+ * it out.
  */
 const HOLD_MS = 30_000
 /**
@@ -76,8 +77,8 @@ export function finishRestore(txn: InboxTxn, key: Uint8Array, incarnation: numbe
 }
 
 /**
- * A dry run of a restore: returns what would happen to each session in `keys` if existing sessions are not replaced.
- * The result ends before the first key that lies outside this range.
+ * A dry run of a restore that does not replace existing sessions. Returns the expected outcome for each session in
+ * `keys`. It stops at the first key that this storage range does not own, so the result may be shorter than `keys`.
  */
 export function previewRestore(
   { keys, backup }: { keys: readonly Uint8Array[]; backup: string },
@@ -96,7 +97,10 @@ export function previewRestore(
   return outcomes
 }
 
-/** Whether a session of a backup has expired. The interval of a client that was connected starts at the restore. */
+/**
+ * Whether a session in a backup has expired. If its client was connected when the backup was taken, the session expiry
+ * interval counts from the time of the restore.
+ */
 export function hasExpired({ expirySeconds, disconnectedAtMs }: RestoredSession, nowMs: number): boolean {
   return sessionEndMs({ attached: false, expirySeconds, detachedAtMs: disconnectedAtMs ?? nowMs }) <= nowMs
 }
@@ -155,8 +159,8 @@ function addSubscriptions(txn: InboxTxn, inbox: InboxState, session: Session, co
 }
 
 /**
- * Returns the command's queue entries that have not been restored yet. `mark` records the last restored entry, and is
- * advanced past the returned ones.
+ * Returns the queue entries in the restore command that have not been restored yet. `mark` holds the sequence number of
+ * the last restored entry, and is updated to include the returned entries.
  */
 function takeNew(mark: RestoreMark, { entries }: RestoreCommand): RestoredEntry[] {
   const fresh = entries.filter(({ sequence }) => sequence > mark.sequence)
@@ -181,8 +185,8 @@ function appendInPlace(txn: InboxTxn, inbox: InboxState, { sequence, packetId, v
 }
 
 /**
- * Restores a queue entry from a backup as a new, unsent message. An entry that only awaits PUBREL no longer holds a
- * message, so it is skipped.
+ * Appends a queue entry from a backup to the queue, as a new, unsent message. A QoS 2 entry that is already in the
+ * PUBREL phase no longer holds a message, so it is skipped.
  */
 function append(txn: InboxTxn, inbox: InboxState, value: Uint8Array): void {
   if (isReleased(value)) return
@@ -203,9 +207,9 @@ function store(txn: InboxTxn, inbox: InboxState, queue: QueueState, value: Uint8
 }
 
 /**
- * Restores entries from a backup into the queue of a shared subscription or a connector. The entries are skipped unless
- * the queue has received a command with `isFirst` for this backup. That command is sent when the connector, or a member
- * of the subscription, is restored.
+ * Restores messages from a backup into the queue of a shared subscription or a connector. The messages are skipped
+ * unless the restore of this queue has been started, by a command with `isFirst` set for the same backup. That first
+ * command is sent when the connector, or a member of the subscription, is restored.
  */
 function restoreShared(txn: InboxTxn, inbox: InboxState, command: RestoreCommand): RestoreOutcome {
   const queue = inbox.queue.get()
@@ -238,8 +242,9 @@ function appendToGroup(txn: InboxTxn, opened: GroupContext, entries: readonly Re
       continue
     }
     ids.add(packetId)
-    // The next entry is restored as assigned to a member, which moves `queue.window` past all earlier entries. Record
-    // the earlier unassigned ones as returned to the group, so that they are still delivered.
+    // The next entry was in flight at the time of the backup, and is restored as assigned to a group member. That
+    // advances `queue.window`, the last sequence number considered for assignment, past earlier entries that are still
+    // unassigned. Mark those as returned to the group, so that they are still delivered.
     for (let sequence = Math.max(queue.window, queue.droppedTo) + 1; sequence <= queue.tail; sequence++) {
       const waiting = txn.entry(inbox, queue.incarnation, sequence)
       if (waiting !== undefined) putReturned(txn, opened, sequence, publisherIn(waiting))

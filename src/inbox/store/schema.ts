@@ -86,8 +86,8 @@ export function parseStart(start: Uint8Array): InboxKey {
 }
 
 /**
- * Returns the prefix that identifies the stored session or group queue that a key belongs to, or null for the first
- * range's metadata keys.
+ * Returns the key prefix of the stored session or shared subscription queue that `key` belongs to. Returns null if the
+ * key has no such prefix, which is the case for the metadata of the first storage range.
  */
 export function startOf(key: Uint8Array): Buffer | null {
   const bytes = asBuffer(key)
@@ -97,9 +97,9 @@ export function startOf(key: Uint8Array): Buffer | null {
 }
 
 /**
- * Returns a key near `key` at which the range may be split. The result has the form of a session's key prefix, even if
- * no such session exists. The new range stores its metadata under this key. With any other form, that metadata could be
- * mistaken for session data.
+ * Returns a key near `key` at which a range of stored sessions may be split. The right half stores its metadata under
+ * that key. The key therefore has the form of a session's key prefix, even if no such session exists. With any other
+ * form, the metadata could be mistaken for session data.
  */
 export function cutNear(key: Uint8Array): Buffer | null {
   const [tenant, inbox] = nameOf(key).split('\0')
@@ -202,8 +202,8 @@ export interface Timer {
   dueMs: number
   kind: TimerKind
   /**
-   * For a timer that retries publishing a will (kind `firing`): the number that identifies that will within its stored
-   * session. Otherwise 0.
+   * A stored session numbers the wills that are being published. For a timer that retries such a publication (kind
+   * `firing`), this is the will's number. For other timers it is 0.
    */
   number: number
   /** The key prefix ({@link inboxStart}) of the stored session that the timer belongs to. */

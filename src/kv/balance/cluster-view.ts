@@ -32,7 +32,10 @@ export class ClusterView implements MergeView {
   readonly leaderLoads = new ReplicaCounts()
   readonly loads: ServiceLoads
   readonly copies: CopyLimiter
-  /** The left range of each planned merge, by the id of the right range. */
+  /**
+   * The planned merges of adjacent ranges. Maps the id of each right-hand range to the left neighbour that will absorb
+   * it.
+   */
   readonly #mergeTargets: ReadonlyMap<string, RangeView>
   /** The ids of the ranges on either side of a planned merge. */
   readonly #merging = new Set<string>()
@@ -252,8 +255,8 @@ export class ClusterView implements MergeView {
   }
 
   /**
-   * Returns how long the balancer must wait after a change to the range before moving it, in ms. Returns null if the
-   * range must not be moved.
+   * Returns the range's cool-down in ms: how long after its last change the balancer must wait before moving the range
+   * to another store. Returns null if the range must not be moved.
    */
   moveCoolDownMs(range: RangeView): number | null {
     if (this.#merging.has(range.descriptor.id)) return null
@@ -273,7 +276,10 @@ export class ClusterView implements MergeView {
     this.leaderLoads.move(range.leaderStore!, to, range.descriptor.service, this.weight(range))
   }
 
-  /** True if the range has exactly its target voters and no learner awaiting promotion or removal. */
+  /**
+   * True if the range's voters are on exactly the stores that the balancer has planned for them, and none of its
+   * learners is waiting to be promoted or removed.
+   */
   hasTargetReplicas(range: RangeView): boolean {
     const { voters, waits } = this.goal(range)
     const now = storesOf(range, 'voter')
@@ -307,8 +313,9 @@ export class ClusterView implements MergeView {
   }
 
   /**
-   * True if the store `from` is so much busier than the store `to` that the range should move there. Each such move
-   * lowers the sum of the squared loads. A safety margin stops measurement noise from moving the range back.
+   * True if the store `from` is so much busier than the store `to` that the range should move from `from` to `to`. Such
+   * a move always evens out the load: it lowers the sum of the stores' squared loads. A safety margin keeps measurement
+   * noise from moving the range back.
    */
   unevenLoad(loads: ReplicaCounts, range: RangeView, from: string, to: string): boolean {
     const { service } = range.descriptor
@@ -338,8 +345,8 @@ export class ClusterView implements MergeView {
   }
 
   /**
-   * Returns the number of the service's stores, including dead ones. Only stores that are being decommissioned are left
-   * out.
+   * Returns the number of stores whose node has the role to host this service. Dead stores are counted, but stores that
+   * are being decommissioned are not.
    */
   #known(service: string): number {
     return this.#storesWhere(this.#knownCounts, service, (store) => !this.leaving(store.id))

@@ -22,8 +22,8 @@ import type { MetaRanges } from './bootstrap.ts'
 /** The meta range is never split, so any key routes to it. */
 const ANY_KEY = new Uint8Array(1)
 /**
- * Maximum wait of a call, either for this node to register with the cluster or for the local replica to catch up with
- * the leader.
+ * Maximum time in ms that a read or write of the record store waits for this node to be ready. It may have to wait for
+ * the node to register with the cluster, or for the local replica to catch up with the leader.
  */
 const CATCH_UP_MS_MAX = 5_000
 
@@ -37,7 +37,10 @@ export interface MetaRecordStoreOptions {
   clock: Clock
 }
 
-/** The record store of a node: it reads the local replica of the meta range, and writes through the range's leader. */
+/**
+ * Stores records such as users and roles in the Raft range that holds the cluster metadata. Reads use this node's
+ * replica, and writes go through the range's leader.
+ */
 export class MetaRecordStore implements RecordStore {
   readonly #options: MetaRecordStoreOptions
 
@@ -71,9 +74,9 @@ export class MetaRecordStore implements RecordStore {
 
   async sync(): Promise<void> {
     const { meta, local } = this.#options
-    // The feature gate `users` is closed on this node, but it may have opened in the cluster. Older releases do not
-    // support the `records-revision` query. So first use a query that they do support to catch up with the leader, and
-    // then check the gate again.
+    // The `records-revision` query below may be sent only once the feature gate `users` is enabled, because older
+    // releases do not support it. This node's view of the gate may be stale. So if the gate looks disabled, catch up
+    // with the leader using a query that all releases support, and check again.
     if (!this.writable) {
       const { revision } = await meta.query(ANY_KEY, { type: 'setting', section: USERS_GATE, name: USERS_GATE })
       if (!(await this.#until(() => this.loaded && local.state.revision >= revision))) throw lagging()

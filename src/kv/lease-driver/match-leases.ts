@@ -24,7 +24,7 @@ export interface LeasedSpan {
   range: string
   /** The span's inclusive start key; undefined if the span starts at the beginning of the key space. */
   start: Uint8Array | undefined
-  /** The span's exclusive end key; undefined if the span reaches the end of the key space. */
+  /** The exclusive end of the keys that the lease covers. Undefined means no upper bound. */
   end: Uint8Array | undefined
   untilMs: number
 }
@@ -37,21 +37,25 @@ const SUSPEND_MS_MAX = 20
 /** Minimum interval between timer ticks, so that lease renewals that are due together share one network frame. */
 const TICK_MS_MIN = 20
 /**
- * A node needs leases to route publishes, and requests missing ones on demand. This is the minimum interval in ms
- * between such requests.
+ * Minimum interval in ms between on-demand lease requests. A node makes such a request when it must route a publish but
+ * lacks a lease on its copy of the subscriptions.
  */
 const WANT_MS = 20
 const WARN_MS = 10_000
 
 /**
  * Histogram buckets, in seconds, for how long a subscription change waits for other nodes to apply it. The wait is
- * normally one round trip, and at worst lasts until their lease expires.
+ * normally one round trip. At worst, it lasts until an unresponsive node's lease on its copy of the subscriptions
+ * expires.
  */
 const HELD_SECONDS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 1.6]
 
 /**
- * Manages the match leases of one service's replicas on this store. It determines whether the local routes may be used
- * for matching, and when a leader may acknowledge a route change. It drives the state machines in `kv/lease`.
+ * Manages the match leases of one service's replicas on this store. A match lease guarantees, for a limited time, that
+ * a replica's subscription routes are up to date.
+ *
+ * This class decides whether publishes may be matched against the local routes, and when a leader may acknowledge a
+ * route change. It drives the state machines in `kv/lease`.
  *
  * A range that has always had a single replica grants itself leases, without messages or timers.
  */
@@ -140,8 +144,8 @@ export class MatchLeases implements MetricSource {
   }
 
   /**
-   * Immediately requests all missing leases on the local copy of the subscriptions, because a publish cannot be routed
-   * without them.
+   * To route a publish, this node needs leases which guarantee that its copy of the subscriptions is up to date. This
+   * method immediately requests the leases that are missing or expired.
    */
   want(): void {
     const nowMs = this.now()

@@ -69,7 +69,10 @@ export interface Coprocessor<Command, Response, Query, QueryResult, Effect> {
  */
 export interface Reader {
   get(key: Uint8Array): Uint8Array | undefined
-  /** Returns the same as one `get` per key, at a lower cost. Call it through `getMany` in `boundary.ts`. */
+  /**
+   * Reads several keys at once, which is cheaper than one `get` per key. This method is optional, so call it through
+   * the helper `getMany` in `boundary.ts`.
+   */
   getMany?(keys: readonly Uint8Array[]): (Uint8Array | undefined)[]
   cursor(bounds?: Bounds): Cursor
 }

@@ -20,8 +20,8 @@ export interface StoreContext {
   readonly streamLimits: Partial<StreamLimits>
   readonly raftLimits: Partial<RaftLimits>
   /**
-   * Whether the disk has lost acknowledged writes. If so, replicas are dropped and rebuilt, except in ranges that have
-   * no other voter.
+   * True if the disk has lost writes that this node had acknowledged. The local replicas are then dropped and rebuilt
+   * from other nodes. A replica is kept if its range has no other voter.
    */
   readonly lossy: boolean
   readonly decodeAlways: boolean

@@ -46,7 +46,7 @@ export type AttachServices = Services<
 
 /** An authenticated client whose connection is being bound to its session, before CONNACK. */
 export interface AttachingClient extends Client, LocalClient, ClaimedConnection {
-  /** Sets or clears the AbortController that is aborted if the client's connection closes. */
+  /** Registers an AbortController to abort when the client's connection closes. Null removes it. */
   abortOnClose(controller: AbortController | null): void
   /**
    * Stops or resumes all reads from and writes to the client. A node needs a lease to serve a stored session, and
@@ -75,8 +75,8 @@ const WILL_DENIED: Refusal = {
 }
 
 /**
- * The result of a CONNECT whose client disconnected while its session was being opened. No CONNACK is sent in this
- * case, and the stored session is kept for a later connection.
+ * The placeholder result for a client that disconnected while its session was being opened. It has the type of a
+ * refusal, but no CONNACK is sent. The stored session is kept for a later connection.
  */
 const CLIENT_LEFT: Refusal = {
   reasonCode: REASON.UNSPECIFIED_ERROR,
@@ -126,8 +126,8 @@ export async function attach(
     }
     const connect = dropsWill ? { ...packet, will: null } : packet
     const key = { tenant: client.tenant, inbox: agreement.clientId as InboxId }
-    // First wait until the range that stores the session is available. A node that is cut off from the cluster then
-    // refuses the client after this one timeout, instead of one timeout per later step.
+    // First wait until the range that stores the session is available. If this node is cut off from the cluster, the
+    // client is then refused after a single timeout. Without this wait, each later step would time out in turn.
     if (needsStoredSession(agreement, connect)) await services.inbox.ready(key, READY_MS)
     if (client.session.state === 'closed') return CLIENT_LEFT
     // There is no await between checking the connection quota and registering the client, so concurrent CONNECTs cannot

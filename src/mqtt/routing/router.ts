@@ -233,10 +233,10 @@ export class Router {
   }
 
   /**
-   * Publishes a message that did not come from a packet, such as a will or an HTTP publish. Always waits until its
-   * writes are committed.
-   * @param dedup set only for a will
-   * @param origin the inbox prefix of the connector that publishes the message
+   * Publishes a message that did not come from a PUBLISH packet, such as a will or an HTTP publish. Always waits until
+   * the message's writes to storage are committed.
+   * @param dedup the key by which duplicates are detected; set only for a will
+   * @param origin if a connector publishes the message, the key prefix of that connector's stored queue
    */
   publishMessage(
     tenant: TenantId,
@@ -412,9 +412,9 @@ export class Router {
     const isLogged = message.qos > 0 || this.#parts.settings.of(tenant).queueQos0
     const stored = isLogged ? waiter.storing(this.#backlog, tenant, targets.length, publication.payloadBytes) : null
     const { receipts } = this.#parts
-    // QoS 0 copies of the message may be forwarded to other nodes, and the publisher's acknowledgement normally waits
-    // until those nodes confirm receipt. Skip that wait if the acknowledgement is `early`, that is, sent before the
-    // message is on disk. At that point it may not be known which nodes get a copy.
+    // A stored session may receive the message at QoS 0, in which case a copy is forwarded to its client's node. The
+    // publisher's acknowledgement normally waits until that node confirms receipt. An `early` acknowledgement does not
+    // wait: it is sent before the message is on disk, when the receiving nodes may not be known yet.
     const confirms = receipts !== undefined && waiter.waits && !waiter.early
     const sentTo = confirms ? (node: string) => receipts.wait(node, waiter.expect()) : undefined
     this.#parts.inbox.insert(tenant, { message, targets, dedup, received, sentTo }, (error, results) => {

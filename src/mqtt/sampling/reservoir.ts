@@ -36,7 +36,10 @@ export class Reservoir {
     this.#kept.push(excerptOf(source, SAMPLE_PAYLOAD_BYTES, PROPERTY_BYTES_MAX))
   }
 
-  /** Returns the sample and the number of messages that it was drawn from, and starts a new one. */
+  /**
+   * Returns the randomly sampled messages and the total number of messages that matched. Then starts a new, empty
+   * sample.
+   */
   take(): { excerpts: Excerpt[]; matched: number } {
     const sample = { excerpts: this.#kept, matched: this.#matched }
     this.#kept = []

@@ -34,8 +34,8 @@ const KIND_TOMBSTONE = 2
 const SLOT_HEAD_BYTES = 17
 
 /**
- * Lifetime of a cleared topic's tombstone, in ms. It prevents an older message that is still in flight from being
- * stored.
+ * Deleting a retained message leaves a tombstone for this many ms. The tombstone stops an older, delayed publish to
+ * that topic from being stored.
  */
 export const TOMBSTONE_MS = 30_000
 
@@ -149,8 +149,8 @@ export function haveSameMessage(a: Uint8Array, b: Uint8Array): boolean {
 }
 
 /**
- * Returns the length and a hash of a stored retained message. A dry run of a restore compares these digests, so that it
- * need not transfer the messages.
+ * Returns a digest of a stored retained message, made of its length and a hash. A dry run of a restore uses digests to
+ * compare stored messages with those in the backup, without transferring the messages.
  */
 export function slotDigest(value: Uint8Array): string {
   return `${value.length}:${hashText(asBuffer(value).toString('latin1', SLOT_HEAD_BYTES))}`
@@ -198,8 +198,9 @@ export function slotBytes(key: Uint8Array, value: Uint8Array): number {
 // Keys of the usage index, which holds a range's per-tenant counters and its expiry index.
 
 /**
- * Returns the key prefix under which a range stores its per-tenant quota counters and expiry index. Returns null if the
- * range's end key would cut through that prefix. Such a range is so narrow that it has at most one topic.
+ * Returns the key prefix under which a range of retained messages stores its per-tenant quota counters and expiry
+ * index. Returns null if the range's end key starts with that prefix, so that some of those keys would lie outside the
+ * range. Such a range is so narrow that it holds at most one topic.
  */
 export function usageIndexStart(boundary: Bounds): Buffer | null {
   const start = boundary.start ?? NO_BYTES

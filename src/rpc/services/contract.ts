@@ -82,7 +82,10 @@ export interface BroadcastResult<Response> {
 export interface BroadcastOptions {
   /** Restricts the call to this node. Null means all nodes. */
   only?: NodeId | null
-  /** If `only` restricts the call to one node: whether that node's worker processes are called too. Default false. */
+  /**
+   * Whether to also call the worker processes of the node that the option `only` selects. Applies only if that option
+   * is set. Default false.
+   */
   withWorkers?: boolean
   /** How long to wait for each node before reporting it as unreachable, in ms. Default: 1,500. */
   deadlineMs?: number

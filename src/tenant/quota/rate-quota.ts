@@ -67,7 +67,7 @@ export class RateQuota {
   #usedAtScan = 0
   #usedAtCheck = 0
 
-  /** @param allows asks the throttle plugin whether the tenant may use this resource */
+  /** @param allows returns whether the throttle plugin lets the tenant use the resource that this quota limits */
   constructor(allows: () => boolean) {
     this.#allows = allows
   }

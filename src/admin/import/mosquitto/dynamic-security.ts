@@ -9,13 +9,13 @@ import { type DefaultAccess, type Grants, isPlaceholder, toRules } from './dynam
 export const SLASH_IN_NAME = 'FlockMQ reads the text before a / as a tenant; rename the user'
 
 /**
- * Limits the time and memory needed to convert one mosquitto file. Each ACL rule that is examined counts 1, and so does
- * each pair of rules that is compared.
+ * Maximum units of work for converting one mosquitto file, to bound its time and memory. Examining one ACL rule costs
+ * one unit, and so does comparing two rules.
  */
 const WORK_MAX = 5_000_000
 /**
- * Maps each mosquitto ACL type to the list of grants that it is added to. mosquitto checks a role's literal
- * subscription rules before its pattern rules.
+ * Maps each mosquitto ACL type to the kind of access that it controls: send, receive or subscribe. The order of the
+ * entries follows mosquitto, which checks a role's literal subscription rules before its pattern rules.
  */
 const ACL_TYPES = new Map<string, keyof Grants>([
   ['publishclientsend', 'send'],

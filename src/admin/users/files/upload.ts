@@ -3,7 +3,7 @@ import type { UserInput } from '../user-input.ts'
 import { refuse } from './fields.ts'
 import { type ReadOptions, readUsers, SeenUsers } from './read.ts'
 
-/** Reads a file that was uploaded for one tenant, without blocking the event loop. */
+/** Parses an uploaded file of users, who must all belong to `tenant`. Does not block the event loop. */
 export async function readUpload(file: Uint8Array, tenant: string, options: ReadOptions): Promise<UserInput[]> {
   const seen = new SeenUsers()
   const users: UserInput[] = []

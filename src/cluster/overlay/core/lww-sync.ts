@@ -107,8 +107,9 @@ export class LwwSync {
       const hints = byBucket.get(bucket) ?? []
       const size = hints.reduce((sum, hint) => sum + hintBytes(hint), 1)
       more = bytes + size > reply.freeBytes
-      // If even the first differing hash bucket is too large for the reply, send as many of its entries as fit. Leave
-      // that incomplete bucket out of `buckets`: the peer responds to every listed bucket by sending its own entries.
+      // The reply carries the entries of the hash buckets in which this node's map differs from the peer's. If not even
+      // the first bucket fits, send as many of its entries as possible. Do not list that incomplete bucket in
+      // `buckets`, because the peer responds to every listed bucket by sending its own entries.
       if (more && buckets.length === 0) bytes += this.#addFitting(hints, reply.freeBytes - bytes, pushed)
       if (more) break
       bytes += size

@@ -4,7 +4,7 @@ import type { Logger } from '../../../base/logging.ts'
 import type { UnderlayNotice } from '../contract.ts'
 import { shownState, type UnderlayMember } from '../core/index.ts'
 
-/** Stalls of at least this length are logged as warnings, and shorter ones at debug level. */
+/** If this node stalls for at least this many ms, a warning is logged. Shorter stalls are logged at debug level. */
 const STALL_WARN_MS = 1_000
 /** Minimum interval between two warnings about rejected packets with the same reason. */
 const REFUSAL_MS = 60_000
@@ -144,8 +144,8 @@ export class MembershipLog {
 }
 
 /**
- * Advice for a node that gets no replies. It cannot detect the cause, because peers silently drop packets with a wrong
- * secret.
+ * The advice that is logged when no other node replies to gossip. It lists several causes, because this node cannot
+ * tell them apart: peers silently drop packets with a wrong secret.
  */
 const NO_REPLY_ADVICE =
   'If the other nodes are running, check that cluster.secret and cluster.name match and that cluster.port is open for UDP and TCP in both directions'

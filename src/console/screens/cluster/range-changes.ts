@@ -10,7 +10,7 @@ export interface RangeChange {
   text: string
 }
 
-/** Describes what has happened between two listings of the same page of ranges. */
+/** Compares an earlier and a later listing of the same ranges, and returns the changes, such as a split or merge. */
 export function changesBetween(before: readonly Range[], after: readonly Range[], at: number): RangeChange[] {
   const changes: RangeChange[] = []
   const known = new Map(before.map((range) => [range.id, range]))

@@ -4,7 +4,7 @@ import { diskSpace } from './disk-space.ts'
 
 const POLL_MS = 1_000
 
-/** Polls the disk's free space once per second, together with statistics that the engine supplies. */
+/** Once per second, reads the disk's free space and the storage engine's statistics. */
 export class DiskMonitor<Stats> {
   readonly #path: string
   readonly #clock: Clock

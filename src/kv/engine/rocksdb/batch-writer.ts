@@ -124,8 +124,9 @@ export class RocksBatchWriter implements BatchWriter {
   }
 
   /**
-   * Adds one serialized batch to the native RocksDB write batch. `group` holds all batches that are committed together,
-   * and `unwritten` is the offset of the first one that is not in the database yet.
+   * Adds the serialized batch at offsets [from, to) of `group` to the native RocksDB write batch. `group` holds all
+   * batches that are committed together. `unwritten` is the offset in `group` of the first batch that is not in the
+   * database yet.
    */
   #append(
     group: Uint8Array,

@@ -37,9 +37,9 @@ export function absorbedBy<Local extends InitializedReplica>(
 }
 
 /**
- * A range merge moves the right range's data into its left neighbour. Returns true if a local replica of that neighbour
- * has yet to apply the merge, so the right replica must be kept. `start` is the right range's first key. Neighbours
- * listed in `gone` are ignored.
+ * Whether the local replica of a range that was merged into its left neighbour must still be kept. It must be kept
+ * until the neighbour's local replica has applied the merge, which needs its data. `start` is the first key of the
+ * merged-away range. Neighbours listed in `gone` are ignored.
  */
 export function isNeeded(
   replicas: Iterable<InitializedReplica>,
@@ -56,9 +56,9 @@ export function isNeeded(
 }
 
 /**
- * True if the range descriptor `by` is too old to initialize a replica from. That is the case if the range has split
- * since, and this store already has an empty replica of the new range that the split created. Starting from `by` would
- * replay the split, which would recreate that replica and erase any Raft vote that it has cast.
+ * True if the range descriptor `by` is too old to initialize a replica from. That is the case if the range has since
+ * been split, and this store already has an uninitialized replica of the split-off range. A replica that started from
+ * `by` would replay the split. That would recreate the split-off replica and erase any Raft vote that it has cast.
  */
 export function isOutgrown(
   by: RangeDescriptor,

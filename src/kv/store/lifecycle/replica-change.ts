@@ -86,7 +86,7 @@ export function replicasOf(config: ConfState, group: RaftGroup, range: string): 
   })
 }
 
-/** Configuration changes that are in the log but not known to be committed. */
+/** Tracks a range's Raft membership changes that are in the log but are not yet known to be committed. */
 export class PendingChanges {
   readonly #range: string
   readonly #byIndex = new Map<number, { term: number; answer: (error: BrokerError | null) => void }>()

@@ -110,14 +110,15 @@ export class RaftRouter implements ReplicaOpenListener {
   #onMessageDuringInstall(store: string, range: string, message: Message, snapshotTerm: number): void {
     const { type, from: to, to: from, term } = message
     if (type === 'vote-request') {
-      // This replica is receiving a snapshot, and a vote request suggests that the sending leader has died. Buffer the
-      // request. If the sender has gone silent, abort the snapshot so that this replica can vote.
+      // A vote request has arrived while this replica is receiving a snapshot. That suggests that the leader which
+      // sends the snapshot has died. Buffer the request. If that leader has gone silent, abort the snapshot so that
+      // this replica can vote.
       setBounded(this.#bufferedVotes, range, { from: store, message }, BUFFERED_VOTES_MAX)
       this.#context.snapshots.abortIfSenderSilent(range)
     }
     if (type !== 'heartbeat' || term < snapshotTerm) return
-    // This replica has no data yet, so it must not count towards the quorum for a linearizable read or a lease.
-    // Heartbeat responses confirm ReadIndex rounds by number, so respond with round 0, which confirms nothing.
+    // Respond to the heartbeat, but with ReadIndex round number 0, which confirms no round. This replica has no data
+    // yet, so it must not count towards the quorum for a linearizable read or a lease.
     this.#outbox.send(store, { type: 'raft', range, message: { type: 'heartbeat-answer', from, to, term, round: 0 } })
   }
 
