@@ -119,7 +119,7 @@ function setInLines(text: string, tenant: string, name: string, hash: string | n
 const editing = new Map<string, Promise<void>>()
 
 async function edit(file: string, change: (text: string) => string | Promise<string>): Promise<void> {
-  // Edit the target of a symbolic link, so that the link is preserved.
+  // If the file is a symbolic link, edit the file that it points to, so that the link is preserved.
   const target = await realpath(file).catch(() => file)
   const before = editing.get(target)
   const mine = (before ?? Promise.resolve()).catch(() => {}).then(() => editAlone(target, file, change))

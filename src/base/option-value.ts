@@ -67,8 +67,8 @@ export function findChoice<Choice extends string | number>(
 }
 
 /**
- * Parses an option that has a fixed set of choices. If the only choices are `off` and one other value, booleans are
- * accepted too.
+ * Parses an option that has a fixed set of choices. If the only choices are `off` and one other value, a boolean is
+ * accepted too: false selects `off`, and true selects the other value.
  */
 function readChoice({ choices }: ChoiceOption, raw: unknown): string | number | undefined {
   const enabled = choices.length === 2 && choices.includes('off') ? readBoolean(raw) : undefined

@@ -1,6 +1,8 @@
 import { useLayoutEffect, useState } from 'preact/hooks'
 
-/** A value outside the component tree that components can subscribe to. */
+/**
+ * Holds a value that the web console's UI components share. A component can subscribe to be notified when it changes.
+ */
 export class Store<Value> {
   #value: Value
   readonly #listeners = new Set<() => void>()
@@ -25,7 +27,9 @@ export class Store<Value> {
   }
 }
 
-/** Returns the store's value, and renders the component again when it changes. */
+/**
+ * A UI hook that returns the current value of `store`, and renders the calling component again when that value changes.
+ */
 export function useStore<Value>(store: Store<Value>): Value {
   const [, setSeen] = useState(store.value)
   useLayoutEffect(() => {

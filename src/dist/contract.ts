@@ -11,8 +11,8 @@ import type { SharedFilter } from '../base/topic.ts'
 export interface Dist {
   /**
    * Adds or removes one subscription route. Resolves once every replica that matches topics against routes has applied
-   * the change, so every later publish sees it. Idempotent by (receiver, incarnation): an older incarnation never
-   * removes a newer route.
+   * the change, so every later publish sees it. Repeating a change is safe. Each change carries its receiver's version
+   * number (incarnation), and an older version never removes a newer route.
    */
   change(change: RouteChange): Promise<void>
   /**
@@ -134,8 +134,9 @@ export interface TopicEntry {
   readonly tenant: TenantId
   readonly topic: string
   /**
-   * False once a route that matches this topic has changed; the caller must then match the topic again. The receiver
-   * lists are emptied after the current event loop turn.
+   * True while this cached match result is valid. It becomes false when a route that matches the topic changes, and the
+   * caller must then match the topic again. The receiver lists of an invalid result are emptied after the current event
+   * loop turn.
    */
   alive: boolean
   /** The nodes that have matching clean-session subscribers, each with the filters that matched. */
@@ -191,7 +192,7 @@ export interface MatchedPlugin {
 export interface DistStats {
   routes: number
   filters: number
-  /** Approximate memory used by the trie and the match cache, in bytes. */
+  /** Approximate memory in bytes used by the trie of topic filters and by the cache of match results. */
   trieBytes: number
   cacheEntries: number
   cacheHits: number

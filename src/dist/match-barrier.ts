@@ -67,8 +67,8 @@ export class MatchBarrier {
   refused = 0
   readonly #options: MatchBarrierOptions
   /**
-   * The monotonic time in ms until which leases confirm that this node's replicas of all subscription ranges are up to
-   * date.
+   * The monotonic time in ms until which this node's copy of all subscriptions is guaranteed to be up to date. The
+   * guarantee comes from leases on the ranges that store subscriptions.
    */
   #untilMs = Number.NEGATIVE_INFINITY
   /**
@@ -86,8 +86,8 @@ export class MatchBarrier {
    */
   #suspensions = 0
   /**
-   * True during start-up. Start-up ends when leases first confirm that this node's copy of all subscriptions is up to
-   * date. It also ends when a publish times out waiting for that confirmation.
+   * True from this node's start until its copy of all subscriptions is first confirmed to be up to date. It also
+   * becomes false when a publish times out waiting for that confirmation.
    */
   #starting = true
   readonly #schedule: () => void
@@ -108,8 +108,8 @@ export class MatchBarrier {
   }
 
   /**
-   * Whether the subscribers of the tenant's publishes may be looked up now. False while earlier publishes are waiting,
-   * so that none is overtaken.
+   * Whether a publish of this tenant may be matched against this node's copy of the subscriptions now. The copy must be
+   * known to be up to date. No earlier publish of the tenant may be waiting, because it would be overtaken.
    */
   hasMatchLease(tenant: TenantId): boolean {
     const nowMs = this.#options.leases.now()
@@ -213,8 +213,9 @@ export class MatchBarrier {
 }
 
 /**
- * Returns the time until which this node's leases on subscription ranges cover all keys from `start` to `end`, or null
- * if some of those keys have no lease.
+ * Returns the time until which this node's copy of the subscription keys from `start` to `end` is guaranteed to be
+ * current. Each lease in `held` gives that guarantee for one range of keys. Returns null if some of the keys have no
+ * lease.
  */
 function untilOf(held: readonly LeasedSpan[], start: Uint8Array, end: Uint8Array): number | null {
   const spans = held.filter((span) => overlaps(span, { start, end }))

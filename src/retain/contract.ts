@@ -51,8 +51,9 @@ export interface RetainLimits {
 
 export interface RetainSetOptions extends RetainLimits {
   /**
-   * Called once when a majority of the range's replicas has received the message, possibly only in memory. Not called
-   * if the request fails first. The tenant's quota may still reject the message afterwards.
+   * Called once when a majority of the range's replicas has received the retained message, possibly only in memory.
+   * This does not mean that it will be stored: the tenant's quota may still reject it. Not called if the request fails
+   * first.
    */
   received?: (() => void) | undefined
 }

@@ -12,7 +12,10 @@ type Retained = { tenant: TenantId; message: Message }
  */
 const PREVIEW_KEYS_MAX = 1_000
 
-/** Writes retained messages from a backup, regardless of quotas. Use it only while the feature gate `backup` is open. */
+/**
+ * Restores retained messages from a backup, ignoring the tenants' quotas. Use it only once every node supports
+ * restores, that is, while the feature gate `backup` is open.
+ */
 export class RetainRestorer {
   readonly #ranges: RetainRanges
 
@@ -39,8 +42,8 @@ export class RetainRestorer {
   }
 
   /**
-   * Dry run: returns the outcome that restoring each message would have with `replace` off. The messages must not have
-   * expired.
+   * For a dry run of a restore: returns the outcome that each retained message would have if existing messages are not
+   * replaced. The caller must not pass expired messages.
    */
   async preview(messages: readonly Retained[]): Promise<RestoreOutcome[]> {
     const keys = messages.map(({ tenant, message }) => topicKey(tenant, message.topic))

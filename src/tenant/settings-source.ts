@@ -178,8 +178,8 @@ export class SettingsSource {
   }
 
   /**
-   * Returns a tenant's own configured overrides. `tenants.default` applies to all tenants, not just the one named
-   * `default`.
+   * Returns the overrides that the configuration sets for this tenant alone. The tenant named `default` has none,
+   * because the configuration entry `tenants.default` applies to all tenants.
    */
   #configuredOf(tenant: TenantId): Partial<TenantSettings> {
     const own = tenant !== DEFAULT_TENANT && Object.hasOwn(this.#configured, tenant) ? this.#configured[tenant] : {}

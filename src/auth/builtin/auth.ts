@@ -122,7 +122,10 @@ export class BuiltinAuth implements AuthPlugin, MetricSource {
   }
 }
 
-/** Accepts a client that has proven its identity, unless its user may not connect. */
+/**
+ * Decides on the login of a client that has proven its identity. It is accepted unless its user is disabled or is
+ * restricted to another client id.
+ */
 function admit(accounts: Accounts, user: User, subject: FileSubject): AuthResult {
   if (user.disabled) return refused(0x87, 'the user is disabled')
   if (user.clientId !== null && user.clientId !== subject.clientId) {

@@ -17,7 +17,10 @@ export interface YamlProblem {
 
 export interface YamlDocument {
   document: Document
-  /** Syntax errors, and text that is valid YAML but would not be read as its author meant. */
+  /**
+   * The problems found in the YAML text: syntax errors, and valid YAML that would be parsed differently than its author
+   * meant.
+   */
   problems: YamlProblem[]
   /** Returns the line number for a character offset in the YAML text. */
   lineAt(offset: number): number

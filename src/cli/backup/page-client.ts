@@ -59,8 +59,9 @@ export class PageClient {
         if (!reported.has(this.#current)) onRetry(`${errorMessage(error)}; retrying`)
         reported.add(this.#current)
       }
-      // Retry on the next node, unless this is the backup's first page. Later requests carry a cursor that identifies
-      // the cluster. The first has none, so a node of the wrong cluster would go unnoticed.
+      // Retry on the next node, unless this is the backup's first page. Only the requests for later pages carry a
+      // cursor that identifies the cluster. Without it, the next node could belong to another cluster and the mistake
+      // would go unnoticed.
       if (cursor !== null) this.#current = (this.#current + 1) % targets.length
       await delay(RETRY_DELAY_MS, undefined, { signal })
     }

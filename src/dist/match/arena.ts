@@ -80,7 +80,10 @@ export class Records {
 }
 
 const BUCKETS_MIN = 16
-/** Hash buckets per record. A bucket costs only four bytes, which is cheaper than walking longer chains. */
+/**
+ * The hash index has this many buckets per record. A bucket takes only four bytes, so extra buckets cost less than
+ * searching longer collision chains.
+ */
 const BUCKETS_PER_RECORD = 2
 
 /**

@@ -66,8 +66,8 @@ export class SessionFeed implements Feed, WatchingFeed {
   readonly #ahead = new Fifo<Grown>()
   #reading = false
   /**
-   * The flow control limit granted to the node that leads the session's range. That node may send queue entries to this
-   * one up to this sequence number.
+   * The session's queue may be stored in a range that another node leads. That node sends new queue entries to this
+   * node, but only up to this sequence number (flow control).
    */
   #allowed = 0
   /** Size in bytes of each queue entry that the client has not acknowledged, in ascending order of sequence number. */
@@ -219,8 +219,8 @@ export class SessionFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Pushes the queue entries that are ready to the client's connection. Never called synchronously from a call by that
-   * connection.
+   * Pushes the queue entries that are ready to the client's connection. This method never runs inside a call that the
+   * connection makes to this feed.
    */
   run(): void {
     if (this.#state === 'opening') {
@@ -330,8 +330,8 @@ export class SessionFeed implements Feed, WatchingFeed {
     const { sequence, message } = entry
     this.#release(sequence - 1)
     this.#next = sequence + 1
-    // Skip expired messages. The exception is a retained message queued for a new subscription (`standing`), because
-    // the connection is waiting for it. The connection drops that message itself if it has expired.
+    // Skip expired messages, except a `standing` one: a retained message that was queued for a new subscription. The
+    // client's connection waits until it has been given that message, and then drops it if it has expired.
     const skips = sequence > this.#sentUpTo && !entry.standing
     if (skips && message !== null && message.expirySeconds >= 0 && this.#isExpired(message)) {
       this.#scheduler.options.expired(this.owner, 1)

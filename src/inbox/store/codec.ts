@@ -1,10 +1,12 @@
 /**
- * Format of a command batch in the Raft log:
+ * Format of a batch of session store commands in the Raft log. It holds a count and a list of MQTT messages, then a
+ * count and a list of commands:
  *
  *     version u8 | messages varint | message... | commands varint | command...
  *
- * Commands refer to messages by index, so a payload for ten thousand inboxes is stored once. Messages are deduplicated
- * by object identity, which is free. Hot path: `insert` and `trim` (bench: `insert`).
+ * Commands refer to messages by index, so a payload for ten thousand session queues is stored once. Duplicate messages
+ * are detected by object identity, so no bytes are compared. Hot path: the commands `insert` and `trim` (benchmark:
+ * `insert`).
  */
 
 import { assert, unreachable } from '../../base/assert.ts'
@@ -495,8 +497,8 @@ function readOptional(reader: RecordReader): number | null {
 }
 
 /**
- * A special value of the `discardWill` byte in an encoded detach command. It means that the session goes offline
- * because its client's node has died. Sent only while the feature gate `fast-takeover` is open.
+ * In an encoded detach command, the `discardWill` byte is normally 0 or 1. This third value means that the session goes
+ * offline because its client's node has died. It is sent only while the feature gate `fast-takeover` is open.
  */
 const DETACH_ABANDONED = 2
 

@@ -20,8 +20,8 @@ import { fired } from './will.ts'
 export type InboxCoprocessor = Coprocessor<Command, Response, Query, InboxQueryResult, Effect>
 
 /**
- * The state machine of an `inbox` range. It stores sessions and their queues, and accepts a session's commands only
- * from its owner.
+ * The state machine of an `inbox` range, which stores sessions and their queues. It accepts a session's commands only
+ * from the connection that currently owns the session.
  */
 export const inboxCoprocessor: InboxCoprocessor = {
   service: 'inbox',

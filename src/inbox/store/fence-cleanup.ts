@@ -6,12 +6,15 @@ import { detachSession } from './session.ts'
 import { setSweeping } from './timer-head.ts'
 import type { InboxTxn } from './transaction.ts'
 
-/** Maximum stored sessions that one cleanup command scans to find those of a node whose lease has expired. */
+/**
+ * When a node loses its right to serve sessions (its lease), cleanup commands search the stored sessions for those of
+ * that node. One command scans at most this many.
+ */
 const SWEEP_SLICE = 256
 
 /**
- * Cleans up after a node whose lease has expired, by marking its sessions as offline. Each call handles a limited
- * number of sessions.
+ * Cleans up after a node whose right to serve sessions (its lease) has expired, by marking its sessions as offline.
+ * Each call handles a limited number of sessions.
  */
 export function sweep(txn: InboxTxn): Response {
   const nodes = allNodes(txn)
@@ -20,8 +23,9 @@ export function sweep(txn: InboxTxn): Response {
     setSweeping(txn, false)
     return 'none'
   }
-  // The scan below reads only stored data, so it would miss writes made earlier in this command batch. If the batch has
-  // changed the expired node's record, postpone the scan to a later batch.
+  // The scan for the sessions of `next.node`, whose lease has expired, reads only stored data. It would miss writes
+  // made earlier in this command batch. So if this batch has changed that node's record, postpone the scan to a later
+  // batch.
   if (isChanging(txn, next.node)) return 'none'
   const { node, record } = next
   const { start, end } = txn.context.boundary
@@ -47,8 +51,9 @@ function detachFenced(txn: InboxTxn, key: Uint8Array, node: string, fenced: numb
   }
   const session = inbox.session.get()
   if (!session?.attached || session.node !== node || session.nodeIncarnation > fenced) return false
-  // The node lost its lease without reporting which queued messages it had sent to the client. Treat all of them as
-  // possibly sent, so that they carry the DUP flag when they are delivered again.
+  // The node that served this session lost its lease (its right to serve it), and never reported which queued messages
+  // it had sent to the client. Treat all of them as possibly sent, so that they carry the DUP flag when they are
+  // delivered again.
   detachSession(txn, inbox, session, { expirySeconds: null, moment: 'abandoned', sentUpTo: Number.MAX_SAFE_INTEGER })
   return true
 }

@@ -23,7 +23,10 @@ const IDENTIFIERS = 8
 const RELEASED = 16
 const STANDING = 32
 
-/** The value of a QoS 2 entry after PUBREC: it has no payload, and only PUBREL remains to be sent. */
+/**
+ * The stored value of a queued QoS 2 message after the client's PUBREC. It has no payload, because only PUBREL remains
+ * to be sent.
+ */
 export const RELEASED_VALUE: Uint8Array = Uint8Array.of(2 | RELEASED)
 
 const NO_IDS: readonly number[] = []

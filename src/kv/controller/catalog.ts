@@ -24,7 +24,7 @@ export interface Leaderless {
   /** The newest known descriptor of each range that has no leader. It may be out of date. */
   ranges: RangeDescriptor[]
   /**
-   * The services for which part of the key space is covered by no known range. That happens when all replicas of a
+   * The services (such as `inbox`) that have keys for which no range is known. That happens when all replicas of a
    * range are down.
    */
   gaps: ServiceName[]

@@ -33,8 +33,8 @@ interface RangeLease {
   /** The time at which this node's lease on the range expires. */
   untilMs: number
   /**
-   * True if clients whose sessions this range stores may be connected to this node. They must be disconnected when the
-   * node's lease on the range expires.
+   * True if this node may currently have connected clients whose sessions are stored in this range. Those clients must
+   * be disconnected when this node's lease to serve the range's sessions expires.
    */
   open: boolean
 }
@@ -106,7 +106,10 @@ export class NodeHolder {
     this.#ranges.delete(range)
   }
 
-  /** Makes the next {@link tick} request a lease. Call it when the range has a new leader. */
+  /**
+   * Makes the next {@link tick} request a lease to serve the sessions stored in `range`. Call it when the range has a
+   * new leader.
+   */
   requestNow(range: string): void {
     this.#ranges.get(range)?.requests.requestNow()
   }
@@ -134,8 +137,8 @@ export class NodeHolder {
   }
 
   /**
-   * Returns the earliest time at which client connections must close unless a lease is renewed, or Infinity if no
-   * connection is open.
+   * This node may serve a range's sessions only while it holds a lease on that range. Returns the earliest time at
+   * which it must close client connections unless a lease is renewed, or Infinity if no connection is open.
    */
   endsMs(): number {
     let first = Number.POSITIVE_INFINITY
@@ -146,8 +149,9 @@ export class NodeHolder {
   }
 
   /**
-   * Handles a range leader's response to a lease request. Returns the ids of the ranges whose sessions must now be
-   * disconnected. Check {@link state} afterwards, because this node may have lost the right to hold sessions.
+   * Handles a range leader's response to this node's request for a lease, the right to serve the range's sessions.
+   * Returns the ids of the ranges whose sessions must now be disconnected. Check {@link state} afterwards, because the
+   * response may bar this node from serving any session.
    */
   handleResponse(range: string, answer: LeaseResponse, nowMs: number): string[] {
     const held = this.#ranges.get(range)
@@ -191,8 +195,8 @@ export class NodeHolder {
   }
 
   /**
-   * True if this node has a valid lease to send and receive messages for the range's sessions. `nowMs` must be read
-   * after the message to be handled has arrived.
+   * True if this node holds a valid lease on `range`, which allows it to send and receive messages for the sessions
+   * stored there. To check an incoming message, read `nowMs` after that message has arrived.
    */
   holds(range: string, nowMs: number): boolean {
     const held = this.#ranges.get(range)
@@ -210,15 +214,18 @@ export class NodeHolder {
   }
 
   /**
-   * Drops all leases, because they may have expired unnoticed while the clock was stalled, as during a machine suspend.
-   * Returns the ids of the ranges whose sessions must be disconnected.
+   * Called after the clock was stalled, as during a machine suspend. This node's leases to serve sessions may have
+   * expired unnoticed, so all are dropped. Returns the ids of the ranges whose sessions must be disconnected.
    */
   clockStalled(): string[] {
     for (const held of this.#ranges.values()) held.requests.forget()
     return this.#closeAll()
   }
 
-  /** Ends all leases. Returns the ranges whose sessions were being served. */
+  /**
+   * Drops all of this node's leases, so that it may no longer serve the sessions of any range. Returns the ids of the
+   * ranges whose sessions it was serving.
+   */
   #closeAll(): string[] {
     const open = [...this.#ranges].filter(([, held]) => held.open).map(([range]) => range)
     for (const held of this.#ranges.values()) {

@@ -48,8 +48,8 @@ export class NodeLeader {
   #version = 0
 
   /**
-   * @param electedMs the time at which this replica became leader, or -Infinity if no earlier leader can have granted a
-   * lease
+   * @param electedMs the time at which this replica became leader. Pass -Infinity if no earlier leader can have granted
+   * a node a lease to serve the range's sessions.
    */
   constructor(electedMs: number, options: LeaseOptions = NODE_LEASE) {
     this.#options = options
@@ -77,8 +77,8 @@ export class NodeLeader {
   }
 
   /**
-   * Gives every node a full lease period to renew its lease, as after an election. Call this when the leader's clock
-   * may have stalled, or when lease requests may be waiting unread.
+   * Call this when the leader's clock may have stalled, or when nodes' requests to renew their leases may be waiting
+   * unread. As after an election, every node then gets a full lease period to renew its lease on this range's sessions.
    */
   clockStalled(nowMs: number): void {
     this.#grants.clockStalled(nowMs)
@@ -86,8 +86,8 @@ export class NodeLeader {
   }
 
   /**
-   * Called after this range has absorbed another range in a merge. Starts tracking the nodes that serve the absorbed
-   * sessions, because their leases may still be valid.
+   * Called after this range has absorbed another range in a merge. Some nodes may still hold valid leases to serve the
+   * absorbed range's sessions, so this leader starts tracking those nodes.
    */
   adopt(attached: readonly NodeIncarnation[], version: number, nowMs: number): void {
     this.#version = version
@@ -122,8 +122,8 @@ export class NodeLeader {
   }
 
   /**
-   * True if the node has a valid lease, so that a session may be attached to it. The leader checks this before it
-   * proposes the attachment.
+   * True if the node holds a valid lease to serve this range's sessions. The leader checks this before it proposes to
+   * attach a session to that node.
    */
   mayAttach(host: string, incarnation: number, nowMs: number): boolean {
     return !this.#isFenced(host, incarnation) && this.#grants.endMs(key(host, incarnation), nowMs) !== null
@@ -144,8 +144,8 @@ export class NodeLeader {
   }
 
   /**
-   * Records that a node no longer serves any session of this range. When that node's lease expires, the leader then has
-   * nothing to clean up.
+   * Records that a node no longer serves any session of this range. The leader then has no sessions to detach when that
+   * node's lease on the range expires.
    */
   detached(host: string, incarnation: number): void {
     const node = this.#nodes.get(host)
@@ -192,8 +192,8 @@ export class NodeLeader {
   }
 
   /**
-   * Returns the next time at which some node's lease expires, when the leader may have to take that node's sessions
-   * away. Null if there is no such time.
+   * A node needs a lease to serve this range's sessions. Returns the next time at which such a lease expires, so that
+   * the leader can then detach that node's sessions. Returns null if there is no such time.
    */
   nextMs(nowMs: number): number | null {
     const ends: number[] = []
@@ -205,8 +205,8 @@ export class NodeLeader {
   }
 
   /**
-   * True while any granted lease is still valid, or any node has sessions in this range. During that time, the Raft
-   * group must keep ticking even if it is idle.
+   * True while any node has sessions in this range, or still holds a valid lease to serve them. During that time, the
+   * Raft group must keep ticking even if it is idle.
    */
   held(nowMs: number): boolean {
     return this.#grants.nextMs(nowMs) !== null || [...this.#nodes.values()].some(({ attached }) => attached)
@@ -220,15 +220,15 @@ export class NodeLeader {
   }
 
   /**
-   * Starts tracking the leases of a node's incarnation. If an older incarnation of that node still has sessions, it is
-   * queued to be fenced, which detaches them.
+   * Starts tracking the leases of one incarnation (run) of a node. An older incarnation of that node may still have
+   * sessions in this range. It is then queued to be fenced: barred from serving them, so that they are detached.
    */
   #track(host: string, incarnation: number): void {
     const node = this.#nodes.get(host)
     if (node?.incarnation === incarnation) return
     if (node?.attached) this.#replaced.push({ host, incarnation: node.incarnation })
-    // The node may still hold a lease from an earlier leader. Assume that this lease expires one full lease period
-    // after the current leader's election.
+    // An earlier leader may have granted the node a lease to serve this range's sessions. Assume that such a lease
+    // expires one full lease period after the current leader's election.
     const untilMs = this.#electedMs + this.#options.leaseMs
     this.#nodes.set(host, { incarnation, attached: false, untilMs, fencing: false })
   }

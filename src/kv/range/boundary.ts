@@ -3,8 +3,9 @@ import type { Bounds, Cursor, Engine, Family, Write } from '../engine/engine.ts'
 import type { Coprocessor, Epoch, Reader } from './coprocessor.ts'
 
 /**
- * Maximum length in bytes of a key at which a range is split. Range boundaries and suggested split keys are gossiped to
- * all nodes repeatedly, and keys contain client-chosen topics and filters of up to 64 KiB.
+ * Maximum length in bytes of a key at which a range is split. Keys can contain client-chosen topics and filters of up
+ * to 64 KiB. The limit is needed because range boundaries and suggested split keys are gossiped to all nodes
+ * repeatedly.
  */
 export const CUT_BYTES_MAX = 512
 
@@ -16,7 +17,10 @@ export function cutAt(key: Uint8Array): Uint8Array {
   return key.length <= CUT_BYTES_MAX ? key : key.subarray(0, CUT_BYTES_MAX)
 }
 
-/** Returns the split key nearest to `key` that the service allows, or null if there is none. */
+/**
+ * The service that owns a range may restrict the keys at which the range can be split. Returns the allowed key nearest
+ * to `key`, or null if there is none.
+ */
 export function cutFor(
   { cutNear }: Pick<Coprocessor<never, unknown, never, unknown, unknown>, 'cutNear'>,
   key: Uint8Array,

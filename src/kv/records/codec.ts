@@ -34,7 +34,10 @@ export function writeRecordCommand(writer: BinaryWriter, command: RecordCommand)
   }
 }
 
-/** Decodes the fields of a record command. Throws STORAGE_FAILED if they are corrupt. */
+/**
+ * Decodes a command that writes or appends records, as encoded by {@link writeRecordCommand}. Throws STORAGE_FAILED if
+ * the bytes are corrupt.
+ */
 export function readRecordCommand(reader: BinaryReader, type: RecordCommand['type']): RecordCommand {
   if (type === 'append-records') {
     const keep = reader.varint()

@@ -73,7 +73,8 @@ export class RunQueue {
 
   readonly #run = (): void => {
     this.#scheduled = false
-    // Run queued callbacks even while a write batch is in flight: reads and client flushes do not need the disk.
+    // Run the queued callbacks even while a batch is still being written to disk. They serve reads and flush output to
+    // clients, so they need not wait for that write.
     const callbacks = this.#callbacks
     this.#callbacks = []
     for (const callback of callbacks) callback()

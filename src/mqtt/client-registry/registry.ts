@@ -29,8 +29,8 @@ export interface RegistryOutcomes<Token> {
    */
   refused: Token[]
   /**
-   * Connections that must be closed with 0x8E (session taken over). The driver releases each one's claim on its client
-   * id once the session is detached.
+   * Connections that must be closed with 0x8E (session taken over). After detaching such a connection's session, the
+   * caller must release its client id in this registry.
    */
   evicted: Token[]
 }

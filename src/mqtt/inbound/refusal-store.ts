@@ -16,8 +16,8 @@ export function refusalStore(inbox: Pick<Inbox, 'receive' | 'release'>, owner: S
 }
 
 /**
- * A stored session remembers which of its client's publishes the broker refused. Returns their packet ids, as they were
- * when the client connected.
+ * Returns the packet ids of the client's publishes that the broker had refused before this connection began. They are
+ * read from the client's stored session.
  */
 export function refusedPacketIds({ received }: Pick<Attached, 'received'>): number[] {
   return received.filter(({ packetId }) => packetId > OFFSET).map(({ packetId }) => packetId - OFFSET)

@@ -21,8 +21,8 @@
 import { BrokerError } from '../../base/errors.ts'
 
 /**
- * Stores the packet ids of one persistent session's refused publishes. Both methods resolve when the change is
- * committed.
+ * Stores, in a client's persistent session, the packet ids of the publishes that the broker refused with a negative
+ * acknowledgement. Both methods resolve when the change is committed.
  */
 export interface RefusalStore {
   add(packetId: number): Promise<unknown>
@@ -41,8 +41,8 @@ interface Refusal {
    */
   blocksNew: boolean
   /**
-   * True if the refused packet id may have been stored in the persistent session. It must then be deleted from there
-   * when this refusal is forgotten.
+   * True if this refused publish's packet id may have been written to the persistent session. If so, the id must be
+   * deleted from the session when the publish no longer needs to be remembered.
    */
   written: boolean
 }
@@ -83,8 +83,8 @@ export class RefusedPublishes {
   }
 
   /**
-   * Called for each QoS 1 or 2 PUBLISH as it is read. Forgets the client's earlier refused publishes that no longer
-   * affect the order of messages.
+   * Called for each QoS 1 or 2 PUBLISH as it is read. Publishes that the broker refused earlier are remembered to keep
+   * the client's messages in order. This call forgets those that no longer affect the order.
    */
   read(packetId: number, topic: string, dup: boolean, position: number): void {
     this.#forgetReceived(packetId, dup, position)
@@ -114,8 +114,8 @@ export class RefusedPublishes {
       await store.add(refusal.packetId)
       this.#unblock(refusal)
     })
-    // Check again after the writes to the session, because more publishes on the topic may have been refused in the
-    // meantime.
+    // More publishes on the topic may be refused while these packet ids are being written to the session. So repeat
+    // this call afterwards, to store their ids too.
     return Promise.all(writes).then(() => this.store(topic) ?? undefined, ignore)
   }
 

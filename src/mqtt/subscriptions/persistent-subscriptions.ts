@@ -53,7 +53,9 @@ export class PersistentSubscriptions implements Subscriptions {
    */
   #claimedBytes = 0
   readonly #groups = new Map<string, Feed>()
-  /** The pending changes to the session's subscriptions, in the session store or in the routing table. */
+  /**
+   * The promises of subscription changes that are still being written to the stored session or to the routing table.
+   */
   readonly #changes = new Set<Promise<unknown>>()
   readonly #feed: Feed
 
@@ -289,8 +291,8 @@ export class PersistentSubscriptions implements Subscriptions {
     const options = {
       packetIds: this.#sender.outbound.groupIds,
       ...this.#feedOptions(),
-      // Only ordered shared subscriptions need an acknowledgement timeout. In an unordered one, any member can take the
-      // next message.
+      // Only an ordered shared subscription needs an acknowledgement timeout, because its messages wait for one
+      // particular member. In an unordered one, any other member can take the next message.
       get silenceMs() {
         return group.ordered ? session.settings!.groupSilenceSecondsMax * 1_000 : 0
       },

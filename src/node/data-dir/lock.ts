@@ -48,8 +48,8 @@ export interface DirectoryLock {
 export const LOCK_FILE = 'flockmq.pid'
 export const KERNEL_LOCK_FILE = 'flockmq.lock'
 /**
- * The lock files of the storage engines. They reveal an older FlockMQ release that uses the data directory from another
- * container. Such a release takes no lock on the directory itself.
+ * The lock files of the storage engines. Older FlockMQ releases do not lock the data directory itself. These files are
+ * therefore checked to detect such a release that uses the directory from another container.
  */
 const ENGINE_LOCK_FILES = ['store/rocksdb/LOCK', 'store/lmdb/lock.mdb']
 /**

@@ -2,7 +2,10 @@ import { parseEndpoint } from '../../cluster/underlay/shell/addresses.ts'
 import type { Config } from '../../config/index.ts'
 import { workerPath } from './directories.ts'
 
-/** A worker stores only the routes and the cluster's metadata, and reads both from memory. */
+/**
+ * The size of a worker process's storage cache. It can be small, because a worker stores only the subscription routes
+ * and the cluster's metadata, and reads both from memory.
+ */
 const STORE_CACHE_BYTES = 8 * 1024 * 1024
 
 /**

@@ -25,7 +25,10 @@ export interface WorkerProcessOptions {
 export class WorkerProcess {
   /** The latest report, or null before the first one. */
   report: WorkerReport | null = null
-  /** The number of polls since the last report. Polls are counted instead of timed, because this process may stall. */
+  /**
+   * The number of polling rounds since the worker last reported. This is a count rather than an elapsed time, so that a
+   * stall of the main process is not blamed on the worker.
+   */
   missedPolls = 0
   /** The number of connections that were given to the worker and have not closed. */
   load = 0
@@ -97,7 +100,10 @@ export class WorkerProcess {
     this.#child.kill('SIGKILL')
   }
 
-  /** Sends one handle at a time. Node never calls back for the handles that it has queued for a process that dies. */
+  /**
+   * Sends the next queued connection's socket handle to the worker. Only one handle is sent at a time, because Node.js
+   * never calls the send callbacks of handles that it has queued for a process that dies.
+   */
   #sendConnection(): void {
     const connection = this.#queue[0]
     if (connection === undefined || !this.#child.connected) return
@@ -133,7 +139,10 @@ export class WorkerProcess {
     }
   }
 
-  /** Releases everything that the process held. Returns the connections that it cannot have read from. */
+  /**
+   * Cleans up after the worker process has ended: resolves its pending requests with null and releases its connections.
+   * Returns the queued connections that were never sent to it, and so are still unread.
+   */
   #end(): AcceptedConnection[] {
     this.#hasEnded = true
     for (const respond of [...this.#requests.values()]) respond(null)

@@ -15,7 +15,8 @@ export const DIAL_OPTIONS: ChannelOptions = {
   'grpc.service_config_disable_resolution': 1,
   'grpc.enable_retries': 0,
   'grpc-node.flow_control_window': WINDOW_BYTES,
-  // TLS needs a server name that is not an IP address. The name is not verified.
+  // Peers are dialled by IP address, but TLS does not allow an IP address as the server name. Send this placeholder
+  // instead. It is not checked against the peer's certificate.
   'grpc.ssl_target_name_override': 'flockmq',
 }
 

@@ -11,8 +11,8 @@ export interface RestoreOptions {
   /** If false, restored connectors are paused, whatever their state in the backup. */
   startConnectors: boolean
   /**
-   * True if the previous batch ended in the middle of a session or queue. This batch then starts with a repeat of that
-   * session's or queue's record.
+   * A backup is restored in batches of records. True if the previous batch ended in the middle of a session or queue.
+   * This batch then starts by repeating the record that describes that session or queue.
    */
   continued: boolean
   /** True if this batch ends in the middle of a session or queue, whose remaining records follow in the next batch. */
@@ -34,8 +34,8 @@ const EXAMPLE_CHARS_MAX = 400
 export class RestoreReport {
   readonly counts = Object.fromEntries(OUTCOMES.map((each) => [each, noRecords()])) as Record<Outcome, RecordCounts>
   /**
-   * The number of backup records that conflicted with different data of the same name in the cluster. Each was either
-   * skipped or replaced that data.
+   * The number of backup records that conflicted with different data of the same name in the cluster. In each case,
+   * either the record was skipped or the cluster's data was overwritten.
    */
   conflicts = 0
   readonly conflictExamples: string[] = []

@@ -50,7 +50,9 @@ export function entryBytes(entry: Entry): number {
  * 2008.
  */
 export class VersionedMap {
-  /** The map's insertion order equals its version order, because an overwritten key is moved to the end. */
+  /**
+   * The entries by key, in ascending order of version. Overwriting a key moves it to the end, which keeps that order.
+   */
   readonly #entries = new Map<string, Entry>()
   #version = 0
   /** Tombstones with a version up to this one have been purged from the gossiped map. */

@@ -32,7 +32,7 @@ const TYPE = { digest: 1, delta: 2, 'hint-sums': 3, hints: 4 } as const satisfie
 
 export interface DecodedPayload {
   messages: Message[]
-  /** Number of messages skipped because their type is unknown to this version. */
+  /** The number of messages in the gossip payload that were skipped because this release does not know their type. */
   unknown: number
 }
 

@@ -22,7 +22,10 @@ export interface SwimOptions {
    * the suspicion.
    */
   suspicionMaxMultiplier: number
-  /** Upper limit of the local health multiplier. The health score ranges from 0 to this minus 1. */
+  /**
+   * Upper limit of Lifeguard's local health multiplier, which lengthens this node's probe interval and timeout. The
+   * multiplier is the health score plus 1, so the score ranges from 0 to this limit minus 1.
+   */
   healthMultiplierMax: number
   gossipIntervalMs: number
   /** Number of members that receive gossip in each interval (the fan-out). */

@@ -43,8 +43,8 @@ export class StaleReplicaCheck {
   }
 
   /**
-   * Asks peers whether this replica is still a member. An idle (quiesced) Raft group normally sends no messages, so
-   * there only one peer is asked per check, in rotation.
+   * Asks the range's other replicas whether this replica is still a member. If the Raft group is idle (quiesced), it
+   * normally sends no messages, so each check asks only one of them, in rotation.
    */
   #queryPeers({ id, group }: ReplicaHandle, replicas: RangeDescriptor['replicas']): void {
     const others = replicas.filter(({ store }) => store !== this.#storeId)

@@ -81,8 +81,8 @@ export function loadRanges(
   for (const row of recordsUnder(engine, servicePrefix(service))) {
     const { kind, range: id } = recordOf(row.key, service)
     if (kind === 'n') uninitialized.push(decodeUninitialized(new Uint8Array(row.value)))
-    // Load a range from its descriptor record. Skip it if a snapshot install was interrupted, because it then holds
-    // only part of the snapshot.
+    // Each descriptor record (kind `d`) describes one range to load. Skip a range whose snapshot install was
+    // interrupted, because its data is incomplete.
     if (kind !== 'd' || findMarker(engine, service, id) !== null) continue
     const descriptor = decodeDescriptor(new Uint8Array(row.value))
     try {

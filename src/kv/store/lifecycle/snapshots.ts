@@ -205,8 +205,8 @@ export class Snapshots {
   #open(stream: number, { source, to, term }: Outgoing): SnapshotSender | null {
     const { engine, clock } = this.#options
     const snapshot = source.group.leads && source.group.term === term ? source.snapshot() : null
-    // The snapshot is read from disk, and the Raft configuration stored there may not include the recipient yet. In
-    // that case, report the snapshot as failed, so that Raft retries later.
+    // A snapshot is built from the data on disk. The Raft configuration on disk may not yet list the follower that is
+    // to receive it. In that case, report the snapshot as failed, so that Raft retries later.
     if (snapshot === null || !source.descriptor.replicas.some(({ replica }) => replica === to)) {
       source.group.step({ type: 'snapshot-report', id: to, arrived: false })
       return null

@@ -44,8 +44,9 @@ const NO_WRITES: Write[] = []
 const SENDING_LOG_FACTOR = 4
 
 /**
- * Log entries that all replicas have are deleted early, before the log reaches its size limit. That happens once their
- * size exceeds {@link StoreLimits.logBytesGroup} divided by this number, which gives 256 KiB by default.
+ * The divisor for early compaction of the Raft log. Entries that all replicas have are deleted once their size exceeds
+ * {@link StoreLimits.logBytesGroup} divided by this number (256 KiB by default), even if the log is below its size
+ * limit.
  */
 const SPARE_PART = 64
 
@@ -344,8 +345,9 @@ export class RaftGroup {
   }
 
   /**
-   * Forbids (`held` is true) or allows this Raft group to stop its heartbeats while idle. A range merge needs
-   * heartbeats to detect a failed leader. Leases need them because heartbeats renew leases.
+   * An idle Raft group normally stops its heartbeats. With `held` true, it keeps sending them for the reason `why`;
+   * false withdraws that reason. A range merge needs heartbeats to detect a failed leader, and leases need them to be
+   * renewed.
    */
   keepAwake(held: boolean, why: 'merge' | 'match leases' | 'node leases' = 'merge'): void {
     if (held === this.#awake.has(why)) return
