@@ -74,9 +74,9 @@ export async function hashPasswordForMosquitto(password: string, iterations = PB
 }
 
 /**
- * Returns a decoy password hash, so that response times do not reveal which users exist. Checking it takes as long as
- * checking the most expensive hash in `all`. A login checks the decoy if the user is unknown, or in addition to the
- * user's hash if that one is cheaper.
+ * Returns a decoy password hash, so that login response times do not reveal which users exist. The decoy takes as long
+ * to verify as the slowest of the stored hashes (`all`). A login verifies the decoy if the user is unknown, and also if
+ * the user's own hash is faster to verify.
  */
 export function decoyPassword(all: Iterable<StoredPassword>): StoredPassword {
   let costliest: StoredPassword | null = null

@@ -106,7 +106,8 @@ function systemHome(): string {
 
 /** The content of a secret file, without surrounding white space. Throws {@link UnresolvedReference}. */
 export function readSecretFile(path: string): string {
-  // Errors quote the path only if it looks like one. Other text may be the secret itself, written under the wrong key.
+  // Quote `path` in error messages only if it looks like a file path. Otherwise the user may have entered the secret
+  // itself where its file name belongs, and the error would reveal it.
   const file = /^(\.{0,2}\/[\w.-]+\/|\.{1,2}\/)|\.[a-z]{3,6}$/.test(path) ? `the file "${path}"` : 'the file'
   let text: string
   try {

@@ -30,7 +30,10 @@ export interface Connector<Definition extends ConnectorDefinition = ConnectorDef
   tenant: TenantId
   /** Unique within the tenant: 1 to 64 letters, digits, `_` and `-`. */
   name: string
-  /** Random letters and digits, chosen at creation. A connector that is deleted and created again gets a new id. */
+  /**
+   * The connector's id: random letters and digits, chosen when it is created. A connector that is deleted and created
+   * again gets a new id.
+   */
   id: string
   /** The connector's version, which starts at 1 and increases with every change to the connector. */
   version: number
@@ -167,7 +170,10 @@ export interface PartitionQueue {
   read(messagesMax: number, bytesMax: number): Promise<OutboundMessage[]>
   /** Acknowledges the next `count` messages in the order in which they were read, which removes them from the queue. */
   acknowledge(count: number): void
-  /** Counts a message as dropped because it expired before it could be sent. It must still be acknowledged. */
+  /**
+   * Counts a message as dropped because it expired before it could be sent. The caller must still acknowledge the
+   * message to remove it from the queue.
+   */
   reportExpired(message: Message): void
   /** Tries to persist which messages were acknowledged, then gives up ownership of the queue. Never rejects. */
   close(): Promise<void>
@@ -208,8 +214,8 @@ export interface PartitionStatus extends ConnectorPartition {
 }
 
 /**
- * Moves messages between one of a connector's queues (a partition) and the remote system, until it is stopped. After
- * any failure it retries with backoff, even if another owner has taken over the queue.
+ * Moves messages between one of a connector's queues (a partition) and the remote system. It runs until it is stopped,
+ * and retries every failure with backoff. That includes losing the queue to another runner.
  */
 export interface PartitionRunner {
   status(): PartitionStatus

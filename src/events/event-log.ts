@@ -29,21 +29,21 @@ interface Cause {
   written: number
   byTenant: Map<string, Window>
   /**
-   * The number of events that were not logged because the rate limiter was already tracking {@link TENANTS_MAX} other
-   * tenants.
+   * The log rate limiter tracks at most {@link TENANTS_MAX} tenants. This counts the events of any further tenants,
+   * which are not logged.
    */
   suppressedOfOthers: number
 }
 
 /**
- * Maximum tenants for which log lines are counted, per event type, reason and period. The limit is needed because a
- * refused client can claim any tenant.
+ * Maximum number of tenants that the log rate limiter tracks for one event type and reason in one period. Without a
+ * limit, refused clients could add any number of tenants by making up their names.
  */
 const TENANTS_MAX = 100
 /**
- * Limits the log lines of all tenants together, for one event type and reason in one period. Normally each tenant may
- * log `linesMax` lines. Once all tenants together have logged this many times `linesMax`, the limit drops to one line
- * per tenant.
+ * Keeps many tenants from flooding the log together. Normally each tenant may log `linesMax` lines per period for one
+ * event type and reason. Once the total of all tenants reaches `FULL_WINDOWS_MAX * linesMax` lines, each may log only
+ * one.
  */
 const FULL_WINDOWS_MAX = 5
 /** Maximum length of a text field in a log line. A client id, user name or topic can have 65,535 bytes. */
@@ -202,8 +202,8 @@ function typesFrom(level: EventLevel): EventType[] {
   const types = Object.keys(EVENTS) as EventType[]
   return types.filter((type) => {
     if (type === 'message.dropped' || 'perMessage' in EVENTS[type]) return false
-    // Include disconnect events at every log level. Their level is not fixed: it depends on whether the broker caused
-    // the disconnect.
+    // Always listen for disconnect events, whatever the minimum log level is. The level of each one is known only when
+    // it occurs, because it depends on whether the broker caused the disconnect.
     return type === 'client.disconnected' || LEVELS.indexOf(EVENTS[type].level) >= least
   })
 }

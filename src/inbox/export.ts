@@ -21,8 +21,8 @@ export interface ExportedInbox extends InboxKey, Pick<InboxPart, 'start' | 'subs
 }
 
 /**
- * The key interval that covers all tenants. It starts at 0x01 to skip the first range's metadata. It ends at 0xff,
- * because that byte never occurs in a UTF-8 tenant name.
+ * The key interval that covers the data of all tenants, whose keys start with the tenant name. It begins at 0x01,
+ * because lower keys hold the first range's metadata. It ends at 0xff, a byte that never occurs in a UTF-8 name.
  */
 const ALL_TENANTS = { start: Buffer.of(1), end: Buffer.of(0xff) }
 

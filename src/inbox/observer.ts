@@ -15,8 +15,8 @@ import { inboxStart, nameOf, parseStart } from './store/schema.ts'
 import { InboxUsageScan, InboxUsageTracker } from './tenant-usage.ts'
 
 /**
- * Maximum number of session notifications that are buffered before {@link InboxObserver.start} is called. Dropping a
- * notification cannot lose a will, because a timer announces each due will again.
+ * Maximum number of session notifications that are buffered before {@link InboxObserver.start} is called. Further ones
+ * are dropped. This is safe even for a notification that a will message is due, because a timer repeats it.
  */
 const EARLY_MAX = 10_000
 
@@ -82,7 +82,8 @@ export class InboxObserver implements RangeObserver<Effect> {
   }
 
   /**
-   * Returns the reader that delivers a session's stored queue, if it is open and belongs to the connection in `owner`.
+   * Returns the open reader that delivers a session's stored queue to its client. Returns undefined if there is none,
+   * or if the reader belongs to a different connection than `owner.connection`.
    */
   feedOf(owner: SessionHandle): SessionFeed | undefined {
     const feed = this.feeds.get(nameOf(inboxStart(owner.tenant, owner.inbox)))
@@ -247,7 +248,7 @@ export class InboxObserver implements RangeObserver<Effect> {
 
   /**
    * Starts a background scan that counts each tenant's usage in a range.
-   * @param from the range that contained these keys before a split
+   * @param from the id of the parent range, if this range was just created by a split
    */
   #countStored({ id: range }: RangeDescriptor, reader: Reader, from: string | null = null): void {
     this.stored.open(range)

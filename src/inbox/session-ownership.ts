@@ -143,8 +143,8 @@ export class SessionOwnership {
       const free = this.#listen(nameOf(command.key))
       left?.addEventListener('abort', free.fire)
       try {
-        // Give up if the client has disconnected. It may be reconnecting, and this attempt could take the session away
-        // from its new connection.
+        // Stop trying to attach the session if the client has disconnected. The client may be reconnecting, and a late
+        // attempt for the old connection could take the session away from the new one.
         if (left?.aborted)
           throw new BrokerError('CANCELLED', 'Cannot open a persistent session: the client has disconnected')
         const response = await this.#propose(command, deadlineMs)
@@ -186,11 +186,11 @@ export class SessionOwnership {
   }
 
   /**
-   * Ends a clean session whose node appears to be dead, without waiting for the cluster to declare that node failed.
-   * Returns true if the session was ended.
+   * Ends a clean session that is held by another node which appears to be dead, without waiting for the cluster to
+   * declare that node failed. Returns true if the session was ended.
    *
-   * The only evidence is that the node refuses TCP connections, which is not proof. A session that has stored
-   * subscriptions or an expiry interval is therefore never ended this way.
+   * A node appears dead if it refuses TCP connections, which is not proof. So a session is ended this way only if it
+   * has nothing to lose: no stored subscriptions and no expiry interval.
    */
   async #endIfAbandoned(key: Uint8Array): Promise<boolean> {
     const { ranges, leases } = this.#options

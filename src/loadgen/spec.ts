@@ -76,7 +76,10 @@ export interface Spec {
   seconds: number
   /** How long the benchmark generates load before it starts measuring. */
   warmup: number
-  /** Write each message to the socket separately, so that the broker cannot batch them. */
+  /**
+   * If true, the load generator sends each message in its own socket write (TCP segment), so that the broker cannot
+   * process several in one batch.
+   */
   onePerSegment: boolean
   /** The number of subscribers in the benchmark's shared subscription. */
   group: number
@@ -180,7 +183,7 @@ export interface Measured {
   generatorCpuPercent: number
   /** Scenario-specific results. Each name includes its unit. */
   extra: Record<string, number>
-  /** Results over time, for scenarios that report them, with at most one row per minute. */
+  /** A time series of the benchmark's results, with at most one row per minute. Only some scenarios report one. */
   series?: Record<string, number>[]
 }
 
@@ -239,7 +242,8 @@ const special: Partial<Record<ScenarioName, Partial<Spec>>> = {
     connections: 64,
     inFlight: 16,
     payload: 1024,
-    // This is half of the highest message rate that the broker sustains with this scenario's payloads.
+    // Messages per second. The benchmark runs at half of the highest rate that the broker can sustain with this payload
+    // size.
     rate: 14_000,
     seconds: 600,
     warmup: 6,
@@ -254,8 +258,8 @@ const special: Partial<Record<ScenarioName, Partial<Spec>>> = {
 }
 
 /**
- * Returns the benchmark defaults for runs that send each message in its own TCP segment. They allow one message in
- * flight, and give the `pairs` scenario 500 connections.
+ * Returns the benchmark defaults for runs that send each message in its own TCP segment. Each publisher then has only
+ * one message in flight. The scenario named `pairs` also gets `connections: 500`.
  */
 function unbatched(scenario: ScenarioName): Partial<Spec> {
   return scenario === 'pairs' ? { connections: 500, inFlight: 1 } : { inFlight: 1 }

@@ -3,7 +3,10 @@ import type { ServiceDefinition } from '../rpc/index.ts'
 
 /** The deadline of a call to a client's node, in ms. That node may itself wait for ranges and unresponsive nodes. */
 export const CLIENT_NODE_DEADLINE_MS = 12_000
-/** The deadline of a call that finds a client's node and then calls it, in ms. */
+/**
+ * The deadline, in ms, of an API call that must first find the node to which a client is connected, and then call that
+ * node.
+ */
 const CLUSTER_DEADLINE_MS = 15_000
 /** The deadline of a publish, in ms. It is longer than the time that a publish waits for a quorum. */
 const PUBLISH_DEADLINE_MS = 15_000
@@ -13,8 +16,8 @@ export const SAMPLE_MS = 1_000
 export const BATCH_MAX = 1_000
 
 const READ = { access: 'read', tenantField: 'tenant', idempotent: true } as const
-// Calls that change state are not retried on another node. A retry could disconnect a client that has since
-// reconnected, or send retained messages twice.
+// Operator calls that change state are not idempotent, so they are not retried on another node. A repeated call could
+// disconnect a client that has since reconnected, or send retained messages twice.
 const OPERATE = {
   access: 'operate',
   tenantField: 'tenant',

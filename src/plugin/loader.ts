@@ -4,7 +4,10 @@ import { pathToFileURL } from 'node:url'
 import { BrokerError } from '../base/errors.ts'
 import type { PluginContext } from './contract.ts'
 
-/** The functions that each kind of plugin must have. A name that ends in `?` is optional. */
+/**
+ * The methods of each kind of plugin, which are checked when a plugin is loaded. All are required, except those whose
+ * name ends in `?`.
+ */
 const SHAPES = {
   auth: ['authenticate', 'authenticateExtended?', 'mayPublishWill?', 'start?', 'stop?'],
   settings: ['provide'],

@@ -93,7 +93,7 @@ function cutOff(levels: RetainedLevel[], first: string, reached: string): Retain
   if (compareUtf8(reached, first) > 0) {
     return { levels: levels.filter(({ name }) => compareUtf8(name, reached) < 0), next: reached }
   }
-  // The scan stopped before it got past the first topic level on this page. Return just that level and assume that it
-  // has children, so that the next page can start after it.
+  // The scan used up its storage queries while still inside the subtree of the page's first topic level. Return just
+  // that level and assume that it has children, so that the next page can start after it.
   return { levels: [{ name: first, message: levels[0]?.message ?? null, hasChildren: true }], next: `${first}\x01` }
 }

@@ -93,8 +93,8 @@ export class History {
   #schedule(): void {
     const { clock } = this.#sources
     const leftMs = SLOT_MS - (clock.now() % SLOT_MS)
-    // The previous timer may have fired slightly before the sampling time. If that time is still just ahead, skip it,
-    // so that the same interval is not sampled twice.
+    // A timer can fire slightly early, so the time of the sample just taken may still be a moment away. In that case
+    // wait for the following sampling time, so that the same interval is not sampled twice.
     this.#cancel = clock.after(leftMs < SLOT_MS / 10 ? leftMs + SLOT_MS : leftMs, () => {
       this.#sample()
       this.#schedule()
@@ -195,8 +195,8 @@ class Series {
     )
     this.#previous = current
     if (slot < this.lastSlot) this.#length = 0
-    // A process stall may have skipped some sampling intervals. Store this row for each of them, because its rates are
-    // averages over the whole gap.
+    // If the process stalled, some sampling intervals have no sample. Fill each of them with the new sample, whose
+    // rates are averages over the whole gap.
     const added = this.#length === 0 ? 1 : Math.min(SLOTS_KEPT, slot - this.lastSlot)
     for (let i = 0; i < Math.max(1, added); i++) this.#rows.set(row, offsetOf(slot - i))
     this.#length = Math.min(SLOTS_KEPT, this.#length + added)

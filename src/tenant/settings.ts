@@ -39,8 +39,8 @@ export function validateSettings(overrides: Readonly<Record<string, unknown>>): 
 }
 
 /**
- * Parses overrides from a file, a plugin or the API. Any value may be given as a string, with a unit. Invalid values
- * are omitted and reported in `errors`. Undefined values are skipped.
+ * Parses overrides of tenant settings, which come from a file, a plugin or the API. Any value may be given as a string
+ * with a unit. Invalid values are omitted and reported in `errors`, and undefined values are skipped.
  */
 export function parseSettings(overrides: Readonly<Record<string, unknown>>): {
   settings: Partial<TenantSettings>

@@ -13,8 +13,9 @@ export const AUDIT_LIMITS = {
   clusterKept: 100_000,
   tenantKept: 10_000,
   /**
-   * Maximum audit entries in each in-memory queue, where they wait to be stored. Each of the two cluster-wide audit
-   * logs has a queue, and all tenants' logs share a third.
+   * Maximum audit entries in one in-memory queue, where they wait to be stored. There are three queues: one for the
+   * cluster-wide log of operators' calls, one for the cluster-wide log of other calls, and one for the logs of all
+   * tenants.
    */
   pendingMax: 5_000,
   /** Maximum number of unauthenticated API calls per second that a node writes to the audit log. */
@@ -40,8 +41,9 @@ interface Queue {
 }
 
 /**
- * Appends audited calls to the record store in the background, so that an operator can still act on a cluster that has
- * no quorum. An append whose outcome is unknown is retried, which can store its entries twice.
+ * Appends audit log entries to the record store in the background. Calls do not wait for their entry to be stored, so
+ * an operator can still act on a cluster that has no quorum. An append whose outcome is unknown is retried, which can
+ * store its entries twice.
  */
 export class AuditWriter {
   readonly #options: AuditWriterOptions
@@ -76,7 +78,10 @@ export class AuditWriter {
     this.#flush()
   }
 
-  /** Resolves when the pending entries are stored, an attempt to store them has failed, or `msMax` has passed. */
+  /**
+   * Waits for the pending audit entries to be stored. Also resolves if an attempt to store them fails, or after
+   * `msMax`.
+   */
   async flushed(msMax: number): Promise<void> {
     this.#flush()
     if (this.#flushing === null) return

@@ -90,7 +90,10 @@ export interface DbClient {
   clientId: string
   user: string
   expirySeconds: number
-  /** Unix time in seconds, or 0 if the client was connected or its session never expires. */
+  /**
+   * When the session expires, as Unix time in seconds. 0 if it never expires, or if the client was connected when the
+   * file was saved.
+   */
   expiresAt: number
   subscriptions: Map<string, DbSubscription>
   entries: DbEntry[]
@@ -238,8 +241,8 @@ function readClient(chunk: Chunk, version: number): DbClient {
   chunk.take(padding)
   return {
     clientId: chunk.text(idBytes),
-    // For an anonymous client, mosquitto 2.0.11 wrongly saves the previous client's user name, often followed by
-    // garbage. A name with that garbage contains U+0000. It fails to decode and is treated as empty.
+    // mosquitto 2.0.11 has a bug: for an anonymous client it saves the previous client's user name, often followed by
+    // garbage. The garbage contains U+0000, so such a name fails to decode and is treated as empty.
     user: decodeUtf8(chunk.take(userBytes), 0, userBytes) ?? '',
     expirySeconds: fixed.readUInt32BE(8),
     expiresAt: chunk.time(fixed, 0),

@@ -21,8 +21,8 @@ export interface RangeAdminOptions {
   /** Returns a split key that divides the range's bytes about evenly, or null if there is none. */
   middleOf(range: RangeDescriptor): Promise<Uint8Array | null>
   /**
-   * Whether a node must keep a non-voting replica of the range, because it matches publishes against the subscriptions
-   * stored there.
+   * Whether the node `store` must keep a non-voting replica of the range. A node needs one to match publishes locally
+   * against the subscriptions that the range stores.
    */
   needsCopy(range: RangeDescriptor, store: NodeId): boolean
   /** Calls every node and returns those that do not respond. */
@@ -174,7 +174,8 @@ export class RangeAdmin {
     if (known?.role === 'voter') throw invalidArgument(`Node ${toName} is already a voter of range "${id}"`)
     const successor = from === this.#options.self ? successorOf(this.#leaderStats(id)) : null
     if (successor !== null) {
-      // Transfer leadership first. Removing the leader would leave the range without one until an election ends.
+      // The replica to be moved is the leader, so transfer leadership first. Removing the leader would leave the range
+      // without one until an election ends.
       await store.transfer(id, successor)
       return await this.act(id, { type: 'move', from, to })
     }

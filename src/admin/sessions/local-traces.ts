@@ -82,8 +82,9 @@ export class LocalTraces {
   }
 
   /**
-   * Deletes one trace to make room for a new trace of the tenant `owner`. It picks the tenant with the most traces, and
-   * deletes the one that ends first. Returns false and deletes nothing if `owner` itself has the most traces.
+   * Evicts one trace so that the tenant `owner` can start a new one. The trace is taken from the tenant that has the
+   * most traces, and is that tenant's trace with the earliest end time. Returns false and evicts nothing if `owner`
+   * itself has the most traces.
    */
   #evictFor(owner: TenantId): boolean {
     const owners = [...this.#running.values()].map(({ tenant }) => tenant)

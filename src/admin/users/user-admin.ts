@@ -50,8 +50,8 @@ const PASSWORDS_MAX = 100
 const ATTEMPTS_MAX = 5
 const EXPORT_PAGE = 500
 /**
- * A batch of user records is closed once it reaches this size. The margin below the record store's batch limit ensures
- * that the last record added still fits.
+ * User records are written in batches, and no record is added to a batch that has reached this size. The size is below
+ * the record store's batch limit, so that the record which crosses it still fits.
  */
 const BATCH_BYTES = RECORD_LIMITS.batchBytesMax - 2 * RECORD_LIMITS.valueBytesMax
 

@@ -40,7 +40,8 @@ async function runNode(
   const { config, warnings } = configSource.initial
   const { createLogger } = await import('../../telemetry/logging.ts')
   const log = createLogger(config.log)
-  // Standard output is the log, and a failed log write must not stop the node. See createLogger.
+  // Ignore write errors on standard output. The log is written there, and a failed log write must not stop the node.
+  // See createLogger.
   process.stdout.removeAllListeners('error').on('error', () => {})
   // An IPC channel means that `startDaemon` spawned this process and redirected its output to the log file.
   if (process.send !== undefined) startLogRotation(join(dataDir.path, LOG_FILE))
@@ -105,8 +106,9 @@ function watchSignals(log: Logger, running: Promise<RunningNode>): Promise<'stop
       resolve('stop')
     }
     for (const signal of ['SIGTERM', 'SIGINT'] as const) process.on(signal, onSignal)
-    // On a terminal, SIGHUP means that the terminal was closed, so the node stops. Without a terminal, it is either a
-    // reload request, or a shell's signal to a process started with `nohup` (which Node does not respect).
+    // On a terminal, SIGHUP means that the terminal was closed, so stop the node. Without a terminal, reload the
+    // configuration instead. The signal is then either a reload request, or a shell's hangup sent to a process started
+    // with `nohup` (Node.js does not respect `nohup`).
     if (process.stdout.isTTY) process.on('SIGHUP', onSignal)
     else process.on('SIGHUP', (signal) => void (signalled || running.then((node) => reload(node, signal, log))))
   })

@@ -119,8 +119,8 @@ export class UnderlayLoop implements UnderlayPort {
       datagram: (from, bytes) => this.#receive({ type: 'datagram', from, bytes }, from),
       request: (request, bytes, from) => this.#receive({ type: 'request', request, bytes }, from),
       exchanged: (exchange, bytes) => this.step({ type: 'exchanged', exchange, bytes }),
-      // Log why a gossip packet was refused, unless it repeats an earlier packet. Networks duplicate packets in normal
-      // operation.
+      // Log why a gossip packet was refused. Do not log packets refused as replays, because it is normal for a network
+      // to duplicate packets.
       refused: (fault, from) => fault !== 'replayed' && this.#membershipLog.refused(fault, from),
     })
     const lag = new LagMeter(this.#options.clock, (lagMs) => this.step({ type: 'lag', lagMs }))

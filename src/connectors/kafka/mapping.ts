@@ -20,8 +20,8 @@ export interface OutboundRecord {
   isTopicDerived: boolean
   key: Buffer | undefined
   /**
-   * The bytes that select the Kafka partition. This is the record's key if it has one. Otherwise it is a text that
-   * related records share, so that they stay in order.
+   * The bytes from which the Kafka partition is chosen. Normally this is the record's key. A record without a key uses
+   * a string that related records have in common, so that they go to the same partition and stay in order.
    */
   partitionKey: Buffer
   value: Buffer
@@ -126,7 +126,10 @@ function recordBuilder<Input>(
   }
 }
 
-/** Adds the user properties as headers. A publisher cannot forge a header that the rule sets: that property is dropped. */
+/**
+ * Adds a message's MQTT user properties to the Kafka record as headers. A property is dropped if the connector's
+ * forwarding rule sets a header of the same name, so that a publisher cannot forge that header.
+ */
 function prependUserProperties(record: OutboundRecord, properties: Uint8Array): void {
   const configured = [...(record.headers ?? [])]
   const forwarded = (decodeForwarded(properties).userProperties ?? [])

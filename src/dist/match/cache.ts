@@ -111,9 +111,9 @@ export class MatchCache {
   }
 
   /**
-   * Adds `bytes` to the size that a cache entry is charged, to account for delivery data that the router has attached
-   * to it. An entry is charged at most a quarter of the cache, so that a topic with a million subscribers still stays
-   * cached.
+   * Adds `bytes` to a cache entry's recorded size, because the router has attached delivery data to the entry. The
+   * recorded size is capped at a quarter of the cache's limit, so that even a topic with a million subscribers is not
+   * evicted for its size.
    */
   addCost(entry: CachedTopic, bytes: number): void {
     const counted = Math.min(bytes, Math.floor(this.#bytesMax / 4) - entry.bytes)

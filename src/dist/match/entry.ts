@@ -181,8 +181,8 @@ class RouteMerger {
     const known = this.#byInbox?.get(inbox)
     if (known === undefined) this.inboxes.push(newInbox(inbox, incarnation, subscription))
     else if (known.incarnation === incarnation) mergeInto(known, subscription)
-    // The subscriptions collected so far for this client id belong to an earlier persistent session. Discard them,
-    // because only the newest session's subscriptions count.
+    // This subscription belongs to a newer persistent session of the same client than those collected so far. Only the
+    // newest session counts, so discard the collected ones.
     else if (known.incarnation < incarnation) Object.assign(known, newInbox(inbox, incarnation, subscription))
   }
 

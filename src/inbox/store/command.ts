@@ -46,7 +46,10 @@ export type Command =
   | (Fenced & { type: 'release'; packetId: number })
   | { type: 'fired'; key: Uint8Array; number: number }
   | JoinCommand
-  /** Removes a member from a shared group. A null `incarnation` matches any session of that client id. */
+  /**
+   * Removes a member from a shared subscription. `incarnation` says which of that client's successive sessions is
+   * meant, and null matches any.
+   */
   | { type: 'leave'; key: Uint8Array; member: string; incarnation: number | null }
   | MemberOpenCommand
   | (Member & { type: 'member-close' })
@@ -154,8 +157,9 @@ export interface NodeCommand {
 }
 
 /**
- * Identifies the connection that sends a command. The command fails with `conflict` unless that connection owns this
- * incarnation of the session. `connection` is {@link NO_CONNECTION} for an offline session.
+ * Identifies the connection that sends a command, which fails with `conflict` unless that connection owns the session.
+ * `incarnation` distinguishes the session from earlier ones of the same client id, and must match too. `connection` is
+ * {@link NO_CONNECTION} for an offline session.
  */
 export interface Fenced {
   key: Uint8Array
@@ -193,8 +197,8 @@ export interface AttachCommand {
 }
 
 /**
- * Detaches a connection from its stored session. `incarnation` may be 0 to match any incarnation of the session,
- * because the connection id alone is unique.
+ * Detaches a connection from its stored session. The connection id is unique, so the sender need not know the session's
+ * `incarnation` number, and may pass 0 to match any.
  */
 export interface DetachCommand extends Fenced {
   type: 'detach'
@@ -253,8 +257,9 @@ export interface TrimCommand extends Fenced {
 export interface MemberOpenCommand extends Member {
   type: 'member-open'
   /**
-   * The incarnation of the member's session. Together with `attachment`, which numbers that session's connections, it
-   * shows which of two connections is newer. An older connection cannot replace a newer one.
+   * Distinguishes the member's session from earlier sessions of the same client id. `attachment` numbers the
+   * connections of one session. Together they show which of two connections is newer, so that an older one cannot
+   * replace a newer one.
    */
   incarnation: number
   attachment: number
@@ -412,8 +417,8 @@ export type InboxQueryResult =
   | 'queue'
   | 'will-pending'
   /**
-   * For each requested session queue, the nodes to which its QoS 0 messages must go, or null if the queue is stored in
-   * another range.
+   * For each requested session, the nodes to which its client is connected, so that QoS 0 messages can be forwarded
+   * there. An element is null if another range stores that session.
    */
   | { type: 'locations'; locations: (Location | null)[] }
   /**
@@ -453,8 +458,9 @@ export type Effect =
   /** An entry of a shared group's queue was assigned to a member that is connected and reading the queue. */
   | { type: 'assigned'; name: string; member: string; connection: string; entry: FeedEntry }
   /**
-   * A new connection has taken over the session, or is waiting to do so. `attachment` is its serial number among the
-   * session's connections. Every other connection must release the session, unless it has a higher number.
+   * A new connection has taken over the session, or is waiting to do so. A session's connections are numbered in order,
+   * and `attachment` is the number of the new one. Any other connection must release the session, unless its own number
+   * is higher.
    */
   | { type: 'attached'; name: string; incarnation: number; attachment: number; connection: string }
   /** The session was detached from its connection and is now offline. */
@@ -484,7 +490,10 @@ export interface WillEffect {
 export interface NodeEffect {
   type: 'node'
   node: string
-  /** The incarnation of the node that is currently allowed to serve this range's sessions, or 0 if none is. */
+  /**
+   * The incarnation (restart counter) under which the node may currently serve this range's sessions, or 0 if the node
+   * may not serve them.
+   */
   present: number
   fenced: number
   owesRoutes: boolean

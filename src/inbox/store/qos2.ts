@@ -60,8 +60,8 @@ export function refuse(txn: InboxTxn, command: Extract<Command, { type: 'refuse'
 }
 
 /**
- * A client's QoS 2 publishes and wills are numbered for deduplication. Returns the lowest number whose message is
- * unfinished and may still be sent again.
+ * Each QoS 2 publish and will of a client gets a sequence number, which is used to drop duplicates. Returns the lowest
+ * number that may still be sent again, because the delivery of its message has not finished.
  */
 function floorOf(numbers: PublishNumbers): number {
   const received = numbers.received[0]?.number ?? numbers.next

@@ -111,8 +111,8 @@ export class InboxState {
   /** True if this is the queue of a connector's partition. */
   readonly isConnector: boolean
   /**
-   * A search hint for the messages that a shared subscription has taken back from its members and must reassign. None
-   * of them has a sequence number below this value, so later commands in the same batch start searching here.
+   * A shared subscription can take messages back from a member in order to reassign them. No such message has a
+   * sequence number below this value, so later commands in the same batch can start their search for them here.
    */
   returnedFrom = 0
   readonly #reader: Reader
@@ -203,8 +203,8 @@ export class InboxState {
   }
 
   /**
-   * Discards the cached tables if the queue has been replaced by one with another incarnation number. The old queue's
-   * keys are never read again.
+   * A queue gets a new incarnation number when it is deleted and created again. If that has happened, this discards the
+   * cached entries and member assignments of the old queue, whose keys are never read again.
    */
   #select(incarnation: number): void {
     if (this.#incarnation === incarnation) return

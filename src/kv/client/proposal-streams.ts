@@ -49,8 +49,9 @@ export class ProposalStreams<Command, Response> {
   }
 
   /**
-   * After a split or merge, a range can have several command queues. Returns those that are newer than the queue
-   * `stream`. To keep commands in order, they must not send until `stream` is empty.
+   * After a split or merge, this client can have several queues of commands for one range. To keep the commands in
+   * order, a queue must not send until all older ones are empty. Returns the queues that are newer than `stream`, and
+   * so must wait for it.
    */
   behind(stream: ProposalStream<Command, Response>): ProposalStream<Command, Response>[] {
     if (stream.age === 0) return []
@@ -132,8 +133,8 @@ export class ProposalStreams<Command, Response> {
 }
 
 /**
- * Returns the newest descriptor of each range. The range cache may also hold part of an outdated descriptor of the same
- * range.
+ * Returns the newest descriptor for each range id. `ranges` can list an id more than once, because the range cache may
+ * still hold an outdated descriptor for some of the range's keys.
  */
 function newest(ranges: readonly RangeDescriptor[]): Map<string, RangeDescriptor> {
   const current = new Map<string, RangeDescriptor>()

@@ -87,9 +87,9 @@ export class SizeEstimator {
   }
 
   /**
-   * Returns an upper bound on a range's size. A range that has not been scanned yet counts as being as large as its
-   * whole column family. {@link of} returns 0 for such a range, which could make the balancers merge a large range as
-   * if it were empty.
+   * Returns an upper bound on a range's size, for deciding on merges. A range that has not been scanned yet is assumed
+   * to be as large as its whole column family. By contrast, {@link of} returns 0 for such a range, which could make the
+   * balancers merge a large range as if it were empty.
    */
   upperBoundOf(descriptor: RangeDescriptor): RangeSize {
     const size = this.of(descriptor)
@@ -105,7 +105,10 @@ export class SizeEstimator {
     return bytes
   }
 
-  /** Measures the range's size now. The scan pauses only briefly, so it uses a significant part of a CPU core. */
+  /**
+   * Measures the range's size immediately by scanning its keys. Unlike a background scan, this one takes only short
+   * pauses, so it uses a significant part of a CPU core.
+   */
   measure(descriptor: RangeDescriptor): Promise<RangeSize> {
     const scan: Scan = { descriptor, from: descriptor.start, bytes: 0, marks: [], markEvery: 1 }
     return new Promise((resolve) => {

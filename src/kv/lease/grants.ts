@@ -34,8 +34,8 @@ export class LeaseGrants {
   #ready = false
 
   /**
-   * @param electedMs when this replica became leader, or -Infinity if no earlier lease can exist because this has
-   * always been the only replica
+   * @param electedMs when this replica became leader, which starts the wait for the leases of earlier leaders to
+   * expire. Pass -Infinity if this has always been the only replica, because there are no such leases then.
    */
   constructor(electedMs: number, options: LeaseOptions) {
     this.options = checkOptions(options)
@@ -56,9 +56,9 @@ export class LeaseGrants {
   }
 
   /**
-   * Call this when the leader's clock may have stalled. Heartbeats sent up to `nowMs` can then no longer justify a new
-   * lease, even if they are acknowledged later. Existing leases need no correction: the leader merely waits longer than
-   * necessary for them to expire.
+   * Call this when the leader's clock may have stalled. New leases are timed from acknowledged heartbeats, so
+   * heartbeats sent up to `nowMs` are no longer used for that, even if they are acknowledged later. Existing leases
+   * need no correction: the leader merely waits longer than necessary for them to expire.
    */
   clockStalled(nowMs: number): void {
     this.#confirmedMs = Number.NEGATIVE_INFINITY
@@ -92,8 +92,8 @@ export class LeaseGrants {
   }
 
   /**
-   * Each lease becomes valid once its holder has applied a certain log index. Returns the lowest such index among the
-   * holder's unexpired leases, or Infinity if it has none.
+   * A lease becomes valid only once the node that holds it has applied the Raft log up to an index given in the lease.
+   * Returns the lowest such index among the unexpired leases of `holder`, or Infinity if it has none.
    */
   countsFrom(holder: string, nowMs: number): number {
     return this.#unexpired(holder, nowMs).reduce((least, { index }) => Math.min(least, index), Number.POSITIVE_INFINITY)
@@ -128,8 +128,8 @@ export class LeaseGrants {
   }
 
   /**
-   * Call this after a range merge. The leader of the absorbed range may have granted leases up to `nowMs`, and this
-   * leader must wait for them to expire.
+   * Call this after another range was merged into this one. That range's leader may have been granting leases until
+   * `nowMs`, so this leader must wait for those leases to expire too.
    */
   adopt(nowMs: number): void {
     this.#othersMs = Math.max(this.#othersMs, nowMs)

@@ -15,8 +15,8 @@ export interface Origin {
   service: string
   store: NodeId
   /**
-   * True once the service's first range has been created. That range must never be created again, even if the store has
-   * lost it.
+   * True once the first range of the service has been created. From then on it must never be created a second time,
+   * even if the store that created it has lost its data.
    */
   created: boolean
 }

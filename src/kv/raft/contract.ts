@@ -184,8 +184,9 @@ export interface VoteResponse extends VoteEnvelope {
 }
 
 /**
- * A Raft snapshot message, which carries no data. The sender's driver transfers the data separately and reports the
- * result. The recipient's driver delivers this message once all the data has arrived.
+ * The Raft message that installs a snapshot. It holds only the snapshot's metadata: the sender's driver transfers the
+ * data separately and reports the result. The recipient's driver passes this message to Raft once all the data has
+ * arrived.
  */
 export interface SnapshotMessage extends Envelope {
   type: 'snapshot'
@@ -260,8 +261,8 @@ export type Input =
    */
   | { type: 'committed'; index: number; term: number }
   /**
-   * Reports whether the driver has granted leases that are still valid. While it has, the Raft group keeps sending
-   * heartbeats even when idle.
+   * Tells Raft whether any lease that this leader has granted to a node is still valid. While one is, the Raft group
+   * keeps sending heartbeats even when idle.
    */
   | { type: 'lease'; held: boolean }
 

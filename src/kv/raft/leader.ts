@@ -32,11 +32,14 @@ export class Leader {
   readonly #reads = new ReadIndex()
   readonly #transfer: Transfer
   readonly #quiesceTimer: QuiesceTimer
-  /** The total bytes of the log entries from this leader's term that have not yet been returned as committed. */
+  /**
+   * The total bytes of the entries that this leader has appended and not yet handed to the driver as committed.
+   * Proposals are rejected when it reaches `uncommittedBytesMax`.
+   */
   #uncommittedBytes = 0
   /**
-   * The index that must be applied before the next configuration change: the previous change, or the term's first
-   * entry.
+   * A new configuration change is allowed only once this log index has been applied. It is the index of the previous
+   * change, or of this leader's first entry if it has made no change yet.
    */
   #configIndex: number
   #heartbeatTicks = 0

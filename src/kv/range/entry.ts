@@ -54,8 +54,8 @@ export interface MergeBeginEntry extends EntryHead {
 }
 
 /**
- * The log entry that completes a merge. It is proposed only once all replicas of the right-hand range have persisted
- * that range's log up to `index`.
+ * The log entry that completes a range merge. It is proposed only once every replica of the right-hand range has
+ * persisted its log up to `index`, the entry that froze that range.
  */
 export interface MergeCommitEntry extends EntryHead {
   type: 'merge-commit'

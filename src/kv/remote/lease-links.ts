@@ -5,8 +5,8 @@ import type { LeaseResponse, MatchMessage } from '../lease/index.ts'
 import { BYTES } from './bytes-codec.ts'
 
 /**
- * Lease messages use the same connection as Raft messages. A separate one would gain nothing, because granting a lease
- * depends on Raft heartbeats.
+ * The RPC channel on which nodes request and grant leases. It shares the connection of the Raft messages. A separate
+ * connection would gain nothing, because a lease can be granted only while Raft heartbeats get through.
  */
 const LEASE: MessageChannel<Uint8Array> = {
   type: 'message',

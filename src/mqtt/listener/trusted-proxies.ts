@@ -2,7 +2,7 @@ import { BlockList, isIP, SocketAddress } from 'node:net'
 import { BrokerError } from '../../base/errors.ts'
 import { plainAddress } from './handshake.ts'
 
-/** Entries of `X-Forwarded-For` that are examined, counted from the right. */
+/** Maximum number of entries of an `X-Forwarded-For` header that are examined, starting from the rightmost one. */
 const HOPS_MAX = 16
 
 /** Returns one message for each entry of `trustedProxies` that is neither an IP address nor a CIDR range. */

@@ -71,8 +71,8 @@ export class Fanout {
   /** True if a message on this topic has no receivers at all. */
   readonly empty: boolean
   /**
-   * True if the topic has so many receivers that delivering one message takes as long as delivering hundreds of
-   * ordinary ones.
+   * True if the topic has a very large number of receivers. One message on it then takes as long to deliver as hundreds
+   * of messages on ordinary topics.
    */
   readonly wide: boolean
   /**

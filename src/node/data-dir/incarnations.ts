@@ -7,8 +7,9 @@ import { dataDirectoryError } from './errors.ts'
 const FILE = 'incarnation'
 
 /**
- * Issues the incarnation numbers that identify this node in its leases. A new incarnation starts with each process, and
- * whenever other nodes have fenced this node. Each number is persisted before it is used, so that none is issued twice.
+ * Issues this node's incarnation numbers, which tell its current leases from earlier ones. The node takes a new number
+ * at each process start, and whenever other nodes have revoked its current one (fenced it). Each number is persisted
+ * before it is used, so that none is issued twice.
  */
 export class StoredIncarnations {
   readonly #file: string

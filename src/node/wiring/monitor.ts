@@ -6,7 +6,10 @@ import type { RangeAdminServices } from '../../api/v1/ranges.ts'
 import { History } from '../../telemetry/history.ts'
 import type { NodeParts } from './parts.ts'
 
-/** Starts recording the traffic history and serves the Monitor service. Returns the routes that show both. */
+/**
+ * Starts recording the traffic history, and serves the `Monitor` gRPC service. Returns the HTTP API routes that expose
+ * the history and the service.
+ */
 export function startMonitor(
   parts: NodeParts,
   { stores }: RangeAdminServices,

@@ -18,7 +18,10 @@ export interface NodeServiceParts extends NodeParts {
   status(): NodeStatus
 }
 
-/** Serves the Node service. Returns the log levels, and the API routes that share their state with the service. */
+/**
+ * Serves the `Node` gRPC service. Returns the node's log levels and the HTTP API routes, which work on the same state
+ * as the service.
+ */
 export function serveNodeService(parts: NodeServiceParts): {
   routes: ApiRoute[]
   logLevels: LogLevels

@@ -26,7 +26,7 @@ class WorkerNode {
   readonly #log: LeveledLogger
   readonly #running: Promise<RunningNode>
   #config: Config
-  /** The listeners of the connections whose close has not been reported yet. */
+  /** The listener name of each client connection that has closed, but has not been reported to the main process yet. */
   #released: string[] = []
 
   constructor(start: WorkerStart) {
@@ -37,7 +37,10 @@ class WorkerNode {
     this.#running = this.#start(start)
   }
 
-  /** Commands that arrive during the start are handled after it, in order. */
+  /**
+   * Handles a command from the main process. Commands that arrive while this worker is starting wait until it has
+   * started, and keep their order.
+   */
   async handle(command: WorkerCommand, handle: Handle): Promise<void> {
     const node = await this.#running
     const control: WorkerControl = node.worker!
@@ -104,7 +107,8 @@ class WorkerNode {
   }
 }
 
-// A terminal or a service manager signals all processes of the node. The main process stops or reloads its workers.
+// Ignore these signals in a worker. A terminal or a service manager sends them to all processes of the node, but it is
+// the main process that stops or reloads the workers.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, () => {})
 process.on('disconnect', abort)
 if (!process.connected) abort()

@@ -16,14 +16,23 @@ const SLOW_POLLS = 8
 const HUNG_POLLS = 240
 /** When the node starts, new connections wait this many polls (15 s) for all workers, so that they spread evenly. */
 const START_POLLS = 60
-/** Maximum connections that wait for the workers to start. Further ones are served by a process that can take them. */
+/**
+ * Maximum client connections that are held during startup until all workers have started. Further connections go
+ * immediately to a worker that is ready, or else to the main process.
+ */
 const WAITING_MAX = 10_000
 /** Maximum connections that wait to be sent to one worker. */
 const QUEUED_MAX = 4_096
-/** The delay of a restart doubles with each process that ends within STABLE_POLLS (60 s), up to 32 s. */
+/**
+ * Maximum delay before a worker process is restarted, in polls (32 s). The delay doubles each time the process exits
+ * within STABLE_POLLS (60 s) of its start.
+ */
 const RESTART_POLLS_MAX = 128
 const STABLE_POLLS = 240
-/** After this many failed starts in a row, a worker's data directory may be the cause, and is replaced. */
+/**
+ * After a worker has failed to start this many times in a row, it gets a new, empty data directory, in case the old one
+ * is the cause.
+ */
 const FAILED_STARTS_MAX = 3
 const RELOAD_MS_MAX = 5_000
 
@@ -36,7 +45,7 @@ export interface WorkerPoolOptions {
   dataPath: string
   /** Returns the gossip address through which a worker joins, or null while there is no cluster to join. */
   seed(): string | null
-  /** Deletes a worker's data directory, and has the cluster remove its id. */
+  /** Deletes a worker's data directory, and has the worker's node id removed from the cluster. */
   retire(index: number): void
   clock: Clock
   log: LeveledLogger
@@ -47,7 +56,10 @@ export interface Worker {
   readonly index: number
   process: WorkerProcess | null
   restarts: number
-  /** The number of the poll at which the process was started, or will be. */
+  /**
+   * When the worker's process was started, or is due to be restarted. The time is measured as a count of the pool's
+   * periodic polls (`POLL_MS` each).
+   */
   startPoll: number
   restartPolls: number
   failedStarts: number
@@ -56,11 +68,17 @@ export interface Worker {
 /** Runs the workers of a node, restarts those that end, and gives each new connection to the least loaded one. */
 export class WorkerPool {
   readonly workers: readonly Worker[]
-  /** While true, the main process keeps the new connections, in order to refuse them. */
+  /**
+   * True while the node is draining its clients. New connections are then not passed to the workers: the main process
+   * handles them itself, and refuses them.
+   */
   draining = false
   readonly #options: WorkerPoolOptions
   #config: Config
-  /** The connections that wait for the workers to start. Null once that wait is over. */
+  /**
+   * Client connections that were accepted during startup and are held until the worker processes have started. Null
+   * once that wait is over.
+   */
   #waiting: AcceptedConnection[] | null = []
   #onStarted = () => {}
   /** Resolves when all workers have started, or the wait for that has timed out. */
@@ -121,7 +139,10 @@ export class WorkerPool {
     for (const process of this.processes) process.send({ type: 'log-level', level })
   }
 
-  /** Applies a configuration that the main process has validated. A slow worker applies it after this has resolved. */
+  /**
+   * Sends a reloaded configuration, which the main process has validated, to the workers. The wait for them has a
+   * timeout, so a slow worker may apply the configuration after the promise has resolved.
+   */
   async reload(config: Config): Promise<void> {
     this.#config = config
     const seed = this.#options.seed()

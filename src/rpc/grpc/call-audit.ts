@@ -5,7 +5,9 @@ import { BrokerError } from '../../base/errors.ts'
 import type { Method } from '../services/method.ts'
 import { Refusal } from './call-status.ts'
 
-/** The request fields that identify what a call acts on. No other field is recorded. */
+/**
+ * The request fields that the audit log records, because they identify what a call acts on. No other field is recorded.
+ */
 const TARGET_FIELDS = ['clientId', 'filter', 'topic', 'node', 'range']
 
 export interface OperatorCall {

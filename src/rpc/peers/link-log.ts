@@ -62,8 +62,8 @@ export class LinkLog {
   }
 
   /**
-   * Logs that unacknowledged one-way RPC messages were discarded because the link's session ended. The level is info if
-   * the peer stopped cleanly, and warn otherwise.
+   * Logs that one-way RPC messages were discarded because the RPC session with the peer ended before it acknowledged
+   * them. The log level is info if the peer stopped cleanly, and warn otherwise.
    */
   discarded(messages: number, reason: DiscardReason): void {
     const level = this.#sawStop || this.#hasStopped() ? 'info' : 'warn'

@@ -17,8 +17,9 @@ export class GaugeQuota {
   #stored = 0
   #others = 0
   /**
-   * Quota reserved in the current second and in the previous one. A reservation covers data that this node has
-   * accepted, until the leader of the range that stores the data counts it.
+   * The amount of quota that this node reserved in the current second, and in the previous one. Newly accepted data is
+   * not in the tenant's usage until the leader of its range has counted it. A reservation covers the data in the
+   * meantime.
    */
   #claimed = 0
   #claimedBefore = 0

@@ -105,8 +105,9 @@ function restoreSessions(
         isRouted = true
         return Promise.all(all.map((each) => addRoute(key, incarnation, each)))
       })
-      // The client connected after an interrupted restore, and so has already added its own subscription routes. The
-      // queues of its shared subscriptions must still be told to accept the backup's messages.
+      // The restore added no subscription routes for this session. That happens if an earlier restore was interrupted,
+      // and the session's client has since connected and added the routes itself. The queues of its shared
+      // subscriptions must still be told to accept the backup's messages.
       if (outcome === 'restored' && !isRouted) {
         await Promise.all(part.subscriptions.map((each) => admitGroup(key.tenant, each)))
       }

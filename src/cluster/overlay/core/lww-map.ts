@@ -48,8 +48,8 @@ export class LwwMap {
   readonly sums = new Uint32Array(BUCKETS)
   #sum: [number, number] = [0, 0]
   /**
-   * A cached batch of the map's oldest entries, which are evicted first, with the oldest last. Some may have been
-   * removed from the map since.
+   * The next candidates for eviction: a cached list of the map's oldest entries, sorted from newest to oldest. Some of
+   * them may have been removed from the map since the list was built.
    */
   #evictionCandidates: StoredHint[] = []
 

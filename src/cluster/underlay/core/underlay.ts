@@ -57,8 +57,8 @@ export type Input =
    */
   | { type: 'founded' }
   /**
-   * Reports whether the driver wiped this node's single-node cluster so that the node can join another one. It is the
-   * response to a `dissolve` event. `done` is false if the driver kept the cluster.
+   * The driver's response to a `dissolve` event, which asks it to wipe this node's single-node cluster so that the node
+   * can join another one. `done` is true if the driver wiped the cluster, and false if it kept it.
    */
   | { type: 'dissolved'; done: boolean }
 
@@ -133,7 +133,8 @@ export class Underlay {
   }
 
   /**
-   * The identity of the current cluster. Null while the node waits for one, or wipes its own cluster to join another.
+   * The identity of the cluster that this node belongs to. Null until the node has founded or joined one, and while it
+   * wipes its single-node cluster in order to join another.
    */
   get cluster(): ClusterIdentity | null {
     return this.#forming.cluster
@@ -172,7 +173,10 @@ export class Underlay {
     return member === undefined ? null : viewOf(member)
   }
 
-  /** Returns how long a member has been in its state, or null if it is unknown. */
+  /**
+   * Returns how long a member has been in its current SWIM state, such as alive or suspect. Returns null for an unknown
+   * member.
+   */
   stateAgeMs(id: NodeId, now: number): number | null {
     const member = this.#swim?.find(id)
     return member === undefined ? null : Math.max(0, now - member.sinceMs)
@@ -365,8 +369,8 @@ export class Underlay {
   }
 
   /**
-   * Runs after each input to the state machine. It collects the resulting events. If no other member is known, it also
-   * schedules a lookup of the seed nodes.
+   * Runs after each input to the membership state machine, and collects the events that the input caused. If this node
+   * knows no other member, it also schedules a lookup of the seed nodes in order to find some.
    */
   #afterStep(now: number): void {
     this.#collectForming(now)

@@ -37,8 +37,8 @@ export function useLevels(prefix: string, from: string, limit: number): Resource
 /** The topic tree. Only expanded levels are loaded, one page at a time. */
 export function Tree(props: TreeProps): VNode {
   const [open, setOpenTopics] = useState<readonly string[]>([])
-  // The list of expanded topics keeps only its last `OPEN_MAX` entries, and the others are collapsed. Append a topic's
-  // ancestors after the topic itself, so that they are collapsed later than it is.
+  // At most `OPEN_MAX` topics stay expanded, and those at the front of the list are collapsed first. Callers therefore
+  // pass a topic before its ancestors, so that an ancestor is not collapsed before the topic is.
   const expand = (topics: readonly string[]) =>
     setOpenTopics((old) => [...old.filter((each) => !topics.includes(each)), ...topics].slice(-OPEN_MAX))
   const setOpen = (topic: string, isOpen: boolean) => {

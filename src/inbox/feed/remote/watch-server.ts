@@ -244,7 +244,10 @@ class Stream {
   readonly sink: StreamSink<Uint8Array>
   readonly watches = new Set<Watch>()
   readonly #writer: FeedUpdateWriter
-  /** For each session queue, the newest entry that was withheld from the other node for lack of flow control credit. */
+  /**
+   * For each session queue, the newest entry that was not sent to the node that watches the queue, because that node
+   * had no flow control credit left.
+   */
   readonly #tails = new Map<string, { sequence: number; incarnation: number }>()
   readonly #missed = new Set<Watch>()
   #stalled = false
@@ -348,9 +351,9 @@ class Stream {
   }
 
   /**
-   * Sends the buffered session queue updates to the other node. If flow control blocks the RPC stream, they stay in the
-   * buffer. Until the stream resumes, new updates are skipped, and only control messages (`lost`, `watching`) are
-   * buffered.
+   * Sends the buffered session queue updates to the node that watches those queues. If flow control blocks the RPC
+   * stream, the updates stay in the buffer. While the stream is blocked, further updates are dropped, and only control
+   * messages (`lost`, `watching`) are added to the buffer.
    */
   #send(): void {
     if (this.#ended) return

@@ -63,7 +63,10 @@ export class Leaf {
     return copy
   }
 
-  /** Searches the B+tree leaf for a key. Returns `~index` if found, and otherwise the index at which to insert it. */
+  /**
+   * Searches the B+tree leaf for a key. If the key exists, returns the bitwise complement of its index (`~index`),
+   * which is negative. Otherwise returns the index at which to insert it.
+   */
   search(key: Uint8Array): number {
     return searchPacked(this, SLOT, key)
   }

@@ -116,8 +116,8 @@ export class RocksCursor implements Cursor {
       for (;;) {
         const { rows, finished } = binding.iterator_nextv_sync(backward, 1)
         const hint = rows[0]
-        // The key was found with a temporary reverse iterator, which sees newer data than this cursor's snapshot.
-        // Verify it by scanning the snapshot forward.
+        // `hint` comes from a temporary reverse iterator, which sees newer data than this cursor's snapshot. So use it
+        // only as a starting point, and scan the snapshot forward from there.
         const from = hint ?? this.#bounds.start ?? NOTHING
         if (this.#seek(from) && compareBytes(this.key, key) < 0) return this.#walkTo(key)
         if (hint === undefined || finished) return this.#invalidate()

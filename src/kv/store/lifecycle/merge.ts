@@ -14,7 +14,10 @@ export interface MergingReplica {
   /** The highest applied log index whose writes are in the storage engine. */
   readonly persistedAppliedIndex: number
   readonly merger: Merger
-  /** Returns the reason why the replica set may change soon, or null if it is stable. */
+  /**
+   * Returns the reason why the range's set of replicas may change soon, which rules out a merge for now. Returns null
+   * if the set is stable.
+   */
   unsettled(): string | null
   /**
    * Proposes the log entry that `make` returns, as one step of a range merge. If `make` throws, `answer` is called with

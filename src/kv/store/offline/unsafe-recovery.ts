@@ -53,8 +53,8 @@ export function planRecovery(engine: Engine, store: string): Recovery[] {
     const { kind, range } = recordOf(key, service)
     if (kind === 'd' || kind === 'n') found.push(planOf(engine, store, service, range))
   }
-  // List each range only once: a replica that was cleared to receive a snapshot can be on disk as both initialized and
-  // uninitialized.
+  // Remove duplicates, so that each range is listed once. A replica that was cleared to receive a snapshot can be found
+  // twice on disk: once as initialized and once as uninitialized.
   return found.filter(({ range }, at) => found.findIndex((other) => other.range === range) === at)
 }
 

@@ -23,8 +23,8 @@ export class ScheduledCommands {
   #idle = false
   #polledMs = Number.NEGATIVE_INFINITY
   /**
-   * True if `dueMs` is only the time at which to ask the state machine for its next deadline. False if a time-triggered
-   * command, such as an expiry, is known to be due then.
+   * Says what happens at `dueMs`. If true, the state machine is only polled for its next deadline. If false, a
+   * time-triggered command, such as an expiry, is known to be due.
    */
   #pollPending = false
   /**

@@ -127,8 +127,9 @@ export class TlsProcess {
   }
 
   /**
-   * Sends handles one at a time, because Node scans its whole IPC queue for each handle sent. A failed send means that
-   * the process has died, which the 'exit' event reports.
+   * Sends the next client socket to the TLS child process. Sockets are sent one at a time, because Node.js scans its
+   * whole IPC queue for each one that it sends. A failed send means that the child has died, which the 'exit' event
+   * reports.
    */
   #sendNext(): void {
     let pending: Pending | undefined
