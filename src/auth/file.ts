@@ -86,8 +86,8 @@ export class FileAuth implements AuthPlugin, MetricSource {
   }
 
   /**
-   * Switches to these files, and loads them now if they differ from those last read. Resolves with true if it loaded
-   * them. A failure is logged, and the previous content stays in effect.
+   * Sets the paths of the users and ACL files, and loads the files now if they differ from those last read. Resolves
+   * with true if it loaded them. A failure is logged, and the previous content stays in effect.
    */
   async refresh(path: string, aclPath: string | null): Promise<boolean> {
     const generation = this.#generation
@@ -114,7 +114,7 @@ export class FileAuth implements AuthPlugin, MetricSource {
     await this.#reloading
   }
 
-  /** Reloads the files if one of them has changed since the last attempt. Never rejects. */
+  /** Reloads the users and ACL files if one of them has changed since the last attempt. Never rejects. */
   async reloadIfChanged(): Promise<void> {
     while (this.#reloading !== null) await this.#reloading
     this.#reloading = this.#reload().finally(() => {

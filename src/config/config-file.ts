@@ -80,13 +80,13 @@ export function parseConfigText(text: string, file: string): ConfigFile | string
 }
 
 /**
- * Replaces the braces of `${NAME}` references, so that they can stand unquoted in YAML such as `seeds: [${A}, ${B}]`,
- * where braces are reserved.
+ * Replaces the braces of `${NAME}` references with placeholder characters before the YAML is parsed. YAML reserves
+ * braces, so an unquoted value such as `seeds: [${A}, ${B}]` would otherwise be a syntax error.
  */
 function hideBraces(text: string): string {
   const innermost = /\$\{([^{}\n'"]*)\}/g
   const hide = (input: string) => input.replaceAll(innermost, (_match, inner: string) => `$${OPEN}${inner}${CLOSE}`)
-  // Two passes over the `${...}` references handle one level of nesting, as in `${A:-${B}}`. Deeper nesting needs
-  // quotes.
+  // Each pass replaces the braces of the innermost `${...}` references, so two passes handle `${A:-${B}}`. A value with
+  // deeper nesting must be quoted in the YAML file.
   return hide(hide(text))
 }

@@ -44,7 +44,10 @@ export const INBOX_SERVICE: ServiceDefinition<InboxRpc> = {
   },
 }
 
-/** Calls any instance of the Inbox service. A name that no session can have is treated as a missing session. */
+/**
+ * A client that calls the Inbox (persistent session) service on any node that runs it. If a session name is invalid,
+ * the session is treated as missing.
+ */
 export class InboxClient {
   readonly #inbox: Stub<InboxRpc>
 

@@ -7,8 +7,9 @@ import type { LeaseWatch } from './leases/contract.ts'
 /**
  * The `inbox` service stores persistent sessions: their subscriptions, queues, in-flight state and wills.
  *
- * A session has one owner at a time: the attached connection, identified together with the session's incarnation. After
- * a takeover, every call by the former owner fails with CONFLICT. Each mutation resolves when it is committed.
+ * A session has one owner at a time: the attached connection. The owner identifies itself by its connection id and the
+ * session's incarnation, a number that distinguishes the session from earlier ones with the same client id. After a
+ * takeover, every call by the former owner fails with CONFLICT. Each mutation resolves when it is committed.
  */
 export interface Inbox {
   /**
@@ -27,8 +28,9 @@ export interface Inbox {
    */
   attach(request: AttachRequest): Promise<Attached>
   /**
-   * Resolves when this node may attach the client id's session. Rejects with UNAVAILABLE if the session's range does
-   * not grant this node a lease within `msMax`.
+   * Resolves when this node may attach a connection to the client id's session. For that it needs a lease, a
+   * time-limited right to serve sessions, from the range that stores the session. Rejects with UNAVAILABLE if none is
+   * granted within `msMax`.
    */
   ready(key: InboxKey, msMax: number): Promise<void>
   /**
@@ -105,8 +107,8 @@ export interface Inbox {
     limits: InboxLimits,
   ): Promise<GroupJoined>
   /**
-   * Removes `member` from a shared group. If `incarnation` is given, a newer session of the same client id is not
-   * removed.
+   * Removes `member` from a shared subscription group. `incarnation` identifies one particular session of the client
+   * id. If it is given, a newer session with that client id stays in the group.
    */
   leaveGroup(group: GroupKey, member: InboxKey, incarnation?: number): Promise<GroupLeft>
   /**
@@ -156,8 +158,9 @@ export interface Inbox {
    */
   readonly lease: LeaseWatch
   /**
-   * Releases this node's leases on the session store at shutdown, so that range leaders need not wait for them to
-   * expire. Call it after detaching all sessions and before {@link close}.
+   * Releases this node's leases at shutdown. A lease is the time-limited right to serve a range's sessions, and the
+   * range's leader would otherwise wait for it to expire. Call this after detaching all sessions and before {@link
+   * close}.
    * Resolves when the will messages in flight are published, or after `msMax`. Unfinished wills are retried later.
    */
   leave(msMax: number): Promise<void>
@@ -176,9 +179,9 @@ export interface InboxKey {
 }
 
 /**
- * Manages the stored message queues of connectors, one per partition. `base/connector-inbox.ts` defines their names.
- * Like a session's queue, each is read with {@link Inbox.open} and released with {@link Inbox.detach}. All other
- * session operations ignore them.
+ * Manages the stored message queues of connectors. A connector's topics are divided into partitions, and each partition
+ * has its own queue. `base/connector-inbox.ts` defines the queues' names. Like a session's queue, each is read with
+ * {@link Inbox.open} and released with {@link Inbox.detach}. All other session operations ignore them.
  */
 export interface ConnectorInboxes {
   /**
@@ -253,8 +256,8 @@ export interface InboxPage {
 export interface SessionHandle extends InboxKey {
   incarnation: number
   /**
-   * A connection id that is never reused, made of the node's incarnation and a counter. To edit an offline session's
-   * subscriptions, pass {@link NO_CONNECTION}.
+   * A connection id that is never reused. It consists of a number that identifies this run of the node (its
+   * incarnation), and a counter. To edit an offline session's subscriptions, pass {@link NO_CONNECTION}.
    */
   connection: string
   /**
@@ -490,8 +493,8 @@ export interface FeedEntry {
 }
 
 /**
- * The callbacks through which a feed delivers queued messages to a client's connection. They are never called
- * synchronously from a {@link Feed} method.
+ * The callbacks through which a {@link Feed}, the reader of a stored queue, delivers messages to a client's connection.
+ * They are never called synchronously from one of the feed's methods.
  */
 export interface FeedSink {
   entries(entries: readonly FeedEntry[]): void
@@ -598,8 +601,9 @@ export interface InboxHead extends InboxKey {
 /** Identifies the client that set a will message. */
 export interface WillOwner extends InboxKey {
   /**
-   * The user whose permission to publish the will must be checked. Null skips the check, either because it was just
-   * made at disconnection, or because an earlier attempt to publish the will is being retried.
+   * The user whose permission to publish the will must be checked. It is null if no check is needed: either the
+   * permission was just checked when the client disconnected, or this is a retry of an earlier attempt to publish the
+   * will.
    */
   user: string | null
 }
@@ -631,13 +635,14 @@ export interface WillPublisher {
    */
   memberLost(key: InboxKey, incarnation: number, group: GroupKey): Promise<void>
   /**
-   * Removes the subscription routes of a node that lost its lease (was fenced), for all of its incarnations up to the
-   * given one.
+   * Removes the subscription routes of a node that lost its lease, the time-limited right to serve sessions.
+   * `incarnation` numbers the node's runs, and only routes from runs up to that number are removed.
    */
   nodeGone(node: string, incarnation: number): Promise<void>
   /**
-   * Called when this node resumes under a new incarnation after losing the lease on its sessions. The cluster removes
-   * the subscription routes of the old incarnation. The callback must add this node's routes again before it resolves.
+   * Called when this node resumes after losing its lease, the time-limited right to serve sessions. The node now has a
+   * new incarnation number, and the cluster removes the subscription routes that it added under the old one. The
+   * callback must add those routes again before it resolves.
    */
   renewed(incarnation: number): Promise<void>
   /**

@@ -1,8 +1,8 @@
 import { FAST_TAKEOVER } from '../kv/lease/index.ts'
 
 /**
- * Feature gate that keeps a QoS 0 message from overtaking a session's queued messages. When the message is forwarded to
- * another node, it carries the sequence number of the last queued message.
+ * Feature gate that keeps a QoS 0 message from overtaking a session's queued messages. With it, a QoS 0 message that is
+ * forwarded to another node carries the sequence number of the last queued message, which must be delivered first.
  */
 export const QOS0_ORDER = 'qos0-order'
 

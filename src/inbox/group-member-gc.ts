@@ -103,8 +103,8 @@ export class GroupMemberGc {
     const key = inboxStart(session.tenant, session.inbox)
     const head = (await ranges.query(key, { type: 'head', key })) as InboxHead | null
     if (head === null || head.incarnation > incarnation) return false
-    // If the member's current connection is consuming from the group's queue, the member is evidently still subscribed.
-    // Otherwise look at its session's stored subscriptions.
+    // Check whether this member of a shared subscription is still subscribed. It must be if its current connection is
+    // consuming from the group's queue. Otherwise look at its session's stored subscriptions.
     if (head.connection !== null && head.connection === connection) return true
     const { subscriptions } = (await ranges.query(key, { type: 'filters', key })) as Extract<
       InboxQueryResult,

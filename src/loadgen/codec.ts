@@ -1,9 +1,10 @@
 /**
- * The generator's own MQTT client codec: encodes what a client sends, scans what a broker sends.
+ * The MQTT client codec of the load generator. It encodes the packets that a client sends, and scans those that a
+ * broker sends.
  *
- * Independent of src/mqtt on purpose: a bug in the broker's codec must not hide in its own measuring device.
- * Hot path: `scan` and `PublishRing.stamp` run once per message. At 5 million messages a second one
- * nanosecond is 0.5 % of the core, so nothing here allocates per message.
+ * It shares no code with src/mqtt, so that a bug in the broker's codec cannot be hidden by the same bug here.
+ * Hot path: `scan` and `PublishRing.stamp` run once per message. At 5 million messages a second, each nanosecond per
+ * message costs 0.5 % of a core, so nothing here allocates per message.
  */
 import type { Qos, Version } from './spec.ts'
 
@@ -59,7 +60,10 @@ export function encodeSubscribe(version: Version, packetId: number, filters: rea
   return packet(0x82, Buffer.concat([head, ...filters.flatMap((filter) => [text(filter), Buffer.from([qos])])]))
 }
 
-/** DISCONNECT that keeps a session's expiry and drops the will (MQTT 5.0, 3.14.2.1: length 0 means reason 0x00). */
+/**
+ * A normal DISCONNECT packet, which discards the will and leaves the session expiry interval unchanged. Its empty body
+ * means reason code 0x00 (MQTT 5.0, 3.14.2.1).
+ */
 export const disconnectPacket: Buffer = Buffer.from([0xe0, 0])
 
 export const pingPacket: Buffer = Buffer.from([0xc0, 0])
@@ -194,11 +198,19 @@ export class PublishRing {
   }
 }
 
-/** The callbacks of `scan`. Offsets point into the scanned bytes and are valid only during the call. */
+/**
+ * The callbacks through which {@link scan} reports the packets received from a broker. Offsets point into the scanned
+ * bytes and are valid only during the call.
+ */
 export interface Received {
-  /** `head` is the first byte (DUP, QoS, RETAIN); `packetId` is 0 at QoS 0. */
+  /**
+   * Called for a PUBLISH. `head` is the packet's first byte, which holds the DUP, QoS and RETAIN flags. `packetId` is 0
+   * at QoS 0.
+   */
   onPublish(head: number, packetId: number, payload: number, end: number): void
-  /** PUBACK, PUBREC, PUBREL or PUBCOMP. `failed`: a v5 reason code from 0x80 on. */
+  /**
+   * Called for a PUBACK, PUBREC, PUBREL or PUBCOMP. `failed` is true if it has an MQTT 5 reason code of 0x80 or above.
+   */
   onAck(type: number, packetId: number, failed: boolean): void
   onControl(type: number, body: number, end: number): void
 }

@@ -249,11 +249,15 @@ export interface Schedule {
   rate: number
   /** Messages per burst. Default 1. */
   burst?: number
-  /** Seconds over which to ramp up to the rate, so that a cold broker is not overloaded. Default 0. */
+  /**
+   * Seconds over which the send rate rises to `rate`, so that a broker that has not warmed up is not overloaded.
+   * Default 0.
+   */
   rampSeconds?: number
   /**
-   * How the generator waits for the next send time, since timers can be 1 ms late. `spin` (the default) polls without
-   * pausing. `sleep` blocks for 0.2 ms between polls, for runs in which the broker shares this CPU core.
+   * How the load generator waits for the next send time. It uses no timers, because they can be 1 ms late. `spin` (the
+   * default) polls without pausing. `sleep` blocks for 0.2 ms between polls, for runs in which the broker shares this
+   * CPU core.
    */
   pause?: 'spin' | 'sleep'
 }

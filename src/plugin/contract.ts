@@ -214,8 +214,9 @@ export interface BrokerAccess {
   /** Publishes a QoS 0 message. Resolves with the number of receivers. */
   publish(tenant: TenantId, topic: string, payload: Uint8Array): Promise<number>
   /**
-   * Subscribes or unsubscribes a receiver of a sub-broker plugin, which delivers to targets other than MQTT clients. Of
-   * two changes to the same subscription, the one with the higher `incarnation` wins.
+   * Adds or removes a subscription for a plugin that delivers messages to targets other than MQTT clients (a
+   * sub-broker). `incarnation` is a version number: of two changes to the same subscription, the one with the higher
+   * number wins.
    */
   route(route: ReceiverRoute & { op: 'add' | 'remove' }): Promise<void>
 }

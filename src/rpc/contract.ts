@@ -190,8 +190,8 @@ export type LinkState =
   /** The RPC link is backing off before its next connection attempt. */
   | 'waiting'
   /**
-   * The peer refused the handshake, for example for a wrong secret, a wrong cluster or a stale incarnation. The link
-   * keeps retrying.
+   * The peer refused the handshake, for example because the secret or the cluster is wrong, or because it knows a newer
+   * run (incarnation) of this node. The link keeps retrying.
    */
   | 'refused'
 
@@ -207,9 +207,9 @@ export interface PeerClocks {
    */
   readonly skewed: ReadonlyMap<NodeId, number>
   /**
-   * Sends this node's hybrid logical clock to all connected nodes, and resolves once their future timestamps will be
-   * greater than all that this node has issued. That takes one or two round trips, and at most 200 ms. Returns null if
-   * there is no node to wait for.
+   * Sends this node's hybrid logical timestamp to all connected nodes. Once the promise resolves, every timestamp that
+   * they issue is greater than those that this node had issued before the call. That takes one or two round trips, and
+   * at most 200 ms. Returns null if there is no node to wait for.
    */
   propagate(): Promise<void> | null
   /**
@@ -235,8 +235,8 @@ export interface Peers extends MetricSource {
   /** Removes a decommissioned peer and refuses all future links with its id. */
   ban(node: NodeId): void
   /**
-   * Reports that a peer has restarted, and drops the messages queued for its old process, whose last incarnation is
-   * given.
+   * Reports that a peer has restarted, and drops the messages queued for its old process. `lastIncarnation` is the last
+   * incarnation number that the old process used to identify itself.
    */
   restarted(node: NodeId, lastIncarnation: number): void
   /**

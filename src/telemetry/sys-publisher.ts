@@ -25,7 +25,7 @@ export interface SysParts {
   log: Logger
 }
 
-/** A retained `$SYS` value expires after this many periods without an update. */
+/** A retained `$SYS` value expires if it is not updated for this many publishing intervals. */
 const PERIODS_KEPT = 3
 
 /**

@@ -138,7 +138,10 @@ export class BanList {
     if (this.#records.loaded) for (const done of this.#waiting) done()
   }
 
-  /** Updates whether the cluster has bans, and gossips that to the nodes that have no replica yet. */
+  /**
+   * Updates whether the cluster has any bans. The result is gossiped for the nodes that have no replica of the ban
+   * records yet.
+   */
   #announce(): void {
     if (!this.#records.loaded) return
     const hasBans = this.#records.count('bans') > 0

@@ -37,7 +37,7 @@ export class UserRules implements FileRules {
 
 const DELETED = new UserRules(null, null)
 
-/** The current rules of one user, shared by all its connections on this node. */
+/** The current access rules of one user. All of that user's connections on this node share this object. */
 export class Account {
   readonly #accounts: Accounts
   readonly #tenant: string
@@ -84,7 +84,7 @@ export class Account {
  */
 export class Accounts {
   readonly records: RecordReader
-  /** Increases whenever the rules of a connected user may have changed. */
+  /** Increases whenever the access rules of a connected user may have changed. */
   generation = 0
   /**
    * The user accounts that connections are using. An auth plugin is not notified when a connection ends, so it cannot
@@ -151,7 +151,10 @@ export class Accounts {
     }
   }
 
-  /** Makes every account of a tenant read its user and roles again when it is next used. */
+  /**
+   * Invalidates the cached access rules of all of a tenant's users. Each user's record and roles are read again when
+   * its rules are next needed.
+   */
   #expire(tenant: string): void {
     const policies = this.#policies.get(tenant)
     if (policies === undefined) return

@@ -64,8 +64,9 @@ interface TunnelOptions {
 }
 
 /**
- * Reaches HTTPS servers through CONNECT tunnels. The library does not abort a pending CONNECT when its request is destroyed, so
- * without a deadline of its own a silent proxy would occupy the connection pool permanently.
+ * Reaches HTTPS servers through a proxy's CONNECT tunnels, with a deadline for opening each tunnel. `HttpsProxyAgent`
+ * does not abort a pending CONNECT when its request is destroyed. Without the deadline, a proxy that never responds
+ * would occupy the connection pool permanently.
  */
 export class TunnelAgent extends HttpsProxyAgent<string> {
   readonly #clock: Clock
@@ -85,8 +86,8 @@ export class TunnelAgent extends HttpsProxyAgent<string> {
     const connecting = new AbortController()
     const cancel = this.#clock.after(this.#deadlineMs, () => connecting.abort())
     this.#connecting.add(connecting)
-    // `connectOpts` is shared by all connections of the agent. Setting the abort signal there is safe, because
-    // `super.connect` reads it synchronously.
+    // `connectOpts` is shared by all of this proxy agent's connections. It is still safe to put one connection's abort
+    // signal there, because `super.connect` reads the signal before another connection can overwrite it.
     Object.assign(this.connectOpts, { signal: connecting.signal })
     try {
       return await super.connect(request, options)

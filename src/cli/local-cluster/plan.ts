@@ -32,7 +32,10 @@ export const NODES_MAX = FIRST.api - FIRST.ws
 const PORT_MAX = 65_535
 export const BASE_PORT_MAX = PORT_MAX - (FIRST.api + NODES_MAX - 1 - MQTT_PORT)
 
-/** Plans the nodes. The first one founds the cluster, and the others use it as their seed. */
+/**
+ * Computes the name, ports and settings of each node of a local cluster. The first node founds the cluster, and the
+ * others use it as their seed.
+ */
 export function planNodes({ nodes, basePort, data, settings }: ClusterOptions): NodePlan[] {
   const offset = basePort - MQTT_PORT
   const seed = ['--seed', `127.0.0.1:${FIRST.gossip + offset}`]

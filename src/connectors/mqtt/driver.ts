@@ -20,7 +20,10 @@ import { synchronizeSubscriptions } from './subscriptions.ts'
 type Context = OpenContext<MqttDefinition>
 type State = '0' | '1'
 
-/** The state of one MQTT bridge partition that is kept across reconnects to the remote broker. */
+/**
+ * An MQTT bridge has one connection to the remote broker for each of its partitions. This is the state that a partition
+ * keeps when it reconnects.
+ */
 interface PartitionMemory {
   retry: RetryState
   /** The bridge's connection state as last published to its state topic in this cluster, or null if that is unknown. */
@@ -79,7 +82,10 @@ function connectionOf(context: Context, client: MqttClient): RemoteConnection {
   }
 }
 
-/** Connects to every address with a temporary client id, so that the running bridge and its session are not affected. */
+/**
+ * Tests a bridge by connecting to each configured address of the remote broker. It uses a temporary client id, so that
+ * the running bridge and its session are not affected.
+ */
 async function test(context: DriverContext<MqttDefinition>): Promise<void> {
   const { clientId, url } = context.connector.definition
   const session = {
@@ -118,8 +124,8 @@ function sessionOf(context: Context): SessionFields {
 }
 
 /**
- * Returns the client id with which a bridge partition connects. The default has at most 23 letters and digits, a form
- * that every broker must accept [MQTT-3.1.3-5].
+ * Returns the client id for one of a bridge's connections (partitions) to the remote broker. The default has at most 23
+ * letters and digits, a form that every broker must accept [MQTT-3.1.3-5].
  */
 function clientIdOf({ clusterId, connector, partition }: Context): string {
   const { clientId } = connector.definition

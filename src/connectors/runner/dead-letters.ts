@@ -90,7 +90,10 @@ export class DeadLetters {
   }
 }
 
-/** QUOTA_EXCEEDED does not count as permanent, because a subscriber's full queue can drain. */
+/**
+ * True if retrying a failed publish cannot succeed. QUOTA_EXCEEDED is worth retrying, because a subscriber's full queue
+ * can drain.
+ */
 function isPermanent(error: unknown): boolean {
   return error instanceof BrokerError && (error.code === 'INVALID_ARGUMENT' || error.code === 'NOT_AUTHORIZED')
 }

@@ -1,8 +1,8 @@
 import { TokenBucket } from '../../base/token-bucket.ts'
 
 /**
- * Limits the messages or bytes per second that one connector partition sends. Bursts are limited to a tenth of that
- * rate, because the remote system may enforce its own limit over any one-second window.
+ * Limits the messages or bytes per second that one partition (parallel sender) of a connector sends. Bursts are limited
+ * to a tenth of that rate, because the remote system may enforce its own limit over any one-second window.
  */
 export class RateLimit {
   /**
@@ -22,7 +22,7 @@ export class RateLimit {
     return this.#bucket?.waitMs(nowMs, Math.min(amount, this.burst)) ?? 0
   }
 
-  /** Counts messages or bytes against the rate limit. A negative amount gives that allowance back. */
+  /** Counts messages or bytes against the rate limit. A negative amount undoes an earlier charge. */
   spend(amount: number): void {
     this.#bucket?.spend(amount)
   }

@@ -29,8 +29,8 @@ const PEERS_COUNT = 5
 const PEERS_STRIDE = 6
 
 /**
- * Level id of the terminal node that ends each topic, so that a topic's length is matched like a literal level. Real
- * ids start at 1.
+ * In the trie, every topic ends with an extra node that has this level id. A search can then match the end of a topic
+ * like any other level. The ids of real levels start at 1.
  */
 const END = 0
 /** Reserved topic level ids that stand for the wildcards `+` and `#`. */
@@ -39,8 +39,8 @@ const MANY = -2
 const NOWHERE = -1
 
 /**
- * Search budget: the base number of nodes that a search may visit (about 0.2 ms), and the extra allowance per topic
- * found.
+ * Limits the work of one search for the topics that match a filter. It may visit `VISITS_MAX` trie nodes (about 0.2
+ * ms), plus `VISITS_PER_FOUND` more for each topic that it finds.
  */
 const VISITS_MAX = 4_096
 const VISITS_PER_FOUND = 16
@@ -173,9 +173,9 @@ export class TopicTrie {
   }
 
   /**
-   * Prepares a search: assigns the wildcard ids to the filter's `+` and `#` levels, and finds for each level the rarest
-   * literal at or after it. Returns false if a literal of the filter occurs in no topic, in which case nothing can
-   * match.
+   * Prepares a search for the topics that match `filter`. It gives the `+` and `#` levels their reserved ids. For each
+   * level, it also finds which of the remaining non-wildcard levels occurs in the fewest trie nodes, so that the search
+   * can skip ahead to it. Returns false if a non-wildcard level occurs in no topic, in which case nothing can match.
    */
   #prepare(root: number, filter: string, count: number): boolean {
     const { ids, starts } = this.#buffer

@@ -172,7 +172,10 @@ export class RouteTrie {
     }
   }
 
-  /** Returns the route list of a filter, creating trie nodes as needed. */
+  /**
+   * Returns the id of the list that holds a topic filter's subscription routes. Creates the filter's trie nodes if they
+   * are missing.
+   */
   #listFor(tenant: TenantId, filter: string): number {
     const levels = this.#buffer
     const count = this.#levels.levelsOf(filter, levels)

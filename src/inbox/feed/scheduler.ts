@@ -15,7 +15,10 @@ export interface FeedSchedulerOptions {
   /** The id of this node. */
   node: string
   nodeIncarnation: () => number
-  /** This node's lease to serve persistent sessions. No message is pushed to a client unless the lease is valid. */
+  /**
+   * This node's time-limited right (lease) to serve persistent sessions. Messages are pushed to clients only while it
+   * is valid.
+   */
   lease: LeaseWatch
   /** Reports the number of a session's queued messages that expired before they were sent. */
   expired: (key: InboxKey, count: number) => void

@@ -157,8 +157,8 @@ export function dropNewestFromBacklog(txn: InboxTxn, opened: GroupContext, publi
 }
 
 /**
- * Returns the member of an ordered shared subscription that has the most waiting messages. It returns a member even if
- * no messages wait.
+ * Returns the member of an ordered shared subscription that has the most waiting messages, or the first member if none
+ * has any.
  */
 function longestBacklog({ members }: SharedGroupRecord): GroupMember {
   return members.reduce((a, b) => (b.waiting > a.waiting ? b : a))

@@ -33,7 +33,7 @@ export interface GroupMember {
   attachment: number
   /** The id of the node to which this shared subscription member is connected. */
   node: string
-  /** Incarnation of the node that this shared subscription member is connected to. */
+  /** Identifies the run (incarnation) of the node to which this shared subscription member is connected. */
   nodeIncarnation: number
   credit: number
   /** Number of queued messages assigned to this shared subscription member and not yet acknowledged. */
@@ -45,9 +45,9 @@ export interface GroupMember {
   waiting: number
   waitsFrom: number
   /**
-   * An upper bound (exclusive) on the sequence numbers of the queue entries reserved for this member. It is set when
-   * the member's newest entries are dropped, so that later scans in the same command batch can stop early. It is not
-   * stored.
+   * In an ordered shared subscription, all queue entries that wait for this member have sequence numbers below this
+   * one. It is set when the member's newest entries are dropped, so that later scans in the same command batch can stop
+   * early. It is not stored.
    */
   waitsBefore?: number | undefined
 }

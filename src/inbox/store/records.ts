@@ -14,7 +14,7 @@ const VERSION = 1
 /** Session expiry interval that never ends [MQTT 5.0 3.1.2.11.2]. */
 export const NEVER_SECONDS = 0xffffffff
 
-/** Used in place of a connection id by commands that change an offline session. */
+/** A command that changes an offline session has no connection, so it passes this value as its connection id. */
 export const NO_CONNECTION = ''
 
 /**
@@ -34,7 +34,7 @@ export interface Session {
    */
   resumed: boolean
   node: string
-  /** The incarnation of the client's node when the client connected to the session, or 0 if unknown. */
+  /** Identifies the run (incarnation) of the node through which the client connected to this session. 0 if unknown. */
   nodeIncarnation: number
   user: string
   address: string
@@ -88,7 +88,7 @@ export function decodeSession(bytes: Uint8Array): Session {
     filters: reader.varint(),
     filtersMax: reader.varint(),
     attachment: reader.varint(),
-    // Records written by earlier releases end before the node incarnation, which then defaults to 0.
+    // Records written by earlier releases lack this last field, so it defaults to 0 (unknown).
     nodeIncarnation: reader.left > 0 ? reader.varint() : 0,
   }
 }
@@ -113,8 +113,9 @@ export interface QueueState {
    */
   window: number
   /**
-   * The highest sequence number that was dropped because the queue was full. The dropped entries are those above
-   * `window` and up to this number. Entries up to `window` are kept, because they may already have been sent.
+   * The highest sequence number that was dropped because the queue was full. `window` is the highest sequence number
+   * that may already have been sent to the client, so entries up to it are kept. The entries after `window`, up to this
+   * number, are dropped.
    */
   droppedTo: number
   /**
@@ -382,8 +383,8 @@ export interface DedupMarks {
   /** Unix time in ms of the publisher's last message. */
   lastMs: number
   /**
-   * The numbers of the messages that the queue has already received from the publisher, kept to detect duplicates. They
-   * are in ascending order, and none is below `floor`.
+   * A publisher numbers its messages, so that a queue can detect duplicates. These are the numbers that this queue has
+   * already received, in ascending order. Numbers below `floor` are not kept.
    */
   seen: number[]
 }

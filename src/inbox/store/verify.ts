@@ -57,7 +57,10 @@ import {
 } from './schema.ts'
 import { decodeHead } from './timer-head.ts'
 
-/** Called for each confirmed subscription, to check that its route exists. */
+/**
+ * Checks that a stored subscription has a route in the routing table. It is called only for subscriptions whose route
+ * is recorded as added.
+ */
 export type SubscriptionCheck = (
   key: InboxKey,
   incarnation: number,
@@ -87,7 +90,10 @@ interface InboxRecords {
   /** Number of queued messages assigned to each member of the shared subscription. */
   assigned: Map<string, number>
   returned: number
-  /** The incarnation numbers found in the storage keys of this session or shared subscription. */
+  /**
+   * The incarnation numbers found in the storage keys of this session or shared subscription. An incarnation number
+   * distinguishes a session from earlier ones with the same name.
+   */
   incarnations: Set<number>
 }
 
@@ -238,8 +244,11 @@ class Verifier {
   }
 
   /**
-   * Checks a record that belongs to one incarnation of a session. Its key ends in `0x10 | incarnation u64 | part |
-   * name`. `part` is the kind of record, such as a queue entry, and `name` identifies the record within that kind.
+   * Checks a record that belongs to one particular session of a client id. Its key ends in `0x10 | incarnation u64 |
+   * part | name`.
+   * - `incarnation` distinguishes the session from earlier ones with the same client id.
+   * - `part` is the kind of record, such as a queue entry.
+   * - `name` identifies the record within that kind.
    */
   #visitPart(records: InboxRecords, rest: Buffer, value: Uint8Array): void {
     demand(rest.length > 10, 'A storage key in the session store is truncated')

@@ -49,8 +49,8 @@ const ROUND_MS = 1_000
 /** The delay before an extra balancing round, which follows a completed action or a new report from another node. */
 const EARLY_ROUND_MS = 100
 /**
- * The controller stops waiting for a balancing action after this time. The next round plans from whatever state the
- * action left.
+ * Maximum time to wait for one balancing action, such as a range split. After a timeout, the next balancing round plans
+ * from whatever state the action left.
  */
 const ACTION_MS_MAX = 30_000
 /** How often a node that is transferring its leaderships away checks its progress. */
@@ -126,12 +126,14 @@ export class BalanceController {
     })
   }
 
-  /** Keeps the balancers away from a range for up to {@link ACTION_MS_MAX}, while an operator changes it. */
+  /**
+   * Suspends the automatic balancing of a range for up to {@link ACTION_MS_MAX}, while an operator changes that range.
+   */
   hold(range: string): void {
     this.#acting.set(range, this.#options.clock.monotonic())
   }
 
-  /** Reports whether the balancers have finished, for the whole cluster. */
+  /** Reports the progress of balancing (placing, splitting and merging ranges) across the whole cluster. */
   progress(): BalancingProgress {
     const { clock, rules } = this.#options
     return balancingProgress(this.clusterState(null), clock.now(), rules())
@@ -337,8 +339,8 @@ function transferTargetOf({ descriptor, lag, leads }: RangeStats): string | null
 }
 
 /**
- * Updates a proposal to split a busy range, so that it uses the split key that the range suggests now. The proposed key
- * may be stale, because a change of the suggested key alone is not gossiped.
+ * A busy range suggests a key at which to split it. A change of that key alone is not gossiped, so a planned split may
+ * use a stale one. This returns the plan with the key that the range suggests now.
  */
 function withCurrentHint(proposal: Proposal, { splitHint }: RangeStats): Proposal {
   if (proposal.balancer !== 'load-split' || splitHint === null) return proposal

@@ -111,11 +111,14 @@ export interface Mark {
    * duplicates.
    */
   number: number
-  /** The timestamp of the last log entry that applied a command from this sender. */
+  /**
+   * The timestamp of the last log entry that applied a command from the sender that this deduplication record tracks.
+   */
   nowMs: number
   /**
-   * The sequence numbers below `number` that this range has not applied. Such gaps arise after a range split, when some
-   * commands of the same sender go to the other range.
+   * Each sender numbers its commands, so that a range can detect duplicates. These are the sequence numbers below
+   * `number` that this range has not applied. Such gaps arise after a range split, when some of the sender's commands
+   * go to the other range.
    */
   open?: Intervals
 }

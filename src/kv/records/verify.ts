@@ -11,8 +11,8 @@ export class RecordVerifier {
   readonly #reader: Reader
   readonly #report: VerifyReport
   /**
-   * For each stored record count, the stored value minus the number of records found so far. It must end at 0. The map
-   * key is the count's storage key as latin1 text.
+   * The store keeps counters of how many records it holds. For each counter, this map has its stored value minus the
+   * number of records found so far, which must end at 0. The map key is the counter's storage key as latin1 text.
    */
   readonly #unmatched = new Map<string, number>()
   #revision: number | null = null

@@ -173,8 +173,8 @@ export class ReplicaSet implements ReplicaOwner {
     if (own === undefined) return 0
     const here = this.replica(descriptor.id)
     if (here !== undefined) {
-      // The descriptor gives this store a newer replica id than its existing replica has. So the existing replica was
-      // removed from the Raft group.
+      // If the received range descriptor lists this store with a newer replica id, the store's existing replica must
+      // have been removed from the Raft group.
       if (here.group.replica < own.replica) this.remove(here)
       return 0
     }
@@ -185,8 +185,8 @@ export class ReplicaSet implements ReplicaOwner {
     for (const each of absorbedBy(this.#initialized.values(), descriptor, [])) this.remove(each, proof)
     if (this.#covering(descriptor).length > 0) return 0
     if (own.role === 'voter' && (this.#context.lossy || hasLostWrites(engine))) {
-      // The descriptor lists this store as a voter, but the store has no replica. The disk must have lost it. A replica
-      // that has lost its state must not vote again.
+      // The range descriptor lists this store as a voter, but the store has no replica of the range, so its disk must
+      // have lost the replica. A replica that has lost its state must not vote again.
       this.#dropUntrusted(descriptor, own.replica, LOSS)
       return own.replica
     }
@@ -195,7 +195,9 @@ export class ReplicaSet implements ReplicaOwner {
     return 0
   }
 
-  /** Returns the tombstone of the range's destroyed local replica, if there is one. */
+  /**
+   * Returns the tombstone that was left when this store destroyed its replica of the range, or null if there is none.
+   */
   tombstone(range: string): ReplicaTombstone | null {
     return this.#tombstones.get(range) ?? storedTombstone(this.#context.engine, range)
   }
@@ -298,15 +300,16 @@ export class ReplicaSet implements ReplicaOwner {
       return { refused: 'the snapshot predates the target replica' }
     }
     if (!localReplica.group.wants(snapshot, term)) {
-      // Raft has declined the offered snapshot. An uninitialized replica may have deleted its data to install a newer
-      // one, and so still needs a snapshot. For such a replica, tell the sender "too old" instead of "not needed".
+      // Raft has declined the offered snapshot, which normally means that none is needed. But an uninitialized replica
+      // has no data: it may have deleted it to install a newer snapshot. It still needs a snapshot, so tell the sender
+      // that this one is too old.
       return localReplica instanceof UninitializedReplica ? { refused: 'the snapshot is too old' } : 'needless'
     }
     if (localReplica instanceof Replica && !localReplica.applier.settled)
       return { refused: 'the replica is still writing applied entries' }
-    // Refuse a snapshot that was taken before the range split, because its keys overlap another local replica. An
-    // overlap is allowed only if the other replica's range has since been merged into this range, which makes that
-    // replica obsolete.
+    // Refuse a snapshot whose keys overlap another local replica, as happens if it was taken before a range split.
+    // There is one exception: if the other replica's range has been merged into this range, that replica is obsolete
+    // and the overlap is allowed.
     if (isOutgrown(descriptor, this.#uninitialized.values())) return { refused: 'the snapshot predates a split' }
     const absorbed = absorbedBy(this.#initialized.values(), descriptor, [localReplica])
     if (this.#covering(descriptor, [localReplica, ...absorbed]).length > 0) {
@@ -410,12 +413,16 @@ export class ReplicaSet implements ReplicaOwner {
     this.#erase(descriptor, log, { replica, absorption: null })
   }
 
-  /** Deletes a replica's data, metadata and log, leaving the tombstone `gone` (none if null). */
+  /**
+   * Deletes a replica's data, metadata and log. Unless `gone` is null, it is stored as a tombstone that records the
+   * deletion.
+   */
   #erase({ id, start: from, end: to }: Bounds & { id: string }, log: RangeLog, gone: ReplicaTombstone | null): void {
     if (gone !== null) this.#tombstones.set(id, gone)
     const writes: FamilyWrite[] = []
     const bounds = { start: from, end: to }
-    // Do not delete the keys that another local replica now owns after a split or merge.
+    // Delete this replica's data, except for the keys that another local replica has taken over in a range split or
+    // merge.
     for (const { start = FIRST_KEY, end = LATE_KEY } of subtract(bounds, this.#covering(bounds))) {
       writes.push({ family: this.coprocessor.service, write: { type: 'deleteRange', start, end } })
     }
@@ -476,7 +483,8 @@ export class ReplicaSet implements ReplicaOwner {
     const { engine } = this.#context
     const { id, service } = descriptor
     const marker = findMarker(engine, service, id)
-    // A snapshot install was interrupted. Delete the partial data, but keep the uninitialized replica's record.
+    // The installation of a snapshot was interrupted. Delete the partial data, but keep the record that says that this
+    // replica exists and has no data yet.
     if (marker !== null) {
       const own = marker.boundaries.flatMap((each) => subtract(each, this.#covering(FULL)))
       this.#context.batches.writeLast([

@@ -13,8 +13,8 @@ export interface ClaimantOptions {
    */
   digestMs: number
   /**
-   * A membership change can make another node responsible for a client id, so its registration must move there. This is
-   * the number of registrations that are checked for that per tick.
+   * Each client id is registered at one node, and a membership change can assign the id to a different node. This is
+   * how many registrations are checked in each tick to see whether they must move.
    */
   sweepSlice: number
 }
@@ -47,8 +47,8 @@ export interface ClaimantOutcome<Token> {
    */
   refused(token: Token): void
   /**
-   * Called when a later CONNECT with the same client id has taken over. The driver must close the connection and then
-   * release its claim on the id.
+   * Called when a later CONNECT with the same client id has taken over. The callback must close the old connection and
+   * then release that connection's registration of the client id.
    */
   evicted(token: Token): void
 }
@@ -207,8 +207,8 @@ export class ClientClaimant<Token> {
   #withdraw(key: string, own: LocalClaim<Token>): void {
     const { at } = own
     own.at = null
-    // Send no withdrawal if the node responsible for this client id no longer holds its registration. That node may
-    // have left, or may have discarded the registration after a `reset` message.
+    // Ask the node responsible for this client id to remove its registration, but only if that node still holds it. The
+    // node may have left the cluster, or a `reset` message may have made it discard the registration.
     if (at === null || this.#claims.get(at.owner) !== at) return
     at.count--
     at.hash = (at.hash ^ hashClaim(key, own.time)) >>> 0

@@ -47,7 +47,8 @@ export function encodePacket(packet: Packet, version: ProtocolVersion): Buffer {
 export function encodeWithin(packet: Packet, version: ProtocolVersion, packetBytesMax: number): Buffer | null {
   const full = encodePacket(packet, version)
   if (full.length <= packetBytesMax) return full
-  // Only MQTT 5 packets with reason codes can be shortened by omitting properties.
+  // The packet is too large, so try omitting its reason string and user properties. That is possible only for MQTT 5
+  // packets that have reason codes.
   if (version < 5 || !('reasonCode' in packet || 'reasonCodes' in packet)) return null
   const { reasonString: _, ...properties } = packet.properties as Suback['properties']
   const shorter = encodePacket({ ...packet, properties }, version)

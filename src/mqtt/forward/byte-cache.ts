@@ -10,7 +10,8 @@ interface Slot<Value> {
 }
 
 /**
- * A bounded, four-way set-associative cache keyed by bytes. A lookup creates no string.
+ * A bounded, four-way set-associative cache for the topics and publishers of messages forwarded from other nodes. Its
+ * keys are bytes, so a lookup creates no string.
  *
  * Hot path: one hash and one comparison for each topic of a batch, as in routing/topic-cache.ts.
  */

@@ -35,8 +35,8 @@ export class FlushBarrier {
   #inFlight = false
 
   /**
-   * @param incarnation this node's incarnation, which is sent with each request for another node to confirm that
-   * forwarded messages have arrived
+   * @param incarnation the number that identifies this run of the node. It is sent with each request that asks another
+   * node to confirm the arrival of forwarded messages.
    */
   constructor(incarnation: number, ports: FlushBarrierPorts) {
     this.#ports = ports
@@ -75,7 +75,8 @@ export class FlushBarrier {
     const { clock, request } = this.#ports
     const leftMs = untilMs - clock.monotonic()
     if (leftMs <= 0 || sender.state !== 'joined') return arrived()
-    // Wait while messages are queued for a congested link, because the confirmation request must not overtake them.
+    // The link to the other node is congested while forwarded messages are queued for it. Wait before asking that node
+    // to confirm their arrival, because the request must not overtake them.
     if (sender.busy) clock.after(POLL_MS, () => this.#confirm(sender, untilMs, arrived))
     else request(sender.node, this.#emptyBatch, leftMs, arrived)
   }

@@ -64,7 +64,8 @@ export class Receipts implements DeliveryReceipts {
   }
 
   /**
-   * Sends the delivery receipt requests. Call it after this event loop turn's message batches were handed to the links.
+   * Asks other nodes to confirm that they have delivered the messages forwarded to them. Call it after this event loop
+   * turn's message batches were handed to the RPC links.
    */
   flush(): void {
     if (this.#waiting.size === 0) return

@@ -32,7 +32,7 @@ export class Issuers {
     })
   }
 
-  /** Returns the CA and serial number of a certificate, or null if none of these CAs has signed it. */
+  /** Returns a certificate's issuing CA and serial number, or null if no CA in `authorities` has signed it. */
   issuanceOf(certificate: X509Certificate): Issuance | null {
     // Verify the signature as well as the issuer's name. Any CA could create a subordinate CA with the same name.
     const issuer = this.authorities.find(({ x509, key }) => certificate.checkIssued(x509) && certificate.verify(key))

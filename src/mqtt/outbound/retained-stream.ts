@@ -39,8 +39,8 @@ export interface RetainedTarget {
   readonly output: Readonly<Pick<WriteBuffer, 'waitingBytes' | 'queued'>>
   readonly outputBytesMax: number
   /**
-   * While this is on, each live (not retained) message for the client is reported to {@link RetainedStream.noteLive},
-   * so that no older retained message is sent after it.
+   * Marks whether retained messages are being sent to the client. While they are, each live (not retained) message for
+   * the client is reported to {@link RetainedStream.noteLive}, so that no older retained message is sent after it.
    */
   setStreaming(streaming: boolean): void
 }
@@ -348,8 +348,8 @@ export class RetainedStream {
       const at = results?.[0] === 'ok' ? -1 : this.#waiting.indexOf(queued)
       if (at >= 0) this.#waiting.splice(at, 1)
       if (error !== null) this.#enqueueFailed(write, error)
-      // The session's queue is full. The subscription stays marked pending, so the session's next connection sends its
-      // retained messages again.
+      // The retained message was not queued, because the session's queue is full. The stored subscription keeps its
+      // `pending` flag, so the session's next connection sends its retained messages again.
       else if (at >= 0) this.#pendingFilters.delete(job.filter)
       this.wake()
       this.#idle()

@@ -291,7 +291,8 @@ class Entry {
   }
 
   /**
-   * Returns the key as a string. The last result is cached, because a get is usually followed by a put of the same key.
+   * Converts a storage key to a latin1 string. The last result is cached, because a get is usually followed by a put of
+   * the same key.
    */
   #nameOf(key: Uint8Array): string {
     if (key === this.#named) return this.#name

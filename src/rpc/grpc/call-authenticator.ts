@@ -34,7 +34,7 @@ export interface CallAuthenticatorOptions {
 
 const CERTIFICATE_HOLDER: ApiCaller = { name: 'rpc.tls', role: 'admin', tenant: null }
 
-/** Identifies the caller of a typed service from the call's metadata. */
+/** Identifies the caller of a gRPC service from the call's metadata. */
 export class CallAuthenticator {
   readonly #options: CallAuthenticatorOptions
   #tokens = new TokenTable([])

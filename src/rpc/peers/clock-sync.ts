@@ -14,8 +14,13 @@ export interface ClockReport extends ClockSample {
 const REPORT_BYTES = 32
 
 /**
- * Encodes a node's clock readings as four big-endian f64 values: the rank of its cluster clock, the cluster time, a
- * hybrid logical timestamp and the wall clock time. Decoding ignores trailing bytes.
+ * Encodes a node's clock readings as four big-endian f64 values, in this order:
+ * - the clock's rank: of two nodes, the one with the lower rank adopts the other's time
+ * - the cluster time, which all nodes share
+ * - a hybrid logical timestamp
+ * - the wall clock time
+ *
+ * Decoding ignores trailing bytes.
  */
 export const clockReportCodec: Codec<ClockReport> = {
   bytes: () => REPORT_BYTES,

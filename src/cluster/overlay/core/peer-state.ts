@@ -40,7 +40,10 @@ export abstract class Source {
   }
 }
 
-/** The entry of a key before and after a change. Undefined means that the key was absent. */
+/**
+ * A change to one of a node's gossiped key-value entries, with the entry before and after. Undefined means that the key
+ * was absent.
+ */
 export interface Change {
   key: string
   previous: Entry | undefined

@@ -4,8 +4,8 @@ import type { Address, ClusterId, Metadata, UnderlayMember } from './member.ts'
 /** The inputs of the membership layer (`Underlay`) that it passes unchanged to its SWIM state machine (`Swim`). */
 export type Command =
   /**
-   * Runs the protocol's timers that are due. The driver sends this input when the time returned by `deadlineMs()` is
-   * reached.
+   * Runs the membership protocol's timers that are due. The I/O driver sends this input at the time returned by
+   * `deadlineMs()`.
    */
   | { type: 'tick' }
   /**
@@ -89,8 +89,8 @@ export type SwimEvent =
   /** This node was reported suspect or dead, and refuted that with this new incarnation. */
   | { type: 'refuted'; incarnation: number; by: NodeId }
   /**
-   * The protocol ran late because this process stalled. Timeouts were extended, so that no member is suspected because
-   * of the delay.
+   * SWIM's timers ran late because this process stalled. The timeouts were extended, so that no member is suspected
+   * because of the delay.
    */
   | { type: 'stalled'; lateMs: number }
   /** The shutdown has been announced. The state machine sends nothing more. */
@@ -99,8 +99,8 @@ export type SwimEvent =
 export type BootstrapEvent =
   | DuplicateId
   /**
-   * Reports every 10 s why no cluster has formed yet. `sees` counts the visible nodes without a cluster, including this
-   * one.
+   * Reports every 10 s why no cluster has formed yet. `sees` is the number of known nodes that are not in a cluster
+   * yet, including this node.
    */
   | { type: 'waiting'; reason: 'listening' | 'expecting' | 'seeds-silent'; sees: number; expect: number }
   /** This node founded the cluster. */

@@ -32,8 +32,8 @@ export interface ValueGcSource {
  */
 const SLACK_BYTES = 64 * 1024 * 1024
 /**
- * Garbage collection runs in time slices: these are the pause between two slices and the maximum length of one, in ms.
- * It uses a tenth of a core and may take minutes.
+ * Unreferenced values are garbage collected in short time slices. `REST_MS` is the pause between two slices, and
+ * `SLICE_MS` is the maximum length of one. A collection therefore uses a tenth of a core and may take minutes.
  */
 const REST_MS = 20
 const SLICE_MS = 2
@@ -192,8 +192,8 @@ export class ValueGc {
   }
 
   /**
-   * Scans keys for one time slice, continuing where the previous slice stopped. Returns true if the scan has reached
-   * the end or `visit` returned false.
+   * Scans the keys of a column family for one time slice of the garbage collection, continuing where the previous slice
+   * stopped. Returns true if the scan has reached the end or `visit` returned false.
    */
   #walk(
     column: Column,

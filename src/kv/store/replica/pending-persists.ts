@@ -20,8 +20,8 @@ export interface PersistingReplica {
 }
 
 /**
- * Tracks one replica's writes in pending batches, and holds its Raft messages until the state they depend on is
- * durable.
+ * Tracks one replica's disk writes that are not durable yet. It holds back each outgoing Raft message until the writes
+ * that the message depends on are durable.
  */
 export class PendingPersists {
   readonly #replica: PersistingReplica

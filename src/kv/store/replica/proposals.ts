@@ -98,8 +98,8 @@ export class Proposals {
   }
 
   /**
-   * Queues the range's time-triggered commands, such as session expiries, ignoring the queue limits. They were due at
-   * `nowMs` and stay due even if the clock is set back.
+   * Queues commands that a timer has triggered, such as session expiries. The queue's size limits do not apply to them.
+   * `nowMs` is recorded, so that the commands still count as due if the clock is then set back.
    */
   pushScheduled(batch: CommandBatch<unknown>, answer: BatchCallback<unknown>, nowMs: number): void {
     this.#dueMs = Math.max(this.#dueMs, nowMs)
@@ -120,8 +120,9 @@ export class Proposals {
   }
 
   /**
-   * Sends the responses for an applied Raft proposal to its callers. If the service uses leases, the responses may be
-   * held back until those leases make it safe to acknowledge the write.
+   * Sends the responses for an applied Raft proposal to its callers. Some services grant leases, which let other nodes
+   * rely on their own copy of the data for a time. The responses may then be held back until it is safe to acknowledge
+   * the write.
    */
   answer(proposal: Proposal, outcome: ErasedResult): void {
     const { watcher } = this.#group
@@ -227,7 +228,7 @@ export class Proposals {
   }
 }
 
-/** Concatenates the commands with loops, because `flatMap` costs 0.15 us per command. */
+/** Returns the commands of all these batches as one list. It uses loops because `flatMap` costs 0.15 us per command. */
 function commandsOf(taken: readonly ProposedBatch[]): readonly unknown[] {
   if (taken.length === 1) return taken[0]!.batch.commands
   const commands: unknown[] = []
