@@ -32,7 +32,10 @@ export class ApiAuthenticator {
   readonly #stored: StoredTokens | undefined
   readonly #throttle: AuthThrottle
   readonly #log: Logger
-  /** One callback per watched request without a stored token. Each checks whether its caller still has access. */
+  /**
+   * Requests in progress are watched in case their caller loses access. This holds the callback that rechecks each one,
+   * except for requests that use a token stored in the cluster.
+   */
   readonly #rechecks = new Set<() => void>()
 
   /** With no tokens, every caller is an admin. The configuration allows that only on a loopback address. */

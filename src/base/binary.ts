@@ -44,7 +44,7 @@ export class BinaryWriter {
   readonly #slab: Slab | undefined
   readonly #assertVarints: boolean
   #bytes: Uint8Array
-  /** The length of the write buffer, cached because reading it is slow when both Buffers and Uint8Arrays are in use. */
+  /** A cached `#bytes.length`. V8 reads that property slowly in code that sees both Buffers and plain Uint8Arrays. */
   #capacity: number
   #length = 0
 

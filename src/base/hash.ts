@@ -66,6 +66,7 @@ export function pickByRendezvous<Member>(
  * Source: Schindelhauer and Schomaker, "Weighted Distributed Hash Tables", SPAA 2005 (logarithmic method).
  */
 export function weightedScore(weight: number, hash: number): number {
-  // Adding 0.5 maps the hash into the open interval (0, 1), where the logarithm is finite and negative.
+  // The score divides by the logarithm of the hash, scaled to between 0 and 1. Adding 0.5 keeps that value above 0 and
+  // below 1, so the logarithm is finite and negative.
   return -weight / Math.log((hash + 0.5) / 0x1_0000_0000)
 }

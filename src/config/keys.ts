@@ -31,8 +31,8 @@ export const ENVIRONMENT: Naming = {
 }
 
 /**
- * The entries, such as listeners, that the configuration sources read so far have added to the configuration's maps and
- * lists.
+ * The configuration is read from several sources in turn. This gives the map and list entries, such as listeners, that
+ * the sources have defined so far.
  */
 export interface KnownEntries {
   /** Returns the names of the entries of the map at `path`. */

@@ -80,8 +80,8 @@ export interface InboxStoreClientOptions {
   /** Access to the persistent session service (`inbox`) on the other nodes. Absent on a standalone node. */
   others?: OtherInboxes | undefined
   /**
-   * This node's leases, which give it the right to serve sessions. Absent on a standalone node, whose sessions no other
-   * node can hold.
+   * This node's leases: time-limited rights to serve sessions. Absent on a standalone node, because no other node can
+   * take over its sessions.
    */
   leases?: NodeLeases
   /**
@@ -275,8 +275,9 @@ export class InboxStoreClient implements Inbox {
   async detach({ owner, expirySeconds, discardWill, sentUpTo }: DetachRequest): Promise<void> {
     const fence = fenceOf(owner)
     const name = nameOf(fence.key)
-    // Stop delivering the session's queued messages first, so that the client's pending acknowledgements are proposed
-    // to Raft before the command that detaches the session. Commands for the same key are applied in order.
+    // Before detaching the session, stop delivering its queued messages. That proposes the client's pending
+    // acknowledgements to Raft. They are then applied before the detach command, because commands for the same key are
+    // applied in order.
     this.#observer.feedOf(owner)?.close()
     this.#confirmer.flush(owner)
     const members = this.#observer.members.get(name)
@@ -413,9 +414,9 @@ export class InboxStoreClient implements Inbox {
   openTransient(group: GroupKey, id: string, options: FeedOptions, sink: FeedSink): Feed {
     const owner: SessionHandle = { tenant: group.tenant, inbox: transientMember(id), incarnation: 0, connection: id }
     const key = inboxStart(group.tenant, groupInbox(group))
-    // A persistent session delays delivery until all of its shared subscriptions have reserved the packet ids of their
-    // unacknowledged messages. A clean session has no such messages to resume. So this subscription gets its own {@link
-    // PacketIdBarrier}, and does not wait for the others.
+    // A {@link PacketIdBarrier} delays delivery until all shared subscriptions of a persistent session have reserved
+    // the packet ids of their unacknowledged messages. A clean session has no such messages to resume. So this
+    // subscription gets a barrier of its own, and does not wait for the others.
     return this.#openMember(key, { owner, options, sink, gate: new PacketIdBarrier(owner) })
   }
 
@@ -484,16 +485,17 @@ export class InboxStoreClient implements Inbox {
   }
 
   /**
-   * Removes the subscription routes of a node that was fenced (barred after its lease expired), for all of its
-   * incarnations up to the given one.
+   * Removes the subscription routes of a node that has lost its right to serve sessions because its lease expired. This
+   * covers all runs of that node up to the one numbered `incarnation`.
    */
   async nodeGone(node: string, incarnation: number): Promise<void> {
     await this.#publisher?.nodeGone(node, incarnation)
   }
 
   async renewed(incarnation: number): Promise<void> {
-    // When this node lost its lease, the cluster removed its clean sessions from their shared subscriptions. The
-    // clients themselves stayed connected to this node, so notify their connections of the removal.
+    // When this node's lease (its time-limited right to serve sessions) expired, the cluster removed the node's clean
+    // sessions from their shared subscriptions. The clients themselves stayed connected, so notify their connections of
+    // the removal.
     for (const feed of [...this.#observer.groups.values()].flat()) if (isTransientMember(feed)) feed.lost('removed')
     await this.#publisher?.renewed(incarnation)
   }
@@ -540,8 +542,8 @@ export class InboxStoreClient implements Inbox {
   #confirm(owner: SessionHandle, filters: readonly string[]): void {
     const fence = fenceOf(owner)
     this.#ranges.mutateWith(fence.key, { type: 'confirm', ...fence, filters }, (error) => {
-      // If storing the subscriptions as active fails, they stay marked as pending. They are then added to the routing
-      // table again when the client next connects.
+      // New subscriptions are first stored as pending, and this command was to mark them as active. Its failure is
+      // safe: pending subscriptions are added to the routing table again when the client next connects.
       if (error !== null)
         this.#log.warn(
           { err: error, inbox: owner.inbox },
@@ -589,7 +591,10 @@ function fenceOf(owner: SessionHandle): Fenced {
   return { key: startOf(owner), incarnation: owner.incarnation, connection: owner.connection }
 }
 
-/** Copies a will, because its bytes are views into the CONNECT packet. */
+/**
+ * Copies a will so that it can outlive its CONNECT packet. The original's payload and properties are views into that
+ * packet's buffer.
+ */
 function copyWill({ message, delaySeconds }: Will): Will {
   const { payload, properties } = message
   return {

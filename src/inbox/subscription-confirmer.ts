@@ -12,8 +12,8 @@ interface Waiting {
   owner: SessionHandle
   filters: string[]
   /**
-   * The serial number of the deletion that must commit before these subscriptions are confirmed. That deletion removes
-   * acknowledged messages from the session's queue.
+   * Acknowledged messages are deleted from a session's queue by numbered commands. This is the number of the command
+   * that must commit before these subscriptions are marked as fully set up.
    */
   trim: number
 }

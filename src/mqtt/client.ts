@@ -29,7 +29,10 @@ interface Page {
   limit: number
 }
 
-/** Calls the Mqtt service from a node with any roles. It finds the node that a client is connected to. */
+/**
+ * The client of the gRPC service `Mqtt`, usable on every node whatever its roles. It finds the node that an MQTT client
+ * is connected to.
+ */
 export class MqttServiceClient {
   readonly #client: ServiceClient<MqttRpc>
 
@@ -100,7 +103,7 @@ export class MqttServiceClient {
     return { subscribers: answers[0]?.answer.subscribers ?? null, silent }
   }
 
-  /** Returns a page of the tenants with connected clients from each node. */
+  /** Asks every node for one page of the tenants that have clients connected to it. */
   tenants(page: Page): Promise<BroadcastResult<ListLocalTenantsResponse>> {
     return this.#client.all((stub) => stub.listLocalTenants(page))
   }

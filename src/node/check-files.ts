@@ -230,7 +230,10 @@ async function checkModules(plugins: Config['plugins']): Promise<string[]> {
   return problems
 }
 
-/** Checks the webhook event sinks by creating them, which validates their HTTP headers, which may come from a file. */
+/**
+ * Checks the webhook event sinks by creating them. That validates their HTTP headers, including any that come from a
+ * file.
+ */
 async function checkSinks({ sinks }: Config['plugins']): Promise<string[]> {
   const problems: string[] = []
   for (const [name, sink] of Object.entries(sinks)) {

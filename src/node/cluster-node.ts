@@ -123,7 +123,7 @@ export class ClusterNode {
       metadata: metadataOf({ ...identity, rpc: null }),
       userData: hasUserData(),
       // Discards the cluster that this node bootstrapped, so that the node can join an older one. That is allowed only
-      // if the node has no user data. Check at this moment, because data may have arrived since start-up.
+      // if the node has no user data. The check is made here and not at start-up, because data may have arrived since.
       dissolve: async () => {
         if (hasUserData()) return false
         await setup.dissolve()
@@ -179,7 +179,7 @@ export class ClusterNode {
     return tagsOf(this.#setup.config.node)
   }
 
-  /** The incarnation of this process, higher than that of any earlier process of this node. */
+  /** The number that identifies this run of the node. It is higher than that of any earlier run. */
   get incarnation(): number {
     return this.#incarnation
   }
@@ -217,7 +217,10 @@ export class ClusterNode {
     return [this.underlay, this.overlay, this.#rpc, this.#rpc.peers]
   }
 
-  /** Advertises this node's services in the registry. A draining node receives no new work, and a worker none at all. */
+  /**
+   * Advertises this node's services for service discovery. A draining node is marked so that it receives no new work. A
+   * worker process advertises nothing.
+   */
   announce(draining: boolean): void {
     this.#rpc.setServing(!draining)
     const { config, context } = this.#setup
@@ -309,8 +312,8 @@ export class ClusterNode {
 }
 
 /**
- * Returns the number of nodes expected to form the cluster (`cluster.expect`). A node without stateful roles gets 0,
- * because it cannot bootstrap a cluster.
+ * Returns the number of nodes expected to form the cluster (`cluster.expect`). Returns 0 if none of this node's roles
+ * stores data, because such a node cannot bootstrap a cluster.
  */
 function foundersExpected({ cluster, node }: Config): number {
   return isStateful(node.roles) ? (cluster.expect ?? 0) : 0

@@ -8,8 +8,8 @@ export function routeEventReporter(events: EventBus): RouteChanged {
   return ({ op, tenant, filter, receiver }, error) => {
     const client = receiver.kind === 'inbox' ? ownerNameOf(receiver.inbox) : ''
     const detail = { filter, receiver: receiver.kind }
-    // Do not report a route change that failed because this node is shutting down. Other nodes will remove this node's
-    // routes.
+    // Do not report a route change that failed because this node is shutting down. The failure is harmless, because the
+    // other nodes will remove all of this node's routes.
     if (error instanceof BrokerError && error.code === 'CLOSED') return
     if (error !== null) {
       const failure = { ...detail, reason: eventFailureReason(error), message: error.message }

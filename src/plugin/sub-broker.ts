@@ -154,8 +154,8 @@ export class SubBrokerDispatcher implements MetricSource {
   }
 
   /**
-   * Removes the route of a receiver that no longer exists. The removal carries the route's version, so it does not
-   * affect a route that was added again since.
+   * Removes a subscription route whose receiver in the sub-broker plugin no longer exists. The request names the
+   * route's version, so it has no effect if the route has been added again since.
    */
   #removeRoute({ tenant, filter, receiver, incarnation }: RoutedDelivery): void {
     const route: ReceiverRoute = { tenant, filter, broker: this.name, receiver, incarnation }

@@ -5,15 +5,15 @@
 export const CHANNEL = {
   /** Carries the Raft messages of all Raft groups that have replicas on both nodes. */
   raft: 1,
-  /** Carries batches of write commands for a range (a Raft-replicated shard) to propose. */
+  /** Carries batches of write commands to a range (a Raft-replicated shard), which proposes them to its Raft group. */
   propose: 2,
   /** Carries read queries for a range (a Raft-replicated shard). */
   query: 3,
   /** Carries the chunks of a Raft snapshot. */
   snapshot: 4,
   /**
-   * Carries the lease protocol: node liveness leases, and the leases that let a node match topics against its local
-   * copy of the subscriptions.
+   * Carries the messages for two kinds of lease (time-limited right). One shows that a node is alive. The other lets a
+   * node match topics against its local copy of the subscriptions.
    */
   lease: 5,
   /** Carries published messages for subscribers that are connected to the receiving node. */

@@ -178,8 +178,8 @@ class Search {
     const page = await this.#options.sessions.list(this.#tenant, { state, node, after, limit, prefix: '' })
     const listed = firstPage(page.sessions, limit, ({ client }) => client)
     const { queueDrops } = await this.#lookUp(listed, false)
-    // Report a node as unreachable only if it failed to list its sessions. A node of an older release cannot return
-    // queue drop counts, but its sessions are still listed.
+    // The nodes were asked first for their sessions and then for queue drop counts. Report a node as unreachable only
+    // if the first request failed, because nodes of older releases do not support the second.
     this.#silent.clear()
     for (const each of page.silent) this.#silent.set(each.node, each)
     const next = listed.length < page.sessions.length ? listed.at(-1)!.client : page.next
@@ -345,8 +345,8 @@ function sumByClient(drops: readonly { clientId: string; count: number }[]): Map
 }
 
 /**
- * Adds the total number of dropped messages to a session. Queue overflows are added only for a persistent session,
- * because a clean session already counts them in `lost`.
+ * Returns the session with the total number of messages dropped for it. Queue overflows are added only for a persistent
+ * session. For a clean session, `session.lost` already includes them.
  */
 function withDrops(session: SessionInfo, queueDrops: ReadonlyMap<string, number>): FoundSession {
   const overflow = session.persistent ? (queueDrops.get(session.client) ?? 0) : 0

@@ -103,9 +103,9 @@ export class InboundPublisher {
       this.#throttledSinceMs ??= clock.monotonic()
       if (hasCode(error, 'QUOTA_EXCEEDED') && clock.monotonic() - this.#throttledSinceMs < THROTTLE_MS_MAX) return false
       this.#fail(pending, error as Error)
-      // Reject this message in a microtask, so that the messages published right after it fail too. If it were rejected
-      // now and no other message were pending, this `InboundPublisher` would be discarded, and its replacement would
-      // not know of the failure.
+      // After one message fails, the messages published right after it must fail too, to keep their order. So reject
+      // this one in a microtask. Rejecting it now could leave this `InboundPublisher` idle, and it would be replaced by
+      // one that does not know of the failure.
       queueMicrotask(() => this.#settle())
       return true
     }

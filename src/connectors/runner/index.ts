@@ -64,9 +64,9 @@ class Runner implements PartitionRunner {
   #ownership: Ownership | null = null
   #attempt: Attempt | null = null
   /**
-   * The connection to the remote system whose incoming messages are published into this broker. It stays set while that
-   * connection closes, so that a final status message can be published. It is cleared when this node stops being the
-   * consumer of the connector's queue.
+   * The connection on which the connector receives messages from the remote system. It stays set while that connection
+   * closes, so that a final status message can be published. It is cleared when this node stops consuming the
+   * connector's queue.
    */
   #receiver: Attempt | null = null
   /**

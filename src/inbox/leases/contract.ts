@@ -1,7 +1,10 @@
 import type { MatchMessage } from '../../kv/lease/index.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 
-/** The cluster services that node leases depend on. A standalone node does not need them. */
+/**
+ * The cluster services that a node needs to maintain its leases (time-limited rights to serve sessions). A standalone
+ * node does not need them.
+ */
 export interface LeasePorts {
   /**
    * Returns all ranges (shards) of the session store that this node knows, possibly with several versions of the same
@@ -11,11 +14,15 @@ export interface LeasePorts {
   send(store: string, range: string, message: MatchMessage): void
   /** Registers the receiver of lease messages from other nodes. */
   attach(receiver: (from: string, range: string, message: MatchMessage) => void): void
-  /** True if the cluster has never had another node, so that no other node can revoke this node's leases. */
+  /**
+   * True if the cluster has never had another node. No other node can then revoke this node's right (lease) to serve
+   * its sessions.
+   */
   lonely(): boolean
   /**
-   * Whether the feature gate `fast-takeover` is enabled. It lets a client with a clean session reconnect to another
-   * node before the lease of its crashed node expires.
+   * Whether the feature gate `fast-takeover` is enabled. A crashed node keeps the right to serve its sessions until its
+   * lease expires. With this feature, a client with a clean session can reconnect to another node without waiting for
+   * that.
    */
   fastTakeover(): boolean
   /**
@@ -26,23 +33,27 @@ export interface LeasePorts {
 }
 
 /**
- * Generates this node's incarnations. Each is higher than all earlier ones, across restarts and regardless of the
- * clock.
+ * Generates this node's incarnation numbers, which distinguish its current run from earlier ones. Each is higher than
+ * all earlier ones, even after a restart or a change of the clock.
  */
 export interface Incarnations {
   next(): number
 }
 
 /**
- * The state of this node's leases on stored sessions. A connection checks it before processing input. This keeps a node
- * that was stalled from acting on sessions whose lease has expired meanwhile.
+ * The state of this node's leases, which are time-limited rights to serve stored sessions. A connection checks it
+ * before processing input. Otherwise a node that was stalled could act on a session after its lease has expired.
  */
 export interface LeaseWatch {
   /**
-   * The earliest monotonic time at which one of this node's leases may be overdue for renewal. From then on, a
-   * connection must call {@link check} before it processes input. Infinity if no check is due.
+   * This node may serve sessions only while it keeps renewing its leases. This is the earliest monotonic time at which
+   * a renewal could be overdue. From then on, a connection must call {@link check} before it processes input. Infinity
+   * if no check is due.
    */
   untilMs: number
-  /** Suspends connections whose leases were not renewed in time, and closes those whose leases have ended. */
+  /**
+   * Checks this node's leases (time-limited rights to serve sessions). Suspends the connections whose lease was not
+   * renewed in time, and closes those whose lease has ended.
+   */
   check(nowMs: number): void
 }

@@ -8,8 +8,8 @@ import { after, PART_MARKS, partStart, textKey } from './schema.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
 /**
- * Number of a publisher's most recent sequence numbers that are kept to detect duplicates. Some publishers report which
- * messages they will never resend, and this limit does not apply to them.
+ * To detect duplicates, a session's queue keeps this many of each publisher's most recent message sequence numbers. The
+ * limit does not apply to a publisher that reports which messages it will never resend.
  */
 const SEEN_MAX = 1_024
 /**
@@ -18,8 +18,8 @@ const SEEN_MAX = 1_024
  */
 export const PUBLISHERS_MAX = 1_024
 /**
- * Maximum number of message sequence numbers kept per publisher for deduplication. A client cannot have more QoS 2
- * publishes in flight than it has packet ids.
+ * Maximum number of message sequence numbers kept per publisher for deduplication. It equals the number of packet ids,
+ * because a client cannot have more QoS 2 publishes in flight than that.
  */
 const OUTSTANDING_MAX = 65_535
 

@@ -48,7 +48,7 @@ export interface ExportResult {
   next: ExportPosition | null
 }
 
-/** The part of one session or queue that a page of the export contains. */
+/** A backup reads sessions and queues in pages. This is the part of one session or queue that one page contains. */
 export interface InboxPart {
   key: Uint8Array
   /** The state and limits of the session or queue. Null if an earlier page already contained them. */

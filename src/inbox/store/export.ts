@@ -103,8 +103,8 @@ class PageReader {
       if (this.#cost >= PAGE_COST_MAX || this.#bytes >= PAGE_BYTES_MAX) return { from: key, inside: null }
       const isShared = isGroupStart(key) || isConnectorStart(key)
       if (isShared !== (kind === 'shared')) {
-        // Skip ahead to the kind of inbox that is being exported. Within a tenant, the keys of shared subscription
-        // queues sort before those of sessions.
+        // An export covers either sessions or shared subscription queues, and this key is of the other kind, so skip
+        // ahead. Within a tenant, the keys of shared subscription queues sort before those of sessions.
         const tenant = key.subarray(0, key.indexOf(0) + 1)
         found = this.#seek(isShared ? withKind(tenant, 2) : after(tenant))
         continue
@@ -151,7 +151,8 @@ class PageReader {
   #begin(part: InboxPart, session: Session | null, queue: QueueState): InboxPosition | null {
     const { key } = part
     const isClient = session !== null && !isConnectorStart(key)
-    // A clean session is stored only for its will, and ends with its connection.
+    // Leave expired and clean sessions out of the backup. A clean session is stored only for its will, and ends with
+    // its connection.
     if (isClient && (session.expirySeconds === 0 || sessionEndMs(session) <= this.#nowMs)) return null
     const numbers = isClient ? this.#reader.get(withKind(key, KIND_NUMBERS)) : undefined
     const received = numbers === undefined ? [] : decodeNumbers(numbers).received
@@ -202,7 +203,8 @@ class PageReader {
       const member = binding?.member ?? ''
       if (!this.#reserve(value.length + member.length * 3)) return false
       const packetId = isSent && bindings === null ? packetIdOf(sequence) : (binding?.packetId ?? 0)
-      // A message that was delivered after the export of its queue began is no longer stored.
+      // Skip a message that has been delivered since the export of this queue began, because its content is no longer
+      // stored.
       if (packetId !== 0 || !isReleased(value)) entries.push([sequence, packetId, member, Buffer.from(value)])
     }
     return true

@@ -21,7 +21,10 @@ export interface Rules {
    * began.
    */
   enabled: Partial<Record<BalancerName, boolean>>
-  /** Whether the feature gate {@link LOAD_BALANCING} is open. Operators cannot set this. */
+  /**
+   * True once all nodes support balancing ranges by load (the feature gate {@link LOAD_BALANCING}). Unlike the other
+   * rules, it cannot be set by operators.
+   */
   loadAware: boolean
   /**
    * A load threshold in writes per second, for the services that store sessions (`inbox`) and retained messages

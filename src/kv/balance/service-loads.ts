@@ -19,8 +19,8 @@ const RANGE_SHARE_MAX = 0.85
  */
 const SPLIT_FRACTION_MIN = 1 / 8
 /**
- * A range whose load is below this fraction of `spreadLoad` counts as cold, and may be merged. The threshold is a
- * quarter of the lowest load at which a range is split. This gap keeps splits and merges from undoing each other.
+ * A range may be merged if it is cold, which means that its load is below this fraction of the `spreadLoad` setting.
+ * Splitting a range takes at least four times that load, so splits and merges do not undo each other.
  */
 const COLD_FRACTION = 1 / 32
 
@@ -40,8 +40,9 @@ export class ServiceLoads {
       const own = ranges.filter(({ descriptor }) => descriptor.service === service)
       const total = own.reduce((sum, { writeLoad }) => sum + Math.round(writeLoad), 0)
       this.#totals.set(service, total)
-      // Treat a service as busy only if all of its ranges have reported their load. A missing report would make the
-      // other ranges' shares of the total look too large.
+      // The ranges of a busy service are split and placed by their load. Treat a service as busy only once all its
+      // ranges have reported their load. A missing report would make the other ranges' shares of the total look too
+      // large.
       if (total >= this.#spreadLoad && isFullyReported(own)) this.#busy.add(service)
     }
   }

@@ -25,9 +25,9 @@ export function zoneStep(view: ClusterView, range: RangeView): Step | null {
 }
 
 /**
- * Plans the next step in balancing a range's voters across stores. A range with a write load weight is moved to even
- * out the stores' writes per second. Other ranges are moved to even out the number of voters, first per service and
- * then in total. No move worsens the spread over zones.
+ * Plans the next move that spreads a range's voters evenly across stores. If the range is placed by its write load, the
+ * move evens out the stores' writes per second. Otherwise it evens out their numbers of voters, first within the
+ * range's service and then in total. No move worsens the spread over zones.
  */
 export function spreadStep(view: ClusterView, range: RangeView): Step | null {
   const coolDownMs = view.moveCoolDownMs(range)

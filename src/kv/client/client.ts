@@ -3,10 +3,10 @@ import type { RangeDescriptor } from '../range/coprocessor.ts'
 /**
  * The interface through which a service reaches its ranges, local or remote.
  *
- * The commands of one loop iteration are sent as one batch per range, with sequence numbers in a stream per client
- * incarnation and range. The range stores the last applied number and rejects gaps, so a retry is never applied twice
- * or out of order. The client handles redirects, epoch changes and splits; the caller gets a response, or a BrokerError
- * after the deadline.
+ * The commands of one event loop iteration are sent as one batch per range. Each run of the client numbers its commands
+ * to a range consecutively. The range stores the last number that it applied and rejects gaps, so a retry is never
+ * applied twice or out of order. The client handles redirects, splits and other changes of a range. The caller gets a
+ * response, or a BrokerError after the deadline.
  */
 export interface RangeClient<Command, Response, Query, QueryResult> {
   /** Runs `command` on the range that contains `key`. Commands for the same key are applied in call order. */

@@ -205,8 +205,9 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   /**
-   * Tries again to queue the commands that could not be assigned to a range when they were submitted. These commands
-   * keep their order and go ahead of newer ones. Commands that wait for the same range time out together.
+   * A command is held back if its range is unknown or that range's queue is full. This tries again to queue such
+   * commands. They keep their order and go ahead of newer ones. Commands that wait for the same range time out
+   * together.
    */
   #routeUnrouted(nowMs: number): void {
     if (this.#unrouted.length === 0) return
@@ -362,8 +363,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
       const { applied } = (error.hint ?? {}) as { applied?: number }
       if (applied !== undefined && applied < answered) stream.renew(this.#newStream())
     }
-    // Resend without backoff if the error brought new routing information. Do the same after a "disk full" error,
-    // because the commands that are still pending need no disk space.
+    // Resend without backoff if the error brought new routing information. Do the same after a "disk full" error: the
+    // commands that need disk space have been failed, and the remaining ones can succeed.
     const learned = this.#learn(error) || growth
     if (!learned) this.#leaders.tryNextReplica(stream.descriptor, error)
     this.#retry(stream, learned)
@@ -469,8 +470,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   /**
-   * Fails all unanswered commands in a queue that has timed out. The same range may have further queues with newer
-   * commands, and those fail too. Otherwise they could overtake the callers' retries of the failed commands.
+   * Called when the commands that are queued for a range time out. Fails all that have no response yet. Newer commands
+   * in other queues for the same range fail too, because they could otherwise overtake the callers' retries.
    */
   #expire(stream: ProposalStream<Command, Response>, code: ErrorCode): void {
     const message = `A command on range "${stream.descriptor.id}" timed out: ${stream.lastError?.message ?? 'no response'}`

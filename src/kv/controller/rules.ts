@@ -14,7 +14,10 @@ export interface Replication {
   retain: number
 }
 
-/** The defaults of older releases, which apply until the feature gate {@link LOAD_BALANCING} opens. */
+/**
+ * The default range balancing rules of older releases. They apply until all nodes support the feature {@link
+ * LOAD_BALANCING}.
+ */
 const OLDER_DEFAULTS: readonly RuleText[] = [['mergeCoolDownMs', '3600000']]
 
 const decoder = new TextDecoder()
@@ -27,7 +30,7 @@ export function rulesOf(replication: Replication, state: MetaState): Rules {
   return gatedRules(replication, textsOf(state), state)
 }
 
-/** Returns the rules that apply if neither the configuration nor an operator sets any. */
+/** Returns the range balancing rules that apply if neither the configuration nor an operator sets any. */
 export function defaultRules(state: MetaState): Rules {
   return gatedRules(null, [], state)
 }

@@ -11,13 +11,15 @@ import { type LeaseOptions, MATCH_LEASE } from './options.ts'
  */
 export class MatchLeader extends LeaseGrants {
   /**
-   * The highest applied log index that each lease holder has reported. It does not decrease when the holder restarts.
+   * The highest applied log index reported by each replica that holds a lease to route publishes. It does not decrease
+   * when that replica restarts.
    */
   readonly #applied = new Map<string, number>()
 
   /**
-   * Creates the leader's record of the leases that it grants to replicas.
-   * @param electedMs when this replica became leader, or -Infinity if no earlier lease can exist
+   * Creates the leader's record of the leases that it grants. A lease lets a replica route publishes for a limited
+   * time.
+   * @param electedMs when this replica became leader, or -Infinity if no lease of an earlier leader can exist
    */
   constructor(electedMs: number, options: LeaseOptions = MATCH_LEASE) {
     super(electedMs, options)
@@ -36,9 +38,9 @@ export class MatchLeader extends LeaseGrants {
   }
 
   /**
-   * Records the log index that a lease holder reports as applied. The recorded index never decreases, even if the
-   * holder restarts and reports a lower one. That is safe: after a restart the holder needs a new lease, which is valid
-   * only once it has applied all entries committed before the grant.
+   * Records the applied log index reported by a replica that holds a lease to route publishes. The recorded index never
+   * decreases, even if that replica restarts and reports a lower one. That is safe, because a restarted replica needs a
+   * new lease, and cannot use it before applying all entries committed before the grant.
    */
   applied({ holder, applied }: AppliedReport): void {
     if (this.countsFrom(holder, Number.NEGATIVE_INFINITY) === Number.POSITIVE_INFINITY) return
@@ -46,15 +48,17 @@ export class MatchLeader extends LeaseGrants {
   }
 
   /**
-   * Returns the log index up to which subscription changes may be acknowledged: -1 for none, Infinity for all. A change
-   * must first be applied by every replica that holds a lease to route publishes.
+   * Some replicas hold a lease (a time-limited right) to route publishes from their local copy of the subscriptions. A
+   * subscription change is acknowledged only after all of them have applied it. Returns the log index up to which
+   * changes can be acknowledged: -1 for none, Infinity for all.
    */
   releasable(nowMs: number): number {
     if (this.mayHaveEarlierLeases(nowMs)) return -1
     let least = Number.POSITIVE_INFINITY
     for (const holder of [...this.#applied.keys()]) {
       const from = this.countsFrom(holder, nowMs)
-      // A lease becomes valid only after its holder has applied the commit index at the time of the grant.
+      // A holder counts as having applied `from`, the commit index when its lease to route publishes was granted. It
+      // cannot use the lease before it has applied that index.
       least = Math.min(least, Math.max(from, this.#applied.get(holder)!))
       if (from === Number.POSITIVE_INFINITY) this.#applied.delete(holder)
     }
@@ -62,8 +66,8 @@ export class MatchLeader extends LeaseGrants {
   }
 
   /**
-   * True while any replica holds an unexpired lease from this leader. The Raft group must not quiesce (stop its
-   * heartbeats) meanwhile.
+   * True while any replica holds an unexpired lease from this leader to route publishes. Meanwhile the Raft group must
+   * keep sending heartbeats, even if it is idle.
    */
   held(nowMs: number): boolean {
     return this.nextMs(nowMs) !== null

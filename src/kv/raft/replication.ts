@@ -3,7 +3,7 @@ import { Inflights, Progress } from './progress.ts'
 import { ReceivedIndexTracker } from './received-index.ts'
 import type { RaftState } from './state.ts'
 
-/** A follower is late if persisting an entry takes longer than this fraction of the minimum election timeout. */
+/** A follower's log write counts as slow if it takes longer than this fraction of the minimum election timeout. */
 const LATE_SHARE = 0.25
 /**
  * A follower's disk counts as fast after this many election timeouts without a slow log write. `LATE_SHARE` sets the

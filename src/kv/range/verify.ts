@@ -5,7 +5,9 @@ import type { Reader } from './coprocessor.ts'
 export interface VerifyReport {
   /** Reports corruption in the record at `key`, or in the range as a whole if `key` is null. */
   damage(key: Uint8Array | null, reason: string): void
-  /** Adds to the integrity check's count of a tenant's stored records of the kind `what`. */
+  /**
+   * The integrity check counts each tenant's stored records by kind. This adds `by` to the count for the kind `what`.
+   */
   count(tenant: string, what: string, by?: number): void
   /** Reports progress of the integrity check: one more stored record was read. */
   step(): void

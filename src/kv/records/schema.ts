@@ -5,7 +5,8 @@ import { createEntryReader, createEntryWriter } from '../range/wire.ts'
 import { RECORD_TABLES, type RecordKey, type RecordTable, type StoredRecord } from './contract.ts'
 
 /**
- * The key layout of the records. They follow the cluster metadata (0x01 to 0x07) in the meta range:
+ * The key layout of the stored records, such as users and tokens. They share a range with the cluster metadata, which
+ * uses the prefixes 0x01 to 0x07. Each line shows `key -> value`:
  *
  *     0x10                            -> revision varint: the number of commands that have changed records
  *     0x11 table u8                   -> count varint: the records of the table

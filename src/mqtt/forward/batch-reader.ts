@@ -16,7 +16,7 @@ const VERSIONS: readonly number[] = [3, 4, 5]
 
 export class BatchReader {
   batch: Buffer = NOTHING
-  /** The incarnation of the node that forwarded this batch of messages. */
+  /** The incarnation number of the node that forwarded this batch. It increases with every start of that node. */
   incarnation = 0
   /**
    * The start and end offsets in `batch` of the current record's content: a topic description, a message payload or raw

@@ -25,8 +25,8 @@ export interface PublishOrder {
    */
   refusalFor(packetId: number, topic: string, position: number): Error | null
   /**
-   * Records that this connection has a publish that is possibly on its way to other nodes. If the client reconnects,
-   * its new connection waits until that publish has arrived, which preserves message order.
+   * Records that a publish of this connection may still be in transit to other nodes. If the client reconnects, its new
+   * connection waits until that publish has arrived, so that newer messages cannot overtake it.
    */
   markForwarded(): void
 }
@@ -98,8 +98,8 @@ export class Qos2Inbound {
             message,
             { publisher: owner.inbox, ...assigned },
             (error, matched) => {
-              // Routing may fail after some subscribers have received the message. The publish therefore keeps its
-              // deduplication number, so that their queues can recognize a retransmission.
+              // Routing may fail after some subscribers have received the message. So keep the sequence number that
+              // identifies this publish: their queues use it to drop a retransmission as a duplicate.
               if (error !== null) fail(error, true)
               else settle(null, matched)
             },
@@ -114,8 +114,8 @@ export class Qos2Inbound {
 
   /**
    * Records that a QoS 2 publish is being refused with a negative PUBREC. If that PUBREC is lost, the client
-   * retransmits the publish. To recognize the retransmission, the session stores a hash of the message with its
-   * deduplication number.
+   * retransmits the publish. The session therefore stores a hash of the message, so that a retransmission is recognized
+   * and gets the same sequence number for deduplication.
    */
   refusalSent(owner: SessionHandle, packetId: number): void {
     const failure = this.#failed.get(packetId)

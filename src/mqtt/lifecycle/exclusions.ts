@@ -59,7 +59,10 @@ export class Exclusions {
     return this.#bans?.missing ? this.#bans.whenLoaded(LOAD_MS_MAX) : null
   }
 
-  /** Like {@link check}, but also refuses the client if the cluster has bans that this node has not received. */
+  /**
+   * Like {@link check}, but also refuses every client until this node has loaded the cluster's bans, because it cannot
+   * yet tell who is banned.
+   */
   admit(client: Connecting, identity: Identity): Refusal | null {
     return this.#bans?.missing ? NOT_LOADED : this.check(client, identity)
   }

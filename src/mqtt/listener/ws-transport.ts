@@ -63,8 +63,8 @@ export class WsTransport implements Transport {
   write(buffer: Buffer): boolean {
     if (this.#ended || this.#wsClosed) return false
     this.#ws.send(buffer, BINARY)
-    // Also check `writableNeedDrain`, because `bufferedAmount` includes corked bytes until the next event loop turn,
-    // even if the kernel has already accepted them.
+    // `bufferedAmount` alone would overstate the unsent output: it counts corked bytes until the next event loop turn,
+    // even if the kernel has already accepted them. So check `writableNeedDrain` too.
     return !this.#socket.writableNeedDrain || this.#ws.bufferedAmount === 0
   }
 

@@ -6,9 +6,9 @@ import { NO_QUOTAS, type QuotaIndex, type RateQuota } from '../../tenant/index.t
 import { type LocalTarget, type Subscriber, toTarget } from './subscriber.ts'
 
 /**
- * Returns the first version number that a node uses for its subscription routes after a start. It is derived from the
- * node's incarnation and not from a clock, so it exceeds all versions used before the restart. It also exceeds the
- * timestamps that earlier FlockMQ releases used as versions.
+ * Returns the first version number that a node uses for its subscription routes after a start. It must exceed all
+ * versions used before the restart. So it is derived from the node's incarnation number, which increases with every
+ * start, and not from a clock. It also exceeds the timestamps that earlier FlockMQ releases used as versions.
  */
 export function firstRouteOf(nodeIncarnation: number): number {
   return 2 ** 51 + nodeIncarnation * 2 ** 32
@@ -69,7 +69,10 @@ export interface LocalGroup {
 interface LocalFilter {
   readonly subscribers: Map<Subscriber, SubscriptionOptions>
   readonly route: RouteState
-  /** The last ACL version for which {@link LocalTable.aclChanged} discarded the filter's cached fan-outs. */
+  /**
+   * When the ACL changes, {@link LocalTable.aclChanged} discards the cached subscriber lists that involve this filter.
+   * This is the last ACL version for which it did so.
+   */
   aclGeneration: number | null
 }
 
@@ -95,8 +98,8 @@ export class LocalTable {
   /** The version given to this node's last route change. It increases with every change. */
   #incarnation: number
   /**
-   * Every change of a subscription route has a version number. This is the first version that the node's current
-   * incarnation uses. This node's routes with a lower version are stale.
+   * Every change of a subscription route has a version number. This is the first version used in the node's current
+   * run. Any route to this node with a lower version is left over from an earlier run.
    */
   oldestRoute: number
   /**
@@ -372,8 +375,8 @@ type NodeRouteName =
 
 /**
  * Tracks whether one subscription route has been added to the routing table, and holds the callbacks that wait for
- * that. If the route is added several times, only the latest request matters. This is because changes are applied in
- * call order, and the higher version wins.
+ * that. If several requests add the same route, only the latest matters: requests are applied in call order, and each
+ * overwrites the earlier ones.
  */
 class RouteState {
   #generation = 0
@@ -390,8 +393,8 @@ class RouteState {
   }
 
   /**
-   * Calls `done` when the latest request to add the route is applied. Calls `start` to send that request if it is not
-   * in flight yet.
+   * Calls `done` once the route is in the cluster's routing table. If a request to add the route is needed and not yet
+   * in flight, calls `start` to send it.
    */
   wait(done: RouteDone, start: (finished: RouteDone) => void): void {
     const generation = this.#generation

@@ -27,8 +27,8 @@ export interface NodeRoute {
     packets: { version: ProtocolVersion; buffer: Buffer; start: number; end: number; count: number },
   ): void
   /**
-   * Queues a message that `send` could not forward because the link was full. Calls `done` when the link accepts or
-   * refuses it.
+   * Queues a message that `send` could not forward because the send buffer for the other node was full. Calls `done`
+   * when the message is accepted for sending, or refused.
    */
   wait(message: Message, done: (error: Error | null) => void): void
 }
@@ -59,8 +59,8 @@ export interface OtherNodes {
   /** True if the node is dead or has left the cluster, so it has no subscribers. */
   isGone(node: string): boolean
   /**
-   * Returns 1 if a shared subscription's members on another node can probably take a message, and 0 if the node is
-   * unreachable or they were recently full.
+   * Estimates whether a shared subscription's members on another node can take a message. Returns 1 for yes, and 0 if
+   * that node is unreachable or its members recently had no free capacity.
    */
   groupCredit(node: string, group: MatchedGroup): number
   /**

@@ -225,8 +225,8 @@ export class SubscriptionHandler {
   }
 
   /**
-   * Prevents the subscriptions to `filters` from being restored when the ACL allows them again. Called when the client
-   * itself subscribes to these filters or unsubscribes from them.
+   * A subscription that an ACL change removed is normally restored when the ACL allows it again. This cancels that for
+   * `filters`, because the client itself has now subscribed to them or unsubscribed from them.
    */
   #forgetRevoked(filters: readonly string[]): void {
     if (this.#revoked.length > 0) this.#revoked = this.#revoked.filter(({ filter }) => !filters.includes(filter))

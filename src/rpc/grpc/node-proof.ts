@@ -31,8 +31,8 @@ export interface Claim {
    */
   challenge: string
   /**
-   * Ties the signature to a single use. It is the gRPC method's path when the caller signs, and the caller's nonce when
-   * the called node signs.
+   * Nodes authenticate a gRPC call with signatures, and this signed field prevents their reuse. The calling node puts
+   * the method's path here. The called node puts the caller's nonce here.
    */
   subject: string
 }

@@ -1,6 +1,7 @@
 /**
- * Encodes and decodes the packets of a link with protobufjs, from proto/flockmq/link.proto. Frames with the fixed
- * header, which carry all per-message traffic, bypass it: see `readFrame`.
+ * Encodes and decodes the control packets of an RPC link between two nodes, using protobufjs and
+ * proto/flockmq/link.proto. Per-message traffic does not use this codec. It travels in frames with a fixed binary
+ * header: see `readFrame`.
  */
 import { Buffer } from 'node:buffer'
 import { join } from 'node:path'
@@ -41,7 +42,10 @@ interface Messages {
   Terms: { session: number; seen: number; credit: number; established: boolean; wallMs: number } & ClusterTimeFields
 }
 
-/** The link kinds in the order of the enum `Kind`, whose values start at 1. */
+/**
+ * The kinds of traffic that an RPC link can carry. Their order matches the protobuf enum `Kind`, whose values start at
+ * 1.
+ */
 const KINDS: readonly LinkKind[] = ['raft', 'deliveries', 'bulk']
 /** Names from a peer are truncated to this length, because they are logged before the peer is authenticated. */
 const NAME_BYTES_MAX = 255

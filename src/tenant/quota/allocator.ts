@@ -51,8 +51,9 @@ const SCAN_SLICE = 64
 /** A live node that has sent no usage report for this long is assumed to use an equal share of each quota. */
 const REPORT_STALE_MS = 3_000
 /**
- * A node does not report small quota usage to the other nodes. The threshold is an equal share of the quota (`quota /
- * nodes`) divided by this number. {@link fairShare} grants every node at least that much without a report.
+ * A node reports its usage of a quota to the other nodes only above a threshold: `quota / nodes /
+ * REPORT_THRESHOLD_DIVISOR`. Smaller usage needs no report, because {@link fairShare} grants every node at least that
+ * much.
  */
 const REPORT_THRESHOLD_DIVISOR = 40
 /**
@@ -77,8 +78,8 @@ export class QuotaAllocator {
   /** The other live nodes that accept clients. */
   #others: readonly string[] = []
   /**
-   * The tenants that had clients waiting for rate quota at the last periodic check. The next field is the time at which
-   * these tenants' token buckets were last refilled.
+   * The tenants that had clients waiting for a rate limit at the last periodic check. Their token buckets were last
+   * refilled at `#refilledAtMs`.
    */
   readonly #waiting = new Set<TenantQuotaUsage>()
   #refilledAtMs = 0
@@ -119,8 +120,8 @@ export class QuotaAllocator {
     const known = this.#uses.get(tenant)
     if (known !== undefined) return this.#addStored(known)
     const limits = this.#options.limitsOf(tenant)
-    // Track the tenant even if it has no clients on this node. Other nodes enforce its storage quotas, and need to know
-    // how much of its data is stored here.
+    // If the tenant has a storage quota, track it even if it has no clients on this node. The nodes that serve its
+    // clients enforce that quota, so they need to know how much of its data is stored here.
     if (STORED.some((name) => limitOf(limits, name) < Number.POSITIVE_INFINITY)) this.of(tenant)
   }
 

@@ -12,13 +12,13 @@ export interface Position {
    */
   readonly sourceId: number
   /**
-   * The sender has a copy of one node's gossiped entries, and this is the version that the copy has reached. The copy
-   * may lack writes that were overwritten by later versions.
+   * The version up to which the sender has copied one node's gossiped entries. An older write can be missing from the
+   * copy if a later version has overwritten it.
    */
   readonly version: number
   /**
-   * Normally 0. Nonzero while the sender is fetching all of a node's gossiped entries again. The sender's partial copy
-   * then already reflects all deletions up to this version.
+   * Set while the sender is fetching all of one node's gossiped entries again from the start, and otherwise 0. The
+   * sender's partial copy already reflects all deletions up to this version.
    */
   readonly resetTo: number
 }
@@ -32,7 +32,10 @@ export interface Digest {
   /** True if the receiver may reply with its own digest, to request the entries that it lacks. */
   wantsReply: boolean
   positions: readonly Position[]
-  /** Checksum of the sender's copy of the shared last-writer-wins map, or null to skip the comparison. */
+  /**
+   * All nodes replicate one last-writer-wins map by gossip. This is the checksum of the sender's copy, for the receiver
+   * to compare with its own. Null skips the comparison.
+   */
   hints: readonly [number, number] | null
 }
 
@@ -45,13 +48,13 @@ export interface Delta {
   host: NodeId
   generation: number
   /**
-   * This batch holds a node's gossiped changes with versions above this one. The receiver must already have all changes
-   * up to this version. 0 means that the batch starts at the beginning.
+   * One node's gossiped changes are numbered by version, and this batch holds those above `from`. The receiver must
+   * already have all changes up to `from`. 0 means that the batch starts with the first change.
    */
   from: number
   /**
-   * The last version of the node's gossiped changes that this batch covers. It is lower than `last` if the remaining
-   * changes did not fit into the message.
+   * The highest version that this batch of gossiped changes covers. It is lower than `last` if the sender had more
+   * changes than fit into the message.
    */
   to: number
   /** The latest version of the node's gossiped entries that the sender has. */
@@ -78,8 +81,8 @@ export interface HintPush {
    */
   isGossip: boolean
   /**
-   * True if the message could not hold all hash buckets that differ, so the receiver should start another checksum
-   * comparison.
+   * Two nodes repair their copies of a shared map by exchanging the hash buckets that differ. True if not all such
+   * buckets fit into this message, so the receiver should start another checksum comparison.
    */
   more: boolean
   /**

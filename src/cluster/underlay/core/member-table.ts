@@ -35,8 +35,8 @@ export interface Member {
   /** The time at which this member is next pinged while it is dead, to detect that it has come back. */
   reprobeAtMs: number
   /**
-   * When this node last sent the member gossip about the member itself: a `suspect` or `dead` message, or its stored
-   * record. This limits such messages to one per second.
+   * A member is told what this node believes about it, by a `suspect` or `dead` message or a copy of its stored record.
+   * This is when that last happened, and limits such messages to one per second.
    */
   notifiedAtMs: number
 }
@@ -150,8 +150,8 @@ export class MemberTable {
     const member = this.#members.get(id)
     if (member === undefined) return false
     if (!overrides({ incarnation, state: 'dead' }, member)) {
-      // The member is already marked dead, but this may be its own late announcement of a clean stop. If so, record
-      // that it stopped cleanly.
+      // A member announces a clean stop with a `dead` message about itself. That message can arrive after the member
+      // was already marked dead. Still record that it stopped cleanly.
       if (by === id && member.state === 'dead' && member.incarnation === incarnation) member.stopped = true
       return false
     }

@@ -53,7 +53,8 @@ function invalid(message: string): BrokerError {
 }
 
 /**
- * Returns the state to start from, or throws if the saved state forbids a start. `saved` is null on the first start.
+ * Returns the membership state with which the node starts. Throws if the saved state forbids a start, for example
+ * because the node has left its cluster permanently. `saved` is null on the first start.
  */
 export function checkState(saved: SavedState | null, { clusterName, statePath }: UnderlayDriverOptions): SavedState {
   if (saved === null) return { clusterName, incarnation: 0, cluster: null, peers: [], left: false }

@@ -146,8 +146,8 @@ function nextNonce(): Buffer {
 const SEEN_MAX = 16_384
 
 /**
- * Detects replayed or duplicated packets among the recent ones. Replays of older packets go undetected, but are
- * harmless because incarnations only increase.
+ * Detects replayed or duplicated gossip packets by remembering recent nonces. A replay of an older packet goes
+ * undetected. It is harmless, because SWIM ignores updates with an outdated incarnation number.
  */
 class SeenNonces {
   #current = new Set<number>()

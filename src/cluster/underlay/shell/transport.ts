@@ -61,7 +61,8 @@ export class Transport {
     const failed = () => {
       this.#counters.sendFailures++
     }
-    // Count an invalid IP address as a failed send. Addresses received in gossip packets are only checked loosely.
+    // The address may come from a gossip packet, whose decoder does not fully validate it. Count an invalid IP address
+    // as a failed send.
     if (isIP(endpoint.host) === 0) failed()
     else sendDatagram(this.#sockets, endpoint, this.keyring.seal(bytes, 'datagram'), failed)
   }

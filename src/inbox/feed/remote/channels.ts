@@ -2,8 +2,8 @@ import { bytesCodec, CHANNEL, type Codec, type MessageChannel, type StreamChanne
 
 export interface FeedRequest {
   /**
-   * The id of this stream of session queue updates. The requesting node repeats it in each request to watch a queue, to
-   * select the stream that carries the updates.
+   * The id of this stream, which carries updates to session queues. When the node that opened it asks to watch a queue,
+   * it passes this id to say where the updates should go.
    */
   number: number
   /** The newest wire format version of queue updates that the requesting node can read. */
@@ -21,8 +21,8 @@ const REQUEST: Codec<FeedRequest> = {
 }
 
 /**
- * The RPC stream that carries session queue updates from a range leader to the nodes of the connected clients. Each
- * such node opens one stream per leading node.
+ * The RPC stream by which a node receives updates to the session queues of its connected clients. It opens one such
+ * stream to each node that is the Raft leader for any of those queues.
  */
 export const FEED: StreamChannel<FeedRequest, Uint8Array> = {
   type: 'stream',
@@ -34,8 +34,9 @@ export const FEED: StreamChannel<FeedRequest, Uint8Array> = {
 }
 
 /**
- * The RPC channel for requests to watch a session's queue on another node, and for forwarded QoS 0 messages. It is
- * ordered with the stream of queue updates ({@link FEED}), so a request never arrives before that stream is open.
+ * The RPC channel for requests to watch a session's queue on another node, and for forwarded QoS 0 messages. The
+ * queue's updates come back on the stream {@link FEED}. Both share one ordered connection, so a request never arrives
+ * before that stream is open.
  */
 export const WATCH: MessageChannel<Uint8Array> = {
   type: 'message',

@@ -15,7 +15,7 @@ export class ConsistencyCheck {
   /** For each range, the last log index whose checksum was compared, so that an idle range is not compared again. */
   readonly #compared = new Map<string, number>()
   /**
-   * The replicas (as `range/id`) that, in the previous check, lacked log entries which they had already acknowledged.
+   * The replicas (as `range/id`) that seemed, in the previous check, to have lost log entries after acknowledging them.
    */
   #suspected = new Set<string>()
   #rounds = 0

@@ -58,9 +58,9 @@ export class MergeLoop {
     const response = found?.merger.handleRequest(packet) ?? null
     if (response !== null) this.#send(from, response)
     else if (found === undefined && thaw && registry.tombstone(right)?.absorption) {
-      // A range is frozen while it is being merged, and the sender asks to unfreeze one whose merge was cancelled. That
-      // range has since been absorbed in another merge, which was possible only after it had been unfrozen. So report
-      // it as unfrozen.
+      // A range is frozen (accepts no requests) while it is being merged. This message asks to unfreeze a range whose
+      // merge was cancelled, but a later merge has already absorbed that range. The later merge required it to be
+      // unfrozen first, so report success.
       const none = { descriptor: null, index: 0, term: 0, reason: '' }
       this.#send(from, { type: 'merge-answer', range: left, right, version, state: 'thawed', ...none })
     }

@@ -66,8 +66,8 @@ export function verifyLogs(
   }
   for (const range of applied.keys()) {
     if (logs.has(range)) continue
-    // Report a missing log only if other ranges have logs. Early versions wrote no Raft logs at all, which is not
-    // damage.
+    // This range has no Raft log. Report that as damage only if other ranges have one, because early FlockMQ versions
+    // wrote no Raft logs at all.
     if (logs.size > 0) report.damage(stateKey(range), `Range "${range}" has no log`)
   }
 }

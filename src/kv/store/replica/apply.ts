@@ -137,8 +137,8 @@ export class Applier {
   }
 
   /**
-   * Returns the log position and Raft configuration of the range's state in the storage engine. Accurate only while no
-   * write batch is in flight.
+   * Describes the range's data in the storage engine as a Raft snapshot: the index and term that the data reflects, and
+   * the Raft configuration. Accurate only while no write batch is in flight.
    */
   snapshot(): SnapshotMeta | null {
     const term = this.#group.log.term(this.#persistedIndex)

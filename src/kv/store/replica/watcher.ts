@@ -2,8 +2,8 @@ import type { BrokerError } from '../../../base/errors.ts'
 import type { RangeDescriptor } from '../../range/coprocessor.ts'
 
 /**
- * A delayed client response to commands that are committed and applied. Exactly one of the two methods must be called,
- * once.
+ * A client response that is being held back, although its commands are committed and applied. The holder must call
+ * either `release` or `reject`, exactly once.
  */
 export interface HeldResponse {
   release(): void
@@ -37,8 +37,8 @@ export interface ReplicaWatcher {
   /** Called after all log entries up to `index` have been applied and reported to the service's observer. */
   applied(index: number): void
   /**
-   * Lets the watcher delay the client responses for the log entry at `index`. If this method is omitted, responses are
-   * sent immediately.
+   * Lets this observer of the replica delay the client responses for the log entry at `index`. If the method is
+   * omitted, responses are sent immediately.
    */
   answers?(index: number, held: HeldResponse): void
   /** Called when the replica has been closed. */

@@ -24,8 +24,8 @@ export class LinkMetrics {
   refusals = 0
   sessionsLost = 0
   /**
-   * The number of RPC messages discarded because their link could not be resumed after a reconnect. They may or may not
-   * have reached the peer.
+   * The number of RPC messages discarded because the connection to the peer broke and could not be resumed. They may or
+   * may not have reached the peer.
    */
   messagesDiscarded = 0
   bytesDiscarded = 0
