@@ -126,7 +126,7 @@ describe('settings over HTTP', () => {
   test.each([
     [{ settings: { maximumQos: 1, packetBytesMax: 1 } }, /"packetBytesMax" must be bytes from 1KiB to 16MiB, not 1/],
     [{ settings: { maximumQos: 1, moon: null } }, /Unknown setting "moon"/],
-    [{ settings: {} }, /must be JSON with "settings"/],
+    [{ settings: {} }, /must be JSON whose field "settings"/],
     [{ settings: { maximumQos: 1 }, version: 'x' }, /"version" must be an integer/],
   ])('%j changes nothing', async (body, problem) => {
     const { set, meta } = world()

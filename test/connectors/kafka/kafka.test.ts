@@ -157,7 +157,7 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
       const results = await connection.send(payloads.map((payload) => outbound('t', payload)))
       expect(results.splice(20, 2)).toEqual([
         { rejected: expect.stringContaining('topic small: MESSAGE_TOO_LARGE') },
-        { rejected: expect.stringContaining('recordBytesMax is 10000') },
+        { rejected: expect.stringContaining('exceeds recordBytesMax (10000)') },
       ])
       expect(results).toEqual(fitting.map(() => null))
       expect((await readRecords(kafka.address, 'small')).map(({ payload }) => payload)).toEqual(fitting)
