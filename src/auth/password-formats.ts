@@ -133,7 +133,8 @@ function isWithinLimits(stored: StoredPassword): boolean {
   switch (stored.kind) {
     case 'scrypt': {
       const { log2Cost, blockSize, parallel } = stored
-      // Scrypt requires N < 2^(16 x r), and needs 128 x r x N bytes (RFC 7914, section 2).
+      // Check scrypt's cost N and block size r. RFC 7914, section 2, requires N < 2^(16 * r). Computing the hash takes
+      // 128 * r * N bytes of memory.
       const fits = log2Cost < 16 * blockSize && 128 * blockSize * 2 ** log2Cost <= HASH_MEMORY_BYTES_MAX
       return log2Cost >= 1 && parallel >= 1 && parallel <= PARALLEL_MAX && fits
     }

@@ -20,7 +20,8 @@ export class TenantFairQueue<Item extends { readonly tenant: string }> {
     const [tenant, queue] = this.#queues.entries().next().value!
     const next = queue.shift()!
     this.count--
-    // Move the tenant to the end of the round-robin order, so that all other tenants are served before its next item.
+    // Move the tenant that was just served to the end of the round-robin order, so that every other tenant gets a turn
+    // before it does again.
     this.#queues.delete(tenant)
     if (queue.length > 0) this.#queues.set(tenant, queue)
     return next

@@ -62,11 +62,12 @@ export function pickByRendezvous<Member>(
 }
 
 /**
- * Turns an unsigned 32-bit hash into a rendezvous score with which a member wins keys in proportion to its weight.
+ * Returns a member's score for weighted rendezvous hashing, from an unsigned 32-bit hash. A key goes to the member with
+ * the highest score, so that each member gets a share of the keys in proportion to its weight.
  * Source: Schindelhauer and Schomaker, "Weighted Distributed Hash Tables", SPAA 2005 (logarithmic method).
  */
 export function weightedScore(weight: number, hash: number): number {
-  // The score divides by the logarithm of the hash, scaled to between 0 and 1. Adding 0.5 keeps that value above 0 and
-  // below 1, so the logarithm is finite and negative.
+  // Scale the hash to between 0 and 1, and divide the weight by its logarithm. Adding 0.5 keeps the scaled hash
+  // strictly between 0 and 1, so that the logarithm is finite and negative.
   return -weight / Math.log((hash + 0.5) / 0x1_0000_0000)
 }

@@ -10,8 +10,9 @@ export interface FoundTarget extends Target {
 }
 
 /**
- * Like {@link targetOf}, for `status`, `pub` and `sub`. If the user selected no node and none runs on `./data`, it
- * looks for one on the loopback API port, so that these commands work from any directory.
+ * Finds the node that the commands `status`, `pub` and `sub` connect to. It first tries {@link targetOf}. If the user
+ * selected no node and none runs on `./data`, it probes the API port on localhost, so that these commands work from any
+ * directory.
  */
 export async function findTarget(flags: NodeFlags): Promise<FoundTarget> {
   try {
@@ -27,8 +28,8 @@ export async function findTarget(flags: NodeFlags): Promise<FoundTarget> {
       const advice = 'start one with `flockmq start`, or select one with --data, -c or --api'
       throw new CommandError(EXIT.notRunning, `No node is running on ./data or at ${target.api}: ${advice}`)
     }
-    // The node was found by probing the default API port, on which any local user could be listening. So send a token
-    // only if `--token-file` names one, and never the token from the configuration.
+    // The user did not select this node: it was found on the default API port, where any local user could be listening.
+    // To avoid leaking the API token from the configuration, send a token only if `--token-file` names one.
     const token = flags.tokenFile === undefined ? null : readToken(flags.tokenFile)
     return { ...target, token, defaultMqttUrl: `mqtt://127.0.0.1:${config.mqtt.listeners.tcp!.port}` }
   }

@@ -9,7 +9,10 @@ import {
 } from '../base/option.ts'
 import { INPUT_ROOT } from './input-schema.ts'
 
-/** The schema of a value that contains a `${...}` reference, whose type is known only after expansion. */
+/**
+ * The JSON Schema for a configuration value that contains a `${...}` reference. Any such string is accepted, because
+ * the value's real type is known only once the reference is expanded.
+ */
 const REFERENCE = { type: 'string', pattern: '\\$\\{.+\\}' }
 const BOOLEAN_WORDS = ['true', 'false', 'yes', 'no', 'on', 'off', '1', '0']
 

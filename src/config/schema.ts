@@ -179,7 +179,10 @@ export const ROOT: GroupOption = { type: 'group', sentence: 'FlockMQ.', options:
 type Raw = OptionValues<typeof SCHEMA>
 type RawListener = Raw['mqtt']['listeners'][string]
 
-/** A listener whose port is filled in with the default of its type. A unix listener has port 0. */
+/**
+ * The configuration of one listener, with `port` always set. An omitted port becomes the default for the listener's
+ * type, or 0 for a unix socket.
+ */
 export type ListenerConfig = Omit<RawListener, 'port'> & { port: number }
 
 /** The configuration of one node: complete, validated, with every default filled in. */

@@ -78,8 +78,9 @@ export function parseDefinition(input: unknown, previous?: ConnectorDefinition):
 }
 
 /**
- * Reads a stored definition, filling in the options that were added since it was written. The rules between options are
- * not checked again, so that a stricter release does not disable it. Returns null if this release cannot read it.
+ * Reads a connector's stored definition, and fills in defaults for options that were added since it was stored. The
+ * combination of options is not validated again, so that a stricter release does not disable an existing connector.
+ * Returns null if this release cannot read the definition.
  */
 export function restoreDefinition(stored: unknown): ConnectorDefinition | null {
   const problems: DefinitionProblem[] = []
@@ -240,8 +241,9 @@ function readScalar(
   const stored = [previous ?? []].flat()
   const unmask = (item: unknown, index = 0): unknown => {
     if (typeof item !== 'string' || !item.includes(MASK)) return item
-    // The input may contain a masked secret, which means "keep the stored value". Find that stored value. Several list
-    // items can look the same when masked, so try the item at the same index first.
+    // The API shows secrets masked. If the user sends a masked value back, it means "keep the stored value", so look
+    // that value up. In a list, several stored values can look the same when masked, so try the one at the same index
+    // first.
     const original = [stored[index], ...stored].find(
       (old) => old === item || (old !== undefined && redactValue(spec, old) === item),
     )

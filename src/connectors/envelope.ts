@@ -39,8 +39,8 @@ export interface EnvelopeProperties {
 
 export interface EventEnvelope extends BrokerEvent {
   /**
-   * The id of the event's entry in the connector's queue. Like the id in {@link MessageEnvelope}, it lets a receiver
-   * drop duplicates.
+   * Identifies this client event, so that the remote system can drop duplicates. Like the id in {@link
+   * MessageEnvelope}, it is the id of the entry in the connector's queue.
    */
   id: string
 }
@@ -65,7 +65,10 @@ export function messageEnvelope(id: string, tenant: string, message: Message): M
   return envelope
 }
 
-/** Encodes a client event as the payload of the message that carries it through a connector's queue. */
+/**
+ * A connector's queue holds only messages. This encodes a client event, such as a connect or disconnect, as a message
+ * payload so that it can be queued.
+ */
 export function encodeEvent({ type, tenant, clientId, timeMs, reasonCode, detail }: BrokerEvent): Buffer {
   return Buffer.from(JSON.stringify({ type, tenant, clientId, timeMs, reasonCode, detail }))
 }

@@ -159,10 +159,10 @@ export const TLS_OPTIONS = {
   verify: { type: 'boolean', default: true, sentence: "Whether the server's certificate is verified." },
 } as const satisfies OptionTable
 
-/** An error in a connector definition that arises from a combination of options. */
+/** A validation error in a connector definition, such as an option that is set without another one that it requires. */
 export interface DefinitionProblem {
   /** The path of the invalid option within the connector definition, such as `out.0.filter`. */
   key: string
-  /** The cause, such as `must be set together with tls.cert`. It must not quote a secret. */
+  /** What is wrong with the option, such as `must be set together with tls.cert`. The text must not quote a secret. */
   problem: string
 }

@@ -19,7 +19,10 @@ export const TEMPLATE_LENGTH_MAX = 2_048
 
 const TOKEN = /\{\{|\}\}|\{([^{}]*)\}|[{}]|[^{}]+/g
 
-/** Returns the placeholders for a tenant's outbound messages. Topic levels count from 0, and a missing level is empty. */
+/**
+ * Returns the placeholders, such as `{clientId}`, that a connector's templates may use for an outgoing message.
+ * `{topic[N]}` is the topic level N, counted from 0. It is empty if the topic has no such level.
+ */
 export function messagePlaceholders(tenant: string): Placeholders<Message> {
   return {
     topic: (message) => message.topic,
@@ -71,7 +74,10 @@ export function templateProblem<Input>(text: string, placeholders: Placeholders<
   }
 }
 
-/** Whether a valid template has a placeholder, so that its text can differ between messages. */
+/**
+ * Whether a connector's text template contains a placeholder such as `{topic}`, so that its result can differ between
+ * messages. The template must be valid.
+ */
 export function hasPlaceholders(text: string): boolean {
   return [...text.matchAll(TOKEN)].some((match) => match[1] !== undefined)
 }

@@ -4,7 +4,10 @@ const BYTE_UNITS = [
   ['KiB', 1024],
 ] as const
 
-/** Writes the value of a setting or a connector option as text that the API reads back exactly, such as `64MiB`. */
+/**
+ * Formats the value of a setting or a connector option as text, such as `64MiB`. Nothing is rounded, so the API parses
+ * the text back to the same value.
+ */
 export function formatOption({ unit }: { unit?: string }, value: unknown): string {
   if (typeof value === 'number' && value > 0 && unit?.startsWith('bytes')) {
     const exact = BYTE_UNITS.find(([, factor]) => value % factor === 0)

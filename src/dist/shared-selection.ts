@@ -13,8 +13,8 @@ export interface PickOptions {
   random: Random
   localNode: string
   /**
-   * Returns how many more messages of the shared subscription the node can accept (none if 0 or less). Not used for
-   * ordered groups.
+   * Returns how many more of the shared subscription's messages the node can accept. 0 or less means none. Ordered
+   * shared subscriptions (`$oshare`) ignore this limit.
    */
   creditOf: (node: string) => number
 }
@@ -26,13 +26,15 @@ export interface PickOptions {
 const INBOX_WEIGHT = 1
 
 /**
- * Selects the receiver of a shared subscription's message. Returns null if no member has flow control credit.
+ * Selects the receiver of a shared subscription's message. Returns null if no member can accept another message.
  *
- * An unordered group picks at random, weighted by member count. The candidates are the group's persistent queue and the
- * local node. If the local node has no member or no credit, the other nodes with credit take its place.
+ * For `$share`, the choice is random, weighted by member count. The candidates are this node and the queue of the
+ * members with persistent sessions. If this node has no member or cannot accept more, the other nodes that can accept a
+ * message take its place.
  *
- * An ordered group picks by rendezvous hashing of the publisher. It ignores credit, because switching members would
- * reorder messages. A member that joins or leaves moves only the publishers that it gains or loses.
+ * For `$oshare` (ordered), the choice is made by rendezvous hashing of the publisher. It ignores flow control, because
+ * switching members would reorder messages. A member that joins or leaves moves only the publishers that it gains or
+ * loses.
  */
 export function pickMember(members: readonly GroupMember[], options: PickOptions): GroupMember | null {
   if (!options.ordered) return pickByCredit(members, options)

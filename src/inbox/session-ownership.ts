@@ -24,8 +24,8 @@ type Connecting = Pick<AttachRequest, 'lost' | 'suspend' | 'left' | 'waitedMs'>
  */
 const DEADLINE_MS = 4_000
 /**
- * Minimum time allowed for attaching a session, even if the CONNECT has used up its own deadline waiting for other
- * nodes.
+ * A CONNECT always gets at least this many ms to open its stored session, even if it has used up its own deadline
+ * waiting for other nodes.
  */
 const DEADLINE_MS_MIN = 1_000
 /**
@@ -34,17 +34,20 @@ const DEADLINE_MS_MIN = 1_000
  */
 const FREE_MS = 15_000
 /**
- * Interval in ms between attempts to attach a session that another node holds. Each attempt also tells the range's
- * leader that a client is waiting for the session.
+ * Interval in ms at which a connecting client's node retries to take over a session that another node still holds. Each
+ * retry also tells the leader of the session's range that a client is waiting.
  */
 const RETRY_MS = 500
 
-/** Attaches and detaches sessions for this node's connections, and waits for other nodes during a takeover. */
+/**
+ * Makes this node's connections the owners of their stored sessions (attach), and releases them again (detach). If
+ * another node still holds a session, it waits for that node to release it.
+ */
 export class SessionOwnership {
   readonly #options: SessionOwnershipOptions
   /**
-   * The pending attempts to attach a session that another node still holds, by session name. Each waits for that node
-   * to release the session.
+   * The connections that are waiting to take over a session which another node still holds, by session name. Each is
+   * signalled when that node releases the session.
    */
   readonly #waiting = new Map<string, Set<Signal>>()
 
@@ -122,8 +125,8 @@ export class SessionOwnership {
     const { ranges } = this.#options
     const { owners, incarnation } = leases
     const nodeIncarnation = owners.remove(command.connection)?.nodeIncarnation ?? incarnation
-    // No detach command is needed if the session was attached under an earlier incarnation of this node. The range
-    // detaches all sessions of that incarnation when it declares the incarnation failed (fences it).
+    // This node has been declared failed since the connection took the session, and has a new incarnation number. No
+    // command is needed to release the session: the range releases all sessions of a failed incarnation by itself.
     if (nodeIncarnation < incarnation) return 'done'
     try {
       if (leases.holds(command.key)) return await ranges.mutate(command.key, command, { deadlineMs: DEADLINE_MS })
@@ -138,8 +141,8 @@ export class SessionOwnership {
     const { clock } = this.#options
     let deadlineMs = Math.max(DEADLINE_MS_MIN, DEADLINE_MS - waitedMs)
     for (const untilMs = clock.monotonic() + FREE_MS; ; ) {
-      // Start listening for another node's release of the session before proposing the attach. Otherwise a release that
-      // comes just after the attach's response would be missed.
+      // Another node may still hold the session. Start listening for its release before sending the command that claims
+      // the session. Otherwise a release just after that command's response would be missed.
       const free = this.#listen(nameOf(command.key))
       left?.addEventListener('abort', free.fire)
       try {
@@ -178,19 +181,19 @@ export class SessionOwnership {
     try {
       return await ranges.mutate(command.key, command, { deadlineMs })
     } catch (error) {
-      // The command that attaches the session to this connection may have been committed despite the error, so schedule
-      // a detach to undo it.
+      // The request failed, but it may still have been committed and made this connection the session's owner. So queue
+      // a command that releases the session again.
       leases?.owners.queueDetach(undoAttach(command), command.nodeIncarnation)
       throw error
     }
   }
 
   /**
-   * Ends a clean session that is held by another node which appears to be dead, without waiting for the cluster to
-   * declare that node failed. Returns true if the session was ended.
+   * Ends a client's clean session on another node that appears to be dead, without waiting for the cluster to declare
+   * that node failed. Returns true if the session was ended.
    *
-   * A node appears dead if it refuses TCP connections, which is not proof. So a session is ended this way only if it
-   * has nothing to lose: no stored subscriptions and no expiry interval.
+   * The only evidence is that the node refuses TCP connections, so it could still be alive. A session is therefore
+   * ended this way only if no data can be lost: it must have no stored subscriptions and no expiry interval.
    */
   async #endIfAbandoned(key: Uint8Array): Promise<boolean> {
     const { ranges, leases } = this.#options
@@ -249,8 +252,8 @@ class Signal {
 }
 
 /**
- * Builds the command that detaches a connection from its stored session and discards its will. It is used when a
- * CONNECT is rejected after the connection was already attached.
+ * Builds the command that undoes a connection's ownership of its stored session and discards its will. It is needed
+ * when a CONNECT is rejected after the connection has already become the session's owner.
  */
 function undoAttach({ key, connection }: Pick<AttachCommand, 'key' | 'connection'>): DetachCommand {
   return { type: 'detach', key, incarnation: 0, connection, expirySeconds: null, discardWill: true, sentUpTo: 0 }

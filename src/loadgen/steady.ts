@@ -22,7 +22,8 @@ export const runSteady = async (context: Context): Promise<Measured> => {
 
   meter.enter('warm-up')
   flow.running = true
-  // Against a cluster, sleep between sends instead of busy-waiting, because the broker's nodes share this CPU core.
+  // When benchmarking a cluster, sleep between sends instead of busy-waiting, because the load generator shares its CPU
+  // core with the broker's nodes.
   const pause = spec.placing === 'one' ? 'spin' : 'sleep'
   if (spec.rate > 0) runSchedule(flow, { rate: spec.rate, pause })
   else for (const publisher of flow.publishers) publisher.pump()

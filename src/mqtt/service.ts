@@ -1,7 +1,10 @@
 import { MQTT_PROTO, type MqttRpc } from '../rpc/generated/mqtt.ts'
 import type { ServiceDefinition } from '../rpc/index.ts'
 
-/** The deadline of a call to a client's node, in ms. That node may itself wait for ranges and unresponsive nodes. */
+/**
+ * The deadline, in ms, of a call to the node that a client is connected to. It is long because that node may itself
+ * have to wait for storage or for unresponsive nodes.
+ */
 export const CLIENT_NODE_DEADLINE_MS = 12_000
 /**
  * The deadline, in ms, of an API call that must first find the node to which a client is connected, and then call that

@@ -121,8 +121,8 @@ function assertUsable(directory: string): void {
     throw dataDirectoryError(path, error)
   }
   if (existing !== path) return
-  // The directory already exists, so this call changes nothing. It only throws if the directory has foreign content or
-  // a newer data format.
+  // Use `prepareDataDirectory` only as a check: it changes nothing in a directory that already exists. It throws if the
+  // directory holds files that are not FlockMQ's, or data in a newer format.
   prepareDataDirectory(path)
   // Check each file's permissions too. If the node was once run as root, it left files that its usual user cannot open.
   for (const name of readdirSync(path).filter((each) => each !== 'lost+found')) {

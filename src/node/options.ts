@@ -7,8 +7,8 @@ import { connectionsWithin, openFilesMax } from './fd-limit.ts'
 import { heapBytesMax } from './memory-limits.ts'
 
 /**
- * Path of the TLS offload program. The path is relative to this module's directory, which is the same in the source and
- * in the build.
+ * Path of the program that a TLS child process runs. It is resolved relative to this module, because the source and the
+ * build have the same directory layout.
  */
 const tlsProgram = fileURLToPath(new URL('../mqtt/listener/tls-offload/main.js', import.meta.url))
 /** Path of the program that a worker runs. */

@@ -81,7 +81,10 @@ export interface Plugins extends MetricSource {
   attachRecords(records: RecordReader): void
   /** Changes the minimum level of the events that are logged. */
   logEvents(level: EventLevel): void
-  /** Switches `auth: file` to these files, and loads them if they have changed. Resolves with true if it loaded them. */
+  /**
+   * Gives the file authentication plugin (`auth: file`) the paths of its users file and ACL file, and reloads them if
+   * they have changed. Resolves with true if they were reloaded.
+   */
   refreshAuthFiles(files: { path: string | null; acl: string | null }): Promise<boolean>
   stop(): Promise<void>
 }

@@ -36,8 +36,9 @@ export class RemoteWriteBarrier {
   readonly #peers: Peers
   #nodes: readonly string[] = []
   /**
-   * A new subscription waits until the other nodes have finished storing the tenant's retained messages. This map holds
-   * each tenant's pending request to those nodes. Subscriptions made in the same event loop turn share one request.
+   * For each tenant, the pending request that asks the other nodes to finish writing its retained messages. A new
+   * subscription waits for that request, so that it misses no retained message. Subscriptions made in the same event
+   * loop turn share one request.
    */
   readonly #requests = new Map<TenantId, Promise<unknown>>()
 
@@ -54,8 +55,8 @@ export class RemoteWriteBarrier {
   }
 
   /**
-   * Resolves when the other nodes have finished storing the tenant's pending retained messages, or after one second.
-   * Returns null if there are no other nodes.
+   * Waits until the other nodes have finished their in-flight writes of this tenant's retained messages, but at most
+   * one second. Returns null if there are no other nodes to wait for.
    */
   ended(tenant: TenantId): Promise<unknown> | null {
     if (this.#nodes.length === 0) return null

@@ -28,7 +28,7 @@ export function createLogger(options: LogOptions, fields: object | null = null):
   return pino({ level: options.level, base: fields, formatters: { level: (level) => ({ level }) } }, output)
 }
 
-/** Returns the lowest level of broker events that are logged at this log level. */
+/** Returns the minimum severity that a broker event needs in order to be logged, given the node's log level. */
 export function eventLevel(level: LogLevel): 'debug' | 'info' {
   return level === 'debug' ? 'debug' : 'info'
 }
@@ -46,7 +46,8 @@ export function formatPretty(record: Record<string, unknown>): string {
   }
   const error =
     message === undefined ? '' : ` error=${formatField(message)}${code === undefined ? '' : ` code=${code}`}`
-  // A BrokerError is an expected failure, and its stack tells an operator nothing.
+  // Print a stack trace only for unexpected errors. A BrokerError is an expected failure, whose stack does not help an
+  // operator.
   const trace =
     level === 'error' && stack !== undefined && type !== 'BrokerError' ? `\n${formatStack(stack, message ?? '')}` : ''
   const line = `${stamp} ${String(level).toUpperCase().padEnd(5)} ${msg}${pairs.join('')}${error}`

@@ -75,8 +75,8 @@ class Families implements MetricSink {
 }
 
 /**
- * The text of one metric. It is kept in Buffers, because 40,000 strings would live long enough to cause an extra
- * garbage collection.
+ * Collects the Prometheus text lines of one metric during a scrape. A large scrape has 40,000 lines. Kept as strings,
+ * they would cause an extra garbage collection, so they are moved into Buffers.
  */
 class Family {
   readonly #full: Buffer[] = []

@@ -1,6 +1,8 @@
 import type { SettingTable } from './settings-table.ts'
 
-/** Tenant settings that enable MQTT versions and features, and limit topics. */
+/**
+ * The per-tenant settings for the MQTT protocol: which versions and features clients may use, and the limits on topics.
+ */
 export const PROTOCOL_SETTINGS = {
   mqtt31Enabled: { type: 'boolean', default: true, live: true, sentence: 'Accepts MQTT 3.1 clients.' },
   mqtt311Enabled: { type: 'boolean', default: true, live: true, sentence: 'Accepts MQTT 3.1.1 clients.' },

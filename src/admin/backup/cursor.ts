@@ -24,8 +24,8 @@ export interface BackupCursor {
   cluster: string
   stage: (typeof STAGES)[number]
   /**
-   * The position at which the backup's current stage continues, or null at the start of that stage. Its `inside` field
-   * is a position within a message queue, so only the stages that read queues use it.
+   * A backup reads one kind of data (stage) after another. This is where to continue within the current stage, or null
+   * at its start. For the stages that read message queues, the `inside` field also gives the position within a queue.
    */
   position: ExportPosition | null
 }

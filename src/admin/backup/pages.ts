@@ -1,6 +1,9 @@
 /**
- * Assembles a backup file from pages of records. Both a node that serves a download and the `flockmq backup` command
- * use this. Over HTTP, a page is `length of the next cursor u32 BE | next cursor | RecordBlock`.
+ * Assembles a backup file from pages of records. This code is shared by the `flockmq backup` command and by a node that
+ * serves a backup as a download.
+ *
+ * Over HTTP, a page consists of the length of the next page's cursor (big-endian u32), that cursor, and the records as
+ * a protobuf `RecordBlock`.
  */
 import { randomUUID } from 'node:crypto'
 import { BrokerError } from '../../base/errors.ts'

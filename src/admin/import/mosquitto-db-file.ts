@@ -1,5 +1,8 @@
 /**
- * Reads `mosquitto.db`, versions 5 and 6 (mosquitto 1.6 to 2.x).
+ * Reads mosquitto's persistence file `mosquitto.db`, versions 5 and 6 (mosquitto 1.6 to 2.x).
+ *
+ * The file is a sequence of chunks, and each numbered row below is the body of one chunk type. Where a name appears
+ * twice in a row, the integer is the length of the bytes that follow later. A bare number is a size in bytes.
  *
  * ```
  * file          magic 15 | unused u32 | version u32 | chunk ...
@@ -71,7 +74,7 @@ export interface DbEntry {
   retain: boolean
   subscriptionIds: number[]
   /**
-   * How far the message has got.
+   * The delivery state of a message in a mosquitto client's queue.
    * - To the client: `queued`, `sent`, or `released` (the client has sent PUBREC).
    * - From the client, at QoS 2: `unacknowledged` (mosquitto has not sent PUBREC) or `received` (it awaits PUBREL).
    */
@@ -105,8 +108,8 @@ export class MosquittoDb {
   /** The ids of the retained messages. */
   readonly retained = new Set<bigint>()
   /**
-   * The number of chunks in the file that were skipped. They have an unknown type, or refer to a client that the file
-   * does not contain.
+   * The number of records (chunks) of `mosquitto.db` that were skipped, because they have an unknown type or refer to a
+   * client that the file does not contain.
    */
   ignoredChunks = 0
   readonly #messageOffsets = new Map<bigint, number>()

@@ -12,7 +12,10 @@ export { type MessageInput, showBytes, showProperties }
 
 const text = (description: string) => ({ type: 'string', maxLength: FIELD_BYTES_MAX, description }) as const
 
-/** Schemas of the {@link MessageInput} options that are simple enough to also be query parameters. */
+/**
+ * JSON schemas of the publish options that the HTTP API accepts both as fields of a {@link MessageInput} and as query
+ * parameters.
+ */
 export const MESSAGE_OPTIONS = {
   qos: {
     type: 'integer',

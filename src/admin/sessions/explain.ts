@@ -14,12 +14,13 @@ export interface ExplainOptions {
   names: NodeNames
   dist: Pick<Stub<DistRpc>, 'match'>
   inbox: Pick<InboxClient, 'head' | 'groupQueue'>
-  /** Returns the status reports that are gossiped by the leaders of the ranges that store persistent sessions. */
+  /** Returns the status of each range that stores persistent sessions, as gossiped by the range's leader. */
   gossiped(): readonly ReportedRange[]
 }
 
 /**
- * What `flockmq explain` needs to describe a topic's subscribers: their tenant, and the ranges that store their queues.
+ * The inputs with which `flockmq explain` describes a topic's subscribers: the topic's tenant, and the status of the
+ * ranges that store the subscribers' queues.
  */
 interface Context {
   tenant: TenantId
@@ -30,7 +31,10 @@ interface Context {
 interface Queue {
   queuedMessages: number | null
   queuedBytes: number | null
-  /** The range that stores the session's or group's queue, and its leader. Null if this node does not know them. */
+  /**
+   * The id of the range that stores this message queue, and the range's leader. Each is null if this node does not know
+   * it.
+   */
   range: string | null
   leader: string | null
 }
@@ -52,8 +56,8 @@ export type Receiver =
   | { kind: 'connector'; filter: string; qos: number; connector: string; partition: number }
 
 /**
- * A subset of a shared subscription's members: those on one node. If `node` is null, it is instead the members with
- * persistent sessions, which share one queue.
+ * The number of a shared subscription's members that are connected to `node`. If `node` is null, it counts the members
+ * with persistent sessions instead, which share one queue.
  */
 interface GroupPart {
   node: string | null
@@ -62,7 +66,7 @@ interface GroupPart {
 
 export interface Explanation {
   topic: string
-  /** The node whose copy of the subscriptions was searched for the topic's subscribers. */
+  /** The node that produced this explanation, by matching the topic against its own copy of the subscriptions. */
   node: string
   /**
    * False if the node has no lease that confirms its copy of the subscriptions is current. Subscriptions may then be
@@ -90,8 +94,9 @@ export class Explain {
 
   constructor(options: ExplainOptions) {
     this.#options = options
-    // Handle `explain` requests from nodes of an older release, which predates the Dist gRPC service. Such a node
-    // forwards the request here if it has no copy of the subscriptions.
+    // For rolling upgrades: a node of an older release forwards an `explain` request to another node if it has no copy
+    // of the subscriptions itself. It does not know the newer Dist gRPC service, so handle its requests on the old
+    // channel.
     options.control.handle('explain', ({ tenant, topic }) => this.topic(tenant as TenantId, String(topic)))
   }
 

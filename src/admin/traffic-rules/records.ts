@@ -4,7 +4,8 @@ import type { MetaObserver, Setting } from '../../kv/meta/index.ts'
 import type { ServiceDirectory, TrafficRule } from '../../rpc/index.ts'
 
 /**
- * The section of the cluster metadata that holds one record per traffic rule, named by the rule's tenant name prefix.
+ * The section of the cluster metadata that stores the traffic rules. A rule selects the nodes that serve the tenants
+ * whose name starts with a given prefix. That prefix is the name of the rule's record.
  */
 export const TRAFFIC_SECTION = 'traffic'
 

@@ -5,7 +5,10 @@ export const PAGE_DEFAULT = 100
 /** Selects one page of a tenant's users or roles. */
 export interface NameQuery {
   prefix?: string | undefined
-  /** List only names after this one. Pass the name that ended the previous page. */
+  /**
+   * The paging cursor: only users or roles whose name sorts after this one are listed. Pass the last name of the
+   * previous page.
+   */
   after?: string | undefined
   limit: number
 }

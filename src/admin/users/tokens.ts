@@ -29,7 +29,7 @@ export interface TokenRequest {
 }
 
 export interface CreatedToken extends TokenInfo {
-  /** The secret. It is not stored, so this is the only time that it is shown. */
+  /** The new API token's secret. The cluster does not store it, so it can be shown only at creation. */
   token: string
 }
 

@@ -24,8 +24,8 @@ export interface PageClientOptions {
 }
 
 /**
- * The timeout of a page request. It is longer than the time that the node waits for a range, so that the user sees the
- * node's error instead of a bare timeout.
+ * The timeout for fetching one page of a backup. It is longer than the node's own timeout for reading from storage, so
+ * that the user sees the node's error instead of a bare timeout.
  */
 const REQUEST_MS_MAX = 20_000
 const DISCOVERY_MS_MAX = 3_000
@@ -59,9 +59,9 @@ export class PageClient {
         if (!reported.has(this.#current)) onRetry(`${errorMessage(error)}; retrying`)
         reported.add(this.#current)
       }
-      // Retry on the next node, unless this is the backup's first page. Only the requests for later pages carry a
-      // cursor that identifies the cluster. Without it, the next node could belong to another cluster and the mistake
-      // would go unnoticed.
+      // Switch to the next node for the retry, but only once the backup's first page has been fetched. From then on,
+      // each request has a cursor that names the cluster. Before that, it would go unnoticed if the next node belonged
+      // to a different cluster.
       if (cursor !== null) this.#current = (this.#current + 1) % targets.length
       await delay(RETRY_DELAY_MS, undefined, { signal })
     }
@@ -70,8 +70,8 @@ export class PageClient {
   #mayRetry(error: unknown, cursor: string | null): boolean {
     if (this.#current > 0) return true
     const { status, code } = ((error as Error).cause ?? {}) as Partial<Problem>
-    // An error without an HTTP status means that the node is unreachable. Do not retry that for the first page, where
-    // the likely cause is a wrong address.
+    // An error without an HTTP status means that the node is unreachable. If that happens on the backup's first
+    // request, the address is probably wrong, so fail instead of retrying.
     if (status === undefined) return cursor !== null
     return status >= 503 || code === 'NOT_LEADER' || code === 'EPOCH_MISMATCH'
   }

@@ -45,8 +45,8 @@ export interface TopicMetadata {
 }
 
 /**
- * The type of one version of a Kafka API, such as `typeof produceV9`. The same type describes the other versions of
- * that API that may be negotiated.
+ * The request encoder and response parser of one Kafka API, such as `typeof produceV9`. The type of one version also
+ * stands for any other version that is negotiated with Kafka.
  */
 interface Api {
   createRequest(...args: never[]): unknown
@@ -107,7 +107,10 @@ export class KafkaClient<Library extends Base = Base> {
     return this.#failure
   }
 
-  /** Returns a client with its own connections. Kafka serves one request at a time on a connection. */
+  /**
+   * Returns a second Kafka client with the same settings and its own connections. Kafka serves one request at a time on
+   * a connection, so this keeps a slow request from delaying others.
+   */
   sibling<Other extends Base>(create: (options: BaseOptions) => Other): KafkaClient<Other> {
     return new KafkaClient(this.#settings, this.#bootstrap, create)
   }
@@ -165,7 +168,7 @@ export class KafkaClient<Library extends Base = Base> {
     return this.#race((resolve) => this.#settings.clock.after(delayMs, resolve))
   }
 
-  /** Rejects all pending and future operations, and destroys the sockets. */
+  /** Closes this Kafka client: destroys its sockets, and rejects all pending and future requests. */
   close(cause: Error = new BrokerError('CLOSED', 'The connection to Kafka was closed')): void {
     this.#failure ??= cause
     for (const reject of this.#pending) reject(this.#failure)

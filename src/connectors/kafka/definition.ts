@@ -178,7 +178,10 @@ export function isKafkaTopicName(name: string): boolean {
   return /^[\w.-]{1,249}$/.test(name) && name !== '.' && name !== '..'
 }
 
-/** Checks the rules that involve several options. Each option on its own is already valid. */
+/**
+ * Validates the combination of options in a Kafka connector's definition. Each option on its own has already been
+ * validated.
+ */
 export function checkKafkaDefinition(definition: KafkaDefinition): DefinitionProblem[] {
   const { tenant, brokers, out, events } = definition
   const problems = checkSecurity(definition)

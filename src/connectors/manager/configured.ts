@@ -73,8 +73,8 @@ export class ConfiguredConnectors {
    */
   pending(): string[] {
     const { records } = this.#catalog
-    // The connectors to write include those that were written before but are now missing from the cluster's storage.
-    // That happens when this node abandons the cluster that it founded and joins an older one.
+    // Write each configured connector that has not been written yet, or that has since disappeared from the cluster's
+    // storage. A connector disappears when this node abandons the cluster that it founded and joins an older one.
     const unstored = [...this.#declarations].filter(([key, declaration]) => {
       const outcome = this.#outcomes.get(declaration)
       return outcome === undefined || (outcome === 'stored' && !records.has(key))
@@ -86,7 +86,7 @@ export class ConfiguredConnectors {
   }
 
   /**
-   * Updates a connector's record in the cluster to reflect this node's configuration. Throws if the caller should
+   * Makes the cluster's stored copy of one connector match this node's configuration file. Throws if the caller should
    * retry.
    * @param key one of the keys that {@link pending} returns
    */

@@ -39,7 +39,10 @@ export async function connectToAny(
   throw new BrokerError('UNAVAILABLE', [...new Set(failures)].join('. '))
 }
 
-/** Connects to one address, within its share of the timeout, so that a hung address leaves time for the others. */
+/**
+ * Connects to one of the remote broker's addresses. Each address gets only a share of the connect timeout, so that one
+ * that hangs leaves time to try the others.
+ */
 export async function connectTo(
   context: DriverContext<MqttDefinition>,
   address: string,
@@ -120,8 +123,8 @@ export async function abortable<Result>(
  */
 function fallbackOf(packet: Connect, reasonCode: unknown): Connect | null {
   const { bridge, will } = packet
-  // Also retry without bridge mode if no CONNACK arrived. Bridge mode changes the protocol level, and some brokers just
-  // close the connection when they do not know the level.
+  // Bridge mode uses a non-standard protocol level in CONNECT. Some brokers refuse that with a reason code, and others
+  // just close the connection. In both cases, retry without bridge mode.
   if (bridge && (reasonCode === REASON.UNSUPPORTED_PROTOCOL_VERSION || reasonCode === null))
     return { ...packet, bridge: false }
   if (will?.retain && reasonCode === REASON.RETAIN_NOT_SUPPORTED) return { ...packet, will: { ...will, retain: false } }

@@ -1,9 +1,9 @@
 /**
- * The connector that bridges to a remote MQTT broker. A bridge is divided into partitions, and each has one connection
- * with a stable client id.
+ * The connector that bridges to a remote MQTT broker. A bridge can spread its traffic over several connections, which
+ * are called partitions. Each has a stable client id.
  *
- * Only partition 0 subscribes, so the remote broker sends each message once. It uses a persistent session, so the
- * remote broker keeps messages during a failover. Partition 0 also reports the bridge's connection state.
+ * Only partition 0 subscribes, so that the remote broker sends each message once. It uses a persistent session, so that
+ * the remote broker keeps messages during a failover. Partition 0 also reports the bridge's connection state.
  */
 import { createHash, randomBytes } from 'node:crypto'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
@@ -62,8 +62,8 @@ async function open(context: Context): Promise<RemoteConnection> {
 function connectionOf(context: Context, client: MqttClient): RemoteConnection {
   const sender = new Sender(client, context.connector, context.clock, memoryOf(context).retry)
   let closed = false
-  // Delay the report of a lost connection by one event loop turn, because the report triggers the connection's cleanup.
-  // Before that, the sender must see the disconnect, so that it can work out which message caused it.
+  // Report the lost connection one event loop turn later, because the report triggers its cleanup. The code that
+  // publishes to the remote broker must see the disconnect first, so that it can work out which message caused it.
   void client.ended.then((error) => {
     setImmediate(() => {
       if (!closed && error !== null) context.lost(error)
@@ -124,8 +124,8 @@ function sessionOf(context: Context): SessionFields {
 }
 
 /**
- * Returns the client id for one of a bridge's connections (partitions) to the remote broker. The default has at most 23
- * letters and digits, a form that every broker must accept [MQTT-3.1.3-5].
+ * A bridge opens several connections to the remote broker, numbered by `partition`. This returns the client id of one
+ * of them. The default id has at most 23 letters and digits, a form that every broker must accept [MQTT-3.1.3-5].
  */
 function clientIdOf({ clusterId, connector, partition }: Context): string {
   const { clientId } = connector.definition
@@ -172,8 +172,8 @@ function publishLocalState(context: Context, state: State): void {
       expirySeconds: NO_EXPIRY,
     })
     .catch(() => {
-      // A failed publish makes the bridge reconnect. Forget the last published connection state, so that it is
-      // published again then.
+      // Publishing the bridge's connection state failed, which makes the bridge reconnect. Mark the state as
+      // unpublished, so that it is published again after the reconnect.
       memory.localState = null
     })
 }

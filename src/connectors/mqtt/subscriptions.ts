@@ -6,19 +6,25 @@ import { type MqttDefinition, remoteFilter } from './definition.ts'
 
 /** Maximum topic filters per SUBSCRIBE packet. This is the limit of AWS IoT Core. */
 const FILTERS_PER_PACKET_MAX = 8
-/** Upper bounds on the bytes of a SUBSCRIBE besides its filters, and on the bytes that frame each filter. */
+/**
+ * The overhead of a SUBSCRIBE packet in bytes, at most: for its header, and for each filter in addition to the filter's
+ * text.
+ */
 const HEADER_BYTES = 8
 const FILTER_FRAMING_BYTES = 3
 const CONNECTORS_REMEMBERED_MAX = 1024
 
 /**
- * The topic filters that this process last subscribed to on each bridge's remote broker, by connector id. MQTT cannot
- * list a session's subscriptions, so this is the only way to know what to unsubscribe when a rule is deleted. An
- * obsolete filter that is missing here stays subscribed, and the bridge discards its messages.
+ * The topic filters that this process last subscribed to on each bridge's remote broker, by connector id. They are
+ * needed to unsubscribe when a forwarding rule is deleted, because MQTT cannot list a session's subscriptions. If this
+ * process does not remember a deleted rule's filter, the subscription remains and the bridge discards its messages.
  */
 const subscribed = new Map<string, readonly string[]>()
 
-/** Makes the remote session's subscriptions match the inbound rules. Throws if the remote broker refuses one. */
+/**
+ * Subscribes and unsubscribes on the remote broker, so that the bridge's subscriptions there match its rules for
+ * incoming messages. Throws if the remote broker refuses a subscription.
+ */
 export async function synchronizeSubscriptions(
   client: MqttClient,
   { id, definition }: Connector<MqttDefinition>,
@@ -30,7 +36,8 @@ export async function synchronizeSubscriptions(
   // message.
   for (const filters of split([...rules.keys()], bytesMax)) {
     const reasonCodes = await client.subscribe(
-      // Retain Handling 1 fetches the retained messages only for a new subscription, not at every reconnect.
+      // Set the MQTT 5 option Retain Handling to 1, so that the remote broker sends retained messages only for a new
+      // subscription, and not at every reconnect.
       filters.map((filter) => ({
         filter,
         qos: rules.get(filter)!.qos,
@@ -47,8 +54,8 @@ export async function synchronizeSubscriptions(
       )
     }
   }
-  // Forget the obsolete filters before sending UNSUBSCRIBE. The remote broker may respond by disconnecting, and
-  // repeating the UNSUBSCRIBE on every reconnect would then block the bridge permanently.
+  // Record the obsolete filters as removed before sending UNSUBSCRIBE, so that it is tried only once. The remote broker
+  // may answer it by disconnecting. Repeating it on every reconnect would then block the bridge permanently.
   subscribed.delete(id)
   subscribed.set(id, [...rules.keys()])
   if (subscribed.size > CONNECTORS_REMEMBERED_MAX) subscribed.delete(subscribed.keys().next().value!)

@@ -116,7 +116,9 @@ interface TabsProps {
   tabs: readonly ({ id: string; label: ComponentChildren; href: string } | false)[]
 }
 
-/** Links between the views of one screen. An entry that is false is left out. */
+/**
+ * Renders a row of tabs that link to the views of one console screen. Elements of `tabs` that are `false` are skipped.
+ */
 export function Tabs({ label, current, tabs }: TabsProps): VNode {
   return (
     <nav class="tabs" aria-label={label}>

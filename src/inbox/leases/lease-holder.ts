@@ -20,11 +20,14 @@ export interface InboxLeaseHolderOptions {
   here: () => RangeDescriptor[]
   /** Called as soon as this node notices that the machine was suspended. */
   slept: () => void
-  /** Sends a lease request to a range replica on this node, without using the network. */
+  /**
+   * Requests this node's right to serve a range's sessions (a lease) from the range's replica on this same node,
+   * without using the network.
+   */
   requestLocally: (range: string, request: LeaseRequest, reply: (answer: LeaseResponse) => void) => void
 }
 
-/** The store that last granted this node a lease from a range, and when. */
+/** Which of a range's replicas (by store id) last renewed this node's lease to serve the range's sessions, and when. */
 interface LastGrant {
   store: string
   ms: number
@@ -37,8 +40,9 @@ interface LastGrant {
  */
 const LAST_GRANT_MS = 750
 /**
- * If the machine sleeps for longer than this many ms, this node assumes that its rights to serve sessions (leases) have
- * expired. A shorter sleep is covered by the safety margin that each lease leaves for closing connections.
+ * A node may serve sessions only while it holds time-limited leases. If the machine sleeps for longer than this many
+ * ms, the node assumes that they have expired. Shorter sleeps are harmless, because each lease includes a safety margin
+ * for closing connections.
  */
 const SLEPT_MS = 500
 
@@ -50,22 +54,22 @@ const SLEPT_MS = 500
 export class InboxLeaseHolder implements LeaseWatch {
   untilMs = Number.POSITIVE_INFINITY
   /**
-   * Number of connections closed because this node's lease on their sessions ended, or the cluster treated the node as
-   * failed.
+   * Number of connections that were closed because this node lost the right to serve their sessions. Either its lease
+   * ended, or the cluster declared it failed.
    */
   closed = 0
   /** Number of times that this node learned that the cluster had treated it as failed (fenced it). */
   fenced = 0
   /**
-   * A node suspends its clients while it is late in renewing its right to serve their sessions (its lease). If the
-   * sessions' range splits or merges repeatedly meanwhile, the node cannot prove that it still has that right, and
-   * disconnects the clients. This counts how often that happened.
+   * Counts how often clients were disconnected because this node could not prove that it may still serve their
+   * sessions. That happens if the range that stores the sessions splits or merges repeatedly while the node's lease
+   * from it is overdue for renewal.
    */
   discontinuities = 0
   readonly owners = new AttachedSessions()
   /**
-   * Called after the cluster has treated this node as failed. Adds its clients' subscriptions to the routing table
-   * again, with the node's new incarnation number. Resolves when all are added.
+   * Called when this node recovers from being declared failed. Adds the subscriptions of its clients to the routing
+   * table again, under the node's new incarnation number. Resolves when all are added.
    */
   renew: (incarnation: number) => Promise<void> = async () => {}
   readonly #options: InboxLeaseHolderOptions
@@ -75,23 +79,27 @@ export class InboxLeaseHolder implements LeaseWatch {
   #spans: readonly RangeDescriptor[] = []
   readonly #lastGrants = new Map<string, LastGrant>()
   /**
-   * For each range that stores sessions, by id: the incarnation number with which this node has registered there (the
-   * `enter` command). Null while that command is in flight.
+   * This node registers its incarnation number with each range that stores sessions, by sending the `enter` command.
+   * This maps each range's id to the registered number, or to null while the command is in flight.
    */
   readonly #entered = new Map<string, number | null>()
   /**
-   * The ranges whose clients are suspended, because this node is late in renewing its right to serve their sessions
-   * (its lease). Set to null after a range split or merge, so that all connections are checked again.
+   * The ranges whose leases this node has not renewed in time. Clients whose sessions are stored in these ranges are
+   * suspended. The list is reset to null after a range split or merge, which forces all connections to be checked
+   * again.
    */
   #suspended: readonly RangeDescriptor[] | null = null
   /**
-   * The former descriptors of ranges that split or merged while this node was late in renewing its lease, the right to
-   * serve their sessions. Clients with sessions in these key spans stay suspended until the range that kept the old id
-   * grants a new lease.
+   * The key spans of ranges that split or merged while this node's lease from them was overdue for renewal. The node
+   * cannot be sure that it may still serve the sessions in these spans. Their clients stay suspended until the range
+   * that kept the old id grants a new lease.
    */
   #unconfirmed: RangeDescriptor[] = []
   #waiting: { key: Uint8Array; done: () => void }[] = []
-  /** Total time in ms that the machine had spent asleep, as of the last tick. */
+  /**
+   * The total time in ms that the machine had spent asleep when this was last checked. An increase reveals that it has
+   * slept since.
+   */
   #suspendedMs: number
 
   constructor(options: InboxLeaseHolderOptions) {
@@ -133,8 +141,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Starts tracking a connection that has just attached to its persistent session. The connection is suspended
-   * immediately if this node is late in renewing its right to serve that session (its lease).
+   * Starts tracking a connection that has just become the owner of its persistent session. This node needs a current
+   * lease to serve that session. If the lease is overdue for renewal, the connection is suspended immediately.
    */
   addOwner(connection: string, owner: Omit<AttachedSession, 'isSuspended'>): void {
     const isSuspended = this.#isSuspended(owner.key)
@@ -143,8 +151,9 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Whether another node's process is known to have ended. Client ids with a clean session on that node can then
-   * reconnect here immediately, without waiting until the cluster declares the node failed.
+   * Whether another node's process is known to have ended, because it refuses connections. If so, a client that had a
+   * clean session on that node may connect here immediately. It need not wait until the cluster declares that node
+   * failed.
    */
   async isDead(node: string): Promise<boolean> {
     const { ports } = this.#options
@@ -174,8 +183,9 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Called when a range responds that it treats this node as failed (has fenced it). The node has then lost the right
-   * to serve its sessions. It closes their connections and takes a new incarnation number, as if it had restarted.
+   * Called when a range responds that it has declared this node failed (fenced it), so that the node may no longer
+   * serve its sessions. The node closes their connections and recovers as if it had restarted, with a new incarnation
+   * number.
    */
   isFenced(incarnation: number): void {
     if (incarnation !== this.incarnation || this.#machine.state === 'fenced') return
@@ -184,8 +194,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Called when a range with a replica on this node may have a new leader. If this node is late in renewing its right
-   * to serve any range's sessions (its lease), it retries immediately.
+   * Called when a range with a replica on this node may have a new leader. Leaders grant the leases that let this node
+   * serve sessions, so any overdue lease is requested again immediately.
    */
   onLeaderChange(): void {
     const nowMs = this.#nowMs()
@@ -204,8 +214,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   tick(): void {
     if (this.#ranges === null) return
     const nowMs = this.#nowMs()
-    // First suspend the connections whose sessions this node has lost the right to serve (its lease is overdue). If
-    // they are closed below, they then do not flush their buffered output to the client.
+    // Start by suspending the connections whose lease (this node's right to serve the session) is overdue. The code
+    // below may close them, and a suspended connection does not flush its buffered output to the client when it closes.
     this.#updateSuspended()
     this.#learnRanges()
     if (this.#slept() && this.#machine.clockStalled().length > 0) this.#closeLost()
@@ -218,8 +228,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Called at shutdown. If this node serves no more sessions, it sends the `exit` command to every range that stores
-   * sessions. The ranges then do not treat the node as failed when it stops renewing its leases.
+   * Called at shutdown. If no connection uses a stored session any more, sends the `exit` command to every range that
+   * stores sessions. Without that command, the ranges would take the node's silence for a failure.
    */
   async leave(): Promise<void> {
     const ranges = this.#ranges
@@ -247,8 +257,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Suspends each connection for which this node is late in renewing its right to serve the session (its lease), and
-   * resumes the others. Also sets the time of the next check.
+   * Suspends each connection whose lease (this node's right to serve its session) is overdue for renewal, and resumes
+   * the others. Also sets the time of the next check.
    */
   #updateSuspended(): void {
     const nowMs = this.#nowMs()
@@ -271,12 +281,13 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Handles a range that split or merged while this node was late in renewing its lease, the right to serve the range's
-   * sessions. The clients of those sessions are suspended. They may resume only if the range has not revoked the lease
+   * Handles a range that split or merged while this node's lease from it (the right to serve its sessions) was overdue
+   * for renewal. The affected clients are suspended, and may resume only if the range has not revoked the lease
    * meanwhile.
    *
-   * After a split or merge, only the left-hand range remembers a revocation. So after one such change, the clients wait
-   * until that range grants a lease. After several, a revocation cannot be ruled out, and the clients are disconnected.
+   * Only the left-hand range of a split or merge remembers such a revocation. After one split or merge, the clients
+   * therefore wait until that range grants a new lease. After several, a revocation cannot be ruled out, so the clients
+   * are disconnected.
    */
   #carryOver(before: readonly RangeDescriptor[], after: readonly RangeDescriptor[]): void {
     const nowMs = this.#nowMs()
@@ -316,8 +327,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Reacts when this node gains or loses a lease to serve a range's sessions: suspends or resumes their connections,
-   * and continues the CONNECTs that were waiting for a lease.
+   * A lease is this node's time-limited right to serve the sessions stored in one range. After one is gained or lost,
+   * this resumes or suspends the affected connections. It also continues the CONNECTs that were waiting for that lease.
    */
   #settle(): void {
     this.#updateSuspended()
@@ -329,8 +340,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Sends this node's current incarnation number to each range that has granted it a lease to serve sessions. From then
-   * on, the range rejects commands with a lower number, such as those from before a restart.
+   * Registers this node's current incarnation number with each range whose sessions it may serve. From then on, the
+   * range rejects this node's commands that carry a lower number, such as those sent before a restart.
    */
   #enterHeld(): void {
     const nowMs = this.#nowMs()
@@ -360,8 +371,9 @@ export class InboxLeaseHolder implements LeaseWatch {
       const known = before.find(({ id }) => id === span.id)
       if (known?.epoch.version === span.epoch.version) continue
       changed = true
-      // After a split, this node's right to serve the original range's sessions (its lease) carries over to the new
-      // range. The lease was granted before the split, so it covers the keys of both.
+      // If this range was just created by a split, it inherits this node's lease (the right to serve sessions) from the
+      // original range. That is safe because the lease was granted before the split, when it covered the keys of both
+      // halves.
       const from = known === undefined ? parentOf(span, before) : null
       this.#machine.enter(span.id, span.epoch.version, from)
     }
@@ -390,8 +402,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Recovers after the cluster has treated this node as failed. Closes all connections that are attached to stored
-   * sessions, and takes a new incarnation number, as if the node had restarted.
+   * Recovers after the cluster has declared this node failed. The node acts as if it had restarted: it closes all
+   * connections that use a stored session, and continues under a new incarnation number.
    */
   #reincarnate(): void {
     const { log, node, incarnations } = this.#options

@@ -45,8 +45,8 @@ export function release(txn: InboxTxn, command: Extract<Command, { type: 'releas
 }
 
 /**
- * Records that the broker rejected a client's QoS 2 publish. If the same packet id arrives again, the record shows
- * whether it is a resend of the rejected message or a new message.
+ * Stores a hash of a QoS 2 publish that the broker has rejected. If the client sends the same packet id again, the hash
+ * shows whether it is a resend of the rejected message or a new message.
  */
 export function refuse(txn: InboxTxn, command: Extract<Command, { type: 'refuse' }>): Response {
   const inbox = txn.inbox(command.key)

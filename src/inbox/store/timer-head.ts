@@ -11,16 +11,16 @@ const NO_KEY = Buffer.alloc(0)
  */
 export interface IndexHead {
   /**
-   * The highest incarnation number that this range has given to a session. The number distinguishes successive sessions
-   * of one client id.
+   * Each new session gets a higher incarnation number, which distinguishes it from earlier sessions with the same
+   * client id. This is the highest number that this range has issued.
    */
   incarnation: number
   /**
-   * The index of session timers, such as expiries, is rebuilt in key order. This is the key of the first session that
-   * has not been indexed yet, or null if the index is complete.
+   * The progress of rebuilding the index of session timers, such as expiries. Sessions are indexed in key order, and
+   * this is the key of the next one. Null once the index is complete.
    */
   covered: Uint8Array | null
-  /** True while this range is marking sessions as offline because their node has lost its lease. See `fencing.ts`. */
+  /** True while this range is marking the sessions of a failed node as offline. See `fencing.ts`. */
   sweeping: boolean
 }
 
@@ -39,8 +39,8 @@ export function setSweeping(txn: InboxTxn, sweeping: boolean): void {
 }
 
 /**
- * Format version of the header of a range's index of session timers. An index with version 1 is rebuilt on upgrade,
- * because it lacks the records needed to mark a failed node's sessions as offline.
+ * Each range keeps an index of its session timers, and this is the format version of the index's header. Version 1
+ * indexes are rebuilt on upgrade, because they lack the records needed to mark a failed node's sessions as offline.
  */
 const HEAD_VERSION = 2
 const COMPLETE = 1

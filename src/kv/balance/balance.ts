@@ -14,19 +14,20 @@ import { fullestFirst, spreadStep, zoneStep } from './spread-balancer.ts'
 interface Balancer {
   readonly name: BalancerName
   /**
-   * Returns this balancer's proposed changes to `ranges`. The caller passes only the ranges that no balancer of higher
-   * precedence wants to change.
+   * Returns the changes that this balancing policy proposes for `ranges`. The policies run in order of precedence, and
+   * each sees only the ranges for which no earlier policy has proposed a change.
    */
   propose(view: ClusterView, ranges: RangeView[]): Proposal[]
 }
 
 /**
- * Runs the balancers in order of precedence and returns at most one proposal per range. If `self` is set, only the
- * proposals that this store executes are returned. Otherwise the result is the plan of all stores, as a dry run shows
- * it.
+ * Runs the balancing policies in order of precedence, and returns at most one proposed change per range. If `self`
+ * names a store, only the changes that this store must execute are returned. Otherwise those of all stores are
+ * returned, for a dry run.
  *
- * Every store plans for the whole cluster and executes its own part. While their views differ, the parts may conflict.
- * A range then rejects the proposals with a stale epoch, and the next round plans from the result.
+ * Every store plans for the whole cluster, but executes only its own part. Stores with different views of the cluster
+ * may therefore propose conflicting changes. A range rejects a change that was planned for an outdated version (epoch)
+ * of the range, and the next round plans again.
  */
 export function balance(state: ClusterState, nowMs: number, rules: Rules): Proposal[] {
   const view = new ClusterView(state, nowMs, rules)
@@ -47,7 +48,8 @@ export function balance(state: ClusterState, nowMs: number, rules: Rules): Propo
 }
 
 /**
- * Rotates the order of the ranges every minute, so that a range whose change keeps failing cannot starve the others.
+ * Returns the ranges in the order in which the balancer considers them. The starting point advances every minute, so
+ * that a range whose change keeps failing cannot starve the others.
  */
 function rotated(view: ClusterView): RangeView[] {
   const { ranges, nowMs } = view
@@ -106,8 +108,8 @@ const ALL: readonly Balancer[] = [
   balancer('size-split', sizeSplitStep),
   balancer('load-split', loadSplitStep),
   balancer('zones', zoneStep),
-  // Try leadership transfers before replica moves, because transfers are cheap. If moves came first, each would start a
-  // cool-down period that delays the transfers.
+  // Balance load by transferring leadership before moving replicas, because a transfer is cheap. Also, a range is left
+  // alone for a while after a replica move (the cool-down), which would delay its transfer.
   balancer('leader-spread', (view, range) => (view.weight(range) > 0 ? leaderStep(view, range) : null)),
   balancer('range-spread', spreadStep, (view, ranges) => fullestFirst(view, ranges, false)),
   balancer('leader-spread', leaderStep, (view, ranges) => fullestFirst(view, ranges, true)),

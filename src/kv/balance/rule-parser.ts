@@ -13,10 +13,12 @@ import { checkRules, isEnabled, RULES, type Rules, SERVICE_RULES, type ServiceRu
 export type RuleText = readonly [name: string, text: string]
 
 /**
- * Returns the default rules overridden by `texts`. Throws CONFIG_INVALID, naming the rule, if one is malformed or the
- * combination is invalid.
+ * Returns the rules of the range balancer: the defaults, overridden by `texts`. Throws CONFIG_INVALID, naming the rule,
+ * if one is malformed or the combination is invalid. Examples of `texts`:
  *
- *     enabled.merge = true      coolDownMs = 60000      services.dist.learnersOn = mqtt,dist
+ *     enabled.merge = true
+ *     coolDownMs = 60000
+ *     services.dist.learnersOn = mqtt,dist
  *     services.inbox.preSplit = 61,6d    (keys in hexadecimal)
  */
 export function rulesFrom(texts: Iterable<RuleText>): Rules {

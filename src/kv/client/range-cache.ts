@@ -33,7 +33,7 @@ export class RangeCache {
     const overlapping = this.#ranges.filter((each) => overlaps(each, next))
     for (const each of overlapping) {
       const newer = compareEpochs(next, each)
-      // Ignore a descriptor that is older than one it overlaps, or that is already cached.
+      // Ignore the new range descriptor if the cache already has it, or has a newer descriptor for any of its keys.
       if (newer < 0 || (newer === 0 && overlapping.length === 1)) return false
     }
     const rest = overlapping.flatMap((each) => subtract(each, [next]).map((bounds) => ({ ...each, ...bounds })))

@@ -4,9 +4,10 @@ import type { RangeDescriptor } from '../range/coprocessor.ts'
 import type { Run } from '../range/entry.ts'
 
 /**
- * Carries a client's batches to the stores, by direct call within the process or by RPC to another node.
+ * Carries commands and queries to the store that holds a range, by direct call within the process or by RPC to another
+ * node.
  *
- * A response may be lost, delayed or duplicated; the client handles that with sequence numbers and deadlines. Callbacks
+ * A response may be lost, delayed or duplicated. The caller handles that with sequence numbers and deadlines. Callbacks
  * are never invoked synchronously.
  */
 export interface RangeTransport<Command, Response, Query, QueryResult> {
@@ -17,14 +18,14 @@ export interface RangeTransport<Command, Response, Query, QueryResult> {
   /** Returns all ranges of the service that this node knows. The result may be stale. */
   knownRanges(): readonly RangeDescriptor[]
   /**
-   * Returns false if no quorum of the range's voters appears to be reachable. If a transport lacks this method, the
-   * quorum counts as reachable.
+   * Returns false if a majority of the range's voters appears to be unreachable. If an implementation omits this
+   * method, the majority is assumed to be reachable.
    */
   reachesMajority?(range: RangeDescriptor): boolean
   /**
-   * Discards the commands for this range that have timed out but are still in transit. Otherwise they could be applied
-   * after the caller's newer commands, which may by then be sent from another node. A transport that never delays
-   * commands can omit this method.
+   * Discards the commands for this range that have timed out but have not been delivered yet. Delivered late, they
+   * could be applied after newer commands, which the caller may by then have sent from another node. An implementation
+   * that never delays commands can omit this method.
    */
   abandon?(range: RangeDescriptor): void
   /**
@@ -58,7 +59,10 @@ export interface CommandBatch<Command> {
   commands: readonly Command[]
   /** Approximate total size of the batch's commands, in bytes. */
   bytes: number
-  /** Whether the client wants an early acknowledgement as soon as a quorum has the batch in memory. */
+  /**
+   * Whether the sender wants an additional, earlier acknowledgement, as soon as a quorum of replicas has received the
+   * commands in memory.
+   */
   early: boolean
 }
 
@@ -71,9 +75,9 @@ export interface QueryRequest<Query> {
 }
 
 /**
- * The callback for a batch of commands sent to a range, with one response per command. If the batch asked for an
- * `early` acknowledgement, it may first be called once with null responses: a quorum has received the batch and will
- * apply it.
+ * Receives the result of a batch of commands sent to a range: an error, or one response per command. If the batch set
+ * `early`, there may be one extra call first, in which `responses` is null. That call means that a quorum has received
+ * the batch and will apply it.
  */
 export type BatchCallback<Response> = (
   error: BrokerError | null,

@@ -24,17 +24,20 @@ export interface LeasedSpan {
   range: string
   /** The span's inclusive start key; undefined if the span starts at the beginning of the key space. */
   start: Uint8Array | undefined
-  /** The exclusive end of the keys that the lease covers. Undefined means no upper bound. */
+  /** The key at which the span ends (exclusive). Undefined if the span extends to the end of the key space. */
   end: Uint8Array | undefined
   untilMs: number
 }
 
 /**
- * A machine suspend longer than this many ms invalidates this node's leases to route publishes, because they may have
- * expired meanwhile.
+ * A node may route publishes only while time-limited leases confirm that its copy of the subscriptions is current. If
+ * the machine sleeps for longer than this many ms, the leases are treated as expired.
  */
 const SUSPEND_MS_MAX = 20
-/** Minimum interval between timer ticks, so that lease renewals that are due together share one network frame. */
+/**
+ * Minimum interval in ms between runs of the timer that renews leases. Renewals that fall due at nearly the same time
+ * are thus sent in one network frame.
+ */
 const TICK_MS_MIN = 20
 /**
  * Minimum interval in ms between on-demand lease requests. A node makes such a request when it must route a publish but
@@ -51,11 +54,12 @@ const WARN_MS = 10_000
 const HELD_SECONDS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 1.6]
 
 /**
- * Manages the match leases of one service's replicas on this store. A match lease guarantees, for a limited time, that
- * a replica's subscription routes are up to date.
+ * Ensures that publishes are routed only with up-to-date subscriptions. Each replica of the subscription table needs a
+ * match lease: a time-limited guarantee that the replica is current. This class manages those leases for one service's
+ * replicas on this store, by driving the state machines in `kv/lease`.
  *
- * This class decides whether publishes may be matched against the local routes, and when a leader may acknowledge a
- * route change. It drives the state machines in `kv/lease`.
+ * It decides whether this node may route publishes with its local replicas, and when a range's leader may acknowledge a
+ * subscription change.
  *
  * A range that has always had a single replica grants itself leases, without messages or timers.
  */
@@ -79,8 +83,9 @@ export class MatchLeases implements MetricSource {
     const { clock, random, name, lease = MATCH_LEASE, send } = options
     this.#options = options
     this.#suspendedMs = clock.suspendedMs?.() ?? 0
-    // Each local replica gets an incarnation number, which identifies it as a lease holder. Start the numbering at
-    // random, so that a lease granted to an earlier process or replica is never mistaken for a current one.
+    // A lease is granted to one particular replica, which is identified by an incarnation number from this counter.
+    // Start the counter at a random value, so that a lease granted before a restart, or to an earlier replica, is never
+    // mistaken for a current one.
     this.#incarnation = random.below(2 ** 31) * 2 ** 21
     this.#context = {
       name,
@@ -98,8 +103,8 @@ export class MatchLeases implements MetricSource {
   }
 
   /**
-   * Starts managing the lease of a newly opened replica, which lets this node route publishes from the replica's
-   * subscriptions.
+   * Called when a replica of the subscription table opens on this node. Starts managing its lease, the time-limited
+   * guarantee that it is current enough to route publishes with.
    */
   readonly watch: WatchReplicas = (replica) => {
     const leased = new LeasedReplica(replica, this.#context, ++this.#incarnation)
@@ -136,8 +141,9 @@ export class MatchLeases implements MetricSource {
   }
 
   /**
-   * Calls `listener` when this node's right to route publishes from its local copy of the subscriptions changes. That
-   * happens when a lease becomes valid, and when the leased key span shrinks. A lease renewal is not a change.
+   * This node may route publishes only from those parts of its subscription table that a lease confirms to be current.
+   * Calls `listener` when that set changes: when a lease becomes valid, or comes to cover fewer keys. Merely renewing a
+   * lease does not call it.
    */
   onChange(listener: () => void): void {
     this.#listeners.push(listener)

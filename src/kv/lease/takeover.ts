@@ -1,9 +1,9 @@
 import type { NodeIncarnation } from './contract.ts'
 
 /**
- * The feature gate for fast session takeover. Once it is enabled, a node that cannot renew its lease stops serving its
- * sessions after {@link ACTIVE_MS}. A range leader may then safely fence it (treat it as failed) after the longer
- * {@link SILENT_MS}.
+ * The feature gate that lets clients take over their sessions quickly from an unresponsive node. Once it is enabled, a
+ * node that has had no confirmation from a range's leader for {@link ACTIVE_MS} stops serving that range's sessions.
+ * The leader can therefore safely declare the node failed after the longer {@link SILENT_MS}.
  */
 export const FAST_TAKEOVER = 'fast-takeover'
 
@@ -13,32 +13,35 @@ export const FAST_TAKEOVER = 'fast-takeover'
  */
 export const SILENT_MS = 3_000
 /**
- * Each granted lease request lets a node serve a range's sessions for this many ms, counted from when it sent the
- * request. After that, the node suspends those clients' connections until the next grant. The value is below {@link
- * SILENT_MS}, after which the leader may treat the node as failed. The margin covers 2 % of clock drift and 500 ms of
- * undetected machine sleep.
+ * How long in ms a node may serve a range's sessions after sending a lease request that the range's leader grants.
+ * Without a further grant, the node then suspends those clients' connections.
+ *
+ * The value must be below {@link SILENT_MS}, after which the leader may declare the node failed. The difference allows
+ * for 2 % of clock drift and 500 ms of undetected machine sleep.
  */
 export const ACTIVE_MS = 2_400
 /**
- * The minimum wait in ms before the leader treats a node that has stopped renewing its lease as failed (fences it). The
- * wait starts when the leader commits a client's request to take over one of that node's sessions.
+ * After a client asks to take over its session from an unresponsive node, the range's leader waits at least this many
+ * ms before it declares that node failed. The wait starts when the client's request is committed.
  *
- * The leader itself may have been cut off, in which case the node is healthy. The commit proves that the leader has a
- * quorum again, and a healthy node then renews its lease within this time.
+ * The reason is that the node may be healthy, and only looked unresponsive because the leader itself was cut off. The
+ * commit proves that the leader is connected again. A healthy node then renews its lease within this time.
  */
 const GRACE_MS = 750
 
 /**
- * A node needs a lease from a range's leader to serve that range's sessions. This class decides when the leader treats
- * a node as failed (fences it) before the lease has expired. An instance covers one Raft term. Times are monotonic ms.
+ * Decides when a range's leader declares a node failed (fences it), so that the node's clients can resume their
+ * sessions elsewhere. A node must keep renewing a lease from that leader in order to serve the range's sessions.
  *
- * A node that stops renewing its lease is fenced early only if a client wants to take over one of its sessions.
- * Otherwise the node has until the lease expires to recover, and then loses no connection.
+ * If a node stops renewing and a client wants to take over one of its sessions, it is fenced before the lease expires.
+ * Otherwise it has until the lease expires to recover, and then loses no connection.
+ *
+ * An instance covers one Raft term. Times are monotonic ms.
  */
 export class Takeovers {
   /**
-   * The monotonic time at which this leader began to track lease renewals. Time before it does not count towards
-   * treating a node as failed, because the leader may have missed that node's earlier renewals.
+   * The leader declares a node failed if the node does not renew its lease for too long. That silence is counted from
+   * this monotonic time at the earliest, because the leader may have missed renewals before it.
    */
   #startMs: number
   readonly #lastRequestMs = new Map<string, number>()
@@ -57,15 +60,18 @@ export class Takeovers {
     this.#startMs = nowMs
   }
 
-  /** Records that a node's lease request arrived. Must be called before the request is granted. */
+  /**
+   * Records that a node has asked to renew its lease to serve sessions, which shows that it is alive. Must be called
+   * before the request is granted.
+   */
   requested(host: string, nowMs: number): void {
     this.#lastRequestMs.set(host, nowMs)
     this.#wanted.delete(host)
   }
 
   /**
-   * Records that a client has reconnected to another node and is waiting for its session, which the node `host` still
-   * holds. `incarnation` identifies the process of `host` that holds it.
+   * Records that a client is waiting for the node `host` to release its session, because the client has reconnected to
+   * a different node. `incarnation` identifies the run of `host` that holds the session.
    */
   wanted(host: string, incarnation: number, nowMs: number): void {
     if (this.#wanted.get(host)?.incarnation !== incarnation) this.#wanted.set(host, { incarnation, sinceMs: nowMs })

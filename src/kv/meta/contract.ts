@@ -34,11 +34,14 @@ export interface Setting {
 /** A node that belongs to the cluster. */
 export interface MetaMember {
   host: NodeId
-  /** The node's latest registered incarnation number. Requests from all earlier incarnations are rejected (fenced). */
+  /**
+   * The incarnation number that the node last registered. It takes a higher one at each restart, and its requests with
+   * an earlier number are rejected.
+   */
   incarnation: number
   /**
-   * True if the node's latest incarnation has been revoked (fenced), so that its requests are rejected until it
-   * registers a new one.
+   * True if the cluster has declared the node failed (fenced it). Its requests are then rejected until it registers
+   * again with a new incarnation number.
    */
   fenced: boolean
   /** The feature gates that the node's release supports. */
@@ -90,17 +93,23 @@ export type MetaCommand =
   | { type: 'created'; service: string; store: NodeId }
   /** Changes several settings atomically. */
   | { type: 'set'; changes: readonly SettingChange[] }
-  /** Registers a new incarnation of a node. Requests from all its earlier incarnations are then rejected. */
+  /**
+   * Registers a node's new incarnation number, which it takes whenever it starts or recovers from being declared
+   * failed. Its requests with an earlier number are then rejected.
+   */
   | { type: 'register'; host: NodeId; incarnation: number; features: readonly string[] }
-  /** Revokes the given incarnation of a node and all earlier ones, so that their requests are rejected from now on. */
+  /**
+   * Declares a node failed (fences it). From now on, its requests are rejected if they carry this incarnation number or
+   * an earlier one.
+   */
   | { type: 'fence'; host: NodeId; incarnation: number }
   /** Starts decommissioning a node, so that its replicas move away. `leaving: false` cancels it. */
   | { type: 'leave'; host: NodeId; leaving: boolean }
   /** Completes the decommissioning of a node that has no replicas left. */
   | { type: 'gone'; host: NodeId }
   /**
-   * Writes to the record store, which holds users, roles and similar data (see `kv/records`). Propose it only once the
-   * feature gate `users` is open.
+   * A write to the stored users, roles and similar records (see `kv/records`). It may be proposed only once every node
+   * supports it, which the feature gate `users` indicates.
    */
   | RecordCommand
 

@@ -8,13 +8,14 @@ import { difference, MetaState } from './state.ts'
 export type MetaListener = (change: MetaChange, state: MetaState) => void
 
 /**
- * Keeps the cluster metadata in memory on a node that has a meta replica. Listeners get each change once and in order,
- * including those that arrive in a snapshot. If the replica is removed, the last known state is kept.
+ * Keeps the cluster metadata in memory, on a node that has a replica of the range that stores it. Listeners get each
+ * change once and in order, including changes that arrive in a Raft snapshot. If the replica is removed, the last known
+ * state is kept.
  */
 export class MetaObserver implements RangeObserver<MetaChange> {
   /**
-   * Reads stored records, such as users and roles, from this node's replica of the metadata range. The records are
-   * unavailable while this node has no such replica, whereas the in-memory metadata in `state` stays readable.
+   * Reads stored records, such as users and roles, from this node's replica of the metadata range. Unlike `state`, they
+   * are not kept in memory, so they are unavailable while this node has no such replica.
    */
   readonly records = new LocalRecords()
   #state = new MetaState()

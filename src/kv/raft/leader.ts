@@ -43,7 +43,7 @@ export class Leader {
    */
   #configIndex: number
   #heartbeatTicks = 0
-  /** Whether a leadership transfer was attempted because the local disk is slow. */
+  /** True once this leader has tried to transfer its leadership because its own disk is slow. */
   #triedTransfer = false
 
   constructor(replica: RaftState) {
@@ -161,10 +161,14 @@ export class Leader {
     for (const entry of entries) if (entry.term === this.#replica.term) this.#uncommittedBytes -= entryBytes(entry)
   }
 
-  /** Handles a configuration change. Returns false if this replica is no longer a voter and must step down. */
+  /**
+   * Called on the leader after the group's voters or learners have changed. Returns false if the leader itself is no
+   * longer a voter and must step down.
+   */
   configured(): boolean {
     const { id, membership } = this.#replica
-    // Send the commit index before dropping removed replicas, so that they can learn of their removal.
+    // Send the new commit index before replication to the removed replicas stops, so that they can learn that they were
+    // removed.
     this.#replication.flush()
     this.#replication.configure()
     const { to } = this.#transfer

@@ -7,7 +7,10 @@ export interface RaftLimits {
   /** Minimum election timeout in ticks. Each timeout is chosen randomly from [electionTicks, 2 * electionTicks). */
   electionTicks: number
   heartbeatTicks: number
-  /** The minimum and maximum election timeout, in ticks, while the leader's node is suspected to have failed. */
+  /**
+   * The bounds of the shorter election timeout, in ticks, that a follower uses while the leader's node is suspected to
+   * have failed.
+   */
   suspectTicksMin: number
   suspectTicksMax: number
   /** The Raft group stops its heartbeats (quiesces) after this many ticks without a request; 0 means never. */
@@ -48,17 +51,18 @@ export interface RaftOptions {
   /** The index of the last log entry that was applied to the state machine. */
   applied: number
   /**
-   * The Raft configuration as of the applied index. The founding members of a group start at an index above 0. A
-   * replica that joins later starts at 0 with {@link NO_CONFIG}, so it always receives a snapshot before any entries.
+   * The group's voters and learners as of the applied index. A replica that joins an existing group passes {@link
+   * NO_CONFIG} and starts at index 0. The founding replicas start above 0, so the new one always receives a snapshot
+   * before any log entries.
    */
   config: ConfState
   /**
-   * The log position of a snapshot that this replica did not finish installing, after it had already deleted its old
-   * data.
+   * Set if this replica had deleted its old data to install a snapshot, but did not finish the installation. The value
+   * is that snapshot's log position.
    *
-   * Such a replica starts with an empty log, {@link NO_CONFIG} and its last hard state with commit 0. It accepts no
-   * older snapshot. It votes as if its log ended at this position. Voting with an empty log could help elect a
-   * candidate from an obsolete configuration.
+   * Such a replica starts with an empty log, {@link NO_CONFIG}, and its last hard state with the commit index reset to
+   * 0. It accepts no older snapshot. In elections it acts as if its log ended at this position, because with an empty
+   * log it could help to elect a candidate from an obsolete configuration.
    */
   emptiedFor?: { index: number; term: number } | null
   limits?: Partial<RaftLimits>

@@ -17,13 +17,13 @@ export interface StreamLimits {
    */
   answersMax: number
   /**
-   * A range remembers each client's applied commands in order to detect retries. Once it has more than this many
-   * clients, it forgets those that have been idle for `idleMsMax`. Default 256.
+   * To detect retries, a range remembers the applied commands of each sender. Once it knows more than this many
+   * senders, it forgets those that have been idle for `idleMsMax`. Default 256.
    */
   streamsMax: number
   /**
-   * A range remembers each client's applied commands in order to detect retries. It may forget a client that has been
-   * idle for this many ms, which is far longer than any client retries. Default one hour.
+   * To detect retries, a range remembers the applied commands of each sender. It may forget a sender that has been idle
+   * for this many ms, which is far longer than any sender keeps retrying. Default one hour.
    */
   idleMsMax: number
 }
@@ -33,14 +33,20 @@ export const STREAM_LIMITS: StreamLimits = { answersMax: 65_536, streamsMax: 256
 /** Placeholder response for a duplicate command whose original response is no longer cached. */
 export const LOST = Symbol('lost response')
 
-/** The cached responses to a client's commands with consecutive sequence numbers, starting at `first`. */
+/**
+ * The responses to a run of consecutively numbered commands, cached in case the sender retries them. `first` is the
+ * sequence number of the first command.
+ */
 export interface CachedResponses {
   first: number
   responses: readonly unknown[]
 }
 
 interface Stream {
-  /** The storage key under which the highest applied sequence number of this client command stream is persisted. */
+  /**
+   * The storage key of `mark`, which records the highest sequence number that has been applied for this sender of
+   * commands.
+   */
   readonly key: Uint8Array
   mark: Mark
   answers: CachedResponses[]
@@ -54,12 +60,13 @@ interface Stream {
 export type RunAdmission = { repeated: number; error: null } | { repeated: 0; error: BrokerError }
 
 /**
- * Records which client commands a range has applied, so that a retry is not applied twice. This is the client session
- * table of the Raft thesis, section 6.3. It is part of the replicated state.
+ * Records which commands a range has applied, so that a retried command is not applied twice. This is the client
+ * session table of the Raft thesis, section 6.3, and is part of the replicated state. A client here is a sender of
+ * commands, not an MQTT client.
  *
- * Each client numbers its commands; that sequence is its stream. The highest applied number is the stream's mark. A
- * command at or below the mark is a duplicate and gets the cached response. A command above the mark is applied if its
- * predecessor was, and is otherwise rejected.
+ * Each client numbers its commands. That sequence is called its stream, and the highest applied number is called its
+ * mark. A command at or below the mark is a duplicate and gets the cached response. A command above the mark is applied
+ * if its predecessor was, and is otherwise rejected.
  *
  * A range split copies the table to both halves, but each pending command goes to only one of them. Each half records
  * the numbers that went to the other as `open` intervals. A later merge can therefore combine the two tables, however
@@ -84,7 +91,7 @@ export class ClientSessions {
     return this.#streams.size
   }
 
-  /** Restores a client stream's highest applied sequence number from disk at startup. */
+  /** At startup, restores from disk which of one sender's commands this range has applied. */
   load(stream: string, mark: Mark): void {
     this.#streams.set(stream, { key: this.#key(stream), mark, answers: [], count: 0 })
   }
@@ -102,8 +109,8 @@ export class ClientSessions {
   }
 
   /**
-   * Whether the command with this sequence number in a client's stream has been applied. Numbers start at 1, and 0
-   * always counts as applied.
+   * Whether this range has applied the command with the given sequence number. `stream` identifies the sender's
+   * sequence of commands. Numbers start at 1, and 0 always counts as applied.
    */
   has(stream: string, number: number): boolean {
     const known = this.#streams.get(stream)
@@ -117,8 +124,8 @@ export class ClientSessions {
   admit(run: Run, nowMs: number, writes: Write[]): RunAdmission {
     const known = this.#streams.get(run.stream)
     const applied = known?.mark.number ?? 0
-    // A rejected batch must not change the in-memory session table: nothing is written to disk for it, so a restarted
-    // replica would differ from the others.
+    // Check for a missing command before changing any state. A rejected batch writes nothing to disk, so a change in
+    // memory would be lost when this replica restarts, and it would then differ from the other replicas.
     if (!this.has(run.stream, run.previous)) {
       const message = `Cannot apply command ${run.first} of stream "${run.stream}": command ${run.previous} is missing; resend from ${applied + 1}`
       return { repeated: 0, error: new BrokerError('SEQUENCE_GAP', message, { hint: { applied } }) }
@@ -198,8 +205,8 @@ export class ClientSessions {
       stream.mark = mergeMarks(stream.mark, mark)
       writes.push({ type: 'put', key: stream.key, value: encodeMark(stream.mark) })
       for (const { first, responses } of answers) {
-        // Skip responses that the merged range has already cached. Duplicates occur because a split copies the cache to
-        // both halves.
+        // Both of the merging ranges may have cached the same responses, because an earlier split copied the cache to
+        // both halves. Skip those that this range already has.
         if (stream.answers.some((each) => each.first === first)) continue
         insert(stream.answers, { first, responses })
         stream.count += responses.length
@@ -250,19 +257,19 @@ function countApplied(mark: Mark, run: Run): number {
 }
 
 /**
- * Returns an updated record of which of a client's commands have been applied.
- * @param mark the record so far
- * @param run the batch of commands to add
- * @param repeated how many commands at the start of the batch are duplicates
+ * Adds a batch to the record of which of a sender's commands have been applied, and returns the new record.
+ * @param mark the record before this batch
+ * @param run the batch of commands
+ * @param repeated how many commands at the start of the batch had already been applied
  */
 function advanced(mark: Mark, run: Run, repeated: number, nowMs: number): Mark {
   const last = run.first + run.count - 1
   const number = Math.max(mark.number, last)
   if (mark.open === undefined && run.apart === undefined) return { number, nowMs }
   const from = repeated === 0 ? run.previous + 1 : run.first + repeated
-  // A client's sequence numbers may have gaps. A gap normally means that the client abandoned those commands, so they
-  // count as applied. But the numbers listed in `run.apart` belong to commands that the client is still sending to
-  // another range, so they stay unapplied.
+  // The sender may have skipped sequence numbers before this batch. Normally it has abandoned those commands, so they
+  // are recorded as applied. The exception is the numbers in `run.apart`: the sender is still sending those commands to
+  // another range, so they are recorded as not applied.
   const apart = repeated === 0 ? intersect(run.apart ?? NO_INTERVALS, [[from, run.first - 1]]) : NO_INTERVALS
   const between = intersect(apart, notApplied(mark, number))
   const open = join(without(without(mark.open ?? NO_INTERVALS, from, last), 0, run.answered), between)
@@ -277,8 +284,8 @@ function mergeMarks(a: Mark, b: Mark): Mark {
 }
 
 /**
- * Returns the sequence numbers of a client's commands that this range has not applied, as intervals. Numbers above the
- * highest applied one are included up to `to`.
+ * Returns which of a sender's commands this range has not applied, as intervals of sequence numbers. These are the gaps
+ * below the highest applied number, plus all numbers above it up to `to`.
  */
 function notApplied({ number, open = NO_INTERVALS }: Mark, to: number): Intervals {
   if (to <= number) return open

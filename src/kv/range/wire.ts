@@ -4,7 +4,10 @@ import { shortLived } from '../../base/slab.ts'
 const WRITER_OPTIONS = { slab: shortLived }
 const FORMAT = binaryFormat('a corrupt range entry or record', 'STORAGE_FAILED')
 
-/** Creates a writer for a Raft log entry or a range's stored record. Its buffer is allocated from the {@link shortLived} slab. */
+/**
+ * Creates a writer that encodes a Raft log entry or a range's stored record. The result is allocated from a shared
+ * buffer ({@link shortLived}), so copy it to keep it for long.
+ */
 export function createEntryWriter(capacity = 128): BinaryWriter {
   return new BinaryWriter(capacity, WRITER_OPTIONS)
 }
@@ -15,8 +18,8 @@ export function createEntryReader(bytes: Uint8Array): BinaryReader {
 }
 
 /**
- * Returns `prefix` followed by `number` (below 2^53) as u64 BE, so that keys sort numerically. Allocated from
- * {@link shortLived}.
+ * Builds a key from `prefix` and `number` (below 2^53). The number is a big-endian u64, so that keys sort numerically.
+ * The key is allocated from a shared buffer ({@link shortLived}), so copy it to keep it for long.
  */
 export function numberedKey(prefix: Uint8Array, number: number): Uint8Array {
   const key = shortLived.allocate(prefix.length + 8)

@@ -11,7 +11,8 @@ import { decodeRecord, decodeRecordKey, recordBounds, recordKey } from './schema
 export function scanRecords(reader: Reader, { table, tenant, prefix, after, reverse, limit }: RecordScan): RecordPage {
   let { start, end } = recordBounds(table, tenant, prefix)
   if (after) {
-    // To start just after `after.name`, append U+0000 to it. That gives the smallest name that sorts later.
+    // The page must exclude `after`, the last record of the previous page. So a forward scan starts at that name plus
+    // U+0000, which is the smallest name that sorts after it.
     const key = recordKey({ table, tenant: after.tenant, name: reverse ? after.name : `${after.name}\0` })
     if (reverse && compareBytes(key, end) < 0) end = key
     if (!reverse && compareBytes(key, start) > 0) start = key

@@ -32,11 +32,14 @@ interface LeaseEnvelope {
 }
 
 /**
- * Sends and receives lease messages between nodes, batched into one frame per node and event loop turn. Lost messages
- * are not resent here, because lease holders retry their requests.
+ * Carries the messages with which nodes request and grant leases. All messages for one node in an event loop turn are
+ * sent as one frame. Lost messages are not resent here, because the requesting node retries.
  */
 export class LeaseLinks {
-  /** The number of lease messages that could not be sent because the link to the other node rejected them. */
+  /**
+   * The number of lease requests and responses that were dropped, because the connection to the other node did not
+   * accept them.
+   */
   refused = 0
   /** The number of frames of lease messages that could not be decoded. */
   malformed = 0
@@ -56,8 +59,9 @@ export class LeaseLinks {
   }
 
   /**
-   * Registers the handler for incoming messages about one kind of lease: `match` (routing table is current) or `node`
-   * (node may serve sessions). Messages that arrive before a handler is registered are dropped.
+   * Registers the handler for incoming messages about one kind of lease. A `match` lease confirms that a node's routing
+   * table is current, and a `node` lease allows a node to serve sessions. Messages that arrive before their handler is
+   * registered are dropped.
    */
   attach(kind: LeaseKind, receiver: LeaseReceiver): void {
     this.#receivers.set(kind, receiver)
@@ -92,7 +96,9 @@ function readInteger(reader: BinaryReader): number {
   return reader.bad ? 0 : value
 }
 
-/** Reads a byte that must be an index into `values`, and returns the value at that index. */
+/**
+ * Decodes an enum that is encoded as one byte, its index in `values`. An invalid index marks the input as malformed.
+ */
 function readEnum<Value>(reader: BinaryReader, values: readonly Value[]): Value {
   const value = values[reader.u8()]
   if (value === undefined) reader.bad = true
@@ -100,8 +106,12 @@ function readEnum<Value>(reader: BinaryReader, values: readonly Value[]): Value 
 }
 
 /**
- * Encodes a batch of lease messages, big endian. A format byte comes first. Each message then has its lease kind (u8),
- * range id, message type (u8), holder, the holder's incarnation (f64), and the fields of its type.
+ * Encodes a batch of lease messages for sending to another node. Numbers are big endian. The batch starts with a format
+ * version byte. Each message then consists of:
+ * - the kind of lease (u8) and the id of the range that grants it
+ * - the message type (u8)
+ * - the lease holder and its incarnation number (f64)
+ * - the fields specific to the message type
  */
 export function encodeLeaseMessages(envelopes: readonly LeaseEnvelope[]): Uint8Array {
   const writer = new BinaryWriter()

@@ -7,8 +7,8 @@ import { decodeDescriptor, encodeDescriptor } from '../range/schema.ts'
 import type { Checksum, SnapshotEnd, SnapshotMessage, SnapshotOffer } from './contract.ts'
 
 /**
- * Wire format of the messages that transfer a snapshot. Each starts with a version byte, a kind byte and the transfer's
- * id. The rest depends on the kind:
+ * Wire format of the messages with which one replica sends a Raft snapshot to another. Each starts with a version byte,
+ * a kind byte and the id of the transfer. The table lists each kind's number, its name, and the fields that follow:
  *
  *     1 offer    sender, receiver, Raft term, snapshot metadata, range descriptor
  *     2 chunk    chunk number, checksum, data

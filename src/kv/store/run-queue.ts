@@ -73,8 +73,8 @@ export class RunQueue {
 
   readonly #run = (): void => {
     this.#scheduled = false
-    // Run the queued callbacks even while a batch is still being written to disk. They serve reads and flush output to
-    // clients, so they need not wait for that write.
+    // Run the callbacks that were queued for this loop iteration, even if a disk write is still in flight. They only
+    // serve reads and flush output to clients, so they do not depend on that write.
     const callbacks = this.#callbacks
     this.#callbacks = []
     for (const callback of callbacks) callback()

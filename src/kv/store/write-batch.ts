@@ -1,7 +1,10 @@
 import type { Batch, Family, Write } from '../engine/engine.ts'
 import type { FamilyWrite } from '../snapshot/index.ts'
 
-/** A write batch with this many data writes is written without further delay, even if no request waits for it. */
+/**
+ * Writing a batch to the storage engine may be deferred while no request waits for it. Once the batch holds this many
+ * data writes, it is no longer deferred.
+ */
 const LAZY_WRITES_MAX = 4_096
 
 /** The writes collected for the storage engine's next batch, and the callbacks that wait for that batch. */
@@ -10,11 +13,14 @@ export interface WriteBatch {
   meta: Write[]
   data: Write[]
   /**
-   * Maps sections of the `data` array to column families: the writes from index `from` until index `until` go to
-   * `family`.
+   * Says which column family each write in `data` belongs to. In each element, the writes from index `from` until index
+   * `until` go to `family`.
    */
   families: { family: Family; from: number; until: number }[]
-  /** Writes that create or destroy whole replicas. They are placed after all other writes of the batch. */
+  /**
+   * The storage writes that create or destroy an entire range replica. They are applied after all other writes of this
+   * write batch.
+   */
   last: FamilyWrite[]
   /** Whether the batch must be synced, because a vote, an acknowledgement or a client response depends on it. */
   sync: boolean
@@ -60,8 +66,8 @@ export function hasWrites({ raft, meta, data, last, onPersisted }: WriteBatch): 
 }
 
 /**
- * Whether writing the batch to the storage engine can be deferred. It can if it holds only the writes of committed Raft
- * entries, which readers already see in memory.
+ * Whether writing this batch to the storage engine can be deferred. It can if the batch holds only the results of
+ * applying committed Raft entries. Reads do not need that write, because they already see those results in memory.
  */
 export function mayWait({ sync, urgent, last, data }: WriteBatch): boolean {
   return !sync && !urgent && last.length === 0 && data.length < LAZY_WRITES_MAX

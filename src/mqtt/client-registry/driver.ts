@@ -31,12 +31,13 @@ export interface ClaimedConnection {
    */
   readonly hasForwarded: boolean
   /**
-   * The registration (claim) of this connection's client id in the cluster-wide client registry, from {@link
-   * ClusterClients.claim} until it is released. Only the registry sets this field.
+   * This connection's entry in the cluster-wide registry of connected client ids. It is set by {@link
+   * ClusterClients.claim}, and is null again once the id is released. Only the registry writes this field.
    */
   token: Token | null
   /**
-   * Closes the connection with 0x8E because a later one has the same client id. Resolves once its session is detached.
+   * Closes the connection with reason 0x8E (Session taken over), because a newer connection has the same client id.
+   * Resolves once this connection has released its session.
    */
   takeOver(): Promise<void>
 }
@@ -79,8 +80,8 @@ export interface ClientRegistryDriverOptions {
 export interface Token {
   key: string
   /**
-   * The connection that registered the client id. Null once it has closed. The registration can outlive the connection
-   * while its last publishes are in flight to other nodes.
+   * The connection that holds this client id in the cluster-wide registry, or null once it has closed. The id stays
+   * registered after that while the connection's last publishes are still in flight to other nodes.
    */
   connection: ClaimedConnection | null
   respond: ((granted: boolean) => void) | null
@@ -260,8 +261,8 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
     this.#flushScheduled = false
     const { peers, incarnation } = this.#options
     for (const [node, messages] of this.#machine.messages()) {
-      // If the RPC link drops these messages, they are not resent. The nodes periodically compare checksums of their
-      // registered client ids, which detects the loss and triggers a resync.
+      // Client registry messages that are lost on the way are not resent. Instead, the nodes periodically compare
+      // checksums of their registered client ids, and resynchronize if those differ.
       peers.send(node as NodeId, CLIENTS, encodeMessages(incarnation, messages))
     }
   }

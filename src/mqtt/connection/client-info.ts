@@ -22,7 +22,10 @@ export interface ClientInfo {
    * without limits.
    */
   readonly quota: TenantQuotaUsage
-  /** The handle of the client's stored session, or null if the session exists only in this node's memory. */
+  /**
+   * Refers to the client's session in the replicated session store. Null if the session exists only in this node's
+   * memory.
+   */
   readonly owner: SessionHandle | null
   /**
    * True if the session's subscriptions and message queue are kept in the replicated session store (the inbox service).

@@ -30,8 +30,8 @@ export class BatchReader {
   topic = 0
   timestamp = 0
   /**
-   * True if the current message record names its publisher's client id, at `publisherStart` to `publisherEnd`.
-   * Otherwise it has the same publisher as the previous record.
+   * True if the current message in the batch carries its publisher's client id. The id is then between the offsets
+   * `publisherStart` and `publisherEnd`. If false, the message has the same publisher as the previous one.
    */
   newPublisher = false
   publisherStart = 0
@@ -148,8 +148,8 @@ export class BatchReader {
 }
 
 /**
- * Decodes a batch's topic record: the tenant, the topic, its matched filters and its shared group. Returns null if it
- * is malformed.
+ * Decodes the description of one topic in a batch of messages forwarded by another node. It names the tenant, the
+ * topic, the matching filters and any shared subscription group. Returns null if it is malformed.
  */
 export function readTopicBlock(block: Buffer): TopicNames | null {
   const kind = block[0]

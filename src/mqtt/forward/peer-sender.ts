@@ -27,8 +27,8 @@ export interface NodeLimits {
   /** QoS 0 messages for another node are dropped while more than this many bytes wait to be sent to it. */
   qos0BytesMax: number
   /**
-   * When more bytes than this are buffered for the target node, QoS 1 and 2 messages wait. The value is below the
-   * link's own buffer limit, because other traffic shares the link.
+   * QoS 1 and 2 messages for another node wait while more than this many bytes are buffered for it. The value is lower
+   * than the buffer limit of the connection to that node, to leave space for other traffic.
    */
   heldBytesMax: number
   /**
@@ -104,8 +104,8 @@ export class PeerSender {
   readonly #limits: NodeLimits
   readonly #batch: BatchWriter
   /**
-   * Batches that are waiting for space in the link to the target node. Their messages were already accepted from the
-   * publishers.
+   * The batches of messages that could not be sent yet, because the connection to the target node was full. They must
+   * be retried, because their messages were already accepted from the publishers.
    */
   #unsent: Buffer[] = []
   #unsentBytes = 0
@@ -141,7 +141,10 @@ export class PeerSender {
     return this.#waiting.length
   }
 
-  /** True while messages wait for space in the RPC link. The caller must then call {@link tick} to retry them. */
+  /**
+   * True while messages for the target node are waiting because the connection to it is full. The caller must then call
+   * {@link tick} to retry them.
+   */
   get busy(): boolean {
     return this.#waiting.length > 0 || this.#unsent.length > 0
   }
@@ -196,7 +199,10 @@ export class PeerSender {
     if (!this.#batch.empty) this.#handOver()
   }
 
-  /** Retries queued batches and waiting messages, and refuses messages that have waited too long. */
+  /**
+   * Retries the messages that are waiting for space in the connection to the target node, and refuses those that have
+   * waited too long.
+   */
   tick(nowMs: number): void {
     this.#retryUnsent()
     if (this.state === 'joined') this.#admit()
@@ -219,8 +225,8 @@ export class PeerSender {
   gone(): void {
     this.state = 'gone'
     if (!this.#batch.empty) this.#discard(this.#batch.take())
-    // Free the batch buffer instead of keeping it for the target node's return. In a cluster whose nodes are often
-    // replaced, most dead nodes never return.
+    // The target node is dead or has left, so free the buffer used for its messages. In a cluster whose nodes are often
+    // replaced, most such nodes never return.
     this.#batch.freeBuffer()
     for (const batch of this.#unsent) this.#discard(batch)
     this.#unsent = []
@@ -239,11 +245,12 @@ export class PeerSender {
   }
 
   #hasCapacity(size: number, bytesMax: number): boolean {
-    // Read the size of the RPC link's send buffer only once per batch of messages. Until the batch is sent, only this
-    // sender adds to that buffer.
+    // Query how many bytes are buffered for the target node only when a new batch starts, not for every message. Until
+    // that batch is sent, only this sender adds to the buffered bytes.
     if (this.#batch.empty) this.#linkBytes = this.#link.bufferedBytes()
     const held = this.#linkBytes + this.#batch.bytes + this.#unsentBytes
-    // When nothing is buffered, accept a message even if it exceeds the limit on its own.
+    // If nothing is buffered for the target node, accept even a message that is larger than the buffer limit. It could
+    // never be sent otherwise.
     return held === 0 || held + size <= bytesMax
   }
 
@@ -263,8 +270,9 @@ export class PeerSender {
     const result = this.#unsent.length > 0 ? 'buffer-full' : this.#link.send(batch)
     if (result === 'accepted') return
     if (result === 'buffer-full' || result === 'unknown-peer') {
-      // The link cannot take the batch now, because it is full of other traffic or the peer is about to rejoin. Keep
-      // the batch for a retry, because its messages were already accepted from their publishers.
+      // The batch cannot be sent now: the connection to the target node is full of other traffic, or that node is about
+      // to rejoin the cluster. Keep the batch for a retry, because its messages were already accepted from their
+      // publishers.
       this.#unsent.push(Buffer.from(batch))
       this.#unsentBytes += batch.length
       this.#link.waiting()

@@ -43,8 +43,8 @@ export interface ReceiverParts {
   node: string
   table: LocalTable
   /**
-   * Returns the route cache's entry for a topic. Its `alive` field turns false when a subscription that matches the
-   * topic changes.
+   * Returns the cached result of matching a topic against the subscriptions. Its `alive` field turns false when the
+   * result becomes stale, because a subscription that matches the topic has changed.
    */
   matchOf: (tenant: TenantId, topic: string) => { readonly alive: boolean }
   /** Returns the time in ms since the Unix epoch, which is used to check message expiry. */
@@ -65,7 +65,8 @@ class ReceivedTopic {
   #fanout: Fanout | null = null
 
   /**
-   * @param found called whenever a list of this topic's subscribers is cached, with the list's estimated size in bytes
+   * @param found called each time this object caches a list of the topic's local subscribers. It receives the list's
+   * estimated size in bytes, so that the cache's memory can be limited.
    */
   constructor(names: TopicNames, parts: ReceiverParts, found: (bytes: number) => void) {
     this.#found = found
@@ -118,7 +119,9 @@ export class Receiver {
     this.#parts = parts
   }
 
-  /** Forgets the last incarnation number seen from a node, once that node is dead or has left. */
+  /**
+   * Called when another node is dead or has left. Deletes the incarnation number that was kept to detect its restarts.
+   */
   forget(node: string): void {
     this.#incarnations.delete(node)
   }

@@ -42,28 +42,31 @@ interface PendingPublish {
 interface Failure extends PendingPublish {
   error: Error
   /**
-   * True if the deduplication number of this failed publish stays stored. A retransmission then reuses the number, so
-   * that subscribers' queues can detect the duplicate.
+   * Each QoS 2 publish gets a number by which subscribers' queues detect duplicates. True if this failed publish keeps
+   * its number, so that a retransmission gets the same one.
    */
   keepsNumber: boolean
 }
 
 /**
- * Handles incoming QoS 2 publishes of a persistent session. Each gets a deduplication number, which is committed before
- * the message is routed, so that subscribers' queues can drop a retransmission.
+ * Handles the QoS 2 publishes that a client with a persistent session sends. Each publish gets a number, which is
+ * committed before the message is routed. Subscribers' queues use that number to drop a retransmission as a duplicate.
  *
  * A publish may have to wait until this node's routing table is confirmed to be current. If the connection closes
  * meanwhile, that publish and all later ones are abandoned, and their numbers are released. This is safe because no
  * subscriber has seen them, and the client retransmits them in order.
  *
- * An MQTT 5 client gets a negative PUBREC for each failure. `refused-publishes.ts` keeps its later publishes in order.
+ * If a publish fails, an MQTT 5 client gets a PUBREC with an error code. `refused-publishes.ts` then keeps that
+ * client's later publishes in order.
  */
 export class Qos2Inbound {
   readonly #client: ClientInfo
   readonly #order: PublishOrder
   readonly #services: Services<'inbox' | 'router'>
   readonly #waiting = new Set<(error: Error) => void>()
-  /** Failed publishes whose negative PUBREC has not been sent yet, by packet id. */
+  /**
+   * The failed QoS 2 publishes that have not been answered yet with a PUBREC that carries an error code, by packet id.
+   */
   readonly #failed = new Map<number, Failure>()
   /**
    * The earliest failed publish that the client will retransmit. All later ones fail too, so that they cannot overtake
@@ -98,8 +101,8 @@ export class Qos2Inbound {
             message,
             { publisher: owner.inbox, ...assigned },
             (error, matched) => {
-              // Routing may fail after some subscribers have received the message. So keep the sequence number that
-              // identifies this publish: their queues use it to drop a retransmission as a duplicate.
+              // Some subscribers may have received the message even though routing failed. So keep the publish's
+              // deduplication number. If the client retransmits, their queues then recognize the duplicate and drop it.
               if (error !== null) fail(error, true)
               else settle(null, matched)
             },
@@ -125,8 +128,8 @@ export class Qos2Inbound {
   }
 
   /**
-   * Fails all QoS 2 publishes that are waiting to be routed. Called after the connection closed and before its session
-   * is detached.
+   * Fails all of the client's QoS 2 publishes that are still waiting to be routed. Called after its connection has
+   * closed, while that connection still owns the session.
    */
   close(): void {
     const error = new BrokerError('CANCELLED', 'Cannot route a publish: the connection is closed')
@@ -135,8 +138,8 @@ export class Qos2Inbound {
 
   #fail(failure: Failure): void {
     this.#failed.set(failure.packetId, failure)
-    // A client that gets no negative PUBREC will retransmit the failed publish. Remember the earliest such failure, so
-    // that later publishes cannot overtake the retransmission.
+    // If the failure cannot be reported in a PUBREC (MQTT 3, or a closed connection), the client will retransmit the
+    // publish. Remember the earliest such publish, so that later ones cannot overtake its retransmission.
     if (!this.#canSendRefusal && failure.at < (this.#firstAbandoned?.at ?? Number.POSITIVE_INFINITY))
       this.#firstAbandoned = failure
   }

@@ -67,7 +67,10 @@ export interface ListenerContext extends StageContext {
   handoff?: Handoff | undefined
   /** Interval between checks for changed certificate files. Default 10 s. */
   certificateCheckMs?: number
-  /** Schedules the handling of an accepted socket. Default: immediately. */
+  /**
+   * Lets the node delay the setup of a newly accepted socket: it calls `accept` when the socket's turn has come. By
+   * default, sockets are set up immediately.
+   */
   pace?: (accept: () => void) => void
   /** Whether the listener may use undocumented Node.js internals (`node-internals.ts`). Default true. */
   bareHandles?: boolean

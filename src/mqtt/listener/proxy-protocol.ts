@@ -123,8 +123,8 @@ function parseV2(input: Buffer): ProxyHeader {
 }
 
 /**
- * True for an unspecified family, or a stream over IPv4, IPv6 or unix. Datagram families are invalid on a stream
- * socket.
+ * Whether the address family byte of a PROXY version 2 header is acceptable: unspecified, TCP over IPv4 or IPv6, or a
+ * unix stream. The values for datagrams are rejected, because the header arrived on a stream socket.
  */
 function isKnownFamily(byte: number): boolean {
   return byte === 0x00 || byte === 0x11 || byte === 0x21 || byte === 0x31

@@ -1,6 +1,6 @@
 /**
- * A map keyed by topic filter that tracks the total size of its keys. The size is limited by a quota, because every
- * matching node keeps filters in memory and one filter can be 64 KiB.
+ * A map whose keys are topic filters, and which tracks their total size in bytes so that a quota can limit it. The
+ * limit is needed because one filter can be 64 KiB, and every node that routes publishes keeps the filters in memory.
  */
 export class FilterMap<Value> extends Map<string, Value> {
   #bytes = 0

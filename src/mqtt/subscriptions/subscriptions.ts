@@ -24,8 +24,8 @@ export interface Subscriptions {
   /** Called when the tenant's settings have changed. */
   settingsChanged?(): void
   /**
-   * Discards cached decisions about which topics the client may receive.
-   * @param generation the new version of the ACL, or null if only this client's permissions changed
+   * Called when access rules have changed. Discards the cached decisions about which topics the client may receive.
+   * @param generation the new version number of the ACL, or null if only this client's permissions changed
    */
   aclChanged?(generation: number | null): void
   /** Stops delivering messages for the session's subscriptions. Called when the client's connection closes. */

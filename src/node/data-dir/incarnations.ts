@@ -7,9 +7,9 @@ import { dataDirectoryError } from './errors.ts'
 const FILE = 'incarnation'
 
 /**
- * Issues this node's incarnation numbers, which tell its current leases from earlier ones. The node takes a new number
- * at each process start, and whenever other nodes have revoked its current one (fenced it). Each number is persisted
- * before it is used, so that none is issued twice.
+ * Issues this node's incarnation numbers. The node takes a new number at each process start, and whenever the cluster
+ * has declared it failed (fenced it). The number distinguishes the node's current leases from those that it held
+ * before. Each number is persisted before it is used, so that none is issued twice.
  */
 export class StoredIncarnations {
   readonly #file: string

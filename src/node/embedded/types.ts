@@ -26,7 +26,10 @@ export interface Broker {
   readonly url: string
   /** The bound address of every listener by name, and those of `api`, `cluster` and `rpc`. */
   readonly addresses: Readonly<Record<string, string>>
-  /** Publishes a message. At QoS 1 and 2, it resolves once the message is stored wherever it must be. */
+  /**
+   * Publishes a message. At QoS 1 and 2, the promise resolves once everything that must keep the message, such as the
+   * queues of persistent sessions, has stored it.
+   */
   publish(topic: string, payload: string | Uint8Array, options?: PublishOptions): Promise<void>
   /**
    * Calls `handler` for the retained messages that match `filter`, and then for every new one. Resolves, with a

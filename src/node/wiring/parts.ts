@@ -9,7 +9,7 @@ import type { Services } from '../services.ts'
 import type { WorkerPool } from '../workers/pool.ts'
 import { NodeRedirector } from '../workers/redirector.ts'
 
-/** The started components of a node, from which the files in this folder build its services and routes. */
+/** The running components of a node. The wiring code builds the node's services and HTTP routes from them. */
 export interface NodeParts {
   config: Config
   cluster: ClusterNode

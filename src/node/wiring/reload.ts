@@ -24,8 +24,8 @@ export interface ReloadParts {
   mqtt: MqttServer | null
   listening: readonly Listener[]
   /**
-   * Returns the HTTP server, or null in a worker process. The result is a promise because the server starts later: it
-   * serves the API for reloading the configuration, so the reloader must exist first.
+   * Resolves with the HTTP server once it has started, or with null in a worker process. The server does not exist yet
+   * when the configuration reloader is created, because the server needs the reloader for its reload endpoint.
    */
   api(): Promise<Api | null>
   workers: WorkerPool | null

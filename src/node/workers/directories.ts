@@ -23,7 +23,7 @@ export function retireWorkers(dataPath: string, kept: number): void {
 
 /**
  * Deletes the data directory of a worker process. That is safe, because it holds only copies of data stored elsewhere.
- * A later worker with the same index gets a new node id.
+ * The worker's node id is deleted with it, so a later worker with the same index joins the cluster as a new node.
  */
 export function retireWorker(dataPath: string, index: number): void {
   const path = workerPath(dataPath, index)
@@ -45,8 +45,8 @@ export function retiredWorkers(dataPath: string): NodeId[] {
 }
 
 /**
- * Deletes the file that marks a worker process as permanently stopped. Call it once the cluster has removed that
- * worker.
+ * A worker process that will never start again leaves a marker file until the cluster has removed it from its members.
+ * Call this after that removal, to delete the file.
  */
 export function forgetWorker(dataPath: string, id: NodeId): void {
   rmSync(join(retiredPath(dataPath), id), { force: true })

@@ -42,8 +42,8 @@ export class NodeRedirector implements RedirectControl {
     this.#pool.draining = true
     const loads = this.#loads()
     const [own, ...others] = divideRequest({ ...drain, count: sum(loads), keep: 0 }, loads)
-    // During a drain, the main process redirects every newly arriving client. So give it the full list of target nodes,
-    // not just its share.
+    // While the node is being drained, it is the main process that redirects every newly arriving client. So it gets
+    // the full list of target nodes, whereas each worker process gets only a part.
     this.#main.redirector.drain({ perSecond: own!.perSecond, to: drain.to })
     for (const [i, process] of this.#pool.processes.entries()) process.send({ type: 'drain', drain: others[i]! })
   }
@@ -60,8 +60,9 @@ export class NodeRedirector implements RedirectControl {
 }
 
 /**
- * Divides a request to redirect clients among a node's processes, in proportion to their connection counts (`loads`).
- * The list of target nodes is divided in the same way, in order.
+ * A node's clients are spread over several processes. This splits a request to redirect clients to other nodes into one
+ * request per process. Each process gets a share in proportion to its connection count (`loads`), and a matching slice
+ * of the list of target nodes.
  */
 export function divideRequest({ count, keep, perSecond, to }: RedirectRequest, loads: number[]): RedirectRequest[] {
   const total = Math.max(1, sum(loads))
@@ -79,8 +80,8 @@ export function divideRequest({ count, keep, perSecond, to }: RedirectRequest, l
       return share > 0 ? [{ reference, count: share }] : []
     })
     const own = until - from
-    // Give a redirect rate even to a process that has no connections, because a new connection may be about to reach
-    // it.
+    // Each process gets a share of the allowed redirects per second. Count an empty process as having one connection,
+    // because a new client may be about to reach it and must then be redirected too.
     const rate = (perSecond * Math.max(1, load)) / total
     return {
       count: own,

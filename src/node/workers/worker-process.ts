@@ -17,7 +17,10 @@ export interface WorkerProcessOptions {
   program: string
   start: WorkerStart
   clock: Clock
-  /** Called once when the process has ended, with the connections that were never sent to it. */
+  /**
+   * Called once when the worker process has exited. `unsent` holds the client connections that were queued for the
+   * worker but never passed to it.
+   */
   exited(cause: string, unsent: AcceptedConnection[]): void
 }
 
@@ -26,8 +29,8 @@ export class WorkerProcess {
   /** The latest report, or null before the first one. */
   report: WorkerReport | null = null
   /**
-   * The number of polling rounds since the worker last reported. This is a count rather than an elapsed time, so that a
-   * stall of the main process is not blamed on the worker.
+   * The main process polls each worker process periodically. This counts the polls since the worker last replied. Polls
+   * are counted instead of timed, so that a stall of the main process is not blamed on the worker.
    */
   missedPolls = 0
   /** The number of connections that were given to the worker and have not closed. */
@@ -68,7 +71,7 @@ export class WorkerProcess {
     return this.#queue.length
   }
 
-  /** A failed send is ignored, because it means that the process is ending. */
+  /** Sends a command to the worker process. Errors are ignored, because they mean that the worker is exiting. */
   send(command: WorkerCommand | WorkerStart): void {
     if (this.#child.connected) this.#child.send(command, () => {})
   }
@@ -77,7 +80,10 @@ export class WorkerProcess {
     if (this.missedPolls++ === 0) this.send({ type: 'poll', othersBytes })
   }
 
-  /** Resolves with null if the worker ends, or does not respond within `msMax`. */
+  /**
+   * Asks the worker process for its metrics or to reload the configuration. Resolves with null if the worker exits, or
+   * does not respond within `msMax`.
+   */
   request(request: WorkerRequest, msMax: number): Promise<MetricSample[] | null> {
     const id = ++this.#lastRequest
     return new Promise((resolve) => {

@@ -18,24 +18,30 @@ export interface PeersOptions {
   transport: LinkTransport
   clock: Clock
   /**
-   * The cluster-wide clock, which this node synchronizes with its peers. If absent, links open only between nodes whose
-   * wall clocks agree.
+   * The clock that this node keeps synchronized with the rest of the cluster. Without it, two nodes can connect to each
+   * other only if their wall clocks agree.
    */
   clusterClock?: ClusterClock | undefined
   random: Random
   log: Logger
-  /** True if a peer has announced a clean stop or has left, in which case its broken links cause no warning. */
+  /**
+   * Returns true if a peer has announced a clean stop or has left the cluster. Losing the connection to such a peer is
+   * expected, and logs no warning.
+   */
   hasStopped?: ((node: NodeId) => boolean) | undefined
   /** Runs the callback at the end of this event loop turn, as setImmediate does. */
   defer: (work: () => void) => void
   links: { readonly [Kind in LinkKind]: LinkOptions }
   /** Maximum calls in flight on one link. */
   pendingMax: number
-  /** Maximum streams that one peer may have open on a link to this node. */
+  /** Maximum RPC response streams that a peer may have open on one connection to this node. */
   streamsMax: number
   /** Maximum unauthenticated connections. */
   unauthenticatedMax: number
-  /** Maximum RPC link sessions (resumable connections) that this node accepts from other nodes. */
+  /**
+   * Maximum number of RPC sessions that other nodes may open with this node. A session is the state of a connection
+   * that survives reconnects.
+   */
   sessionsMax: number
 }
 
@@ -44,7 +50,7 @@ export interface PeersContext extends PeersOptions {
   meters: { readonly [Kind in LinkKind]: LinkMetrics }
   handlers: Handlers
   deadlines: Deadlines
-  /** Schedules a link's queued messages to be sent at the end of this event loop turn. */
+  /** Arranges for the messages queued on one node-to-node connection to be sent at the end of this event loop turn. */
   schedule: (sender: FrameSender) => void
   stateChanged: (peer: NodeId, kind: LinkKind, state: LinkState) => void
   clockCompared: (peer: NodeId, verdict: ClockVerdict) => void

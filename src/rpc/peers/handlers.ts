@@ -20,7 +20,10 @@ interface Entry {
   discards: DiscardObserver<unknown> | null
 }
 
-/** The handlers of incoming messages, requests and streams, by channel number. */
+/**
+ * The handlers for the RPC messages, requests and streams that other nodes send. They are looked up by channel, a
+ * number that identifies the RPC method.
+ */
 export class Handlers {
   readonly #entries: (Entry | undefined)[] = []
 

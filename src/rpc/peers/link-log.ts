@@ -9,17 +9,19 @@ import type { PeersOptions } from './context.ts'
 export const LINK_DOWN_WARN_MS = 5_000
 
 /**
- * Logs the state changes of one outgoing link. A lost connection is normal when the peer restarts, so it is only a warning
- * if the link stays down and the peer has not announced a stop. No timer is needed, because the link keeps retrying.
+ * Logs the state changes of one outgoing RPC connection to a peer. Losing the connection is normal when the peer
+ * restarts. A warning is therefore logged only if it stays down and the peer has not announced a stop. That is checked
+ * at each reconnect attempt, so no timer is needed.
  *
- * The field `host` makes the logger show the node's name in place of its id.
+ * The peer's id is logged in the field `host`, which makes the logger show the node's name instead.
  */
 export class LinkLog {
   readonly #options: Pick<PeersOptions, 'log' | 'clock' | 'hasStopped'>
   readonly #host: NodeId
   readonly #kind: LinkKind
   #isOpen = false
-  // The remaining fields describe the current outage of the RPC link, and are reset when it reconnects.
+  // The fields below track what has been seen and logged since the connection to the peer was lost. They are reset when
+  // it reconnects.
   #downSinceMs: number | null = null
   #sawStop = false
   #warnedDown = false
@@ -44,7 +46,7 @@ export class LinkLog {
       log.info(fields, `Connected to node ${this.#host}`)
       return
     }
-    // Do not log the idle state, which a link only enters when this node closes it on purpose.
+    // The state `idle` means that this node closed the connection on purpose, so there is nothing to log.
     if (state === 'idle') return
     if (wasOpen) log.info(fields, `Connection to node ${this.#host} closed: reconnecting`)
     if (this.#hasStopped()) {

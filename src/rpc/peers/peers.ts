@@ -45,8 +45,9 @@ type LinkWatcher = (node: NodeId, kind: LinkKind, state: LinkState) => void
 const NO_CALL: PendingCall & StreamCall = { cancel() {}, grant() {} }
 
 /**
- * Implements the node-to-node RPC interface ({@link Peers}) with one link per traffic class to each node, dialled on
- * first use. Calls to the local node bypass the links.
+ * Implements the node-to-node RPC interface ({@link Peers}). It keeps a separate connection (link) to each node for
+ * each traffic class, such as Raft or bulk transfers, and opens it on first use. Calls to the local node use no
+ * connection.
  */
 export class LinkedPeers implements Peers {
   readonly node: NodeId

@@ -11,8 +11,9 @@ interface Service {
 }
 
 /**
- * A service registry on top of the gossip overlay. Each service is a named group (an agent), and each node in the group
- * is one instance. An instance disappears with its node, and its address comes from the node's gossip metadata.
+ * Service discovery through gossip. Each service is a named group of nodes (an agent), and each node in the group is
+ * one instance of the service. An instance's address comes from its node's gossiped metadata, and the instance
+ * disappears when the node does.
  */
 export class OverlayRegistry implements ServiceRegistry {
   readonly #overlay: Overlay
@@ -59,8 +60,8 @@ export class OverlayRegistry implements ServiceRegistry {
   }
 
   /**
-   * Builds the service instance from a node's gossiped metadata. Returns null if the node has no RPC address or the
-   * metadata has no instance id.
+   * Describes one node's instance of a service, using the metadata that the node gossips. Returns null if the node has
+   * no RPC address or the metadata has no instance id.
    */
   #instance(service: string, { host, metadata }: AgentMember): ServiceInstance | null {
     const { self } = this.#underlay

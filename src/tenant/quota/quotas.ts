@@ -86,7 +86,10 @@ export class Quotas implements QuotaIndex, MetricSource {
     return this.#allocator.of(tenant)
   }
 
-  /** Returns the tenant's usage on this node: the current amount of each total, and each rate per second. */
+  /**
+   * Returns the tenant's quota usage on this node. For a quota on a total, such as connections, the value is the
+   * current amount. For a quota on a rate, it is the amount per second.
+   */
   usage(tenant: TenantId): Record<Resource, number> {
     const { totals, rates } = this.#allocator.of(tenant)
     const entries = [
@@ -97,8 +100,9 @@ export class Quotas implements QuotaIndex, MetricSource {
   }
 
   /**
-   * Starts sharing tenant usage with the other nodes.
-   * @param stored the usage in the ranges that this node leads, which it reports on behalf of the cluster
+   * Starts exchanging the tenants' quota usage with the other nodes.
+   * @param stored measures each tenant's stored data in the ranges that this node leads. Only a range's leader reports
+   * its data.
    */
   connect(exchange: QuotaExchange, stored: StoredSource): void {
     this.#exchange = exchange

@@ -4,8 +4,8 @@ import { RateQuota } from './rate-quota.ts'
 import { limitOf, type QuotaLimits, RATES, type RateName, type Resource, TOTALS, type TotalName } from './resources.ts'
 
 /**
- * A tenant's publish rate quota is checked once per batch of messages, not for each message. Batches are sized so that
- * one second's quota spans at least this many of them.
+ * A tenant's publish rate quota is checked once per batch of messages, not for each message. Batches are kept small
+ * enough that a tenant publishing at its full quota is checked at least this many times per second.
  */
 const BATCHES_PER_SECOND = 50
 /**
@@ -71,8 +71,8 @@ export class TenantQuotaUsage {
   }
 
   /**
-   * Returns the first exhausted rate quota among `names`, or null. It is for requests that cannot be paused and must be
-   * refused instead.
+   * Returns the first of the rate quotas `names` that the tenant has used up, or null. Use this for requests that
+   * cannot wait for quota and must be refused instead.
    */
   spent(names: readonly RateName[]): RateName | null {
     for (const name of names) {
@@ -128,8 +128,8 @@ export class TenantQuotaUsage {
       1,
       Math.floor(Math.min(messagesMax / BATCHES_PER_SECOND, bytesMax / BATCHES_PER_SECOND / PACKET_BYTES)),
     )
-    // Keep checking a rate quota that has waiting requests, even if its limit was just removed. Otherwise those
-    // requests would never be resumed.
+    // List the rate quotas that must be checked. Include one whose limit was just removed if requests are still waiting
+    // for it, because otherwise they would never be resumed.
     this.#limited = RATES.map((name) => this.rates[name]).filter(
       ({ limit, waiting }) => limit < Number.POSITIVE_INFINITY || waiting > 0,
     )
@@ -153,8 +153,8 @@ export class TenantQuotaUsage {
   }
 
   /**
-   * Asks the throttle plugin again whether the tenant may use each rate-limited resource, and resumes waiting requests
-   * if it may.
+   * Refreshes the throttle plugin's decision on whether the tenant may use each rate-limited resource. Requests that
+   * are waiting for a resource are resumed if it is now allowed.
    */
   check(nowMs: number): void {
     for (const name of RATES) {

@@ -54,7 +54,10 @@ export class BackupWriter {
   }
 }
 
-/** Yields the bytes of a backup of `records`, about one block at a time. A record's payload must not change later. */
+/**
+ * Encodes `records` as a backup and yields its bytes, about one block at a time. Payloads are not copied until their
+ * block is complete, so the caller must not modify a record after supplying it.
+ */
 export async function* writeBackup(
   header: BackupHeader,
   records: Iterable<BackupRecord> | AsyncIterable<BackupRecord>,

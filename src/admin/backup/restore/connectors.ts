@@ -67,8 +67,8 @@ export async function findConnector(
 }
 
 /**
- * Builds the restore command that tells the queue of a shared subscription or a connector to accept this backup's
- * messages. The command itself carries no messages.
+ * Before messages from a backup can be restored into the queue of a shared subscription or a connector, the queue must
+ * be told to accept them. This builds that command, which carries no messages itself.
  */
 export function admission({ backup }: RestoreOptions): RestorePart {
   return { backup, replace: false, isFirst: true, isLast: false, session: null, subscriptions: [], entries: [] }

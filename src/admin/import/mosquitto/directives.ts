@@ -6,7 +6,10 @@ const INCLUDED_FILES_MAX = 1_000
 
 /** One line of `mosquitto.conf`. */
 export interface Directive extends Subject {
-  /** The rest of the line. mosquitto has no quoting, and no comments after a value. */
+  /**
+   * Everything on the line after the directive's name. mosquitto supports neither quoting nor trailing comments, so the
+   * text is taken literally.
+   */
   value: string
   /**
    * Whether the import has processed this mosquitto directive. Unprocessed directives are reported to the user at the
@@ -80,7 +83,10 @@ function* parseLines(file: string, text: string): Iterable<Directive> {
   }
 }
 
-/** The directives of one listener, of one bridge, or of the whole broker. */
+/**
+ * One section of a mosquitto configuration file: the directives that apply to one listener, to one bridge, or to the
+ * whole broker.
+ */
 export class Section {
   readonly #byName = new Map<string, Directive[]>()
 

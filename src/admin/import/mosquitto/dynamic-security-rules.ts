@@ -1,6 +1,9 @@
 import type { RoleRule } from '../../../auth/builtin/records.ts'
 
-/** One ACL of a dynamic-security role, with its topic as a FlockMQ topic pattern. */
+/**
+ * One allow or deny rule of a role in mosquitto's dynamic-security plugin. Its topic has been converted to a FlockMQ
+ * topic pattern.
+ */
 export interface Grant {
   allow: boolean
   pattern: string
@@ -58,11 +61,12 @@ function merge(action: RoleRule['action'], grants: readonly Grant[]): RoleRule[]
 }
 
 /**
- * Returns a pattern for the topics that match both `a` and `b`, or null if there are none.
+ * Returns a topic pattern for the topics that match both `a` and `b`, or null if there are none.
  *
- * A placeholder has a different value for each client, so it cannot be compared with another topic level. The result
- * then errs towards denying access. If `b` is an allow rule, the levels are taken not to match. If `b` is a deny rule,
- * they are taken to match, and the level of `b` is used.
+ * A placeholder such as `%c` (the client id) differs for each client, so it is unknown whether it equals the other
+ * pattern's level. In that case the result errs towards denying access:
+ * - If `b` is an allow rule, the two levels count as different.
+ * - If `b` is a deny rule, they count as equal, and the result uses the level of `b`.
  */
 function intersect(a: string, b: string, allows: boolean): string | null {
   if ((a[0] === '$' && /^[+#]/.test(b)) || (b[0] === '$' && /^[+#]/.test(a))) return null

@@ -186,8 +186,8 @@ class RoleConverter {
   /** Maps each list of mosquitto role names, encoded as JSON, to the name of the FlockMQ role created for that list. */
   readonly #created = new Map<string, string>()
   /**
-   * The mosquitto roles whose ACLs do not interact with those of other roles. A user with several of them needs no
-   * combined role.
+   * The mosquitto roles that can be converted on their own, because their effect does not depend on a user's other
+   * roles. A user who has only such roles keeps them separately, instead of getting one merged FlockMQ role.
    */
   readonly #independent = new Set<string>()
   readonly #names = new Set([DEFAULT_ROLE])
@@ -206,8 +206,8 @@ class RoleConverter {
     }
     this.#defaults = defaults
     if (!allows('unsubscribe')) conversion.note('permissive', access, 'clients may always unsubscribe')
-    // Users without roles get the default role, so define it with no rules. If it were undefined, a user who is later
-    // added without roles would have full access.
+    // In FlockMQ, a user without roles gets the default role, which grants full access until an operator defines it. So
+    // define it with no rules. Otherwise a user who is later added without roles would have full access.
     conversion.roles.push({ tenant: DEFAULT_TENANT, name: DEFAULT_ROLE, rules: [] })
     for (const [name, role] of root.index('roles', 'rolename')) {
       const grants = readGrants(role, { where: root.where, name: `role ${name}` }, conversion)
@@ -265,8 +265,8 @@ class RoleConverter {
 
 function readGrants(role: Entry, subject: Subject, conversion: Conversion): Grants {
   const grants: Grants = { send: [], subscribe: [], receive: [] }
-  // mosquitto 2.1 and later write `allowwildcardsubs` for every role, so the field also reveals the version. That
-  // matters because earlier versions do not substitute %u and %c in ACL topics.
+  // mosquitto substitutes %u and %c in ACL topics only from version 2.1 on. The field `allowwildcardsubs` shows whether
+  // the file comes from such a version, because those write it for every role.
   const wildcards = role.optional('allowwildcardsubs', 'boolean')
   if (wildcards === false)
     conversion.note(

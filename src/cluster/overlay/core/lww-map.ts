@@ -8,10 +8,10 @@ export interface Hint {
   readonly key: string
   /** The entry's value, or null if the entry is a tombstone. */
   readonly value: Uint8Array | null
-  /** The hybrid logical timestamp at which this map entry was written. */
+  /** When the entry was written, on the writer's hybrid logical clock. */
   readonly timestamp: number
   readonly by: NodeId
-  /** The map entry's time to live in ms, counted from its timestamp. At most {@link HINT_TTL_MS_MAX}. */
+  /** The entry expires this many ms after its timestamp. At most {@link HINT_TTL_MS_MAX}. */
   readonly ttlMs: number
 }
 
@@ -24,32 +24,34 @@ export const BUCKETS = 256
 const EVICTION_BATCH = 64
 
 /**
- * The result of merging a write into the map. A string says why the write was ignored: it is superseded (`older`),
- * timestamped in the future (`ahead`) or expired (`late`). An accepted write yields the entries that it replaced and
- * evicted.
+ * The result of merging a write into the last-writer-wins map. For an accepted write, it holds the key's previous entry
+ * and any entry that was evicted to make space. For an ignored write, it is the reason:
+ * - `older`: the map already has a newer write
+ * - `ahead`: the timestamp is too far in the future
+ * - `late`: the entry has already expired
  */
 export type Merged = 'older' | 'ahead' | 'late' | { previous: Hint | undefined; evicted: Hint | null }
 
 /**
- * A last-writer-wins map, whose entries are called hints. Writes are ordered by timestamp, then node id, then value, so
- * all copies converge regardless of message order.
+ * A key-value map that all nodes share by gossip, in which the last writer wins. Its entries are called hints. Writes
+ * are ordered by timestamp, then node id, then value, so all copies converge regardless of message order.
  *
- * Every entry expires. A tombstone lives as long as the longest possible entry, so a deleted entry cannot reappear. A
- * full map evicts the oldest timestamps, which gives the same result on every node.
+ * Every entry expires. A tombstone gets the maximum time to live, so a deleted entry cannot reappear. A full map evicts
+ * the entries with the oldest timestamps, which gives the same result on every node.
  */
 export class LwwMap {
   readonly #hints = new Map<string, StoredHint>()
   readonly #clock = new HybridClock()
   readonly #driftMsMax: number
   /**
-   * The checksum of each hash bucket of the map, which is the XOR of the hashes of its entries. `#sum` is the same
-   * checksum over the whole map.
+   * The entries are divided into hash buckets, so that two nodes can find where their copies differ. Each bucket's
+   * checksum is the XOR of the hashes of its entries. `#sum` is the checksum of all entries.
    */
   readonly sums = new Uint32Array(BUCKETS)
   #sum: [number, number] = [0, 0]
   /**
-   * The next candidates for eviction: a cached list of the map's oldest entries, sorted from newest to oldest. Some of
-   * them may have been removed from the map since the list was built.
+   * A full last-writer-wins map evicts its oldest entry. This list caches the next candidates, with the oldest last.
+   * Some of them may have left the map since the list was built.
    */
   #evictionCandidates: StoredHint[] = []
 
@@ -87,8 +89,8 @@ export class LwwMap {
   }
 
   /**
-   * Creates a timestamped entry for a local write. The caller must then merge it into the map. A null value creates a
-   * tombstone.
+   * Creates the entry for a write by this node, with a new timestamp. It is not stored until the caller passes it to
+   * {@link merge}. A null value creates a tombstone.
    */
   write(key: string, value: Uint8Array | null, ttlMs: number, by: NodeId, wallMs: number): Hint {
     return { key, value, timestamp: this.#clock.next(Math.floor(wallMs)), by, ttlMs }
@@ -120,8 +122,8 @@ export class LwwMap {
   }
 
   /**
-   * Returns the entry with the oldest timestamp. Candidates are cached in batches, so that a full map is not sorted on
-   * every insert.
+   * Returns the entry with the oldest timestamp, which is the next to be evicted. Several of the oldest entries are
+   * cached at a time, so that a full map is not sorted on every insert.
    */
   #oldest(): Hint {
     for (;;) {
@@ -163,8 +165,8 @@ export function bucketOf(key: string): number {
 }
 
 /**
- * True if map entry `a` wins over `b`. Entries are totally ordered by timestamp, then writer, then value, then time to
- * live.
+ * True if `a` wins over `b` in the last-writer-wins map. The later timestamp wins. Ties are broken by the writer's id,
+ * then the value, then the time to live.
  */
 export function isNewer(a: Hint, b: Hint): boolean {
   if (a.timestamp !== b.timestamp) return a.timestamp > b.timestamp
@@ -178,5 +180,5 @@ function isExpired(hint: Hint, wallMs: number): boolean {
   return hlcToMs(hint.timestamp) + hint.ttlMs <= wallMs
 }
 
-/** The time to live of a tombstone, which must outlive any entry that it deletes. */
+/** A tombstone gets the maximum time to live, so that it outlives the entry that it deletes. */
 export const TOMBSTONE_TTL_MS = HINT_TTL_MS_MAX

@@ -34,11 +34,11 @@ export interface OverlayOptions {
    * Maximum size in bytes of a reply with gossip entries. Replies that do not fit into a datagram are sent over TCP.
    */
   replyBytesMax: number
-  /** Interval between scans for expired entries in the shared last-writer-wins map. */
+  /** Interval between scans for expired entries in the key-value map that all nodes share by gossip. */
   hintSweepMs: number
   /**
-   * A write to the shared last-writer-wins map is rejected if its timestamp is further than this in the future, because
-   * the writer's clock must be wrong.
+   * Maximum time by which the timestamp of a gossiped write to the shared key-value map may lie in the future. A write
+   * beyond that is rejected, because its writer's clock must be wrong.
    */
   clockDriftMsMax: number
 }
@@ -70,23 +70,24 @@ export const TOMBSTONES_MAX = 1_024
 /** Maximum number of other nodes whose gossiped state this node stores. Further nodes are ignored and counted. */
 export const NODES_MAX = 1_024
 /**
- * Maximum number of entries in the shared last-writer-wins map, including tombstones. Above it, the oldest are evicted.
+ * Maximum number of entries, including tombstones, in the key-value map that all nodes share by gossip. Above it, the
+ * oldest are evicted.
  */
 export const HINTS_MAX = 4_096
 export const HINT_VALUE_BYTES_MAX = 1_024
 /**
- * Maximum time to live of an entry in the shared last-writer-wins map. Its writer must write it again to keep it
- * longer.
+ * Maximum time to live of an entry in the key-value map that all nodes share by gossip. To keep an entry for longer, a
+ * node must write it again.
  */
 export const HINT_TTL_MS_MAX = 3_600_000
 /**
- * Upper limit for the version number of a node's gossiped state in a packet. That version starts at 0 and grows by 1
- * with each write.
+ * The highest version number of a node's gossiped state that is accepted in a packet. The version starts at 0 and grows
+ * by 1 with each write.
  */
 export const VERSION_MAX = 2 ** 48
 /**
- * Limits how far the version of a node's gossiped state may jump in one received update. A larger jump is rejected as
- * corrupt.
+ * Each write to a node's gossiped state raises its version by 1. A received update that raises the version by more than
+ * this is rejected as corrupt.
  */
 export const VERSION_LEAP_MAX = 2 ** 40
 

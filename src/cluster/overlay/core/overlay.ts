@@ -38,9 +38,11 @@ export interface KeyView {
 }
 
 /**
- * The overlay, which is the state that nodes gossip on top of SWIM membership, as a pure state machine. It replicates
- * service discovery groups (agents), each node's own keys, and a shared last-writer-wins map (hints). The SWIM layer
- * supplies the list of members and transports the encoded payloads.
+ * The pure state machine that replicates application state by gossip (the overlay). SWIM supplies the member list and
+ * carries the packets. Three kinds of state are replicated:
+ * - the groups that each node has joined for service discovery (agents)
+ * - each node's own key-value entries
+ * - a last-writer-wins map that any node may write (hints)
  *
  * Call `step` for each input, then `ready` to collect the effects, and send a tick at `deadlineMs()`.
  */

@@ -1,5 +1,12 @@
 /**
- * The wire format of the overlay. Integers are LEB128 varints, except those marked u32, which are big-endian.
+ * The wire format of the state that nodes gossip (the overlay). A payload holds messages of four types, whose fields
+ * are explained in message.ts:
+ * - `digest` lists the version that the sender has of each node's entries.
+ * - `delta` carries changes to one node's entries.
+ * - `sums` carries the checksums of the map that all nodes share.
+ * - `hints` carries entries of that map.
+ *
+ * Below, a trailing `*` means "repeated". Integers are LEB128 varints, except those marked u32, which are big-endian.
  *
  * ```
  * payload   version u8 = 1 | message *
@@ -12,8 +19,9 @@
  * hints     flags u8: 1 isGossip, 2 more | number of buckets | bucket u8 * | hint *
  * hint      key text | timestamp | by text | ttl ms * 2 + deleted | value blob, unless deleted
  * ```
- * Bodies may be of types that this version does not know: they are skipped, so that versions mix while a cluster is
- * upgraded. Decoding never throws and allocates in proportion to the bytes.
+ *
+ * Messages of an unknown type are skipped, so that different releases can run together during an upgrade. Decoding
+ * never throws, and its memory use is proportional to the size of the input.
  */
 
 import { asBuffer, BinaryReader, BinaryWriter, NON_THROWING } from '../../../base/binary.ts'

@@ -1,7 +1,10 @@
 import type { NodeId } from '../../../base/ids.ts'
 import type { Address, ClusterId, Metadata, UnderlayMember } from './member.ts'
 
-/** The inputs of the membership layer (`Underlay`) that it passes unchanged to its SWIM state machine (`Swim`). */
+/**
+ * An input to the SWIM state machine (`Swim`). The membership layer around it (`Underlay`) accepts the same inputs and
+ * passes them on unchanged.
+ */
 export type Command =
   /**
    * Runs the membership protocol's timers that are due. The I/O driver sends this input at the time returned by
@@ -35,9 +38,10 @@ export interface Datagram {
 }
 
 /**
- * A TCP exchange that the membership state machine asks its driver to perform: connect, send one frame, and read one
- * frame. The driver reports the reply as an `exchanged` input, or null after a failure or timeout. If `answered` is
- * false, no reply is expected: the driver closes after sending and reports nothing.
+ * A TCP request that the membership state machine asks its driver to send to a peer: connect and send one frame.
+ * - If `answered` is true, the driver reads one frame in reply and passes it back as an `exchanged` input. After a
+ * failure or timeout it passes null.
+ * - If `answered` is false, the driver closes the connection after sending and reports nothing.
  */
 export interface Exchange {
   exchange: number
@@ -47,7 +51,10 @@ export interface Exchange {
   timeoutMs: number
 }
 
-/** The response to a TCP request. If `bytes` is null, the connection is closed without a response. */
+/**
+ * The reply that the driver must send to a membership request that a peer made over TCP. If `bytes` is null, the driver
+ * closes the connection without replying.
+ */
 export interface ExchangeResponse {
   request: number
   bytes: Uint8Array | null
@@ -63,8 +70,8 @@ export type MembershipEvent =
   | { type: 'dead'; host: UnderlayMember; by: NodeId }
   | { type: 'left'; host: UnderlayMember }
   /**
-   * The node has restarted: a new process uses its id. If the node also returns to the state `alive`, this event is
-   * emitted before that one.
+   * Another member has restarted: a new process uses its node id. If the member also becomes alive again, the
+   * `restarted` event is emitted first.
    */
   | { type: 'restarted'; host: UnderlayMember; previous: UnderlayMember }
   /** Another cluster member's address or metadata changed. */
@@ -73,8 +80,8 @@ export type MembershipEvent =
   | { type: 'forgotten'; host: UnderlayMember }
 
 /**
- * Another running process has this node's id. `refused` is true if this process started later, in which case it stops
- * sending.
+ * Reports that another running process has this node's id. If this process is the newer of the two, `refused` is true
+ * and it sends no further membership messages.
  */
 export interface DuplicateId {
   type: 'duplicate-id'
@@ -93,7 +100,7 @@ export type SwimEvent =
    * because of the delay.
    */
   | { type: 'stalled'; lateMs: number }
-  /** The shutdown has been announced. The state machine sends nothing more. */
+  /** This node has announced its shutdown to the cluster, and sends no further SWIM messages. */
   | { type: 'departed' }
 
 export type BootstrapEvent =
@@ -108,13 +115,14 @@ export type BootstrapEvent =
   /** This node joined an existing cluster. */
   | { type: 'adopted'; clusterId: ClusterId; contact: Address }
   /**
-   * This node must abandon the empty cluster that it founded, and join another cluster with the same name. The driver
-   * deletes the local cluster's data and replies with a `dissolved` input. Until then, the state machine sends nothing.
+   * This node founded a cluster that is still empty, and has found another cluster with the same name that it must join
+   * instead. The driver must delete the local cluster's data and confirm that with a `dissolved` input. Until then, the
+   * node sends no membership messages.
    */
   | { type: 'dissolve'; clusterId: ClusterId; into: ClusterId; contact: Address }
   /**
-   * Another cluster has the same name, and neither cluster may be wiped to join the other. The event is repeated once a
-   * minute.
+   * This node has found a second cluster with the same name. The two cannot be merged, because that would require
+   * deleting the data of one of them. The event is repeated once a minute.
    */
   | { type: 'refused-cluster'; clusterId: ClusterId; address: Address }
 

@@ -19,8 +19,8 @@ export interface Member {
   record: MemberRecord
   state: MemberState
   /**
-   * The incarnation number that came with the member's current SWIM state (alive, suspect, dead or left). It can be
-   * higher than the one in the member's last `alive` message, but never lower.
+   * The SWIM incarnation number at which the member's current state (alive, suspect, dead or left) was declared. It is
+   * at least the number in the last `alive` message received from the member.
    */
   incarnation: number
   /**
@@ -35,8 +35,8 @@ export interface Member {
   /** The time at which this member is next pinged while it is dead, to detect that it has come back. */
   reprobeAtMs: number
   /**
-   * A member is told what this node believes about it, by a `suspect` or `dead` message or a copy of its stored record.
-   * This is when that last happened, and limits such messages to one per second.
+   * When this node last told the member what it believes about that member, by sending it a `suspect` or `dead` message
+   * or its stored record. Used to send at most one such notice per second.
    */
   notifiedAtMs: number
 }
@@ -54,8 +54,8 @@ export class MemberTable {
   /** Members that are dead or have left. */
   readonly deadOrLeft = new Set<Member>()
   /**
-   * Members that came back from dead and have not been synchronized with yet. They may know nodes that we lost in a
-   * partition.
+   * The members that were declared dead and are alive again, and with which this node has yet to exchange member lists.
+   * After a network partition, they may know nodes that this node has lost track of.
    */
   readonly returned = new Set<Member>()
   readonly #members = new Map<NodeId, Member>()
@@ -178,7 +178,7 @@ export class MemberTable {
     return true
   }
 
-  /** Adds a member that we never saw alive but that a peer's table lists as dead or left. */
+  /** Adds a member that this node has never seen alive, because a peer's member list reports it as dead or left. */
   remember(record: MemberRecord, state: 'dead' | 'left', incarnation: number, sinceMs: number, now: number): void {
     if (now - sinceMs >= this.#context.options.deadKeepMs) return
     const member = this.#add(record, now)
@@ -234,7 +234,9 @@ export class MemberTable {
     return member
   }
 
-  /** Makes space in a full table by removing the member that has been dead or left the longest. */
+  /**
+   * Makes space in a full member list by removing the member that has been in the state `dead` or `left` the longest.
+   */
   #evict(): boolean {
     let oldest: Member | null = null
     for (const member of this.deadOrLeft) if (oldest === null || member.sinceMs < oldest.sinceMs) oldest = member

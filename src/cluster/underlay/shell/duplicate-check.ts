@@ -1,11 +1,11 @@
 /**
- * Checks whether another running node has this node's id, before this node announces itself. Duplicate ids come from
- * copied data directories. Without the check, the copy would claim a higher incarnation, and the other nodes would drop
- * their links to the original.
+ * At startup, checks whether another running node has this node's id, which happens when a data directory is copied.
+ * The check runs before this node announces itself. Otherwise the other nodes would take the copy for a restart of the
+ * original, and disconnect from the original.
  *
- * The check first pings known peers. A peer replies with its record for this id, which contains an address. The check
- * then pings that address, and only a running process with this id acknowledges. Pings change nothing in the cluster
- * and work with every release.
+ * The check first pings known peers, which reply with the address that they have on record for this id. It then pings
+ * that address, and gets an acknowledgement only if a process with this id is running there. Pings change nothing in
+ * the cluster and work with every release.
  */
 import type { Clock } from '../../../base/clock.ts'
 import type { NodeId } from '../../../base/ids.ts'
@@ -30,14 +30,17 @@ export interface DuplicateCheck {
   clusterId: ClusterId
   hostId: NodeId
   /**
-   * The number that identifies this process in the pings that check for a duplicate node id. It must differ from that
-   * of any running process with the same node id.
+   * At startup, a node pings its peers to check that no other process has its node id. This number identifies this
+   * process in those pings, so it must differ from the number of any such process.
    */
   generation: number
   ownAddress: Address
   /** The addresses to ping first: remembered peers and seed nodes. */
   contacts: readonly Address[]
-  /** The sockets from which the check for a duplicate node id sends its pings. They are closed when the check ends. */
+  /**
+   * The sockets used to ping other nodes while looking for one with this node's id. They are closed when that check
+   * ends.
+   */
   sockets: Sockets
   keyring: Keyring
   counters: ShellCounters
@@ -65,8 +68,8 @@ export async function findDuplicate(check: DuplicateCheck): Promise<Address | nu
       if (message.type === 'ack' && packet.sender === hostId) return finish(from)
       if (message.type !== 'alive' || message.record.id !== hostId) continue
       const { address } = message.record
-      // A peer's record for this node id points to this process's own address. The record must be from an earlier
-      // process at that address, which has ended, so there is no duplicate node.
+      // The peer knows this node id under this process's own address. Any earlier process at that address must have
+      // ended, so no other node is using the id.
       if (address === ownAddress) return finish(null)
       if (addresses.has(address) || addresses.size >= ADDRESSES_MAX) continue
       addresses.add(address)

@@ -37,8 +37,8 @@ export function useLevels(prefix: string, from: string, limit: number): Resource
 /** The topic tree. Only expanded levels are loaded, one page at a time. */
 export function Tree(props: TreeProps): VNode {
   const [open, setOpenTopics] = useState<readonly string[]>([])
-  // At most `OPEN_MAX` topics stay expanded, and those at the front of the list are collapsed first. Callers therefore
-  // pass a topic before its ancestors, so that an ancestor is not collapsed before the topic is.
+  // The expanded topics are kept in a list of at most `OPEN_MAX`. When it overflows, the topics that were added first
+  // are collapsed. Callers therefore pass a topic before its ancestors, so that it is collapsed before they are.
   const expand = (topics: readonly string[]) =>
     setOpenTopics((old) => [...old.filter((each) => !topics.includes(each)), ...topics].slice(-OPEN_MAX))
   const setOpen = (topic: string, isOpen: boolean) => {

@@ -10,7 +10,9 @@ import type { WorkerWriter } from './writer.ts'
 export interface GroupCommitOptions {
   writer: Pick<WorkerWriter, 'writeGroup'>
   clock: Clock
-  /** The sequence number of the last write batch that the database already contains at startup. */
+  /**
+   * Write batches are numbered consecutively. This is the number of the last one that the database contains at startup.
+   */
   number: number
   /** A disk write that takes longer than this is reported as hung by {@link GroupCommit.health}. Default 10,000 ms. */
   hangMs?: number | undefined
@@ -26,7 +28,10 @@ export interface GroupCommitOptions {
 
 /** The options that the RocksDB and LMDB engines share. */
 export interface DiskEngineOptions extends Pick<GroupCommitOptions, 'hangMs' | 'fatal'> {
-  /** The database directory, which is created if missing. RocksDB locks it; with LMDB the caller must do so. */
+  /**
+   * The database directory, which is created if missing. RocksDB locks it against other processes. LMDB does not, so
+   * the caller must then lock it.
+   */
   path: string
   /**
    * If true, the database opens even if writes that were already synced to disk are missing from it. The engine's `lost`
@@ -100,7 +105,10 @@ export class GroupCommit {
     return this.#add((group) => group.add(batch, this.#options.share))
   }
 
-  /** Deletes some of the storage engine's internal keys. The deletion becomes durable with the next synced batch. */
+  /**
+   * Deletes keys that the storage engine keeps for its own bookkeeping. The deletion is not synced by itself, and
+   * becomes durable with the next synced write batch.
+   */
   removeInternal(keys: readonly Uint8Array[]): Promise<void> {
     return this.#add((group) => group.addInternalDeletes(keys))
   }

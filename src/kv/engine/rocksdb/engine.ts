@@ -41,8 +41,8 @@ export interface RocksOptions extends DiskEngineOptions {
    */
   sharedSlackBytes?: number
   /**
-   * Scans are prefetched only if a family's files exceed this size, because smaller ones fit in the page cache. Default
-   * 256 MiB.
+   * Scans prefetch data from disk only if the column family's files are larger than this many bytes. Smaller families
+   * fit in the page cache and do not need it. Default 256 MiB.
    */
   prefetchFromBytes?: number
 }
@@ -53,16 +53,16 @@ const PREFETCH_FROM_BYTES = 256 * 1024 * 1024
 /** The size in bytes of the cache for deduplicated values, which are stored once and referenced by many keys. */
 const SHARED_CACHE_BYTES = 4 * 1024 * 1024
 /**
- * The storage thread writes some batches in several steps, and reads block until it has finished. A blocked read checks
- * again after at most this many ms.
+ * A read blocks while the storage thread is in the middle of a batch that it writes in several steps. This is the
+ * longest time in ms that the read sleeps before it checks again whether the batch is complete.
  */
 const STEP_WAIT_MS = 1_000
 
 /** The RocksDB engine: one database and a writer thread. Reads run on the caller's thread. */
 export class RocksEngine extends DiskEngine implements Engine {
   /**
-   * The number of write batches that had been synced to disk but were missing at startup. It is 0 unless `acceptLoss`
-   * is set.
+   * The number of write batches that the disk has lost: they had been synced, but were missing at startup. The database
+   * opens after such a loss only with `acceptLoss`, so this is otherwise 0.
    */
   readonly lost: number
   readonly #binding: typeof Binding
@@ -272,7 +272,10 @@ export class RocksEngine extends DiskEngine implements Engine {
     return value
   }
 
-  /** Returns a predicate that becomes true once all cursors that are open now have been closed. */
+  /**
+   * Takes note of the database cursors that are open now. Returns a function that tells whether all of them have since
+   * been closed.
+   */
   #openCursors(): () => boolean {
     const open = [...this.#cursors]
     return () => open.every((cursor) => !this.#cursors.has(cursor))

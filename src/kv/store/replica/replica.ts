@@ -21,11 +21,13 @@ import type { ReplicaHandle } from './replica-handle.ts'
 import { ScheduledCommands } from './scheduled-commands.ts'
 
 /**
- * Maximum uncommitted log entries per Raft group. This limit applies when enough commands are queued to fill an entry,
- * or when a client wants an early acknowledgement (bench: `cluster offline-acks`).
+ * Maximum number of log entries that a Raft group may have uncommitted at once.
  *
- * Otherwise the limit is one entry, and new commands are batched into the next. Each entry costs every replica a
- * network frame, a write and a response, which is about as expensive as 30 commands.
+ * Normally only one entry is in flight, and new commands are batched into the next. Batching pays because each entry
+ * costs every replica a network frame, a write and a response, about as much as 30 commands.
+ *
+ * More entries, up to this limit, are proposed only if enough commands are queued to fill one, or if a sender wants an
+ * early acknowledgement (bench: `cluster offline-acks`).
  */
 const ENTRIES_IN_FLIGHT_MAX = 4
 
@@ -41,8 +43,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   readonly applier: Applier
   readonly merger: Merger = new Merger(this)
   /**
-   * Set while this range is being merged into its left neighbour. It is the neighbour's local replica, which waits for
-   * this replica and must be woken whenever this replica makes progress.
+   * While this range is being merged into its left neighbour, the neighbour's replica on this store waits for this
+   * replica. This field holds that waiting replica, so that it can be woken after each step. Otherwise null.
    */
   awaitedBy: ReplicaHandle | null = null
   readonly #context: StoreContext
@@ -165,7 +167,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     if (this.group.elect()) this.#drainReady(nowMs, writeBatch, false)
     this.applier.complete(writeBatch)
     this.#reads.run(this.range.applied.index, this.group.established, this.range.halted !== null)
-    // Never compact the log of a range that is frozen for a merge: the merge relies on every replica keeping that log.
+    // Do not compact the Raft log while this range is frozen, waiting to be merged into its neighbour. The merge relies
+    // on every replica still having that log.
     if (this.range.merge.frozen === null)
       writeBatch.raft.push(...this.group.compact(this.persistedAppliedIndex, this.#context.limits))
     if (this.awaitedBy !== null) this.#context.runQueue.wake(this.awaitedBy)
@@ -193,8 +196,9 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   }
 
   /**
-   * Returns all versions of this range's descriptor that are in use. Clients see one version, and newer ones may still
-   * wait to be written to disk. Several can be waiting, for example after a merge followed by a split.
+   * Returns this range's current descriptor (its boundaries and replicas), and any newer ones that are not yet written
+   * to disk and so not yet visible to clients. There can be several newer ones, for example after a merge followed by a
+   * split.
    */
   get boundaries(): ReadonlySet<RangeDescriptor> {
     return new Set([this.descriptor, ...this.applier.pendingDescriptors(), this.range.latest])
@@ -231,9 +235,9 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   get #inFlightMax(): number {
     const { batchFull, wantsEarlyAck } = this.#proposals
     if (!this.group.singleVoter) return batchFull || wantsEarlyAck ? ENTRIES_IN_FLIGHT_MAX : 1
-    // With a single voter, pipeline two log entries if a full batch of commands is queued. One entry is applied while
-    // the other is written to disk. Propose them in different event loop iterations, because otherwise they would share
-    // one disk write.
+    // If this is the only voter and a full batch of commands is queued, allow two log entries in flight. One can then
+    // be applied while the other is written to disk. The second is proposed only in a later loop iteration, because
+    // otherwise both would share one disk write.
     return this.#submitted === 0 && batchFull ? 2 : 1
   }
 
@@ -309,8 +313,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     }
     this.#scheduled.stop()
     const error = this.#refusal()
-    // This replica has lost the leadership. `error` is null if it is the only voter: it is then re-elected immediately,
-    // so its pending requests need not fail.
+    // This replica has lost the leadership, so fail its pending requests. The exception is a sole voter, for which
+    // `error` is null: it is re-elected immediately and can still complete them.
     if (error === null) return
     this.#proposals.failQueued(error)
     this.merger.leadershipLost(error)

@@ -68,8 +68,8 @@ export class Channel implements Carrier {
   }
 
   /**
-   * Opens the logical stream that carries one client's data over the pipe between the node and its TLS child process.
-   * The other process must open the same id. When the stream closes, `released` is called before the stream's
+   * Opens a stream for one client's data on the pipe between the node and its TLS child process. Both processes must
+   * open the stream, with the same `id`. When the stream closes, `released` is called first and then the stream's
    * `onClose`.
    */
   open(id: number, released: () => void): Stream {
@@ -133,8 +133,8 @@ export class Channel implements Carrier {
 
   #flush(): void {
     if (this.#end > this.#start) this.#pipe.write(this.#slab.subarray(this.#start, this.#end))
-    // Rewind the output buffer only if the pipe has sent everything. Otherwise the pipe is still using the earlier
-    // bytes, so new output must go after them.
+    // Reuse the output buffer from its start only if the pipe has no write pending. A pending write still refers to the
+    // earlier bytes, so new output must then go after them.
     if (this.#pipe.writableBytes === 0) this.#end = 0
     this.#start = this.#end
   }

@@ -89,7 +89,10 @@ export class Offload implements MetricSource {
     return this.processes.reduce((sum, each) => sum + each.residentBytes, 0)
   }
 
-  /** Stops all TLS processes. Call it after ending all connections. Takes at most the transport linger time. */
+  /**
+   * Stops all TLS child processes. Call it after ending all client connections. It waits at most `LINGER_MS` for those
+   * connections to send their last bytes.
+   */
   async stop(): Promise<void> {
     this.#startsFromMs = Number.POSITIVE_INFINITY
     for (const each of this.#processes) each.retire()

@@ -59,8 +59,8 @@ export class Stream implements Transport {
   onClose: (error: Error | null) => void = nothing
   onDrain: () => void = nothing
   /**
-   * Called when the remote side has ended the stream and all its data has been delivered. If no callback is set, the
-   * stream is closed instead.
+   * Called when the process at the other end of the pipe has ended this client connection, and all its data has been
+   * delivered. If no callback is set, the connection is closed instead.
    */
   onEnd: (() => void) | null = null
   writableBytes = 0
@@ -74,13 +74,16 @@ export class Stream implements Transport {
    */
   #uncreditedBytes = 0
   readonly #unsent = new Fifo<Buffer>()
-  /** The offset in the first queued output buffer up to which its bytes have been sent. */
+  /** How many bytes of the first buffer in the output queue have already been sent. */
   #sentBytes = 0
   readonly #held = new Fifo<Buffer>()
   #paused = false
   #own: 'open' | 'ending' | 'ended' | 'closed' = 'open'
   #other: 'open' | 'ending' | 'ended' = 'open'
-  /** The error code with which either side ended this multiplexed connection. Empty if there is none. */
+  /**
+   * The error code with which this client connection was ended, by either the node or its TLS child process. Empty if
+   * there was no error.
+   */
   #code = ''
   #cancelLinger = nothing
 
@@ -109,8 +112,8 @@ export class Stream implements Transport {
 
   resume(): void {
     this.#paused = false
-    // Deliver the input that arrived during the pause asynchronously, so that the caller of `resume` can first process
-    // the older input in its own buffer.
+    // Data may have arrived while reading was paused. Deliver it asynchronously, so that the caller of `resume` can
+    // first process the older data that it has buffered itself.
     if (this.#held.length > 0 || this.#other === 'ending') this.#carrier.defer(() => this.#flow())
   }
 
@@ -140,7 +143,7 @@ export class Stream implements Transport {
     this.close(this.#error)
   }
 
-  /** Does nothing: the socket belongs to the TLS process, which always disables Nagle's algorithm. */
+  /** Does nothing, because the real socket is in the TLS child process, which always disables Nagle's algorithm. */
   setNoDelay(): void {}
 
   /**

@@ -30,7 +30,7 @@ export interface Handover {
   port: Port
   handle: Handle
   outcome: Outcome
-  /** Called when the connection closes, whether or not its handshake finished. */
+  /** Called when the client's connection closes, even if its TLS handshake never finished. */
   released(): void
 }
 
@@ -44,7 +44,10 @@ interface Pending extends Omit<Handover, 'handle'> {
   address: string
 }
 
-/** The node's handle on one TLS process (`main.ts`): starts it, hands it clients, monitors it and stops it. */
+/**
+ * Controls one child process that terminates TLS for the node: starts it, passes client connections to it, monitors it
+ * and stops it. The child's own code is in `main.ts`.
+ */
 export class TlsProcess {
   /** Resolves when the TLS child process has exited: with null after a requested stop, and otherwise with the error. */
   readonly ended: Promise<Error | null>
@@ -54,7 +57,7 @@ export class TlsProcess {
   readonly #child: ChildProcess
   readonly #pipe = new SocketTransport()
   readonly #channel: Channel
-  /** Connections whose handshake has not finished, by id, oldest first. */
+  /** The client connections whose TLS handshake has not finished yet, by id, oldest first. */
   readonly #pending = new Map<number, Pending>()
   /** The listener configurations that were last sent to the TLS child process. */
   readonly #ports = new Map<string, Port>()
@@ -116,7 +119,10 @@ export class TlsProcess {
     if (!this.#sends) this.#sendNext()
   }
 
-  /** Drops unfinished handshakes, and stops the process once its closing connections have sent their last bytes. */
+  /**
+   * Shuts down the TLS child process gracefully. Unfinished handshakes are dropped, and the process is stopped once its
+   * closing connections have sent their last bytes.
+   */
   retire(): void {
     if (this.#state !== 'serves') return
     this.#state = 'retires'

@@ -20,7 +20,10 @@ import {
 } from './packet.ts'
 
 export interface AcceptorOptions {
-  /** The link options for each traffic class. They must match the options of the nodes that connect. */
+  /**
+   * The options of the node-to-node connections, for each traffic class (such as Raft or bulk). The nodes that connect
+   * must use the same options.
+   */
   links: { readonly [Kind in LinkKind]: LinkOptions }
   meters: { readonly [Kind in LinkKind]: LinkMetrics }
   cluster: string
@@ -53,7 +56,7 @@ export interface AcceptedSession {
 }
 
 export type AcceptorInput =
-  /** A connection was accepted. The driver gives each connection a unique number. */
+  /** A peer has opened a connection to this node. `connection` is a unique number that the driver assigns to it. */
   | { type: 'accepted'; connection: number }
   | { type: 'packet'; connection: number; bytes: Buffer }
   | { type: 'closed'; connection: number }
@@ -77,8 +80,9 @@ export interface AcceptorReady {
   /** The results of comparing this node's wall clock with those of authenticated peers. */
   clocks: { peer: NodeId; verdict: ClockVerdict }[]
   /**
-   * The bodies of received frames, in order. `late` marks a frame that was pending when a connection broke. After
-   * processing a body, the driver reports it as `consumed`, which returns flow control credit.
+   * The payloads of the RPC frames received from peers, in order. `late` is true if a broken connection delayed the
+   * frame. The driver must report each processed payload with a `consumed` input, so that the peer gets credit to send
+   * more.
    */
   bodies: { session: AcceptedSession; body: Buffer; late: boolean }[]
 }
@@ -114,16 +118,17 @@ interface PendingHandshake {
 }
 
 /**
- * The state machine for the accepting side of all links. It authenticates connections and attaches them to sessions. A
- * session survives reconnects, and ends when the peer restarts, loses the session, or is removed.
+ * The state machine for the RPC connections that other nodes open to this node. It authenticates each connection and
+ * attaches it to a session, which is the state that survives reconnects. A session ends when the peer restarts, no
+ * longer has the session, or is removed from the cluster.
  */
 export class Acceptor {
   readonly #options: AcceptorOptions
   readonly #handshakes = new Map<number, PendingHandshake>()
   readonly #connections = new Map<number, Session>()
   /**
-   * The RPC sessions (state that survives reconnects) that other nodes have opened, by node id and then by the kind of
-   * link.
+   * The RPC sessions that other nodes have opened with this node, by node id and then by traffic class (such as Raft or
+   * bulk). A session is the state that survives reconnects.
    */
   readonly #sessions = new Map<NodeId, Map<LinkKind, Session>>()
   #ready: AcceptorReady = emptyReady()
@@ -335,8 +340,8 @@ export class Acceptor {
 
   #flush(session: Session, nowMs: number): void {
     const connection = session.connection
-    // Flow control: grant the peer credit for more requests only while the buffer for responses is at most half full.
-    // Only the accepting node withholds credit like this. If both nodes did, they could deadlock.
+    // Flow control: let the peer send more requests only while the buffer for the responses to it is at most half full.
+    // The node that opened the connection has no such rule, because two nodes that wait for each other could deadlock.
     session.flow.granting = session.flow.bufferedBytes * 2 <= this.#options.links[session.kind].bufferBytesMax
     if (connection === null) return
     const writes: Buffer[] = []
@@ -353,8 +358,8 @@ export class Acceptor {
       else this.#wakeAtMs = Math.min(this.#wakeAtMs, handshake.deadlineMs)
     }
     for (const [connection, session] of this.#connections) {
-      // The node that opened the connection sends keepalive pings, so a long silence means that the connection is
-      // broken.
+      // A long silence means that the connection is broken, because the peer that opened it sends keepalive pings even
+      // when it is idle.
       if (session.flow.check(nowMs) === 'broken') this.#hangUp(connection)
       else this.#flush(session, nowMs)
     }

@@ -17,9 +17,9 @@ export interface Authenticator {
 }
 
 /**
- * Returns the bytes that are signed to prove knowledge of the cluster secret: the sender's role and the whole handshake
- * so far. Such a proof therefore cannot be replayed or reflected to its sender. Nor can it be reused for another node,
- * another kind of connection, or after a restart.
+ * Returns the bytes that a node signs in the handshake to prove that it knows the cluster secret. They consist of its
+ * role (initiator or acceptor) and all handshake messages so far. A signature therefore cannot be replayed or reflected
+ * to its sender. Nor can it be reused for another node, for another kind of connection, or after a restart.
  */
 export function transcript(role: 'initiator' | 'acceptor', hello: Buffer, challenge: Buffer, terms: Buffer): Buffer {
   const lengths = Buffer.alloc(8)
