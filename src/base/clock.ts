@@ -16,7 +16,10 @@ export interface Clock {
   suspendedMs?(): number
   /** Calls `callback` once, after at least `delayMs`. Returns a function that cancels the timer. */
   after(delayMs: number, callback: () => void): () => void
-  /** The underlying system clock. Set only on clocks whose `now` is not the wall clock. See {@link wallClock}. */
+  /**
+   * If `now` returns something other than wall-clock time, such as the cluster's shared time, this is the machine's own
+   * clock. Otherwise it is absent. See {@link wallClock}.
+   */
   readonly system?: Clock
   /** Converts a reading of `now` to wall-clock time. Set only on clocks whose `now` is not the wall clock. */
   toWallMs?(timeMs: number): number
@@ -69,14 +72,17 @@ export function choose<T>(from: T[], count: number, random: Random): T[] {
 const OFFSET_NOISE_MS = 10
 
 /**
- * Measures suspended time on Linux, where the monotonic clock stops during a suspend and the uptime (CLOCK_BOOTTIME) does
- * not. Reading the uptime costs a file read, so it is read only after the wall clock has moved against the monotonic
- * clock, which every resume causes. On macOS and Windows the monotonic clock counts suspended time itself.
+ * Measures how long the machine has been suspended. This is needed only on Linux: on macOS and Windows the monotonic
+ * clock keeps counting during a suspend.
+ *
+ * On Linux the monotonic clock stops but the uptime (CLOCK_BOOTTIME) does not, so their difference gives the suspended
+ * time. Reading the uptime costs a file read. It is therefore read only after the wall clock has jumped relative to the
+ * monotonic clock, as it does at every resume.
  */
 function suspendMeter(): () => number {
   if (process.platform !== 'linux') return () => 0
-  // The suspend time is derived from the uptime minus the monotonic clock. Read the monotonic clock first for this
-  // baseline, so that a pause between the two readings cannot inflate the result.
+  // The suspended time is how much the uptime has gained on the monotonic clock since this baseline. Read the monotonic
+  // clock first. A pause between the two readings then makes later results too small, never too large.
   const baseMs = -performance.now() + uptime() * 1_000
   let offsetMs = Date.now() - performance.now()
   let totalMs = 0

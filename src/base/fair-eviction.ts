@@ -1,7 +1,7 @@
 /**
- * Chooses which owner must give up an item when `requester` adds one to a full shared pool. The owner with the most
- * items is chosen, so that no owner can crowd out the others. Returns null if the eviction would leave that owner with
- * fewer items than `requester`.
+ * Keeps a shared pool fair: when it is full and `requester` wants to add an item, the owner with the most items must
+ * give one up. Returns that owner. Returns null if no owner has at least two more items than `requester`, because an
+ * eviction would then not make the pool fairer.
  * @param owners the owner of each item in the pool
  */
 export function chooseOwnerToEvict<Owner>(owners: Iterable<Owner>, requester: Owner): Owner | null {

@@ -10,9 +10,9 @@ const HYBRID = '?X25519MLKEM768'
 /**
  * Returns the options for a TLS server. Pass them to `setSecureContext` too, which otherwise resets them.
  *
- * The client chooses the key exchange group, and the server computes in it before authenticating the client. OpenSSL's
- * default list includes finite-field groups (RFC 7919), with which one ClientHello blocks the thread for 150 ms
- * (CVE-2002-20001). The slowest curve takes 7 ms.
+ * The options restrict the key exchange groups, because an unauthenticated client can make the server compute in any
+ * allowed group. OpenSSL allows finite-field groups (RFC 7919) by default, and with those one ClientHello blocks the
+ * thread for 150 ms (CVE-2002-20001). The slowest elliptic curve allowed here takes 7 ms.
  *
  * @param openssl the OpenSSL version, such as `3.0.19`
  */

@@ -1,14 +1,15 @@
 import { FAST_TAKEOVER } from '../kv/lease/index.ts'
 
 /**
- * Feature gate that keeps a QoS 0 message from overtaking a session's queued messages. With it, a QoS 0 message that is
- * forwarded to another node carries the sequence number of the last queued message, which must be delivered first.
+ * Feature gate that keeps a QoS 0 message from overtaking the messages in a session's stored queue. Once it is enabled,
+ * a forwarded QoS 0 message carries the sequence number of the last message in that queue. The receiving node delivers
+ * the queue up to that number first.
  */
 export const QOS0_ORDER = 'qos0-order'
 
 /**
- * Feature gate: clients with a clean session receive a shared subscription's messages from its stored queue. See
- * `store/group.ts`.
+ * Feature gate that lets a client with a clean session read from the stored queue of a shared subscription, as clients
+ * with persistent sessions do. See `store/group.ts`.
  */
 export const TRANSIENT_MEMBERS = 'transient-members'
 

@@ -42,8 +42,8 @@ export interface InboxOptions extends Omit<InboxStoreClientOptions, 'ranges' | '
   ) => InboxRanges
   incarnations: Incarnations
   /**
-   * The cluster functions through which this node obtains its leases, the time-limited rights to serve sessions. If
-   * absent, the node assumes that its cluster has never had another node.
+   * The cluster functions through which this node obtains its leases, the time-limited rights to serve sessions. Omit
+   * this for a standalone node, which then assumes that no other node has ever served its sessions.
    */
   leases?: LeasePorts | undefined
 }

@@ -2,12 +2,13 @@
  * Delivers QoS 0 messages to persistent sessions and to persistent members of shared subscriptions, without a Raft log
  * entry.
  *
- * Each message waits for a lookup of its session. The lookup returns the session's node and the last entry in the
- * session's queue. That node delivers the message only after that entry, so the message cannot overtake one that was
- * acknowledged earlier.
+ * Before a message is sent, its session is looked up in the session store. The lookup returns the node to which the
+ * client is connected, and the last message in the session's stored queue. That node delivers the queue up to that
+ * message first, so the QoS 0 message cannot overtake one that was acknowledged earlier.
  *
- * The lookup must start after the message arrived, so that it finds a session that has just connected. A session has
- * one lookup in flight at a time, shared by all messages that were waiting when it started.
+ * A message can use only a lookup that started after it arrived, because an older lookup could miss a client that has
+ * just connected. A session has one lookup in flight at a time, shared by all messages that were waiting when it
+ * started.
  *
  * Hot path: if this node holds the only replica of its ranges, a message goes straight to the connected client's queue
  * reader (bench: `persistent`).
@@ -51,14 +52,17 @@ const HOPS_MAX = 2
  * waiting messages per tenant. Further messages are dropped.
  */
 const WAITING_BYTES_MAX = 64 * 1024 * 1024
-/** Approximate bytes of memory that a waiting QoS 0 message takes per target session, not counting the payload. */
+/**
+ * A QoS 0 message waits in memory while its target session is looked up. This is its approximate size in bytes for each
+ * target session, without the payload.
+ */
 const MESSAGE_BYTES = 250
 
 type ResultCallback = (error: Error | null, result: InsertResult | null) => void
 
 /**
- * Tracks the QoS 0 messages accepted between two calls of {@link Qos0Router.whenSent}, which waits until all earlier
- * messages are sent. `waiting` counts those that are not sent yet. `callbacks` run once all are sent.
+ * Lets {@link Qos0Router.whenSent} wait until all earlier QoS 0 messages are sent. A generation is the set of messages
+ * accepted between two calls of it. `waiting` counts the unsent ones, and `callbacks` run when all have been sent.
  */
 interface Generation {
   waiting: number
@@ -84,8 +88,8 @@ interface WaitingInsert {
   type: 'insert'
   publisher: string
   /**
-   * Starts the delayed write to the session's queue. If it is passed an error, it fails the write instead. Null after
-   * it has been called.
+   * Called when the QoS 0 messages ahead of this message are done, to start writing it to the session's queue. Passing
+   * an error fails the write instead. Null after it has been called.
    */
   start: ((error: Error | null) => void) | null
 }
@@ -94,13 +98,13 @@ interface WaitingInbox extends Lookup {
   name: string
   items: Fifo<WaitingMessage | WaitingInsert>
   /**
-   * The number of waiting QoS 0 messages that the current lookup of the session's node applies to. These are the
-   * messages that arrived before the lookup started. Later ones need a new lookup.
+   * QoS 0 messages wait while this node looks up where their session is connected. This is how many of the waiting
+   * items arrived before the current lookup started. Only those may use its result, and later ones need a new lookup.
    */
   covered: number
   /**
-   * Number of this session's waiting QoS 0 messages that came from other nodes. While it is above 0, new messages from
-   * other nodes must wait too, to keep the order.
+   * Of the QoS 0 messages waiting to be delivered to this session, the number that other nodes forwarded here. While it
+   * is above 0, a newly forwarded message must wait too, so that it does not overtake them.
    */
   forwarded: number
 }
@@ -111,8 +115,8 @@ export class Qos0Router implements InsertLog {
   readonly #inboxes = new Map<string, WaitingInbox>()
   readonly #bytes = new Map<TenantId, number>()
   /**
-   * Writes of QoS 1 and 2 messages to session queues that wait behind QoS 0 messages, indexed by the publisher's tenant
-   * and client id.
+   * The QoS 1 and 2 messages whose write to a session's queue is delayed until earlier QoS 0 messages are delivered.
+   * The key is the publisher's tenant and client id.
    */
   readonly #inserts = new Map<string, Set<WaitingInsert>>()
   readonly #generations = new Fifo<Generation>()
@@ -135,7 +139,8 @@ export class Qos0Router implements InsertLog {
       const feed = feedOf(tenant, target.inbox)
       if (feed?.isOpen && !this.#inboxes.has(feed.name) && deliverToFeed(feed, insert.message, target, 0)) return 'ok'
     }
-    // All target sessions share one copy of the payload, so each is charged only its fraction of that memory.
+    // Waiting messages count towards the tenant's memory limit, once for each target session. All targets share one
+    // copy of the payload, so divide its size among them.
     const bytes = MESSAGE_BYTES + Math.ceil(insert.message.payload.length / insert.targets.length)
     const command = toCommand(tenant, insert, target)
     return this.#enqueue({ tenant, command, hops: 0, bytes, sentTo: insert.sentTo, done }) ? null : 'dropped'
@@ -181,10 +186,11 @@ export class Qos0Router implements InsertLog {
     const target: InsertTarget = { inbox: key.inbox, incarnation, qos: 0, retain, subscriptionIds }
     const command = toCommand(key.tenant, { message, targets: [target], dedup: null }, target)
     if (!this.#inboxes.get(name)?.forwarded && this.#deliverLocally(name, command, position)) return
-    // The target session may have moved to another node. A QoS 0 message is normally not forwarded a second time,
-    // because the reconnected client may already have received later messages. There are two exceptions:
-    // - Messages for shared subscriptions.
-    // - Messages from nodes of earlier releases, which may have used an outdated cached location of the session.
+    // This QoS 0 message was forwarded here, but its session may have moved to another node. It is normally not
+    // forwarded again, because the reconnected client may already have received later messages. It is forwarded again
+    // only if:
+    // - it is for a shared subscription, or
+    // - the sender runs an earlier release, which may have used an outdated cached location of the session.
     const follows = position === undefined || key.inbox.startsWith(GROUP_MARK)
     const done: ResultCallback = (error, result) => {
       if (error !== null || result !== 'ok') this.#options.dropped(key)
@@ -241,8 +247,9 @@ export class Qos0Router implements InsertLog {
   }
 
   #located(inbox: WaitingInbox, location: Location | null): void {
-    // A QoS 0 message that cannot be delivered directly may be written to the session's queue instead. Later messages
-    // must not overtake it. So count these writes, and continue with the later messages only after all have committed.
+    // A QoS 0 message that cannot be delivered directly is sometimes written to the session's stored queue instead.
+    // Later messages must not overtake it. So `storing` counts such writes, and the later messages continue only when
+    // all have committed.
     let storing = 1
     const stored = () => {
       if (--storing === 0) this.#continue(inbox)
@@ -342,8 +349,8 @@ export class Qos0Router implements InsertLog {
   #choose(name: string, { command, hops }: WaitingMessage, receivers: readonly Receiver[]): Receiver | undefined {
     if (receivers.length <= 1) return receivers[0]
     const { forwarder, scheduler, observer } = this.#options
-    // `receivers` may still list this node although its member of the shared subscription has just disconnected. So
-    // check that a local client is really reading the subscription's queue.
+    // `receivers` can be outdated: it may name a member of the shared subscription on this node that has just
+    // disconnected. So choose this node only if a local client is really reading the subscription's queue.
     const isHere = observer.groups.get(name)?.some(({ acceptsQos0 }) => acceptsQos0) ?? false
     const usable = receivers.filter(({ node }) =>
       node === scheduler.options.node ? isHere : forwarder?.reaches(node as NodeId),
@@ -356,8 +363,8 @@ export class Qos0Router implements InsertLog {
   }
 
   /**
-   * Delivers a QoS 0 message to a client on this node. Returns false if no local connection that reads the target queue
-   * accepts it.
+   * Delivers a QoS 0 message to a client on this node. The message is for the session or shared subscription `name`.
+   * Returns false if none of its local connections accepts the message.
    */
   #deliverLocally(name: string, command: InsertCommand, position?: ForwardedQos0['position']): boolean {
     const { feeds, groups } = this.#options.observer

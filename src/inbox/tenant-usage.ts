@@ -22,13 +22,14 @@ import {
 } from './store/schema.ts'
 
 /**
- * Number of stored sessions that one step of the tenant usage scan counts (about 1 ms of reads). Steps are short so
- * that they do not delay the concurrent loading of subscription routes, which publishers wait for.
+ * When a range opens, its stored sessions are counted per tenant in the background. Each step counts this many
+ * sessions, which takes about 1 ms. Longer steps would delay the loading of subscription routes, which publishers wait
+ * for.
  */
 const SLICE = 64
 /**
- * Maximum number of keys that the tenant usage scan steps over to reach the next stored session, before it seeks
- * instead. A cursor step costs a tenth of a seek.
+ * When counting each tenant's stored sessions, the cursor steps over at most this many keys to reach the next session.
+ * After that it seeks, which costs as much as ten steps.
  */
 const STEPS_BEFORE_SEEK = 8
 
@@ -58,7 +59,10 @@ type RangeStored = Map<TenantId, InboxUsage>
  */
 export class InboxUsageTracker implements InboxUsageByTenant {
   readonly #ranges = new Map<string, RangeStored>()
-  /** Tenants whose usage of the session store has changed since the last call of {@link changes}. */
+  /**
+   * The tenants whose counters (stored sessions, queued messages, subscriptions) have changed since the last call of
+   * {@link changes}.
+   */
   #changed = new Set<TenantId>()
   #lastRanges: ReadonlySet<string> = new Set()
 
@@ -148,12 +152,15 @@ export class InboxUsageScan {
   readonly #cursor: Cursor
   readonly #usage: InboxUsageTracker
   readonly #defer: (callback: () => void) => void
-  /** The id of the range whose per-tenant totals receive this scan's counts, or null if that range has been closed. */
+  /**
+   * This scan counts the stored sessions of each tenant, and adds the results to the totals of the range with this id.
+   * Null if that range has been closed.
+   */
   #range: string | null
   /**
-   * After a split, the id of the original range from which the scanned range was split off. Otherwise null. The
-   * original range's totals still include the sessions that moved, so the usage found by this scan is subtracted from
-   * them.
+   * If the range being scanned was just created by a split, the id of the range that it came from. Otherwise null. That
+   * range's per-tenant totals still include the sessions that moved away, so whatever this scan counts is subtracted
+   * from them.
    */
   #from: string | null
   #more: boolean
@@ -178,8 +185,8 @@ export class InboxUsageScan {
   }
 
   /**
-   * Notifies this usage scan that `range` no longer exists.
-   * @param to the range that absorbed `range` in a merge and now receives the scan's counts; null if `range` was closed
+   * Called when `range` ceases to exist while this scan is still counting its sessions.
+   * @param to the range that absorbed `range` in a merge, which now receives the counts; null if `range` was closed
    */
   moved(range: string, to: string | null): void {
     if (this.#range === range) this.#range = to
@@ -213,7 +220,8 @@ export class InboxUsageScan {
       return
     }
     const { length } = start
-    // Skip the range's index of timer deadlines. It precedes the first stored session and has the same key prefix.
+    // Only sessions are counted, so skip the index of timer deadlines. That index is stored just before the range's
+    // first session, under the same key prefix.
     if (cursor.key[length] === KIND_INDEX) {
       this.#more = cursor.seek(withKind(start, KIND_SESSION))
       return
@@ -222,7 +230,7 @@ export class InboxUsageScan {
     const { tenant, inbox } = parseStart(start)
     const stored = emptyInboxUsage()
     const isAt = (kind: number) => cursor.key[length] === kind && start.equals(cursor.key.subarray(0, length))
-    // The first two keys of a stored session are its session record and its queue state.
+    // Read the session's counts from its first two keys, which hold the session record and the state of its queue.
     if (isAt(KIND_SESSION)) {
       const session = decodeSession(cursor.value)
       stored.sessions++

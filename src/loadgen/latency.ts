@@ -82,7 +82,10 @@ function summarize(histogram: Histogram): Latency | null {
   return { p50: at(50), p99: at(99), p999: at(99.9), max }
 }
 
-/** The generator's clock: microseconds modulo 2^32 (71 minutes), the form in which messages carry time. */
+/**
+ * Returns the load generator's current time in microseconds, modulo 2^32 (so it wraps every 71 minutes). Benchmark
+ * messages carry their send time in this form.
+ */
 export function clockMicros(): number {
   return (performance.now() * 1000) >>> 0
 }

@@ -25,8 +25,8 @@ export function addPublishers(context: Context, flow: Flow, topicLists: readonly
 }
 
 /**
- * Publishes until `total` messages are acknowledged. Returns the message count, the rate and the CPU cost. `names`
- * gives the property name to use for each of these three results.
+ * Publishes until `total` messages are acknowledged. Returns an object with the message count, the rate and the CPU
+ * cost, under the property names given in `names`.
  */
 export async function storeMessages(
   { meter }: Context,

@@ -165,7 +165,8 @@ export class Decoder {
 
   #toPublish(packet: IPublishPacket, frame: FrameReader): Publish {
     const { topic, qos, retain, dup, messageId: packetId = 0 } = packet
-    // The client announces no Topic Alias Maximum, so every message must have a topic.
+    // This client does not allow topic aliases (it sends no Topic Alias Maximum), so a PUBLISH from the broker must
+    // always have a topic name.
     if (!isValidTopicName(topic)) throw new Error('PUBLISH has an invalid topic name')
     const { userProperties, payloadFormatIndicator, subscriptionIdentifier, ...rest } = packet.properties ?? {}
     const properties = {

@@ -99,7 +99,10 @@ export async function publishJsonBatch(
   })
 }
 
-/** Returns the outcome of a message that was not published. Rethrows an unexpected error. */
+/**
+ * Converts the error of a failed publish into the result that the API reports for that message. Rethrows any error that
+ * is not a BrokerError.
+ */
 export function failedOutcome(error: unknown): PublishOutcome {
   if (!(error instanceof BrokerError)) throw error
   const { reasonCode, code, message } = error

@@ -5,7 +5,10 @@ import type { Subscribed } from './subscriptions/subscriptions.ts'
 /** Maximum clients, subscriptions or tenants per page. */
 export const PAGE_MAX = 1_000
 export const PAGE_DEFAULT = 100
-/** A page ends once its strings reach this size, because a client id or a filter can have 65,535 bytes. */
+/**
+ * Maximum total size of the strings in one page of a listing. Limiting only the number of items is not enough, because
+ * one client id or filter can have 65,535 bytes.
+ */
 const PAGE_BYTES = 1024 * 1024
 
 /**

@@ -81,8 +81,9 @@ export class RangeNode implements MetricSource {
   readonly balanceController: BalanceController
   readonly readiness: Readiness
   /**
-   * The node-to-node transport for both kinds of lease: node leases (the right to serve sessions) and match leases (the
-   * right to match publishes against local subscriptions).
+   * Carries lease requests and responses between nodes. A lease is a time-limited right that a range leader grants. A
+   * node lease lets a node serve stored sessions, and a match lease lets it match publishes against its local copy of
+   * the subscriptions.
    */
   readonly leaseLinks: LeaseLinks
   readonly matchLeases: MatchLeases
@@ -195,8 +196,8 @@ export class RangeNode implements MetricSource {
   }
 
   /**
-   * Returns the messaging and membership functions that a service needs for node leases, which entitle a node to serve
-   * stored sessions.
+   * A node needs a lease, a time-limited right, to serve the sessions stored in a range. Returns the functions with
+   * which a service sends and receives lease messages and checks the state of other nodes.
    */
   leasePorts(service: ServiceName): LeasePorts {
     const { underlay, peers } = this.#options.cluster

@@ -54,7 +54,10 @@ const MATCH_CACHE_BYTES_MAX = 128 * 1024 * 1024
 
 export interface ServiceOptions {
   clock: Clock
-  /** Issues message timestamps, normally from the cluster clock. Default: a new hybrid logical clock. */
+  /**
+   * The hybrid logical clock that timestamps messages. It normally follows the time that the cluster's nodes share. A
+   * new one is created if this is absent.
+   */
   hlc?: HybridClock
   random: Random
   log: Logger
@@ -77,8 +80,9 @@ export interface ServiceOptions {
   /** Access to the MQTT servers of the other nodes. Absent if this node runs without a cluster. */
   others?: RemoteMqttServers
   /**
-   * Allocates this node's incarnation numbers (see `StoredIncarnations`). They distinguish the node's current leases,
-   * its time-limited rights to serve sessions, from earlier ones.
+   * Allocates increasing incarnation numbers for this node (see `StoredIncarnations`). A node holds its leases, the
+   * time-limited rights to serve sessions, under one such number. That tells them apart from leases that it held
+   * earlier.
    */
   incarnations: Incarnations
   /**
@@ -149,8 +153,8 @@ export interface RangeLayer extends MetricSource {
    */
   isOpen?(gate: string): boolean
   /**
-   * Time-limited confirmations (leases) from the range leaders that this node's copy of the subscription routing table
-   * is current. Absent if this node runs without a cluster.
+   * The leases that let this node match publishes against its local copy of the subscriptions. With each lease, a range
+   * leader confirms for a limited time that the copy is current. Absent if this node runs without a cluster.
    */
   matchLeases?: MatchLeases
   health(): HealthReason[]
@@ -188,8 +192,8 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
     ...(leases === undefined ? {} : { leased: { leases, clock } }),
     changed: routeEventReporter(plugins.events),
   })
-  // The session store allocates the node's incarnation number, which distinguishes its current right to serve sessions
-  // from earlier ones. Remember that number, because the ids of this node's subscription routes are derived from it.
+  // The session store allocates an incarnation number, under which this node holds its leases to serve sessions.
+  // Capture that number here, because the ids of this node's subscription routes are derived from it.
   let nodeIncarnation = 0
   const incarnations: Incarnations = { next: () => (nodeIncarnation = options.incarnations.next()) }
   const inbox = createInbox({

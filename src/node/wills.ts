@@ -11,7 +11,10 @@ import { REASON } from '../mqtt/codec/index.ts'
 import type { Router, SessionRoutes } from '../mqtt/index.ts'
 import type { NodeRouteGc } from './route-gc.ts'
 
-/** A will message's timestamp is at most this long after the will was due, however late it is published. */
+/**
+ * A will that is published late gets a timestamp of at most this many ms after it was due. Otherwise a retained will
+ * could overwrite a message that the client has published since.
+ */
 const LATE_MS = 1_000
 
 type WillAuthorizer = Pick<GuardedAuth, 'mayPublishWill'>
@@ -51,9 +54,10 @@ export class Wills implements WillPublisher {
   async publishWill(owner: WillOwner, will: Message, dedup: Dedup): Promise<void> {
     const { tenant, inbox: client } = owner
     if (this.#isDenied(owner, will)) return
-    // A will's Message Expiry Interval counts from publication [MQTT 5.0 3.1.3.2.4], so stamp the will with the current
-    // time. Cap the timestamp at shortly after the will was due. Among retained messages the newest timestamp wins, so
-    // a late will could otherwise overwrite a message that the client has published since.
+    // Give the will the current time as its timestamp, because its Message Expiry Interval counts from publication
+    // [MQTT 5.0 3.1.3.2.4]. If the will is published late, use a time shortly after it was due instead. The retained
+    // message with the newest timestamp wins, so a late will could otherwise overwrite one that the client has
+    // published since.
     const timestamp = Math.min(this.#hlc.next(this.#clock.now()), will.timestamp + LATE_MS * 1_024)
     const message = { ...will, timestamp }
     try {
@@ -101,8 +105,8 @@ export class Wills implements WillPublisher {
   }
 
   dropped(...[key, reason, count]: Parameters<WillPublisher['dropped']>): void {
-    // Do not report this dropped message here: the node that received the PUBLISH has already reported it, with its
-    // topic.
+    // A message that a full queue refused needs no drop event from here. The node that received the PUBLISH has already
+    // emitted one, which includes the topic.
     if (reason === 'full-newest') return
     const dropReason = reason === 'full-oldest' ? 'queue-full' : reason
     this.#events.drop(dropReason, key.tenant, ownerNameOf(key.inbox), '', reason === 'offline' ? 0 : 1, count)

@@ -20,7 +20,7 @@ export interface SettingsSourceOptions {
 
 /**
  * The sources of a setting, from lowest to highest precedence. A value set for one tenant overrides a value set for all
- * tenants. Raising the limit for all tenants therefore never raises a tenant's own limit.
+ * tenants, even if the latter is set later or is more generous.
  */
 export const SETTING_SOURCES = ['default', 'configured-for-all', 'set-for-all', 'configured', 'set', 'plugin'] as const
 export type SettingSource = (typeof SETTING_SOURCES)[number]
@@ -55,8 +55,8 @@ export class SettingsSource {
   #base: TenantSettings
   #pluginFailures = 0
   /**
-   * True while a failure of the settings plugin is being reported. It prevents recursion if an event listener reads the
-   * settings.
+   * True while a failure of the settings plugin is being reported as an event. A listener of that event may read the
+   * settings and make the plugin fail again, so this flag prevents endless recursion.
    */
   #reporting = false
   #cursor: MapIterator<TenantId> | null = null

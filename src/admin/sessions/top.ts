@@ -15,7 +15,9 @@ import type { UnreachableNode } from '../../rpc/index.ts'
 type OnNode<Item> = Item & { node: string }
 
 export interface Top {
-  /** The length of the traffic sample in seconds. All sampled values are per second, except queue sizes. */
+  /**
+   * For how many seconds the clients' traffic was measured. The results are rates per second, except for queue sizes.
+   */
   seconds: number
   clients: OnNode<BusyClient>[]
   slow: OnNode<BusyClient>[]

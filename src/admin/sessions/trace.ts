@@ -39,8 +39,8 @@ export class Trace implements EventPlugin {
   #sequence: number
 
   /**
-   * Starts this node's part of a trace.
-   * @param clients the clients already connected from the traced address
+   * Starts recording the events on this node that match a diagnostic trace's filter.
+   * @param clients if the filter selects an IP address, the clients that are already connected from it
    */
   constructor(tenant: TenantId, filter: TraceFilter, { beganMs = 0, clients = [] as readonly string[] } = {}) {
     this.#beganMs = beganMs

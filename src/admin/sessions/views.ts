@@ -75,9 +75,8 @@ export interface Pages {
 }
 
 /**
- * Merges one page of connected clients from each node with one page of stored sessions. A source may have more clients
- * than fit its page, so data after that page's last client id could be incomplete. The result therefore ends at the
- * lowest such last client id.
+ * Merges one page of connected clients from each node with one page of stored sessions. If one of these pages is cut
+ * short, its data for later client ids is missing. So the result ends at the earliest point where any page was cut.
  *
  * The pagination cursor is a client id. Clients that connect or disconnect between pages therefore do not cause others
  * to be repeated or skipped.
@@ -119,9 +118,8 @@ export interface TenantList {
 }
 
 /**
- * Merges one page of the tenant list from each node, and sums each tenant's counts. A node may have more tenants than
- * fit its page, so counts after that page's last tenant could be incomplete. The result therefore ends at the
- * alphabetically first such last tenant.
+ * Merges one page of the tenant list from each node, and sums each tenant's counts. If a node's page is cut short, that
+ * node's counts for later tenants are missing. So the result ends at the earliest point where any page was cut.
  */
 export function mergeTenants(pages: readonly TenantParts[], limit: number): Omit<TenantList, 'silent'> {
   const sums = new Map<string, TenantInfo>()

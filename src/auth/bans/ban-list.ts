@@ -28,8 +28,8 @@ export interface BanGossip {
 }
 
 /**
- * The gossip key with which a node announces that the cluster has bans. The node sets it if there was a ban when it
- * last read its replica of the ban records.
+ * A node sets this gossip key while its replica of the ban records contains any ban. Nodes that have not loaded the
+ * records yet learn from it that the cluster has bans.
  */
 const HAS_BANS_KEY = 'bans'
 
@@ -139,8 +139,8 @@ export class BanList {
   }
 
   /**
-   * Updates whether the cluster has any bans. The result is gossiped for the nodes that have no replica of the ban
-   * records yet.
+   * Announces through gossip whether the cluster has any bans. A node that has not loaded the ban records yet uses this
+   * to decide whether it can admit clients without them.
    */
   #announce(): void {
     if (!this.#records.loaded) return

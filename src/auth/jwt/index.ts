@@ -169,8 +169,8 @@ export class JwtAuth implements AuthPlugin, MetricSource {
       // The JWT library throws a TypeError for input that is not a JWT at all.
       if (error instanceof errors.JOSEError || error instanceof TypeError) return 'the token is malformed'
       if (error instanceof BrokerError) throw error
-      // One unusable signing key affects only the JWTs that refer to it. Use an error type that does not open the
-      // circuit breaker, which would affect all clients.
+      // An unusable signing key should fail only the JWTs that refer to it. So throw an error type that the auth
+      // plugin's circuit breaker ignores. If the breaker opened, all logins would fail.
       throw new InvalidPluginResponse((error as Error).message, { cause: error })
     }
   }

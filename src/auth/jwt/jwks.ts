@@ -77,8 +77,8 @@ export class RemoteKeys implements KeySource {
     if (known.length > 0) return known
     await this.#fetch()
     const fetched = await this.#keys.keysFor(header)
-    // The token may be signed by a new key that could not be fetched. Throw an error type that the auth plugin's
-    // circuit breaker ignores, so that other clients can still log in.
+    // The token may be signed by a new key that could not be fetched, which should fail only this login. So throw an
+    // error type that the auth plugin's circuit breaker ignores. If the breaker opened, all logins would fail.
     if (fetched.length === 0 && this.#lastFetchFailed) {
       throw new InvalidPluginResponse('Cannot verify the token: its key is unknown, and the key set cannot be fetched')
     }

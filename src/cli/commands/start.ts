@@ -106,9 +106,9 @@ function watchSignals(log: Logger, running: Promise<RunningNode>): Promise<'stop
       resolve('stop')
     }
     for (const signal of ['SIGTERM', 'SIGINT'] as const) process.on(signal, onSignal)
-    // On a terminal, SIGHUP means that the terminal was closed, so stop the node. Without a terminal, reload the
-    // configuration instead. The signal is then either a reload request, or a shell's hangup sent to a process started
-    // with `nohup` (Node.js does not respect `nohup`).
+    // On a terminal, SIGHUP means that the terminal was closed, so stop the node. Otherwise it is normally a request to
+    // reload the configuration. A process started with `nohup` also gets it when its shell exits, because Node.js does
+    // not respect `nohup`. That process then reloads and keeps running.
     if (process.stdout.isTTY) process.on('SIGHUP', onSignal)
     else process.on('SIGHUP', (signal) => void (signalled || running.then((node) => reload(node, signal, log))))
   })

@@ -32,10 +32,10 @@ export class UnderlayDriver extends UnderlayLoop implements MetricSource {
   }
 
   /**
-   * Binds the sockets and starts looking for other nodes. It does not wait for a cluster to form. To learn when one
-   * has, watch `cluster` and the emitted notices.
-   * @param prepare runs after the new incarnation has been persisted and before it is announced. It returns the node's
-   * initial gossip metadata, which replaces the metadata in the options.
+   * Binds the sockets and starts looking for other nodes. It resolves without waiting for a cluster to form. The
+   * `cluster` property and the emitted notices show when one has formed.
+   * @param prepare called after this node's new incarnation number is saved, and before other nodes learn of it. It
+   * returns the metadata to gossip for this node, which replaces the metadata in the options.
    */
   async start(prepare?: (incarnation: number) => Promise<Metadata>): Promise<void> {
     assert(this.core === null, 'The underlay can only be started once')

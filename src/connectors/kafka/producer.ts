@@ -39,8 +39,8 @@ interface Topic {
   metadata: TopicMetadata
   loadedMs: number
   /**
-   * The time until which {@link CREATION_ERRORS} are retried, because Kafka may briefly refuse writes to a new topic. 0
-   * if this producer did not wait for the topic to be created.
+   * Kafka may briefly refuse writes to a topic that it has just created. So {@link CREATION_ERRORS} are retried until
+   * this time. It is 0 if the topic already existed when this producer looked it up.
    */
   creatingUntilMs: number
   /**

@@ -2,11 +2,11 @@ import { hashText, murmurFinish, pickByRendezvous } from '../../base/hash.ts'
 import type { NodeId } from '../../base/ids.ts'
 
 /**
- * Chooses the node that runs each partition of a connector (null if `nodes` is empty). A partition handles a subset of
- * the connector's topics. The result is deterministic, so all nodes agree on it.
+ * A connector's topics are divided into partitions. Returns the node that runs each partition (null if `nodes` is
+ * empty). The result is deterministic, so all nodes agree on it.
  *
- * Partitions are assigned by rendezvous hashing. No node gets a further partition until all nodes have equally many,
- * which spreads even a few partitions evenly.
+ * Partitions are assigned by rendezvous hashing, in rounds in which each node gets at most one. This spreads even a few
+ * partitions evenly.
  */
 export function assignPartitions(connectorId: string, partitions: number, nodes: readonly NodeId[]): (NodeId | null)[] {
   let free: readonly NodeId[] = []

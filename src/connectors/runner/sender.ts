@@ -11,8 +11,8 @@ import { type DeadLetterOptions, DeadLetters } from './dead-letters.ts'
 import { RateLimit } from './rate-limit.ts'
 
 /**
- * Maximum characters of an invalid topic that are quoted in the dead letter for an inbound message. A text of this
- * length always fits into an MQTT string.
+ * A message from the remote system that has an invalid topic is republished as a dead letter, which quotes that topic.
+ * The quote is cut to this many characters, so that it always fits into an MQTT string.
  */
 const REJECTED_TOPIC_LENGTH_MAX = 16_000
 
@@ -46,9 +46,9 @@ interface Batch {
 }
 
 /**
- * Sends a connector partition's queued messages to the remote system in batches, and handles the responses in sending
- * order. After a failure, it resends everything from the oldest unanswered batch onwards, including later batches that
- * had succeeded. The newest message of each topic therefore always arrives last.
+ * Sends the messages in one of a connector's queues to the remote system in batches, and handles the responses in
+ * sending order. After a failure, it resends the oldest unanswered batch and all later ones, even those that had
+ * succeeded. Otherwise an old message could arrive after the newest message of its topic.
  */
 export class Sender {
   readonly #queue: PartitionQueue
@@ -92,7 +92,10 @@ export class Sender {
     this.#pump()
   }
 
-  /** Stops using the connection. The batches in flight are sent again on the next one. */
+  /**
+   * Stops using the current connection to the remote system. Unanswered batches are sent again once there is a new
+   * connection.
+   */
   detach(): void {
     this.#connection = null
     this.#unsent = [...this.#inFlight.map((batch) => batch.entries), ...this.#unsent]
@@ -107,8 +110,8 @@ export class Sender {
    * false if this sender was closed meanwhile.
    */
   async rejectInbound(message: InboundMessage, reason: string): Promise<boolean> {
-    // The rejected message is republished as a dead letter, with its original topic in a user property. Make that topic
-    // a valid MQTT string.
+    // The rejected message is republished to the dead letter topic, with its original topic in a user property. That
+    // topic may be too long or contain characters that MQTT forbids, so shorten it and replace them.
     const topic = message.topic.slice(0, REJECTED_TOPIC_LENGTH_MAX).replace(/[\p{Cc}\p{Cs}]/gu, ' ')
     const publisher = connectorClientId(this.#options.connector.name)
     await this.#deadLetters.add({ ...message, topic, publisher, timestamp: 0 }, reason)
@@ -252,7 +255,10 @@ export class Sender {
     })
   }
 
-  /** Acknowledges finished messages to the connector's queue, in order, stopping at the first unfinished one. */
+  /**
+   * Tells the connector's queue which messages are done: delivered, expired or published as a dead letter. The queue is
+   * acknowledged in order, so this stops at the first message that is not done.
+   */
   #acknowledge(): void {
     let count = 0
     for (; this.#window.peek()?.isDone; count++) this.#windowBytes -= bytesOf(this.#window.shift()!)

@@ -44,7 +44,10 @@ export class Interner {
     return this.#find(mix(hashText(source, this.#seed, from, to), to - from), source, from, to)
   }
 
-  /** Interns `source[from, to)` and returns its id. The caller must release the reference. */
+  /**
+   * Returns the integer id of the substring `source[from, to)`, and assigns one if the text is new. This increments the
+   * id's reference count, so the caller must release the id later.
+   */
   acquire(source: string, from = 0, to = source.length): number {
     const hash = mix(hashText(source, this.#seed, from, to), to - from)
     const known = this.#find(hash, source, from, to)
@@ -82,7 +85,8 @@ export class Interner {
   }
 
   /**
-   * Writes the id of each level of a topic into `levels` (0 if the level is not interned), and returns the level count.
+   * Splits a topic into levels, and writes the integer id of each level's text into `levels`. A text that has no id yet
+   * is written as 0. Returns the number of levels.
    */
   levelsOf(topic: string, levels: LevelBuffer): number {
     const length = topic.length
@@ -117,7 +121,10 @@ export class Interner {
   }
 }
 
-/** A reusable buffer for the level ids and level offsets of one topic or filter. */
+/**
+ * A reusable buffer for one topic or filter that was split into levels. For each level, it holds the integer id of the
+ * level's text and the offset at which the level starts.
+ */
 export class LevelBuffer {
   ids = new Int32Array(64)
   /**

@@ -5,7 +5,8 @@ const PARENT = 0
 const LEVEL = 1
 const CHAIN = 2
 /**
- * Field of a trie node: its first child. In the node that ends a topic, this field holds the topic's number instead.
+ * The offset of the field in which a trie node stores its first child. The node that ends a topic has no children, and
+ * stores the topic's numeric id there instead.
  */
 const CHILD = 3
 const NEXT = 4
@@ -29,11 +30,14 @@ const PEERS_COUNT = 5
 const PEERS_STRIDE = 6
 
 /**
- * In the trie, every topic ends with an extra node that has this level id. A search can then match the end of a topic
- * like any other level. The ids of real levels start at 1.
+ * The trie represents each topic level by an integer id, starting at 1. Every topic ends with an extra node that has
+ * the id 0, so that a search can match the end of a topic like any other level.
  */
 const END = 0
-/** Reserved topic level ids that stand for the wildcards `+` and `#`. */
+/**
+ * Each level of a topic or filter is represented by an integer id. These ids are reserved for the wildcards `+` and
+ * `#`.
+ */
 const ONE = -1
 const MANY = -2
 const NOWHERE = -1
@@ -50,15 +54,14 @@ const HASH = 0x23
 const PLUS = 0x2b
 
 /**
- * A trie of the cached topics, which is searched with a topic filter. When a subscription changes, it finds the cached
- * topics that the change affects.
+ * A trie of the topics whose matching routes are cached. When a subscription changes, the trie is searched with its
+ * filter to find the affected topics. Each topic is a path of levels that ends in a terminal node.
  *
- * Each topic is a path of levels that ends in a terminal node. At a `+`, the search can visit all children of the
- * current node. It can also jump to the nodes that equal a later literal level of the filter (called peers). It picks
- * the smaller set: for `a/+/b`, either the children of `a` or the nodes named `b` at depth 2.
+ * At a `+`, the search takes the cheaper of two ways. For `a/+/b`, it either visits all children of `a`, or jumps to
+ * all nodes named `b` at depth 2. Nodes with the same name and depth are called peers.
  *
- * A filter with a literal that occurs in no topic costs nothing. Clients control both topics and filters, so a search
- * that visits many nodes and finds few topics is aborted.
+ * If a literal level of the filter occurs in no topic, the search ends immediately. A search that visits many nodes and
+ * finds few topics is aborted, because clients could craft such topics and filters.
  */
 export class TopicTrie {
   readonly #levels: Interner
@@ -74,16 +77,19 @@ export class TopicTrie {
   /** The stack of a trie search: pairs of (trie node, depth) that remain to be visited. */
   readonly #stack: number[] = []
   /**
-   * Lets a search skip ahead at a `+` wildcard. For each level of the filter, it records the remaining non-wildcard
-   * level whose text occurs in the fewest trie nodes.
+   * Lets a search skip ahead at a `+` wildcard, to the literal level later in the filter that is rarest in the trie.
    *
-   * Each record is two array elements: the id of the list of those nodes (0 if only wildcards remain), and their depth.
+   * It has two elements for each level of the filter. The first is the id of the list of trie nodes that equal the
+   * rarest remaining literal, or 0 if only wildcards remain. The second is the depth of those nodes.
    */
   readonly #rarest: number[] = []
   /** Number of trie nodes visited by the current search. */
   #visited = 0
 
-  /** @param levels the interner of topic levels, which is shared with the route trie */
+  /**
+   * @param levels maps the text of each topic level to an integer id. The trie of subscription routes uses the same
+   * instance.
+   */
   constructor(levels: Interner) {
     this.#levels = levels
   }
@@ -102,9 +108,9 @@ export class TopicTrie {
   }
 
   /**
-   * Adds a new topic. Returns its terminal node, which is the handle for removing it.
+   * Adds a new topic. Returns the trie node at which it ends, which the caller needs to remove it later.
    *
-   * @param levels the topic's level ids, as just returned by the interner
+   * @param levels the integer ids of the topic's levels, freshly looked up with {@link Interner.levelsOf}
    * @param name the number that {@link find} reports for this topic
    */
   add(root: number, topic: string, levels: LevelBuffer, name: number): number {
@@ -173,9 +179,11 @@ export class TopicTrie {
   }
 
   /**
-   * Prepares a search for the topics that match `filter`. It gives the `+` and `#` levels their reserved ids. For each
-   * level, it also finds which of the remaining non-wildcard levels occurs in the fewest trie nodes, so that the search
-   * can skip ahead to it. Returns false if a non-wildcard level occurs in no topic, in which case nothing can match.
+   * Prepares a search for the topics that match `filter`. Returns false if the filter has a literal level that occurs
+   * in no topic, so that nothing can match.
+   *
+   * It replaces `+` and `#` with their reserved ids. For each level, it also notes which of the remaining literal
+   * levels is rarest in the trie, because the search can skip ahead to that one.
    */
   #prepare(root: number, filter: string, count: number): boolean {
     const { ids, starts } = this.#buffer
@@ -222,9 +230,9 @@ export class TopicTrie {
   }
 
   /**
-   * Continues the trie search at a `+` wildcard, normally by visiting all children of `node`. For a filter such as
-   * `a/+/b`, there may be fewer trie nodes named `b` at that depth than `node` has children. The search then starts
-   * from the `b` nodes instead, and checks their ancestors against the filter.
+   * Continues the trie search at a `+` wildcard, in the cheaper of two ways. For the filter `a/+/b`, the usual way
+   * visits all children of `a`. If fewer trie nodes are named `b` at that depth, the search starts from those instead,
+   * and checks their ancestors against the filter.
    */
   #pushAny(node: number, depth: number): void {
     const nodes = this.#nodes
@@ -240,8 +248,9 @@ export class TopicTrie {
   }
 
   /**
-   * Handles a `+` wildcard by skipping ahead to a later literal level of the filter. `peers` lists the trie nodes that
-   * equal this literal at `peerDepth`. The search continues from those whose path up to `node` also matches the filter.
+   * Handles a `+` wildcard by skipping ahead to a later literal level of the filter, such as the `b` of `a/+/b`.
+   * `peers` lists all trie nodes with that text at `peerDepth`. The search continues only from those that are below
+   * `node` and whose ancestors match the skipped levels.
    */
   #pushPeers(peers: number, peerDepth: number, node: number, depth: number): void {
     const nodes = this.#nodes

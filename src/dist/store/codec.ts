@@ -14,23 +14,26 @@ export interface RouteCommand {
 }
 
 /**
- * The format version of a batch of subscription route changes in the Raft log. The keys in a batch usually share a
- * prefix (tenant and leading topic levels). So each key is stored as the number of leading bytes that it shares with
- * the previous key, followed by its remaining bytes:
- *
- *     version u8 | count varint | { op u8 | shared varint | rest varint | rest of key | value length u8 | value }
+ * The format version of a batch of subscription route changes in the Raft log. A batch is this version (1 byte), the
+ * number of changes (varint), and the changes. Consecutive keys usually share a prefix (tenant and leading topic
+ * levels), which is not repeated. Each change consists of:
+ * - the operation (1 byte)
+ * - the number of leading bytes that its key shares with the previous key (varint)
+ * - the length of the rest of the key (varint), and that rest
+ * - the length of the value (1 byte), and the value
  */
 const BATCH_VERSION = 1
 const OP_ADD = 1
 const OP_REMOVE = 2
 /**
- * An upper bound on the bytes that encoding adds to a route change's key and value. The operation takes 1 byte and the
- * value's length 1. Two varints describe the key's length, and take up to 3 bytes each because keys are at most 200 KB.
+ * Encoding a route change adds at most this many bytes to its key and value: 1 for the operation, 1 for the value's
+ * length, and 6 for the key's length. The key's length is written in two parts, the prefix shared with the previous key
+ * and the rest. Each part takes up to 3 bytes, because keys are at most 200 KB.
  */
 const COMMAND_OVERHEAD_BYTES = 8
 /**
- * Buffer space for the header of an encoded batch: 6 bytes for its version and count. 8 more are added because
- * `BinaryWriter` reserves that many before it writes any varint.
+ * The buffer space to allocate for the header of a batch of route changes. The version and the count take up to 6
+ * bytes. The other 8 are slack, because `BinaryWriter` requires 8 free bytes before it writes a varint.
  */
 const HEADER_BYTES = 6 + 8
 const FORMAT = binaryFormat('a batch of subscription route changes', 'STORAGE_FAILED', 4)

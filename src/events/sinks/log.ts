@@ -8,7 +8,10 @@ import { EventFilter } from './filter.ts'
 import { SinkCounts } from './metrics.ts'
 import type { SinkOptions } from './options.ts'
 
-/** Logs every matching event, up to `perSecondMax`. In contrast, `EventLog` logs only a few of each type per period. */
+/**
+ * An event sink that logs every broker event that passes its filter, up to `perSecondMax` per second. In contrast,
+ * `EventLog` logs only a few events of each type per period.
+ */
 export class LogSink implements EventPlugin, MetricSource {
   readonly name: string
   readonly types: EventPlugin['types']

@@ -1,9 +1,9 @@
 /**
  * State machine commands for the queues that hold a connector's outgoing messages. Each queue is stored as a persistent
- * session that never expires, plus one extra record. Configuring a queue does not take over that session, so the node
- * that reads the queue is not interrupted.
+ * session that never expires, plus one extra record. Unlike a CONNECT, a command that configures the queue causes no
+ * session takeover, so the node that reads the queue is not interrupted.
  *
- * These commands are sent only while the feature gate `connectors` is open.
+ * These commands are sent only once all nodes support the feature gate `connectors`.
  */
 import type { ConfigureCommand, Response } from './command.ts'
 import { encodeSubscription, NEVER_SECONDS, toQueueLimits } from './records.ts'
@@ -12,11 +12,13 @@ import { create, endSession, subscriptionsOf } from './session.ts'
 import type { InboxTxn } from './transaction.ts'
 
 /**
- * Creates a connector's queue, or updates its limits and subscriptions. Does nothing if a later version is stored.
+ * Creates a connector's queue, or updates its limits and subscriptions. Does nothing if a later version of the
+ * configuration is stored.
  *
- * Changing subscriptions takes two commands, so that the queue has a record of every route that may point to it:
- * 1. Before the routing table is updated, a command marks every subscription that differs as pending.
- * 2. After the update, a command with `routed` confirms the wanted subscriptions and deletes the rest.
+ * The queue must know every route that may point to it, so changing its subscriptions takes two commands:
+ * 1. Before the routing table is updated, the first command marks the added, changed and removed subscriptions as
+ *    pending.
+ * 2. Afterwards, the second command (with `routed` set) confirms the wanted subscriptions and deletes the rest.
  */
 export function configure(txn: InboxTxn, command: ConfigureCommand): Response {
   const inbox = txn.inbox(command.key)

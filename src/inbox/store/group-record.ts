@@ -8,8 +8,8 @@ export interface SharedGroupRecord {
   /** Index in `members` of the member whose turn it is to receive a message (round robin). */
   turn: number
   /**
-   * Number of entries in the shared subscription's queue that wait for a member. It counts the entries that a member
-   * gave back unacknowledged. In an ordered group, it also counts those reserved for a particular member.
+   * The number of messages in the shared subscription's queue that are set aside for later delivery. These are the
+   * messages that a member gave back unacknowledged and, in an ordered group, those reserved for a particular member.
    */
   returned: number
 }
@@ -45,9 +45,9 @@ export interface GroupMember {
   waiting: number
   waitsFrom: number
   /**
-   * In an ordered shared subscription, all queue entries that wait for this member have sequence numbers below this
-   * one. It is set when the member's newest entries are dropped, so that later scans in the same command batch can stop
-   * early. It is not stored.
+   * Speeds up dropping the newest messages that wait for this member of an ordered shared subscription. It is the
+   * sequence number of the last message dropped, so the search for the next one can start below it. It lasts for one
+   * command batch and is not stored.
    */
   waitsBefore?: number | undefined
 }
@@ -97,8 +97,8 @@ export function decodeGroup(bytes: Uint8Array): SharedGroupRecord {
       waitsFrom: 0,
     })
   }
-  // Records from earlier releases lack these trailing fields. Such a record has no queue entries that are reserved for
-  // a particular member.
+  // A shared subscription record written by an earlier release ends before these fields. Those releases did not reserve
+  // queued messages for particular members.
   if (reader.left > 0) for (const member of group.members) member.nodeIncarnation = reader.varint()
   if (reader.left > 0) {
     for (const member of group.members) {

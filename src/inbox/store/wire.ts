@@ -2,8 +2,8 @@ import { asBuffer, BinaryReader, binaryFormat } from '../../base/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
 
 /**
- * The binary format of the persistent session store's records. Its reader accepts every varint of up to 8 bytes, even
- * values of 2^53 or more.
+ * The binary format of the stored records of persistent sessions. Varints in these records may have up to 8 bytes, and
+ * values of 2^53 or more are not rejected.
  */
 const FORMAT = binaryFormat('a stored record of a persistent session', 'STORAGE_FAILED', 8, Number.POSITIVE_INFINITY)
 

@@ -2,8 +2,8 @@ import { BrokerError } from '../../base/errors.ts'
 import { BALANCERS, type BalancerName } from './contract.ts'
 
 /**
- * Feature gate: ranges are sized and placed by load, and merged by default. Older nodes place replicas by count only,
- * and would undo these changes.
+ * Feature gate for balancing by load. Once it is enabled, the balancers size and place ranges by their load, and
+ * merging of ranges is on by default. Older nodes balance only the number of replicas, and would undo these changes.
  */
 export const LOAD_BALANCING = 'load-balancing'
 
@@ -27,9 +27,9 @@ export interface Rules {
    */
   loadAware: boolean
   /**
-   * A load threshold in writes per second, for the services that store sessions (`inbox`) and retained messages
-   * (`retain`). A service that reaches it is split into more ranges, depending on the number of nodes, and its ranges
-   * are placed by load. 0 disables this.
+   * The writes per second at which a service is spread across the nodes: it is split into more ranges, depending on the
+   * number of nodes, and these are placed by load. It applies to the session store (`inbox`) and the retained message
+   * store (`retain`). 0 disables spreading.
    */
   spreadLoad: number
   /** Per-service overrides of the default rules for replication, splits and merges ({@link SERVICE_RULES}). */
@@ -42,9 +42,8 @@ export interface Rules {
    */
   coolDownMs: number
   /**
-   * After a range has changed, the balancers wait this many ms before they change it again to spread load. The wait
-   * gives time to measure the range's new load. If the operator has set `coolDownMs` but not this rule, that value is
-   * used.
+   * Time in ms that the balancers wait after changing a range before they change it again to spread load. The wait lets
+   * them measure the range's new load. If the operator sets only `coolDownMs`, its value is used here too.
    */
   loadCoolDownMs: number
   /** Time in ms for which two adjacent ranges must stay cold and keep their boundaries before they may be merged. */

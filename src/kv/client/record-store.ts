@@ -7,10 +7,10 @@ import type {
 } from '../records/index.ts'
 
 /**
- * Users, roles, API tokens, bans and audit entries, replicated to every node. The store does not interpret values.
+ * Stores users, roles, API tokens, bans and audit entries as opaque values, and replicates them to every node.
  *
- * `write` and `append` need a quorum and throw UNAVAILABLE while the feature gate `users` is closed. They throw
- * INVALID_ARGUMENT for a batch that exceeds `RECORD_LIMITS`. When they resolve, local reads see the change.
+ * `write` and `append` need a quorum. Once they resolve, local reads see the change. They throw UNAVAILABLE until all
+ * nodes support the feature gate `users`, and INVALID_ARGUMENT for a batch that exceeds `RECORD_LIMITS`.
  */
 export interface RecordStore extends RecordReader {
   /**
@@ -22,6 +22,9 @@ export interface RecordStore extends RecordReader {
   sync(): Promise<void>
   /** Applies a batch of puts and deletes atomically. A batch must not contain a key twice. */
   write(writes: readonly RecordWrite[], options?: RecordWriteOptions): Promise<RecordWriteResult>
-  /** Appends each entry to its log. If a log then has more than `keep` entries, its oldest ones are deleted. */
+  /**
+   * Appends records to logs, such as the audit log. A log is one tenant's records in one table. If a log then has more
+   * than `keep` records, its oldest ones are deleted.
+   */
   append(entries: readonly RecordAppend[], keep: number): Promise<void>
 }

@@ -32,8 +32,8 @@ interface PublishedReport {
   report: RangeLeaderReport
   publishedMs: number
   /**
-   * When this node first gossiped a report on the range with its current Raft term and key boundaries. Reports are sent
-   * more often for a short time after that.
+   * The time at which this node first reported the range's latest election, split or merge. For a short time after
+   * that, it gossips the range's status more often.
    */
   sinceMs: number
 }
@@ -46,8 +46,8 @@ const STORE = 'store'
  */
 const REPORT_INTERVAL_MS = 10_000
 /**
- * After a split, a merge or an election, measuring a range's load takes this long. The balancers wait for the
- * measurement, so the range's status is reported more often during this time.
+ * The time in ms needed to measure a range's load after a split, a merge or an election. The balancers wait for that
+ * measurement, so the range's status is gossiped more often during this time.
  */
 const MEASURING_MS = 10_000
 const MEASURING_INTERVAL_MS = 1_000

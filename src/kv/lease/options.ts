@@ -5,21 +5,24 @@ import { assert } from '../../base/assert.ts'
  * compared.
  */
 export interface LeaseOptions {
-  /** How long a new leader waits before it assumes that all leases of earlier leaders have expired. */
+  /**
+   * The duration of a lease in ms. A newly elected range leader waits this long before it assumes that the leases
+   * granted by earlier leaders have expired.
+   */
   leaseMs: number
   /** The interval in ms at which a lease holder renews its lease. */
   renewMs: number
   /**
-   * A lease holder stops using its lease this many ms before it expires, to have time to close the connections that
-   * depend on it.
+   * A node stops relying on its lease this many ms before the lease expires. That leaves it time to close the client
+   * connections that it may serve only while it holds the lease.
    */
   closeMs: number
   /**
-   * How much faster or slower than real time a node's clock may run without making leases unsafe, in percent. 1 % is
-   * ten thousand times the drift of a good clock.
+   * The clock drift that leases tolerate: the percentage by which a node's clock may run faster or slower than real
+   * time. A good clock drifts ten thousand times less than 1 %.
    */
   driftPercent: number
-  /** Maximum number of lease holders per leader. Requests from further holders are refused. */
+  /** Maximum number of nodes to which one range leader grants leases. Requests from further nodes are refused. */
   holdersMax: number
 }
 
@@ -27,9 +30,9 @@ export interface LeaseOptions {
 export const MATCH_LEASE: LeaseOptions = { leaseMs: 1_500, renewMs: 300, closeMs: 0, driftPercent: 1, holdersMax: 256 }
 
 /**
- * The timing of the lease that lets a node serve the persistent sessions stored in one range. A range leader that
- * crashes is replaced within 5 s, before the lease expires, so no connections close. `takeover.ts` has the shorter
- * deadlines for session takeover.
+ * The timing of the lease that lets a node serve the persistent sessions stored in one range. If the range's leader
+ * crashes, a new one is elected within 5 s. The lease lasts longer than that, so the crash does not force the node to
+ * close client connections. Session takeover uses shorter deadlines, which are in `takeover.ts`.
  */
 export const NODE_LEASE: LeaseOptions = {
   leaseMs: 10_000,
@@ -42,8 +45,8 @@ export const NODE_LEASE: LeaseOptions = {
 /**
  * Returns the longest lease that may be granted, in ms. It is shorter than `leaseMs` to allow for clock drift.
  *
- * In the worst case, the clocks of the leader and the lease holder run slow, and a third node's clock runs fast. The
- * lease must still expire before the third node has counted `leaseMs`:
+ * The next leader waits `leaseMs` on its own clock, and then assumes that the lease has expired. That must hold even if
+ * its clock runs fast while the clocks of the old leader and the lease holder run slow:
  *
  *     grantMax / (1 - drift) = leaseMs / (1 + drift)
  */
@@ -52,8 +55,8 @@ export function grantMaxMs({ leaseMs, driftPercent }: LeaseOptions): number {
 }
 
 /**
- * Converts a duration on the lease holder's clock to the longest that it can be on the leader's clock, given the
- * maximum clock drift.
+ * The clocks of a lease's holder and of the leader that granted it may run at different speeds. Given `ms` on the
+ * holder's clock, returns the most time that can have passed on the leader's clock.
  */
 export function onLeadersClock(ms: number, { driftPercent }: LeaseOptions): number {
   return (ms * (100 + driftPercent)) / (100 - driftPercent)

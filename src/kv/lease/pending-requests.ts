@@ -3,16 +3,16 @@ import type { LeaseRequest, LeaseResponse } from './contract.ts'
 import { checkOptions, type LeaseOptions } from './options.ts'
 
 /**
- * Tracks the lease requests that a node has sent and that await a response. A lease runs from when its request was
- * sent, so that time is recorded.
+ * Tracks the unanswered requests in which this node asks a range leader for a lease (a time-limited right). It records
+ * when each request was sent, because the lease's duration counts from then.
  */
 export class PendingLeaseRequests {
   readonly holder: string
   readonly incarnation: number
   readonly #options: LeaseOptions
   /**
-   * The send time of each pending lease request, by sequence number. Requests older than a lease period are dropped,
-   * because their lease would have expired.
+   * The send time of each unanswered lease request, by sequence number. A lease runs from when it was requested, so a
+   * request older than the lease's duration is useless and is dropped.
    */
   readonly #sentMs = new Map<number, number>()
   #last = 0
@@ -35,14 +35,15 @@ export class PendingLeaseRequests {
     return { holder: this.holder, incarnation: this.incarnation, sequence: this.#last, applied, version }
   }
 
-  /** Returns the time at which {@link tick} will create the next lease request. */
+  /** Returns the time at which {@link tick} will next ask the range's leader to grant or renew the lease. */
   nextMs(): number {
     return this.#nextMs
   }
 
   /**
-   * Consumes a lease response and returns the send time of its request. Returns null if the response is a duplicate,
-   * too old, or meant for an earlier run of this process.
+   * Handles a range leader's response to a lease request. Returns the time at which the request was sent, from which
+   * the lease runs. Returns null if the response is a duplicate, too old, or meant for an earlier incarnation of this
+   * node.
    */
   handleResponse({ holder, incarnation, sequence }: LeaseResponse, nowMs: number): number | null {
     if (holder !== this.holder || incarnation !== this.incarnation) return null
@@ -53,7 +54,10 @@ export class PendingLeaseRequests {
     return sentMs
   }
 
-  /** Makes the next {@link tick} request a lease. Call it when the range has a new leader. */
+  /**
+   * Makes the next {@link tick} request the lease without waiting for the renewal interval. Call it when the range that
+   * grants the lease has a new leader.
+   */
   requestNow(): void {
     this.#nextMs = Number.NEGATIVE_INFINITY
   }

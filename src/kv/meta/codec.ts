@@ -72,8 +72,8 @@ function writeCommand(writer: BinaryWriter, command: MetaCommand): void {
 }
 
 /**
- * Encodes a change of a setting. A flag byte says whether a value follows. The expected version is written as 0 for
- * null, and otherwise as the version plus one.
+ * Encodes a change of a setting. One byte says whether the change sets a value or removes the setting. `expected` is
+ * the version that the setting must have (compare-and-set). It is written plus one, so that 0 can mean no check.
  */
 function writeChange(writer: BinaryWriter, { section, name, value, expected }: SettingChange): void {
   writer.text(section)

@@ -57,16 +57,19 @@ export const GATE_HOLD = { section: 'gate', name: 'hold' } as const
 const PAGE_BYTES_MAX = 1 << 20
 
 /**
- * The state machine of the meta range, which holds the metadata that needs consensus and so cannot be left to gossip.
- * It is one range that is never split. Every node keeps a copy of the metadata in memory. The range also holds the
- * records of `kv/records`, which stay on disk and have their own revision. It interprets neither settings nor records.
+ * The state machine of the range that stores the cluster's metadata, which needs consensus and so cannot be left to
+ * gossip. This range is never split, and every node keeps a copy of the metadata in memory. The range also stores
+ * records such as users and tokens (`kv/records`), which stay on disk and have their own revision. Settings and records
+ * are opaque bytes here.
  *
- * - Registering an incarnation fences all earlier ones of that node. A fenced incarnation can never register again.
- * - An enabled feature gate is never disabled, and a node that lacks it cannot join.
- * - The revision counts the entries that changed something. A setting's version is the revision that wrote it, so
- *   versions are never reused, even after a removal.
+ * - When a node registers a new incarnation, its earlier ones are fenced: they are rejected and can never register
+ *   again.
+ * - An enabled feature gate is never disabled, and a node that does not support it cannot join.
+ * - The metadata's revision counts the log entries that changed something. A setting's version is the revision that
+ *   wrote it, so versions are never reused, even after a removal.
  *
- * The service and its column family are named `cluster`, because the family `meta` holds each range's own records.
+ * The service and its column family are named `cluster`, because the family name `meta` is taken by each range's own
+ * bookkeeping.
  */
 export const metaCoprocessor: MetaCoprocessor = {
   service: 'cluster',

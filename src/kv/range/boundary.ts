@@ -10,8 +10,8 @@ import type { Coprocessor, Epoch, Reader } from './coprocessor.ts'
 export const CUT_BYTES_MAX = 512
 
 /**
- * Truncates the key at which a range will be split to at most {@link CUT_BYTES_MAX} bytes. As a result, longer keys
- * that begin with the same bytes always stay in one range.
+ * Shortens a proposed split key to at most {@link CUT_BYTES_MAX} bytes, to keep range boundaries small. Keys that
+ * differ only after that length can therefore never be split into different ranges.
  */
 export function cutAt(key: Uint8Array): Uint8Array {
   return key.length <= CUT_BYTES_MAX ? key : key.subarray(0, CUT_BYTES_MAX)

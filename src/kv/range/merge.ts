@@ -5,15 +5,16 @@ import type { MergeEntry } from './entry.ts'
 import { createEntryReader, createEntryWriter } from './wire.ts'
 
 /**
- * A range's state in the protocol that merges a range (right) into its neighbour (left). It is part of the replicated
- * state.
+ * A range's replicated state in a merge, in which a range (left) absorbs its right-hand neighbour (right). Log entries,
+ * named in backticks, change the state:
  *
  *   left:  none -> taking        the merge begins
  *          taking -> none        `merge-commit`: the left range now owns the right range's keys
- *          taking -> cancelled   `merge-cancel`; `merge-end` then returns it to none
+ *          taking -> cancelled   `merge-cancel`: the merge is abandoned
+ *          cancelled -> none     `merge-end`: the left range forgets the attempt
  *   right: none -> frozen        `freeze`: the right range stops serving
  *          frozen -> removed     the left range's `merge-commit`
- *          frozen -> none        `thaw`, which also increments the range's boundary version
+ *          frozen -> none        `thaw`: it serves again, and the version of its key boundaries increases
  *
  * Only the left range's log decides the outcome: a commit takes effect only if the attempt has not been cancelled or
  * ended there. The right range is thawed only after the left range has logged the cancellation. The left range forgets
@@ -28,8 +29,8 @@ export interface MergeState {
 export interface MergeAttempt {
   right: string
   /**
-   * In an attempt to merge two adjacent ranges, the version of the right-hand range's key boundaries. Together with the
-   * two range ids, it identifies the attempt.
+   * The version that the right-hand range's key boundaries have in this merge attempt. Two attempts to merge the same
+   * pair of ranges are told apart by this number.
    */
   version: number
   /** The stores that hold the replicas of the two ranges being merged. */

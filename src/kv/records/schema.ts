@@ -6,14 +6,16 @@ import { RECORD_TABLES, type RecordKey, type RecordTable, type StoredRecord } fr
 
 /**
  * The key layout of the stored records, such as users and tokens. They share a range with the cluster metadata, which
- * uses the prefixes 0x01 to 0x07. Each line shows `key -> value`:
+ * uses the key prefixes 0x01 to 0x07. Each kind of record has a table, identified by one byte. Counts and versions are
+ * varints.
  *
- *     0x10                            -> revision varint: the number of commands that have changed records
- *     0x11 table u8                   -> count varint: the records of the table
- *     0x11 table u8 tenant 0x00       -> count varint: the tenant's records in the table
- *     0x12 table u8 tenant 0x00 name  -> record's version varint | value
+ *     key                          value
+ *     0x10                         the number of commands that have changed records (the revision)
+ *     0x11 table                   the number of records in the table
+ *     0x11 table tenant 0x00       the number of the tenant's records in the table
+ *     0x12 table tenant 0x00 name  one record: its version, then its content
  *
- * Every value begins with a format version u8. A count of zero is not stored.
+ * Every value begins with a byte for the format version. A count of zero is not stored.
  */
 const FORMAT_VERSION = 1
 const REVISION = 0x10
@@ -23,8 +25,8 @@ const RECORD = 0x12
 export const revisionKey = Buffer.from([REVISION])
 
 /**
- * Classifies a key of the cluster metadata range by the kind of value that it stores. Returns null if the key does not
- * belong to the record store.
+ * Returns what a key of the record store (users, tokens and so on) holds: the store's revision, a count of records, or
+ * a record. Returns null for other keys, such as those of the cluster metadata in the same range.
  */
 export function kindOfKey(key: Uint8Array): 'revision' | 'count' | 'record' | null {
   return key[0] === RECORD ? 'record' : key[0] === COUNT ? 'count' : key[0] === REVISION ? 'revision' : null

@@ -8,19 +8,20 @@ import type { Packet } from '../store/transport/packet.ts'
 import { decodeMergeRequest, decodeMergeResponse, encodeMergeRequest, encodeMergeResponse } from './merge-codec.ts'
 
 /**
- * Wire format of the packets that one store sends to another in a loop iteration:
+ * The format version of the frame in which one store sends packets to another, once per loop iteration. A frame is the
+ * version byte, the length-prefixed Raft messages, and then all other packets. Each of those is a byte for its kind,
+ * followed by its fields (`store/transport/packet.ts` explains them):
  *
- *     version u8 | length-prefixed frame of Raft messages | packet ...
- *     packet:  1 stranger      range replica
- *              2 introduction  descriptor
- *              3 gone          range replica
- *              4 snapshot      service, bits toSender; message
- *              5 merged        range, into, version
- *              6 merge-ask     range, request fields
- *              7 merge-answer  range, response fields
- *              8 audit         range index hash
- *              9 damaged       range replica
- *             10 everywhere    range index (feature-gated; see `store-links.ts`)
+ *      1 descriptor-request  range id, replica id
+ *      2 descriptor          range descriptor
+ *      3 gone                range id, id of the removed replica
+ *      4 snapshot            one byte for the service and the direction, snapshot transfer message
+ *      5 merged              range id, id of the range that absorbed it, that range's boundary version
+ *      6 merge-ask           range id, request fields
+ *      7 merge-answer        range id, response fields
+ *      8 checksum            range id, log index, checksum of the writes up to that index
+ *      9 damaged             range id, id of the damaged replica
+ *     10 replicated-index    range id, log index that all replicas have (feature-gated; see `store-links.ts`)
  */
 const VERSION = 1
 const KINDS = {

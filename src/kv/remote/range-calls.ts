@@ -140,8 +140,8 @@ export class RangeCalls {
     decode: (bytes: Uint8Array) => Value,
     answer: (error: BrokerError | null, value: Value | null) => void,
   ): void {
-    // Fail the call immediately while the link to the target node is down. A retry is safe because commands are
-    // deduplicated, and finding another leader is quicker than reconnecting.
+    // If the connection to the target node is down, fail the call immediately, because finding another leader is
+    // quicker than reconnecting. The caller can safely retry, because ranges ignore duplicate commands.
     if (this.#peers.linkState(store as NodeId, channel.kind) === 'waiting') {
       this.#defer(() => answer(linkDownError(store), null))
       return

@@ -13,13 +13,16 @@ export interface ClaimantOptions {
    */
   digestMs: number
   /**
-   * Each client id is registered at one node, and a membership change can assign the id to a different node. This is
-   * how many registrations are checked in each tick to see whether they must move.
+   * To detect duplicates, each client id is registered at the node that it hashes to. After a membership change, some
+   * ids hash to a different node and must be moved. This is how many registrations are checked for that per tick.
    */
   sweepSlice: number
 }
 
-/** The count and checksum of the client ids that this node has registered at one other node for duplicate detection. */
+/**
+ * Summarizes the client ids that this node has registered at the node `owner`, as a count and a checksum. The two nodes
+ * compare these to detect lost registrations.
+ */
 interface Claims {
   readonly owner: string
   count: number
@@ -63,8 +66,8 @@ type Emit = (to: string, message: ClientMessage) => void
 const RESTAMPS_MAX = 8
 
 /**
- * The connection's side of the client registry, which allows one connection per client id in the cluster. It registers
- * (claims) each local connection's client id at the node that the id hashes to.
+ * Registers (claims) the client ids of this node's connections, so that the cluster has only one connection per client
+ * id. Each id is registered at the node that it hashes to, which detects duplicates.
  */
 export class ClientClaimant<Token> {
   members = new Rendezvous([])
@@ -176,16 +179,19 @@ export class ClientClaimant<Token> {
   }
 
   #restamp(key: string, own: LocalClaim<Token>, by: number): void {
-    // The node responsible for this client id refused to register our connection, because it knows one with a later
-    // timestamp. If our client is still waiting for its CONNACK, register again with a later timestamp. If the client
-    // was already accepted after a timeout, disconnect it, because its connection may really be the older one.
+    // Our connection's client id could not be registered, because another connection with that id has a later CONNECT
+    // timestamp. If our client still waits for its CONNACK, it is the newer one, so retry with a later timestamp. If it
+    // was already accepted because the registration timed out, it may really be the older one, so disconnect it.
     if (!own.awaitsGrant || ++own.restamps > RESTAMPS_MAX) return this.#close(key, own)
     this.#withdraw(key, own)
     own.time = by + 1
     this.#place(key, own)
   }
 
-  /** Sends a client id's registration to the node that the id currently hashes to, unless that node already has it. */
+  /**
+   * Duplicate client ids are detected by registering each id at the node that it hashes to. This sends the registration
+   * to that node, unless it is already registered there.
+   */
   #place(key: string, own: LocalClaim<Token>): void {
     const owner = this.members.ownerOf(key)
     const at = owner === null ? null : this.#claimsAt(owner)
@@ -207,8 +213,9 @@ export class ClientClaimant<Token> {
   #withdraw(key: string, own: LocalClaim<Token>): void {
     const { at } = own
     own.at = null
-    // Ask the node responsible for this client id to remove its registration, but only if that node still holds it. The
-    // node may have left the cluster, or a `reset` message may have made it discard the registration.
+    // The connection's client id was registered at another node, to detect duplicates. Ask that node to remove the
+    // registration, unless it is already gone: the node may have left the cluster, or discarded all our registrations
+    // after a `reset` message.
     if (at === null || this.#claims.get(at.owner) !== at) return
     at.count--
     at.hash = (at.hash ^ hashClaim(key, own.time)) >>> 0

@@ -31,14 +31,14 @@ interface Claimant {
   count: number
   hash: number
   /**
-   * How many of the other node's client ids were not recorded here, because the limit `claimsMax` was reached. While
-   * this is above zero, the two nodes' checksums of the registered ids are expected to differ, so a mismatch is
-   * ignored.
+   * The number of client ids that this remote node registered here but that were not recorded, because the registry was
+   * full (`claimsMax`). While it is above zero, that node's checksum of its registered ids cannot match ours, so a
+   * mismatch is ignored.
    */
   unstored: number
   /**
-   * True if the other node has restarted, has left, or has asked to discard its registrations. All client ids that it
-   * registered here as connected are then void.
+   * True if this remote node's registrations of connected client ids are no longer valid. That happens when it
+   * restarts, leaves the cluster, or asks for them to be discarded.
    */
   dead: boolean
 }
@@ -47,26 +47,27 @@ interface Claim {
   readonly claimant: Claimant
   readonly time: number
   /**
-   * True if this connection has already been granted its client id, by this node or by one that was responsible for the
-   * id earlier. In a takeover, such a connection counts as older than any new CONNECT.
+   * True if this connection has already been allowed to use its client id, by this node or by a node that was
+   * responsible for the id earlier. A new CONNECT with the same id then takes over from this connection, whatever their
+   * timestamps are.
    */
   settled: boolean
   /** True while this connection's CONNECT waits for other connections with the same client id to close. */
   waits: boolean
   sinceMs: number
   notifiedMs: number
-  /** The next connection that claims the same client id, in a linked list. */
+  /** Several connections can compete for one client id. They form a linked list, and this is the next one in it. */
   next: Claim | null
 }
 
 type Emit = (to: string, message: ClientMessage) => void
 
 /**
- * Enforces one connection per client id across the cluster. Each client id is assigned to one node, where this class
- * records every connection that uses the id (a claim).
+ * Enforces one connection per client id across the cluster. One node is responsible for each client id. On that node,
+ * this class records every connection that uses the id, which is called a claim.
  *
- * The claim with the latest CONNECT timestamp wins, and the node id breaks ties. The nodes of the other connections are
- * sent `close` until they withdraw their claims.
+ * If there are several, the connection with the latest CONNECT timestamp wins, and the node id breaks ties. The nodes
+ * of the losing connections are told to close them, repeatedly, until they withdraw those claims.
  */
 export class ClientDirectory {
   claims = 0
@@ -164,9 +165,9 @@ export class ClientDirectory {
     }
     const latest = this.#latest(key)!
     if (latest !== claim && fresh && latest.settled) {
-      // The new CONNECT has an older timestamp than an established connection with the same client id. That timestamp
-      // is misleading, because the other connection was there first. Tell the new client's node to register the client
-      // id again with a later timestamp.
+      // A new CONNECT must take over from an established connection with the same client id. But this one has the older
+      // timestamp, for example because of clock skew, and would lose. So tell its node to register it again with a
+      // later timestamp.
       claim.notifiedMs = nowMs
       this.#emit(claimant.node, { type: 'behind', key, time, by: latest.time })
       return

@@ -11,8 +11,8 @@ export interface Flushable {
  */
 const BUFFERED_BYTES_MAX = 32 * 1024 * 1024
 /**
- * With at most this many socket reads per turn, the event loop counts as idle, and output is written after each read
- * for low latency instead of being batched.
+ * The load counts as low if an event loop turn has at most this many socket reads. Output is then written after each
+ * read, for low latency, instead of once per turn.
  */
 const QUIET_READS = 3
 

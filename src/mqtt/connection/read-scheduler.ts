@@ -1,9 +1,8 @@
 import { TenantFairQueue } from '../../base/fair-queue.ts'
 
 /**
- * A new connection is handled immediately only if the current event loop turn started less than this many ms ago.
- * Otherwise it is queued. The value is shorter than the time to process one CONNECT, so a second CONNECT in the same
- * turn is queued.
+ * A new connection is handled immediately only within this many ms of the start of an event loop turn, and is queued
+ * otherwise. Processing one CONNECT takes longer than this, so at most one per turn bypasses the queue.
  */
 const FRESH_MS = 0.1
 /**
@@ -114,8 +113,8 @@ export interface Resumable {
   /** True until the connection's CONNECT has been accepted. */
   readonly isConnecting?: boolean
   /**
-   * True if resuming this connection starts asynchronous work. The scheduler cannot measure that work against its time
-   * limit, so it handles no more new connections in the same event loop turn.
+   * True if `resume` starts work that continues asynchronously. The scheduler cannot measure how long that work takes.
+   * To stay within its time limit, it then handles no more new connections in this event loop turn.
    */
   readonly continuesAsync?: true
   resume(): void

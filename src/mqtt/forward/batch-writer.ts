@@ -1,21 +1,24 @@
 /**
  * Encodes messages for one other node into a batch, which is sent at the end of the event loop turn.
  *
- * Hot path: every forwarded message passes here, without an allocation. A topic, with its tenant and matched filters,
- * is written once per batch, from bytes that are encoded once per cached match. Consecutive QoS 0 packets are copied as
- * they arrived (bench/micro/deliver.ts).
+ * Hot path: every forwarded message passes here, without an allocation (bench/micro/deliver.ts).
+ *
+ * A batch is a header followed by three types of record. A `topic` record describes a topic once per batch, from bytes
+ * that are cached with the topic's routes. Later records refer to it by number, counted from 0 in order of appearance.
+ * A `message` record holds one message. A `packets` record holds consecutive QoS 0 PUBLISH packets, copied as they
+ * arrived.
  *
  *     batch   = format u8 | 0 u8 | sender's incarnation f64 | record ...
- *     record  = topic | message | packets
- *     topic   = 1 u8 | length u32 | block           numbered from 0 in order of appearance
- *     block   = kind u8 (0 nodes, 1 group, 2 ordered group) | tenant | topic | filters u16 | filter ... | [group]
+ *     topic   = 1 u8 | length u32 | block
+ *     block   = kind u8 | tenant | topic name | filter count u16 | matched filter ... | [group name]
  *     message = 2 u8 | flags u8 | topic's number u16 | timestamp f64 | [publisher] | [expiry u32] |
  *               [length u32 | properties] | length u32 | payload
- *     packets = 3 u8 | flags u8 | topic's number u16 | timestamp f64 | [publisher] | protocol u8 | count u16 |
+ *     packets = 3 u8 | flags u8 | topic's number u16 | timestamp f64 | [publisher] | MQTT version u8 | count u16 |
  *               length u32 | PUBLISH ...
  *
- * Strings are `length u16 | UTF-8`, and numbers are big endian. The publisher is omitted if it equals that of the
- * previous record.
+ * `kind` is 0 for ordinary subscriptions, 1 for a shared subscription and 2 for an ordered one. Fields in brackets are
+ * optional. Strings are `length u16 | UTF-8`, and numbers are big endian. The publisher is omitted if it equals that of
+ * the previous record.
  */
 import { assert } from '../../base/assert.ts'
 import type { ProtocolVersion } from '../codec/index.ts'
@@ -39,8 +42,8 @@ const COUNT_MAX = 65_535
 export interface BatchTopic {
   readonly block: Uint8Array
   /**
-   * `batch` is the id of the last forwarding batch that included this topic. `number` is the topic's index within that
-   * batch.
+   * A batch of forwarded messages contains each topic only once, and messages refer to it by index. `batch` is the id
+   * of the last batch that contained this topic, and `number` is the topic's index in it.
    */
   batch: number
   number: number
@@ -84,7 +87,7 @@ export class BatchWriter {
     return this.#topicBytes(topic) + MESSAGE_BYTES + publisher.length * 3 + properties.length + publication.payloadBytes
   }
 
-  /** Upper bound on the bytes that a sequence of QoS 0 packets takes in a forwarding batch. */
+  /** Returns the most bytes that consecutive QoS 0 PUBLISH packets of `bytes` in total can take in this batch. */
   sizeOfPackets(topic: BatchTopic, publisher: string, bytes: number): number {
     return this.#topicBytes(topic) + PACKETS_BYTES + publisher.length * 3 + bytes
   }
@@ -96,8 +99,8 @@ export class BatchWriter {
 
   /**
    * Appends a message to the batch.
-   * @param force for shared subscriptions: the destination node must deliver the message to a group member, even one
-   * that is at capacity. If that node has no member, the message is not offered to another node.
+   * @param force set for a shared subscription's message when all members are at capacity. The destination node must
+   * then deliver it to one of its members anyway. If it has no member, the message is not offered to another node.
    */
   add(topic: BatchTopic, publication: Publication, force = false): void {
     this.#reserve(this.sizeOf(topic, publication))
@@ -229,16 +232,16 @@ export interface TopicNames {
   tenant: string
   topic: string
   /**
-   * The topic filters, subscribed on the destination node, that match the topic. For a shared group, this is the
-   * group's one filter.
+   * The destination node's topic filters that match this topic. If the message is for a shared subscription, the list
+   * has only that subscription's filter.
    */
   filters: readonly string[]
   group: { name: string; ordered: boolean } | null
 }
 
 /**
- * Encodes the part of a forwarding batch that describes a topic: its tenant, name, matched filters and shared group.
- * The top of this file shows the format.
+ * Encodes the description of a topic for a batch of messages that is forwarded to another node: the tenant, the topic
+ * name, the matching filters and the shared group. The top of this file shows the format.
  */
 export function topicBlock({ tenant, topic, filters, group }: TopicNames): Uint8Array {
   const texts = group === null ? [tenant, topic, ...filters] : [tenant, topic, ...filters, group.name]

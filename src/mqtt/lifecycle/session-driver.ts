@@ -32,7 +32,8 @@ import { type AttachingClient, type AttachServices, attach } from './attach.ts'
 import { checkCertificateTenant, toAuthRequest } from './auth-request.ts'
 
 /**
- * Maximum time that a closed connection waits for its pending publishes before it releases the session to a newer one.
+ * When a connection closes, some of its publishes may still be in flight. The client's next connection gets the session
+ * once they have finished, or after this many ms.
  */
 const SETTLE_MS = 1000
 
@@ -42,9 +43,10 @@ const SETTLE_MS = 1000
  */
 const RATE_WAIT_MS = 1_000
 /**
- * Extra time that a CONNECT over the tenant's connection rate limit may wait before it is refused. Waiting is cheaper
- * than refusing, because the client would retry, and a retry costs as much as an accepted CONNECT (bench: `isolation`).
- * The total wait stays below a typical client timeout of 10 s, so the client still receives the reason code.
+ * A CONNECT that exceeds the tenant's connection rate first waits `RATE_WAIT_MS`. It then waits up to this much longer,
+ * at lower priority, before it is refused. A refused client would retry, and a retry costs as much as an accepted
+ * CONNECT, so waiting is cheaper (bench: `isolation`). The total stays below a typical client timeout of 10 s, so the
+ * client still receives the reason code.
  */
 const STANDBY_MS = 7_000
 
@@ -72,10 +74,11 @@ export type DriverServices = Services<
   SubscriptionServices & { clientEvents: ClientEvents }
 
 /**
- * Takes one client from accept to close. It feeds inputs to the session state machine and performs its effects:
- * authenticate, attach, open and detach. It owns the connection, and creates the handlers for publishes, deliveries and
- * subscriptions when the session opens. They see this class only through the `Client` interface, whose getters are
- * called for every packet.
+ * Runs one client connection from accept to close. It feeds inputs to the session state machine, and does the I/O that
+ * the state machine requests: authenticating the client, and attaching, opening and detaching its session.
+ *
+ * When the session opens, it creates the handlers for publishes, deliveries and subscriptions. These handlers see this
+ * class only through the `Client` interface, whose getters are called for every packet.
  */
 export class SessionDriver implements SessionHandler, AttachingClient {
   readonly socket: ConnectionInfo
@@ -263,8 +266,9 @@ export class SessionDriver implements SessionHandler, AttachingClient {
   step(input: Input): void {
     const session = this.#session
     const effects = session.step(input, this.#services.clock.monotonic())
-    // The connection may have closed while its output was suspended. Another connection may then own the session by
-    // now. So drop the suspended output and send only the DISCONNECT.
+    // Output to a client is held back while this node's lease to serve the session is overdue for renewal. If the
+    // connection closes in that state, another connection may already own the session. So drop the held output and send
+    // only the DISCONNECT.
     if (session.state === 'closed') this.#connection.output.discardSuspended()
     for (const effect of effects) {
       if (effect.type !== 'send') this.#perform(effect)
@@ -469,7 +473,8 @@ export class SessionDriver implements SessionHandler, AttachingClient {
   }
 
   /**
-   * Opens the session of an authenticated client, with reads paused, and passes the outcome to the state machine.
+   * Binds an authenticated client to its session, and passes the outcome to the session state machine. No packets are
+   * read from the client meanwhile.
    * @param generation the version of the ACL rules at the time the client authenticated
    */
   #attach({ agreement, packet }: Extract<Effect, { type: 'attach' }>, generation: number): void {
@@ -521,8 +526,9 @@ export class SessionDriver implements SessionHandler, AttachingClient {
   }
 
   /**
-   * Flushes and closes the socket. If the client has a will, also starts scanning its unread input for a DISCONNECT,
-   * which could discard the will.
+   * Flushes and closes the socket. The client may have sent a DISCONNECT that is still unread and that discards its
+   * will. So if it has a will, this also searches the unread input, and resolves with true if it finds such a
+   * DISCONNECT.
    */
   #endSocket(effect: Close): Promise<boolean> | null {
     const connection = this.#connection
@@ -536,8 +542,8 @@ export class SessionDriver implements SessionHandler, AttachingClient {
   }
 
   /**
-   * True if the client has a will and discards it with this DISCONNECT. The socket then stays open until the stored
-   * session is detached. When the client sees the socket close, it can be sure that the will is gone.
+   * True if the client has a will and its DISCONNECT discards it. In that case the socket is closed only after the
+   * stored session has been updated, so that a client that sees the close can be sure that its will is gone.
    */
   #discardsWill({ detach }: Close): boolean {
     return detach.discardWill && this.#willDelaySeconds !== null
@@ -559,14 +565,15 @@ export class SessionDriver implements SessionHandler, AttachingClient {
   async #releaseSession(effect: Close, unreadDisconnect: Promise<boolean> | null): Promise<void> {
     const { clients, localClients } = this.#services
     if (this.#attaching !== null) {
-      // The client disconnected while its session was being attached. Wait for the attachment, then detach.
+      // The client disconnected while its connection was still being bound to its session. Wait for that to finish, so
+      // that the session can be released below.
       clients?.abandon(this)
       const outcome = await this.#attaching
       clients?.release(this) // This connection's CONNECT was never accepted, so the client's next connection need not wait for it to close.
       if (!('reasonCode' in outcome)) this.#owner = outcome.owner
     }
-    // Wait for the publishes already read from this connection to succeed or fail, before another connection may use
-    // the session.
+    // Publishes that were read from this connection may still be in flight. Wait until they succeed or fail, and only
+    // then release the session to the client's next connection.
     const settled = this.#inbound?.settled(SETTLE_MS) ?? null
     if (settled !== null) await settled
     if (this.#owner !== null) await this.#detach(this.#owner, effect, unreadDisconnect)

@@ -28,7 +28,8 @@ export class TrafficCounters {
   readonly sent = [0, 0, 0]
   readonly sentBytes = [0, 0, 0]
   /**
-   * Number of sent PUBLISH packets that came from a queue or the retained store instead of directly from a publisher.
+   * The number of PUBLISH packets sent to clients from storage (queued or retained messages), as opposed to directly
+   * from a publisher.
    */
   sentStored = 0
   sentStoredBytes = 0

@@ -9,10 +9,11 @@ const CHECK_INTERVAL_MS = 1_000
 export type AckTimeoutServices = Services<'clock' | 'dist' | 'inbox' | 'log' | 'node' | 'table'>
 
 /**
- * Detects a clean session in an ordered shared subscription that has stopped acknowledging. Each publisher is pinned to
- * one member, so such a member would block its publishers' messages. After `groupSilenceSecondsMax` its messages go to
- * other members until it acknowledges again. Members with persistent sessions are monitored by the reader of the
- * group's stored queue instead.
+ * Detects a member of an ordered shared subscription that has stopped acknowledging. All messages of one publisher go
+ * to the same member, so that member would block them. After `groupSilenceSecondsMax`, they go to other members until
+ * it acknowledges again.
+ *
+ * This class monitors only members with a clean session. The reader of the group's stored queue monitors the others.
  */
 export class SharedAckTimeout {
   readonly #client: ClientInfo
@@ -62,16 +63,17 @@ export class SharedAckTimeout {
     if (inFlight === 0 || this.#reads.paused || acknowledged !== this.#acknowledged) this.#sinceMs = nowMs
     this.#acknowledged = acknowledged
     const silenceMs = session.settings!.groupSilenceSecondsMax * 1_000
-    // Suspend the client if it has acknowledged nothing for too long. Add one check interval to the timeout, because
-    // the first unacknowledged message may have been sent just before a check.
+    // If the client has acknowledged nothing for too long, stop giving it messages of ordered shared subscriptions. Its
+    // oldest unacknowledged message may have been sent up to one check interval after the timer started, so add that
+    // interval to the timeout.
     if (silenceMs > 0 && nowMs - this.#sinceMs >= silenceMs + CHECK_INTERVAL_MS) void this.#suspend(acknowledged)
     else if (this.#isSilent) this.#reinstate()
   }
 
   /**
-   * Suspends this unresponsive client in its ordered shared subscriptions, and redelivers its unacknowledged messages
-   * to other clients in those groups. Other nodes learn of the suspension late, so this is repeated at every timeout
-   * check.
+   * Called when this client has stopped acknowledging messages. Its ordered shared subscriptions stop assigning
+   * messages to it, and its unacknowledged messages go to other members. Other nodes may keep sending it messages for a
+   * while, so this is repeated at every timeout check.
    */
   async #suspend(acknowledged: number): Promise<void> {
     const { tenant, clientId, session } = this.#client
@@ -89,8 +91,8 @@ export class SharedAckTimeout {
     }
     this.#isSilent = true
     this.#sender.redeliverShared(unfinished)
-    // Resume sending to this client. Messages of its other subscriptions may have been waiting behind the shared
-    // subscription messages that were just moved to other members.
+    // The client's unacknowledged shared subscription messages were just moved to other members. Messages of its other
+    // subscriptions may have been waiting behind them, so resume sending.
     this.#sender.outbound.resume()
   }
 
@@ -110,8 +112,8 @@ export class SharedAckTimeout {
     const here = table.group(tenant, group, filter, ordered)
     if (here?.members.some(({ subscriber }) => subscriber !== this.#sender && !here.suspended.has(subscriber)))
       return true
-    // The route table finds a shared subscription's members only by topic, not by filter. So build a topic that the
-    // filter matches, by replacing each wildcard with `_`.
+    // We need the members of this shared subscription, but the routing table can be searched only by topic. So build a
+    // topic that matches the subscription's filter, by replacing each wildcard with `_`.
     const { groups } = dist.match(tenant, filter.replaceAll(/[+#]/g, '_'))
     const members = groups.find((each) => isSame({ ...each, tenant }, key))?.members ?? []
     if (members.some((member) => member.kind === 'node' && member.node !== node && member.count > 0)) return true

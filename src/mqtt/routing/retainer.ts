@@ -56,8 +56,8 @@ export class Retainer {
 
   #failed(tenant: TenantId, { topic, publisher, qos }: Message, error: Error): void {
     const { events, quotas } = this.#parts
-    // If the store rejected the message for exceeding a quota, mark that quota as exceeded on this node too. Only the
-    // store knows the tenant's exact usage.
+    // Only the retained message store knows the tenant's exact usage. If it rejected the message for exceeding a quota,
+    // mark that quota as exceeded on this node too.
     if (error instanceof RetainFull) {
       quotas.of(tenant).totals[error.of === 'topics' ? 'retainTopics' : 'retainBytes'].exceeded = true
     }

@@ -15,8 +15,8 @@ const TREES_MAX = 8
  */
 const SAMPLES_MAX = 32
 /**
- * Observing topics stops by itself when an operator stops polling for the results. Per-topic message counting stops
- * after `TREE_LEASE_MS`, and message sampling after `SAMPLE_LEASE_MS`.
+ * An operator can have a node count messages per topic, or sample messages. Each activity stops when the operator has
+ * not polled its results for some time: `TREE_LEASE_MS` for counting, and `SAMPLE_LEASE_MS` for sampling.
  */
 const TREE_LEASE_MS = 60_000
 const SAMPLE_LEASE_MS = 5_000
@@ -25,8 +25,8 @@ const TICK_MS = 1_000
 interface Lease<Value> {
   tenant: TenantId
   /**
-   * The lookup key of something that an operator is watching. For per-topic message counters, it is the tenant. For
-   * sampled messages, it is the reader's id and the topic filter.
+   * Identifies what an operator is watching. When messages are counted per topic, this is the tenant. When messages are
+   * sampled, it is the id of the reader that polls them, plus the topic filter.
    */
   key: string
   value: Value

@@ -5,13 +5,13 @@ export const AWAITS_PUBACK = 1
 export const AWAITS_PUBREC = 2
 export const AWAITS_PUBCOMP = 3
 /**
- * A packet id state for shared subscriptions: the client has acknowledged the message, but the id cannot be reused
- * until the message is deleted from the stored queue.
+ * Marks the packet id of a shared subscription message that the client has acknowledged. The id cannot be reused until
+ * the message is also deleted from the stored queue.
  */
 export const AWAITS_TRIM = 4
 /**
- * State of a packet id that is reserved for a message from a stored queue. The progress of its acknowledgement is
- * tracked with that message.
+ * Marks a packet id as in use by a message from a stored queue. Unlike the other states, it does not say which
+ * acknowledgement is awaited, because that is tracked with the message.
  */
 export const RESERVED = 5
 

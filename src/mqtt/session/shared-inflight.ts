@@ -14,8 +14,8 @@ export interface UnackedSharedMessage {
 }
 
 /**
- * Whether a failed redelivery of a shared-subscription message may be retried: either the attempt certainly had no
- * effect, or QoS 1 allows a duplicate.
+ * Called when handing a shared subscription's message to another member has failed. Returns true if a retry is safe:
+ * either the failed attempt certainly had no effect, or the message has QoS 1, which allows duplicates.
  */
 export function mayRepeat(error: Error, qos: number): boolean {
   const retry = error instanceof BrokerError ? ERRORS[error.code].retry : 'never'

@@ -58,8 +58,9 @@ export class ClockFile {
 
   async #write(): Promise<void> {
     this.#isQueued = false
-    // Read the cluster-wide clock first and the machine's clock second. If the process pauses between the two readings,
-    // a clock restored from this checkpoint is then slightly behind, never ahead.
+    // The checkpoint pairs the cluster's time with the machine's time, so that the former can be restored after a
+    // restart. Read the cluster's time first. If the process pauses between the two readings, the restored clock is
+    // then slightly behind, never ahead.
     const checkpoint: ClockCheckpoint = { ...this.clock.state(), ...this.#machineTime(this.clock.system) }
     try {
       await writeFile(`${this.#file}.new`, `${JSON.stringify(checkpoint)}\n`, { mode: 0o600, flush: true })

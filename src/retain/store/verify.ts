@@ -29,7 +29,7 @@ export function verifyRetain(reader: Reader, boundary: Bounds, report: VerifyRep
   attempt(indexStart, report, () => {
     complete = indexStart !== null && !needsRebuild(reader, boundary)
   })
-  /** The usage counted from the stored retained messages, by tenant key prefix. */
+  /** The number and size of the retained messages actually found for each tenant, by the tenant's key prefix. */
   const usages = new Map<string, Usage>()
   const usageOf = (name: string) => {
     const usage = usages.get(name) ?? { topics: 0, bytes: 0 }

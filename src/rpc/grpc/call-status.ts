@@ -11,7 +11,7 @@ const DETAILS_CHARS_MAX = 2_000
 const CODE = 'flockmq-error-code'
 /** The trailer with the whole BrokerError as JSON, including its hint. */
 const ERROR = 'flockmq-error-bin'
-/** The trailer that marks a call as refused before its request was read. */
+/** The name of the gRPC trailer with which the server reports that it refused a call without reading the request. */
 export const REFUSED = 'flockmq-refused'
 
 /**

@@ -64,6 +64,6 @@ export type OverlayEvent = EntryEvent | HintEvent
 
 export interface Ready {
   payloads: Payload[]
-  /** The changes to the gossiped state that the driver reports to listeners, including changes made by this node. */
+  /** The changes to the gossiped state, including those made by this node. The caller passes them on to listeners. */
   events: OverlayEvent[]
 }

@@ -44,7 +44,7 @@ export class UnderlayCounters {
   left = 0
   /** How often this node refuted a report that it is suspect or dead. */
   refutations = 0
-  /** How often SWIM's timers ran late because this process stalled. The next field is the total delay. */
+  /** How often SWIM's timers ran late because this process stalled. `stallMs` is the sum of these delays. */
   stalls = 0
   stallMs = 0
   payloadsSent = 0

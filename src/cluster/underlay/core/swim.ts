@@ -28,8 +28,8 @@ export interface SwimSetup {
 const EXCHANGES_MAX = 16
 const CONTACTS_MAX = 64
 /**
- * Minimum interval between direct notifications to one member, and between on-demand push/pulls (full membership
- * exchanges) with one address.
+ * Rate limit for corrections of membership state: the minimum interval between two notices that tell one member how it
+ * is listed here. The same interval applies to unscheduled push/pulls (full membership exchanges) with one address.
  */
 const NOTIFY_INTERVAL_MS = 1_000
 const REJOIN_SYNC_MS = 2_000
@@ -160,8 +160,8 @@ export class Swim {
         this.#pushPullThrottled(input.address, now)
         break
       case 'lag':
-        // A stall of this process is detected in two ways: the SWIM timer fires late, and the driver reports event loop
-        // lag. Ignore the lag report if the late timer has already counted the same stall.
+        // A stall of this process can be noticed twice: as a late SWIM timer, and as a report of event loop lag. To
+        // lower the local health only once, ignore the lag report if the late timer has already counted this stall.
         if (this.#lastStallAtMs < now - input.lagMs)
           this.#context.health.add(lagPenalty(input.lagMs, this.#context.options))
         break
@@ -307,8 +307,8 @@ export class Swim {
       const ageSeconds = Math.min(2 ** 32 - 1, Math.floor(Math.max(0, now - member.sinceMs) / 1_000))
       const { state, incarnation } = member
       messages.push({ type: 'state', state, incarnation, ageSeconds, record: member.record })
-      // A member that stopped cleanly is listed as `dead`, just like one that crashed. To let the peer tell them apart,
-      // also send the message in which the member declared itself dead.
+      // The member table lists both crashed and cleanly stopped members as `dead`. So that the receiver can tell them
+      // apart, add the `dead` message that a cleanly stopped member sent about itself.
       if (member.stopped) messages.push({ type: 'dead', id: member.id, incarnation, by: member.id })
     }
     return messages
@@ -348,9 +348,9 @@ export class Swim {
   }
 
   /**
-   * Called when a packet carries a known member's id but comes from a different process. Replies with our record of
-   * that member. If the member has restarted, it responds with its newer record. If two nodes have the same id, the
-   * sender learns the other one's address.
+   * Called when a packet has a known member's id but comes from a different process than the one on record. Replies
+   * with our record of that member. If the sender is that member after a restart, it responds with its newer record. If
+   * the sender is a second node with the same id, it learns the first node's address.
    */
   #sendKnownRecord(member: Member, address: Address, now: number): void {
     if (now - member.notifiedAtMs < NOTIFY_INTERVAL_MS) return
@@ -411,7 +411,7 @@ export class Swim {
       return null
     }
     const own = this.own.record
-    // Gossip about this node that only repeats what this process announced earlier needs no refutation.
+    // No refutation is needed if this is just one of our own earlier announcements, gossiped back to us.
     if (record.generation === own.generation && record.incarnation <= own.incarnation) return null
     if (record.generation !== own.generation) this.own.challenge(record.address, now)
     return this.#selfAccused(record.incarnation, by)
@@ -459,8 +459,8 @@ export class Swim {
       return null
     }
     if (member !== undefined && state === 'dead' && !isAliveOrSuspect(member)) {
-      // The peer's member table lists this member as dead, and so does ours. The member stays dead, but we adopt the
-      // peer's record and incarnation number for it if they are newer.
+      // Both the peer and this node list the member as dead, so it stays dead. If the peer knows a higher incarnation
+      // of the member, update our entry to it.
       if (record.incarnation > member.record.incarnation) member.record = record
       this.#table.dead(id, incarnation, sender, now)
       return null

@@ -48,7 +48,8 @@ export function useRates(found: Found | undefined): ReadonlyMap<string, Rate> {
       const before = earlier.get(client)
       if (bytesIn === null || before === undefined || before.bytesIn === null) continue
       const rate = { in: ((bytesIn - before.bytesIn) * 1000) / ms, out: ((bytesOut! - before.bytesOut!) * 1000) / ms }
-      // Ignore a negative rate. It means that the client has reconnected, which resets its byte counters.
+      // A client's byte counters restart at zero when it reconnects. That gives a negative traffic rate, which is
+      // ignored.
       if (rate.in >= 0 && rate.out >= 0) rates.set(client, rate)
     }
     last.current = { found, rates }

@@ -26,10 +26,13 @@ const POINT_DELETES_MAX = 1_000
 /**
  * Writes groups of batches to RocksDB, with one atomic write and one fdatasync per group.
  *
- * The binding does not support deleteRange within a batch, so a batch with a large one is written in steps. First the
- * whole batch is stored as a pending record. It is then executed step by step while readers wait, and the last step
- * deletes the record. After a crash, {@link resume} completes it. The steps need no sync, because the write-ahead log
- * always keeps a prefix of the writes and the record comes first.
+ * The RocksDB binding cannot put a deleteRange in an atomic write, so a batch with a large one is written in steps:
+ * 1. A copy of the whole batch is stored, from which {@link resume} can complete it after a crash.
+ * 2. The batch's operations are executed in order, while readers wait.
+ * 3. The copy is deleted with the last write.
+ *
+ * The later steps need no sync. A crash loses only the end of the write-ahead log, so if any step survives, the copy
+ * does too.
  */
 export class RocksBatchWriter implements BatchWriter {
   readonly #database: Database
@@ -45,7 +48,10 @@ export class RocksBatchWriter implements BatchWriter {
   /** The RocksDB binary for macOS is built without F_FULLFSYNC, so its syncs do not flush the drive's cache. */
   readonly leavesDriveCache = process.platform === 'darwin'
 
-  /** @param state a seqlock in shared memory, which makes readers wait while a batch is partly written */
+  /**
+   * @param state counters in memory shared with the reading thread (a seqlock). They make readers wait while a batch is
+   * only partly written.
+   */
   constructor(database: Database, columns: { internal: Column; families: readonly Column[] }, state: Int32Array) {
     this.#database = database
     this.#internal = { column: columns.internal }
@@ -124,9 +130,9 @@ export class RocksBatchWriter implements BatchWriter {
   }
 
   /**
-   * Adds the serialized batch at offsets [from, to) of `group` to the native RocksDB write batch. `group` holds all
-   * batches that are committed together. `unwritten` is the offset in `group` of the first batch that is not in the
-   * database yet.
+   * Adds one serialized batch to the native RocksDB write batch. `group` is a buffer with all batches that are
+   * committed together, and this one is at offsets [from, to). The batches from offset `unwritten` onwards are not in
+   * the database yet.
    */
   #append(
     group: Uint8Array,
@@ -152,9 +158,9 @@ export class RocksBatchWriter implements BatchWriter {
   }
 
   /**
-   * Writes a batch that contains a large deleteRange, which takes several steps. The whole batch is first saved as a
-   * record, so that it can be finished after a crash. That first write also includes the earlier batches of the group
-   * commit.
+   * Writes a batch that contains a large deleteRange, which cannot be done in one atomic write. So a copy of the batch
+   * is stored first, from which it can be completed after a crash. The earlier batches of the same group commit are
+   * written together with that copy.
    */
   #writePending(batch: Uint8Array, number: number, sync: boolean): void {
     binding.batch_put(this.#batch, PENDING_KEY, batch, this.#internal)

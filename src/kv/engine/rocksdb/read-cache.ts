@@ -5,7 +5,10 @@ import type { Batch, Family, Write } from '../engine.ts'
 // Hot path: a RocksDB get takes 7 to 12 us, and a hit in this read cache 0.3 us. Keeping the cache up to date adds 0.3
 // us to each write to a cached column family (bench/micro/rocksdb.ts).
 
-/** Each column family's share of the read cache. The Raft log has none, because it is read only after a restart. */
+/**
+ * The fraction of the read cache that each column family gets. The Raft log is not cached, because it is read from disk
+ * only after a restart.
+ */
 const SHARES: [Family, number][] = [
   ['inbox', 0.5],
   ['retain', 0.25],
@@ -14,7 +17,10 @@ const SHARES: [Family, number][] = [
 ]
 /** The approximate memory overhead of a read cache entry in bytes, in addition to its key and value. */
 const ENTRY_BYTES = 320
-/** The size of the hash table that marks keys with a write in flight. */
+/**
+ * The number of slots in the hash table with which the read cache remembers the keys that are being written. Reads of
+ * these keys must not be cached.
+ */
 const TOUCHED = 16_384
 /**
  * How many recent `deleteRange` operations the read cache remembers. A cache entry older than all of them counts as a
@@ -32,8 +38,8 @@ interface Entry {
   /** The cached value, or undefined if the key is known not to exist. */
   value: Uint8Array | undefined
   /**
-   * The sequence number of the last `deleteRange` operation that this cache entry was checked against. A lookup only
-   * has to check whether a later one deleted the key.
+   * The cache numbers all `deleteRange` operations. This is the latest one known not to have deleted this entry's key,
+   * so a lookup needs to check only the operations after it.
    */
   range: number
   /** True while a write to this cached key is in flight. `next` then holds the value being written. */
@@ -74,20 +80,21 @@ export class ReadCache {
 }
 
 /**
- * The read cache of one family, with two generations. A hit moves an entry to the young generation. When that is full,
- * the old generation is dropped and the young one replaces it.
+ * The read cache of one RocksDB column family. It keeps recently used entries in a young generation and the others in
+ * an old one. When the young generation is full, it replaces the old one, whose entries are dropped.
  *
- * Entries are looked up by a hash of the key, which avoids creating a string. A collision causes a miss. Entries are
- * updated in place, because a Map with many inserts and deletes leaves discarded tables in V8's old generation, and the
- * garbage collector then needlessly copies whatever they point to.
+ * Entries are looked up by a hash of the key, which avoids creating a string. A collision causes a miss.
+ *
+ * Entries are updated in place. Deleting and inserting them would make the Map discard its internal tables, and V8's
+ * garbage collector would needlessly copy whatever those long-lived tables point to.
  */
 export class FamilyCache {
   readonly #bytesMax: number
   #young = new Map<number, Entry>()
   #old = new Map<number, Entry>()
   /**
-   * The bytes added to the cache's young generation. Replaced values still count, because their memory is freed only
-   * with the whole generation.
+   * The bytes added to the young generation, the part of the cache with the recently used entries. Overwritten values
+   * still count, because their memory is freed only when the whole generation is dropped.
    */
   #youngBytes = 0
   readonly #slab = new Slab()
@@ -105,8 +112,8 @@ export class FamilyCache {
    */
   #changingRanges: { start: Uint8Array; end: Uint8Array }[] = []
   /**
-   * A hash table that marks the keys being written, so that a concurrent read of such a key is not cached. A key is
-   * marked if the slot for its hash holds the current `#writeNumber`.
+   * A hash table that marks the keys being written, so that a concurrent read of such a key is not cached. To mark a
+   * key, its slot is set to `#writeNumber`. Incrementing that number thus clears all marks.
    */
   readonly #touched = new Uint32Array(TOUCHED)
   #writeNumber = 1
@@ -192,8 +199,8 @@ export class FamilyCache {
   }
 
   /**
-   * Moves a cache entry to the young generation. Its key and value are copied if they would otherwise keep a larger
-   * buffer alive.
+   * Marks a cache entry as recently used, by putting it in the cache's young generation. A key or value that is a slice
+   * of a larger buffer is copied, so that the buffer can be freed.
    */
   #enter(hash: number, entry: Entry): void {
     entry.key = this.#retain(entry.key)
@@ -213,7 +220,10 @@ export class FamilyCache {
     return isWhole ? bytes : this.#slab.copy(bytes)
   }
 
-  /** If the cache's young generation is full, drops the old generation and makes the young one old. */
+  /**
+   * The cache keeps recently used entries in a young map and the others in an old map. When the young map is full, this
+   * drops the old map, makes the young one the old one, and starts an empty young map.
+   */
   #rotate(): void {
     if (this.#youngBytes < this.#bytesMax / 2) return
     this.#old = this.#young

@@ -21,14 +21,17 @@ export interface ValueGcSource {
   column(familyIndex: number): Column
   /** Deletes some of the storage engine's internal keys. Resolves when the deletion is written. */
   remove(keys: readonly Uint8Array[]): Promise<void>
-  /** Returns a predicate that becomes true once all cursors that are open now have been closed. */
+  /**
+   * Returns a function that tests whether all currently open cursors have since been closed. The garbage collector
+   * waits for that before it deletes values, because those cursors might still read them.
+   */
   openCursors(): () => boolean
   clock: Clock
 }
 
 /**
- * Garbage collection of deduplicated values starts when their total size exceeds twice the size that was live after the
- * last collection, plus this many bytes.
+ * Decides when to garbage collect the values that several keys share. A collection starts when their total size exceeds
+ * this many bytes plus twice the size that survived the last collection.
  */
 const SLACK_BYTES = 64 * 1024 * 1024
 /**
@@ -39,19 +42,21 @@ const REST_MS = 20
 const SLICE_MS = 2
 const ROWS = 256
 const READ_BYTES_MAX = 256 * 1024
-/** The number of value ids in one page of the garbage collector's mark bitmap. */
+/**
+ * The garbage collector marks the stored values that are still referenced in a bitmap, with one bit per value id. This
+ * is the number of ids in one page of that bitmap.
+ */
 const PAGE_IDS = 65_536
 
 type Phase = 'count' | 'idle' | 'mark' | 'wait' | 'remove'
 
 /**
- * A mark-and-sweep garbage collector for values that the storage engine stores once and references from several keys.
- * It marks the references in each column family, then deletes the unmarked values, in short time slices so that other
- * work continues.
+ * The storage engine stores some values once and refers to them from several keys. This mark-and-sweep garbage
+ * collector deletes those that no key refers to any more. It works in short time slices, so that other work continues.
  *
- * Only values written before the collection began are candidates. No new key can refer to those, so no reference is
- * missed. Deletion waits until all cursors that might still see a value are closed. After a crash, the next collection
- * starts over.
+ * It deletes only values that were written before the collection began. Keys written later never refer to such a value,
+ * so no reference is missed. Deletion waits until all cursors that might still see a value are closed. After a crash,
+ * the next collection starts over.
  */
 export class ValueGc {
   readonly #source: ValueGcSource
@@ -59,8 +64,8 @@ export class ValueGc {
   readonly #familyIndexes = new Set<number>()
   #phase: Phase = 'count'
   /**
-   * `#bytes` is the total size of all deduplicated values, valid once they have been counted. `#usedBytes` is the size
-   * of the values that survived the last garbage collection.
+   * Sizes of the values that are stored once and shared by several keys. `#bytes` is their total size, and is valid
+   * once the initial count has finished. `#usedBytes` is the size of those that survived the last garbage collection.
    */
   #bytes = 0
   #usedBytes = 0
@@ -86,7 +91,10 @@ export class ValueGc {
     else this.#scheduleSlice()
   }
 
-  /** The total size of all deduplicated values, including those that no key refers to any more. */
+  /**
+   * The total size of the values that are stored once and shared by several keys. It includes those that no key refers
+   * to any more.
+   */
   get bytes(): number {
     return this.#bytes
   }
@@ -95,7 +103,9 @@ export class ValueGc {
     return this.#phase !== 'idle'
   }
 
-  /** Registers a new deduplicated value with the garbage collector and returns its id. */
+  /**
+   * Registers a new value that is stored once and shared by several keys. Returns the id by which the keys refer to it.
+   */
   add(familyIndex: number, bytes: number): number {
     this.#familyIndexes.add(familyIndex)
     this.#bytes += bytes
@@ -103,8 +113,8 @@ export class ValueGc {
   }
 
   /**
-   * Tells the garbage collector that all deduplicated values with ids up to `id` are written to the database, and
-   * starts a collection if one is due.
+   * Values that several keys share are stored once, under increasing ids. Tells the garbage collector that those with
+   * ids up to `id` are now in the database, and starts a collection if one is due.
    */
   onWritten(id: number): void {
     this.#writtenId = Math.max(this.#writtenId, id)

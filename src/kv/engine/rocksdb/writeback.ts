@@ -2,7 +2,10 @@ import { open, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Clock } from '../../../base/clock.ts'
 
-/** The operations needed on a file that RocksDB is writing. {@link open} returns such a handle. */
+/**
+ * The file operations needed to sync an SST file to disk while RocksDB is still writing it. {@link open} returns such a
+ * handle.
+ */
 export interface GrowingFile {
   stat(): Promise<{ size: number }>
   datasync(): Promise<void>
@@ -20,7 +23,10 @@ export interface WritebackOptions {
 
 /** The interval between two syncs of an SST file that RocksDB is still writing, in ms. */
 const ROUND_MS = 50
-/** An SST file that has not grown for this many sync intervals is considered complete. */
+/**
+ * SST files are synced to disk periodically while RocksDB writes them. A file that has not grown for this many periods
+ * is considered complete.
+ */
 const IDLE_ROUNDS = 20
 /** RocksDB starts to write SST files after about this many bytes of write-ahead log. */
 const BEGIN_BYTES = 4 * 1024 * 1024
@@ -41,8 +47,8 @@ interface Growing {
 export class Writeback {
   readonly #options: Required<WritebackOptions>
   /**
-   * The SST files being synced incrementally, by name. The value is null for a file that is complete or existed before
-   * the first directory scan.
+   * The known SST files, by name. A file that RocksDB is still writing has its sync progress as the value. The value is
+   * null for a file that needs no syncing, because it is complete or existed before the first directory scan.
    */
   #files: Map<string, Growing | null> | null = null
   #bytes = 0
@@ -56,8 +62,8 @@ export class Writeback {
   }
 
   /**
-   * Counts bytes added to the write-ahead log. After enough bytes, RocksDB will flush its memory table to new SST
-   * files, so this starts syncing such files in the background.
+   * Counts the bytes added to RocksDB's write-ahead log, to predict when RocksDB will begin to write new SST files. At
+   * that point, it starts syncing those files to disk in the background.
    */
   wrote(bytes: number): void {
     this.#bytes += bytes

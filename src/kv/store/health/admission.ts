@@ -8,13 +8,16 @@ const GIB = 1024 ** 3
 
 export interface PressureLimits {
   /**
-   * Minimum free disk bytes for accepting commands that need space, capped at a quarter of a small disk. If
-   * `freeShareMin` requires more free space, the larger value applies.
+   * Commands that need disk space are rejected when fewer bytes than this are free. On a small disk, this limit is
+   * lowered to a quarter of the disk. If `freeShareMin` requires more free space, the larger value applies.
    */
   freeBytesMin: number
   /** The fraction of the disk, from 0 to 1, that must be free for writes that need space to be accepted. */
   freeShareMin: number
-  /** Number of level-0 files above which writes are rejected. RocksDB starts throttling at 20. */
+  /**
+   * Writes are rejected while RocksDB has more than this many level-0 files, which are files that await compaction.
+   * RocksDB itself starts to slow writes at 20.
+   */
   level0FilesMax: number
   /** New writes are rejected while a disk write has been in flight for longer than this many ms. */
   writeMsMax: number

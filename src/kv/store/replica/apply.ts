@@ -41,7 +41,10 @@ interface Committed {
   config: ConfState | null
 }
 
-/** An applied log entry whose observers and clients have not been notified yet. */
+/**
+ * A Raft log entry that this replica has applied, but not yet reported to the range's observers or to the clients that
+ * proposed it.
+ */
 interface Applied {
   outcome: ErasedResult
   committed: boolean
@@ -70,13 +73,16 @@ export class Applier {
   readonly #inFlight = new Map<number, { term: number; proposal: Proposal }>()
   readonly #changes: PendingChanges
   /**
-   * Committed entries that cannot be applied yet, because the first commits a range merge and the local replica of the
-   * absorbed range has not caught up.
+   * Committed log entries that are held up by a range merge. The first of them completes the merge, so it cannot be
+   * applied until the local replica of the absorbed range has caught up.
    */
   readonly #backlog: Committed[] = []
   /** Applied entries whose observers and clients have not been notified yet, in log order. */
   readonly #uncompleted: Applied[] = []
-  /** Raft configurations with the index at which each takes effect. The first is the one stored in the engine. */
+  /**
+   * The range's Raft configurations, each with the log index at which it takes effect. The first is the one in the
+   * storage engine, and the others are newer ones that are not stored yet.
+   */
   readonly #configs: { index: number; config: ConfState }[]
   #persistedIndex: number
   /** Whether this replica has been removed from its Raft group. */
@@ -137,8 +143,8 @@ export class Applier {
   }
 
   /**
-   * Describes the range's data in the storage engine as a Raft snapshot: the index and term that the data reflects, and
-   * the Raft configuration. Accurate only while no write batch is in flight.
+   * Returns the metadata for a Raft snapshot of the range's stored data: the last log index and term that the data
+   * includes, and the Raft configuration. It matches the data only while no write to the storage engine is in flight.
    */
   snapshot(): SnapshotMeta | null {
     const term = this.#group.log.term(this.#persistedIndex)
@@ -156,9 +162,9 @@ export class Applier {
   }
 
   /**
-   * If this replica is the only voter, applies log entries before they commit. That is safe because writing an entry to
-   * disk commits it, and its results go in the same write batch. This saves a write and leaves nothing to replay after
-   * a crash.
+   * Applies log entries before they commit, if this replica is the only voter. For a single voter, writing an entry to
+   * disk commits it, so the entry and the data that it changes can safely go in one atomic write. This saves a write
+   * and leaves nothing to replay after a crash.
    */
   applyAhead(entries: readonly LogEntry[], writeBatch: WriteBatch): void {
     const group = this.#group
@@ -198,7 +204,10 @@ export class Applier {
     while (this.#configs.length > 1 && this.#configs[1]!.index <= index) this.#configs.shift()
   }
 
-  /** Queues observer notifications and client responses for the applied entries that are committed and readable. */
+  /**
+   * Finds the applied log entries that can now be reported, and queues the notifications for their observers and
+   * clients. An entry qualifies once it is committed and, if it requires that, its writes are in the storage engine.
+   */
   complete(writeBatch: WriteBatch): void {
     let count = 0
     for (const { committed, waits, outcome } of this.#uncompleted) {
@@ -352,8 +361,8 @@ export class Applier {
   }
 
   /**
-   * Announces an applied log entry to the components that track this range: the service's observer, the replica's
-   * watcher and any merge in progress. Also rechecks when the range's timed commands are due.
+   * Reports an applied log entry to the service that owns the range, to the replica's `watcher`, and to the code that
+   * runs a range merge. It also rechecks when the range's next timed command is due.
    */
   #observe(outcome: ErasedResult): void {
     this.#notifyObserver(outcome)
@@ -389,11 +398,11 @@ export class Applier {
 }
 
 /**
- * Sends early acknowledgements for the log entries up to `index`. A quorum has these entries in memory, but maybe not
- * on disk.
+ * Acknowledges commands to their clients before they commit, for the log entries up to `index`. A quorum has these
+ * entries in memory, but maybe not on disk.
  *
- * A command batch that could still be rejected when it is applied is not acknowledged early. That is the case if the
- * client's previous batch is missing, or if an earlier entry changes the range.
+ * It skips a command batch that could still be rejected when it is applied. That is the case if the same client's
+ * previous batch is missing, or if an earlier entry changes the range.
  */
 export function sendEarlyAcks(
   { range, group }: { range: ErasedRange; group: RaftGroup },
@@ -401,11 +410,14 @@ export function sendEarlyAcks(
   index: number,
   completions: Completion[],
 ): void {
-  // An early acknowledgement tells a client that its command will succeed, before the log entry is on disk. Send none
-  // until this leader has committed an entry in its own term. Before that, an uncommitted entry from an earlier term
-  // could still split the range.
+  // An early acknowledgement promises a client that its command will succeed, before the log entry is on disk. A new
+  // leader cannot promise that, because an uncommitted entry from an earlier term could still split the range. So wait
+  // until this leader has committed an entry in its own term.
   if (!group.established) return
-  /** For each client of the range, the highest command sequence number in the log entries visited so far. */
+  /**
+   * For each client, the last command sequence number in the earlier entries of this loop. It is used to check that the
+   * client's previous batch is not missing.
+   */
   const before = new Map<string, number>()
   for (const [at, { proposal }] of inFlight) {
     if (at > index || proposal.type === 'admin') return

@@ -4,12 +4,13 @@ import type { WriteBatch } from '../write-batch.ts'
 /** What a replica must do once a write batch is on disk. */
 interface PendingPersist {
   /**
-   * The report that tells Raft what was persisted, or null if the batch contains neither log entries nor hard state.
+   * The log entries and hard state in this write batch, to be reported to Raft once the batch is durable. Null if the
+   * batch has neither.
    */
   persisted: Persisted | null
   /** Raft messages that may be sent only once this write batch and all earlier ones are durable. */
   messages: Message[]
-  /** The index of the last applied entry whose writes are in this write batch or an earlier one. */
+  /** Once this write batch is durable, the storage engine has the results of all Raft log entries up to this index. */
   applied: number
 }
 
@@ -41,8 +42,8 @@ export class PendingPersists {
   }
 
   /**
-   * Records that a write batch holds the results of applying this replica's Raft entries up to index `applied`. The
-   * replica has nothing else in the batch, so it needs no fsync.
+   * Records that a write batch holds the results of applying this replica's Raft entries up to index `applied`. Use it
+   * when the batch has no log entries or hard state of this replica, because only those require an fsync.
    */
   appliedOnly(writeBatch: WriteBatch, applied: number): void {
     this.#register(writeBatch, { persisted: null, messages: [], applied })
