@@ -45,7 +45,8 @@ export async function deleteUser(file: string, user: UserName): Promise<boolean>
     if (!existed) return text
     if (!isLineFormat(text, file)) return deleteInYaml(text, tenant, user.user)
     const rest = setInLines(text, tenant, user.user, null)
-    // Never leave a YAML users file empty: a running node would refuse to reload it, and so keep the deleted user.
+    // If the last user was deleted from a file with a YAML extension, write an empty `users` list. A running node would
+    // refuse to reload a blank YAML file, and so would keep the deleted user.
     return isLineFormat(rest, file) ? rest : `${rest}${NEW_FILE}`
   })
   return existed
@@ -94,7 +95,10 @@ function isUser(item: unknown, tenant: string, name: string): boolean {
   return found.user === name && found.tenant === tenant
 }
 
-/** True if the user can be written to the users file without a tenant name. */
+/**
+ * True if the users file can list this user by name alone, instead of as `tenant/name`. That requires the default
+ * tenant and a name without a slash.
+ */
 function isPlain(tenant: string, name: string): boolean {
   return tenant === DEFAULT_TENANT && !name.includes('/')
 }
@@ -141,7 +145,8 @@ async function editAlone(
     const text = before === 'missing' ? NEW_FILE : decodeText(await readFile(target))
     const changed = await change(text)
     if (changed === text) return
-    // Validate the result, so that a good file is never replaced by one that the broker cannot read.
+    // Parse the edited text before saving it, so that a good users file is never replaced by one that the broker cannot
+    // read.
     parseUsersFile(changed, shown)
     if (await replace(target, changed, before)) return
   }

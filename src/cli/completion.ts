@@ -67,7 +67,10 @@ function argumentsOf({ registeredArguments }: Command): string[] {
   return registeredArguments.flatMap(({ argChoices }) => argChoices ?? [])
 }
 
-/** Completions after an option that takes a value: its choices, or none so that the shell offers file names. */
+/**
+ * Generates the shell `case` branches that complete an option's value. Each offers the option's allowed values. If the
+ * option has no fixed values it offers none, so that the shell completes file names.
+ */
 function choicesOf(commandPaths: readonly CommandPath[]): string[] {
   return commandPaths.flatMap(({ path, command }) =>
     command.options.filter(takesValue).map(({ long, short, argChoices }) => {

@@ -22,8 +22,8 @@ export function show<Found>(flags: ShowFlags, found: Found, format: (found: Foun
 }
 
 /**
- * Fetches and prints a result, and resolves with it. With `--watch`, repeats until Ctrl-C: it redraws the screen, or
- * prints one JSON line each time.
+ * Runs a CLI command's `query`, prints the result and resolves with it. With `--watch`, repeats this until Ctrl-C, and
+ * each time redraws the screen or prints one line of JSON.
  * @param everyMs delay between refreshes
  */
 export async function watch<Found>(

@@ -86,7 +86,7 @@ export function parseConfigText(text: string, file: string): ConfigFile | string
 function hideBraces(text: string): string {
   const innermost = /\$\{([^{}\n'"]*)\}/g
   const hide = (input: string) => input.replaceAll(innermost, (_match, inner: string) => `$${OPEN}${inner}${CLOSE}`)
-  // Each pass replaces the braces of the innermost `${...}` references, so two passes handle `${A:-${B}}`. A value with
-  // deeper nesting must be quoted in the YAML file.
+  // `hide` replaces only the braces of the innermost `${...}` references. Calling it twice handles one level of
+  // nesting, as in `${A:-${B}}`. A value with deeper nesting must be quoted in the YAML file.
   return hide(hide(text))
 }

@@ -50,15 +50,15 @@ export interface Machine {
 export interface InspectedConfig extends LoadedConfig {
   problems: string[]
   /**
-   * False if the file could not be parsed or `node.data` is invalid. The data directory in `config` is then only a
-   * fallback, not the one that the user intended.
+   * False if the configuration file could not be parsed, or its `node.data` is invalid. The data directory in `config`
+   * is then only a fallback, not the one that the user intended.
    */
   knowsDataDirectory: boolean
 }
 
 /**
- * By default, up to two child processes handle TLS connections. The first takes the clients that reconnect after the
- * node starts. The second takes later surges of new connections.
+ * The default maximum number of child processes that terminate TLS. The first is busy with the clients that reconnect
+ * after the node starts, so the second is there for later surges of new connections.
  */
 const TLS_PROCESSES = 2
 const PREFIX = 'FLOCKMQ_'
@@ -110,8 +110,8 @@ export function inspectConfig(request: ConfigRequest): InspectedConfig {
 }
 
 /**
- * Returns a predicate that hides follow-up errors. If a configuration section has an invalid value, checks that compare
- * several options may fail only because of that value. Their errors about that section are dropped.
+ * One invalid configuration value can also fail the checks that compare several options. Returns a filter that hides
+ * such follow-up errors: it rejects any message that names a configuration section already listed in `problems`.
  */
 function independentOf(problems: readonly string[]): (message: string) => boolean {
   const sections = problems.map((problem) => /^\w*/.exec(problem)![0])

@@ -3,8 +3,8 @@ import type { LegacyAdapter } from '../rpc/index.ts'
 import type { LegacyControl } from '../rpc/legacy-control.ts'
 
 /**
- * An older node's response to the JSON request `explain`, which lists the subscribers that match a topic. Only the
- * fields needed for a `MatchResponse` are declared. Nodes appear by display name.
+ * The subscribers that match a topic, as a node of an older release returns them for the JSON request `explain`. Only
+ * the fields needed to build a `MatchResponse` are declared. Nodes are identified by name instead of by id.
  */
 interface Explained {
   complete: boolean

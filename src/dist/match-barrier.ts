@@ -8,8 +8,8 @@ import type { LeasedSpan, MatchLeases } from '../kv/lease-driver/match-leases.ts
 import { LAST_KEY, tenantEnd, tenantStart } from './store/schema.ts'
 
 /**
- * The leases held by this node's replicas of the subscription ranges (`dist`). A valid lease confirms that the replica
- * is up to date, so publishes may be matched against it.
+ * Tells whether this node's replicas of the stored subscriptions are up to date. Each range's leader guarantees that
+ * for a limited time, by granting a lease. Publishes may be matched against a replica only while its lease is valid.
  */
 export type RouteLeases = Pick<MatchLeases, 'watch' | 'now' | 'spans' | 'onChange' | 'want'>
 
@@ -23,20 +23,21 @@ export interface MatchBarrierOptions {
 }
 
 /**
- * Maximum time in ms that a publish waits for a lease confirming that the local copy of the subscriptions is current.
- * Long enough to elect a leader that grants leases, and shorter than a publisher's timeout.
+ * Maximum time in ms that a publish waits for confirmation that this node's copy of the subscriptions is current. The
+ * confirmation comes from a Raft leader, so the wait must allow for an election. It must also be shorter than a
+ * publisher's timeout.
  */
 const WAIT_MS = 4_500
 /**
- * Interval in ms at which publishes that wait for an up-to-date copy of the subscriptions are checked again. A lease
- * change triggers a check by itself, but the end of loading a range's subscriptions does not and must be polled.
+ * Publishes wait while this node's copy of the subscriptions is not known to be current. They are checked again at this
+ * interval in ms. Polling is needed because no event reports that a range's subscriptions have finished loading.
  */
 const POLL_MS = 50
 const WAITING_MAX = 10_000
 const WAITING_BYTES_MAX = 64 * 1024 * 1024
 /**
- * A lease confirms that this node's copy of a tenant's subscriptions is current. The time at which that confirmation
- * ends is cached for at most this many tenants.
+ * Maximum number of tenants for which this node caches how long its copy of their subscriptions is guaranteed to be
+ * current.
  */
 const TENANTS_MAX = 10_000
 
@@ -72,9 +73,9 @@ export class MatchBarrier {
    */
   #untilMs = Number.NEGATIVE_INFINITY
   /**
-   * For each tenant, the time until which this node's copy of its subscriptions is guaranteed to be up to date. The
-   * guarantee comes from leases on the ranges that store subscriptions. This map is used only while some of those
-   * ranges have granted no lease.
+   * For each tenant, the time until which this node's copy of its subscriptions is guaranteed to be up to date. Each
+   * range that stores subscriptions gives that guarantee separately, as a lease. This map is needed only while some
+   * range has not given it, because tenants stored in other ranges can then still be served.
    */
   readonly #tenants = new Map<TenantId, number>()
   readonly #waiting = new Fifo<Waiting>()
@@ -122,8 +123,8 @@ export class MatchBarrier {
   }
 
   /**
-   * Makes QoS 1 and 2 publishes wait before their subscribers are looked up. Returns a function that lets them
-   * continue.
+   * Pauses the routing of QoS 1 and 2 publishes, for example while this node registers its subscriptions again. Returns
+   * a function that resumes it.
    */
   suspend(): () => void {
     this.#suspensions++
@@ -181,14 +182,14 @@ export class MatchBarrier {
   }
 
   /**
-   * Releases, in order, the waiting publishes whose subscribers may now be looked up, and rejects those that have timed
-   * out.
+   * Goes through the publishes that wait for this node's copy of the subscriptions to be current. Releases, in order,
+   * those that can now be routed, and rejects those that have timed out.
    */
   #releaseWaiting(): void {
     for (let left = this.#waiting.length; left > 0; left--) {
       const waiting = this.#waiting.shift()!
-      // Read the clock for each waiting publish, because the lease on the local copy of the subscriptions may expire
-      // while earlier publishes are processed.
+      // A publish may be routed only while this node's copy of the subscriptions is guaranteed to be current. That
+      // guarantee can expire during this loop, so read the clock again for each publish.
       const nowMs = this.#options.leases.now()
       const hasLease = this.#holds(waiting.tenant, nowMs)
       if (hasLease || nowMs >= waiting.untilMs) this.#end(waiting, hasLease)

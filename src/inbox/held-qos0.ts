@@ -14,8 +14,9 @@ export class HeldQos0 {
   #bytes = 0
 
   /**
-   * @param bytesMax memory limit for waiting QoS 0 messages; above it the oldest are released early, so they are
-   * reordered instead of lost
+   * Creates an empty buffer for QoS 0 messages that must wait for earlier messages.
+   * @param bytesMax the buffer's memory limit. Above it, the oldest messages are sent early: out of order, but not
+   * lost.
    */
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax

@@ -192,9 +192,9 @@ export class Publisher extends Link {
 
   #ackWindowLeft(): number {
     const { qos, inFlight, openLoop } = this.#how
-    // An open-loop publisher sends at a fixed rate, so normally only the protocol limits its messages in flight. When
-    // acknowledgements are timed, the `inFlight` limit applies too. The latency of a message that has to wait still
-    // counts from its scheduled send time.
+    // A fixed-rate (open-loop) publisher normally ignores the `inFlight` option, so that only MQTT limits its messages
+    // in flight. The exception is a benchmark that times acknowledgements. If a message then has to wait, its latency
+    // still counts from its scheduled send time.
     const window = openLoop && this.#sentAt === null ? 65535 : inFlight
     if (qos === 0) return window
     return Math.min(window, this.receiveMaximum) - (this.sent - this.acked)

@@ -37,7 +37,10 @@ export interface ClusterSetup {
   random: Random
   /** Whether this node has any connections or stored user data. */
   hasUserData: () => boolean
-  /** Discards the cluster that this node bootstrapped, so that it can join an older cluster with the same name. */
+  /**
+   * Called when this node has founded a cluster, and then discovers an older one with the same name. Discards the new
+   * cluster, so that the node can join the older one.
+   */
   dissolve: () => Promise<void>
 }
 
@@ -48,7 +51,10 @@ export class ClusterNode {
   /** The nodes of the cluster, without their workers. */
   readonly members = (): readonly Member[] => this.memberList.list().members
   readonly names = new NodeNames(() => this.memberList.withWorkers())
-  /** Calls the Node service of any member, including members that only understand the legacy control channel. */
+  /**
+   * The client for the gRPC service `Node` of any cluster member. For a member of an older release without gRPC, it
+   * uses the legacy control channel instead.
+   */
   readonly nodes: NodeClient
   readonly memberList: MemberDirectory
   readonly registry: OverlayRegistry
@@ -122,8 +128,9 @@ export class ClusterNode {
       statePath: join(context.dataPath, CLUSTER_FILE),
       metadata: metadataOf({ ...identity, rpc: null }),
       userData: hasUserData(),
-      // Discards the cluster that this node bootstrapped, so that the node can join an older one. That is allowed only
-      // if the node has no user data. The check is made here and not at start-up, because data may have arrived since.
+      // This node has founded a cluster, but has now discovered an older one. Discard the new cluster so that the node
+      // can join the older one, unless that would lose user data. Check for data now, because some may have arrived
+      // since start-up.
       dissolve: async () => {
         if (hasUserData()) return false
         await setup.dissolve()
@@ -140,8 +147,9 @@ export class ClusterNode {
     })
     let opened: { rpc: NodeRpc; incarnation: number } | undefined
     try {
-      // Open the RPC port before gossip announces this node. The RPC server is given the node's incarnation number,
-      // which increases with every start even if the clock goes back.
+      // Open the RPC port before gossip announces this node. The callback receives the incarnation number, which
+      // identifies this run of the node to its RPC peers. That number increases with every start, even if the clock
+      // goes back.
       await underlay.start(async (incarnation) => {
         const rpc = await openRpc(config, {
           node: context.hostId,
@@ -163,7 +171,9 @@ export class ClusterNode {
     }
   }
 
-  /** The methods that update the running RPC server's API tokens, audit log and certificates. */
+  /**
+   * Gives access to the running RPC server, so that the caller can update its API tokens, audit log and certificates.
+   */
   get rpcAccess(): Pick<NodeRpc, 'setTokens' | 'useStoredTokens' | 'useAudit' | 'refreshCertificates'> {
     return this.#rpc
   }

@@ -22,8 +22,8 @@ export interface GuardOptions {
 export type PluginFailure = 'throw' | 'timeout' | 'shape' | 'overload' | 'circuit-open'
 
 /**
- * Thrown if a plugin's service is up but cannot serve this one request now, as with HTTP 429 or 500. Like {@link InvalidPluginResponse},
- * it does not count towards the circuit breaker.
+ * Thrown if the external service behind a plugin is up, but cannot serve this one request now, as with HTTP 429 or 500.
+ * It does not count as a failure for the plugin's circuit breaker, and neither does {@link InvalidPluginResponse}.
  */
 export class RequestDeclined extends Error {}
 

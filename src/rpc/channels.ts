@@ -12,8 +12,9 @@ export const CHANNEL = {
   /** Carries the chunks of a Raft snapshot. */
   snapshot: 4,
   /**
-   * Carries the messages for two kinds of lease (time-limited right). One shows that a node is alive. The other lets a
-   * node match topics against its local copy of the subscriptions.
+   * Carries requests and responses for leases, which are time-limited grants from a range leader to a node. One kind of
+   * lease confirms that the node is alive. The other confirms that its copy of the subscriptions is current enough to
+   * route publishes.
    */
   lease: 5,
   /** Carries published messages for subscribers that are connected to the receiving node. */
@@ -32,12 +33,12 @@ export const CHANNEL = {
   /** Streams a persistent session's queued messages to the node that its client is connected to. */
   inboxFeed: 11,
   /**
-   * Carries requests to finish storing pending retained messages. A new subscription waits for the other nodes'
-   * responses, so that it misses no retained message.
+   * Carries requests that make another node finish storing the retained messages that it has accepted. A new
+   * subscription waits for the responses, so that it misses no retained message.
    */
   retained: 12,
   /**
-   * Carries requests to watch a persistent session's queue, which the client's node sends to the queue's Raft leader.
+   * Carries requests for updates of a persistent session's queue, from the client's node to the queue's Raft leader.
    * Also carries QoS 0 messages for persistent sessions.
    */
   inboxWatch: 14,
@@ -46,8 +47,8 @@ export const CHANNEL = {
   /** Carries each tenant's quota usage on the sending node. */
   quotas: 15,
   /**
-   * Carries early acknowledgements for write batches that a Raft quorum has received in memory but not necessarily
-   * persisted.
+   * Carries notices that a batch of writes has reached the memory of a Raft quorum. Such a notice comes before the
+   * normal response, and does not mean that the batch is on disk.
    */
   received: 16,
   /** Carries the clock readings with which nodes agree on one cluster-wide time. */

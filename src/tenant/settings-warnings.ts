@@ -44,7 +44,7 @@ const SHARED_ONLY: readonly SettingName[] = [
 
 /**
  * Returns a tenant's non-default settings that have no effect, because another setting or a node limit overrides them.
- * Each comes with a reason, worded to follow the phrase "has no effect".
+ * Each maps to a text that completes the warning "<setting> has no effect ...".
  */
 export function ineffectiveSettings(settings: TenantSettings, node: NodeLimits): Map<SettingName, string> {
   const found = new Map<SettingName, string>()

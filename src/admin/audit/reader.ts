@@ -36,8 +36,8 @@ export function readAudit(records: RecordReader, { tenant, after, limit }: Audit
     return { position, unread, hasMore: page.next !== null }
   })
   const entries: AuditEntry[] = []
-  // Merge the logs, newest entry first. Stop when a log has more entries on disk but none left in memory, because its
-  // next entry could be the newest.
+  // Merge the pages read from the audit logs, newest entry first. Stop when one page is used up but its log has more
+  // entries, because the next of those could be the newest.
   while (entries.length < limit && !sources.some(({ unread, hasMore }) => hasMore && unread.length === 0)) {
     const [newest] = sources
       .filter(({ unread }) => unread.length > 0)

@@ -24,8 +24,8 @@ export const CONNECTOR_STATES = [
 export type ConnectorState = (typeof CONNECTOR_STATES)[number]
 
 /**
- * A connector partition is shown as stalled if it is connected but its oldest queued message is older than this many
- * ms.
+ * A connector's work is split into partitions, each with its own queue. A partition is shown as stalled if it is
+ * connected to the remote system, but its oldest queued message is older than this many ms.
  */
 export const STALLED_MS = 60_000
 
@@ -61,7 +61,7 @@ export interface ConnectorDetail extends ConnectorInfo {
 }
 
 export interface NodeReports {
-  /** For each node that responded, the connector partitions that it runs. */
+  /** For each node that responded, the shares (partitions) of the connectors' work that it is running. */
   running: ReadonlyMap<NodeId, readonly ConnectorPartition[]>
   nameOf(node: NodeId): string
 }
@@ -109,8 +109,8 @@ export function totalBacklog(backlogs: readonly Backlog[]): Backlog {
 }
 
 /**
- * Describes one partition of a connector, using only the report of the node that it is assigned to. During a handover,
- * the previous node may still report the partition too.
+ * Returns the status of one share (partition) of a connector's work, as reported by the node that it is assigned to.
+ * Other reports are ignored, because the previous node may still report the partition during a handover.
  */
 function partitionInfo(
   view: ConnectorView,

@@ -7,7 +7,10 @@ export interface Verdict {
   level: (typeof VERDICT_LEVELS)[number]
   /** The most serious finding, in one sentence. */
   sentence: string
-  /** Some nodes that are running cannot reach each other, or the responding node cannot reach a majority. */
+  /**
+   * True if the network appears to be partitioned: some running nodes cannot reach each other, or the node that reports
+   * this cannot reach a majority.
+   */
   partitioned: boolean
 }
 

@@ -24,7 +24,9 @@ export interface FeatureGateAdminOptions {
   names: Pick<NodeNames, 'of'>
 }
 
-/** The cluster metadata is stored in a single range, so a request with any key reaches it. */
+/**
+ * An arbitrary key for addressing requests to the cluster metadata. Any key works, because one range stores all of it.
+ */
 const ANY_KEY = new Uint8Array(1)
 
 /**

@@ -110,8 +110,8 @@ export class SessionSubscriptions implements ClusterSubscriptions {
       try {
         if (head.connection === null) return await offline(head)
       } catch (error) {
-        // The client was offline, so the operation ran on its stored session. A CONFLICT error means that the client
-        // has reconnected in the meantime. In that case, retry the operation on the client's new node.
+        // The client appeared to be offline, so we tried to change its subscriptions in its stored session. CONFLICT
+        // means that it has reconnected meanwhile. Retry then, on the node that it is now connected to.
         if (!(error instanceof BrokerError && error.code === 'CONFLICT')) throw error
       }
       if (left === 0 || silent.length > 0) {

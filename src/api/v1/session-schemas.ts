@@ -91,7 +91,9 @@ export const SUBSCRIPTION = object({
 export const SUBSCRIPTIONS = object({ subscriptions: list(SUBSCRIPTION), next: NEXT })
 export const UNSUBSCRIBED = object({ filter: TEXT })
 
-/** The fields of an event, in traces and in the list of recent events. */
+/**
+ * The API schema of a broker event, such as a client's disconnection. Traces and the list of recent events both use it.
+ */
 export const EVENT_FIELDS = {
   time: field('string', 'When the event occurred, in ISO 8601.'),
   node: field('string', 'The node that recorded the event.'),

@@ -51,7 +51,10 @@ export class SigningKeys {
     return signer
   }
 
-  /** Compares the tracked keys with a freshly loaded key set, and revokes those that have been missing for too long. */
+  /**
+   * Checks the keys that signed connected clients' JWTs against the issuer's freshly loaded key set. Revokes those that
+   * have been missing from it for too long.
+   */
   update(keys: readonly JsonWebKey[]): void {
     if (this.#signers.size === 0) return
     const now = this.#clock.monotonic()

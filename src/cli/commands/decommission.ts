@@ -55,8 +55,8 @@ async function poll(flags: Flags, path: string): Promise<DecommissionInfo | null
 }
 
 /**
- * Called when the node that serves this command's API requests has stopped. That is expected if it is the node being
- * decommissioned.
+ * Ends the decommission command after the node that served its API requests has stopped. That is expected if the
+ * command was talking to the node being decommissioned. It is an error if the decommissioned node still had replicas.
  */
 function onApiNodeStopped({ node, plan }: DecommissionInfo): number {
   if ((plan?.replicas ?? 0) > 0)

@@ -5,12 +5,18 @@ import { escapeText } from '../../base/escape.ts'
 /** What `flockmq import` prints. */
 export interface ImportReport {
   files: string[]
-  /** The number of records of each type in the generated file `data.backup`, or null if there is no data to restore. */
+  /**
+   * An import from another broker writes that broker's data to the file `data.backup`. This is the number of records of
+   * each type in that file, or null if there was no data.
+   */
   backup:
     | (Pick<RecordCounts, 'session' | 'subscription' | 'queued' | 'retained'> & { user: number; role: number })
     | null
   notes: Note[]
-  /** The errors of `flockmq config check`, which must be fixed before the node starts. */
+  /**
+   * The errors that `flockmq config check` finds in the imported configuration. They must be fixed before the node can
+   * start.
+   */
   problems: string[]
   /** The commands that the user must run next to finish migrating to FlockMQ. */
   next: string[]

@@ -12,7 +12,10 @@ import { targetOf } from '../target.ts'
 const EXPORT_MS_MAX = 30 * 60_000
 const LINE_FEED = 0x0a
 
-/** Downloads a tenant's users. Like a backup, the file gets mode 0600 and appears only once it is complete. */
+/**
+ * Downloads a tenant's users to `file`. The file is readable only by its owner (mode 0600), and appears only once it is
+ * complete.
+ */
 export async function exportUsers(file: string, flags: TenantFlags & { format?: UserFormat }): Promise<number> {
   const { format = /\.(jsonl?|ndjson)$/i.test(file) ? 'jsonl' : 'csv' } = flags
   const request = { to: 'export users', path: `${tenantPath(flags.tenant)}/user-export?format=${format}` }

@@ -80,7 +80,10 @@ export interface UnderlayDriverOptions {
   secrets: readonly string[]
   /** `cluster.insecure`: allows listening on a non-loopback address without a secret. */
   insecure: boolean
-  /** True if RPC links use mutual TLS, which also allows a non-loopback address without a secret. */
+  /**
+   * True if nodes authenticate their RPC connections with mutual TLS. A node may then listen on a non-loopback address
+   * even if no cluster secret is configured.
+   */
   mutualTls: boolean
   /** The node id, stored in the data directory. */
   hostId: NodeId
@@ -88,13 +91,14 @@ export interface UnderlayDriverOptions {
   statePath: string
   metadata: Metadata
   /**
-   * True if the node holds user data when it starts. Such a node never discards the cluster that it founded in order to
-   * join another one. `setUserData()` updates the flag later.
+   * True if the node holds user data at start-up; `setUserData()` updates this later. Without user data, a node that
+   * has formed its own cluster may discard it to join an older one. With user data, it never does.
    */
   userData: boolean
   /**
-   * Deletes the single-node cluster that this node founded, so that the node can join an older cluster. If the node
-   * holds user data, nothing is deleted, the two clusters stay separate, and the result is false.
+   * Called when this node has formed a cluster on its own, and then discovers an older one. Deletes the node's own
+   * cluster, so that it can join the older one. If the node holds user data, it deletes nothing and resolves with
+   * false, and the two clusters stay separate.
    */
   dissolve: () => Promise<boolean>
   /**

@@ -20,8 +20,8 @@ export interface OutboundRecord {
   isTopicDerived: boolean
   key: Buffer | undefined
   /**
-   * The bytes from which the Kafka partition is chosen. Normally this is the record's key. A record without a key uses
-   * a string that related records have in common, so that they go to the same partition and stay in order.
+   * The bytes from which the Kafka partition is chosen. Normally this is the record's key. Without a key it is the MQTT
+   * topic, or the client id for an event, so that related records go to the same partition and stay in order.
    */
   partitionKey: Buffer
   value: Buffer
@@ -69,8 +69,8 @@ export function outboundMapping({
 
 /**
  * Returns a function that converts a Kafka record to MQTT messages, one for each inbound rule of the record's topic. To
- * detect loops, each message gets an origin mark, which outbound rules write to Kafka as a header. A record that comes
- * back with its own mark has looped, and produces no messages.
+ * detect loops, each message gets a user property that identifies this connector and the Kafka topic. The property
+ * becomes a header if the message is forwarded to Kafka again, and a record that returns with it is dropped.
  */
 export function inboundMapping({
   id,

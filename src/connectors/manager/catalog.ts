@@ -27,14 +27,16 @@ export interface CatalogOptions {
   log: Logger
 }
 
-/** The cluster metadata is stored in a single range, so a request with any key reaches it. */
+/**
+ * An arbitrary key for addressing requests to the cluster metadata. Any key works, because one range stores all of it.
+ */
 const ANY_KEY = new Uint8Array(1)
 /**
- * Maximum compare-and-set attempts for one change to a connector. Conflicts are expected when nodes start together,
- * because they all write the same record.
+ * Maximum compare-and-set attempts for one change to a connector. Conflicts are expected when several nodes start at
+ * once, because each stores the connectors from its configuration.
  */
 const ATTEMPTS_MAX = 16
-/** How long a change waits to appear in this node's copy of the metadata. */
+/** Maximum time in ms to wait for a stored change to reach this node's copy of the cluster metadata. */
 const CATCH_UP_MS_MAX = 2_000
 const ID_LENGTH = 12
 
@@ -78,7 +80,7 @@ export class ConnectorCatalog {
     })
   }
 
-  /** The nodes that have the connector in their configuration and have not been decommissioned. */
+  /** Returns the nodes whose configuration defines this connector, except nodes that have been decommissioned. */
   declarers({ declaredBy }: ConnectorRecord): NodeId[] {
     return declaredBy.filter((node) => !this.#options.local.state.gone.has(node))
   }
@@ -107,8 +109,9 @@ export class ConnectorCatalog {
   }
 
   /**
-   * Returns the connector's record with a new definition, for {@link change}. Throws if the type or the number of
-   * partitions differs, because that would lose or reorder the queued messages.
+   * Returns a copy of the connector's record with a new definition, to be stored through {@link change}. The
+   * connector's type and its number of queues (`partitions`) cannot change, because queued messages would be lost or
+   * reordered. It throws if they do.
    */
   redefined(record: ConnectorRecord, definition: ConnectorDefinition): ConnectorRecord {
     if (isDeepStrictEqual(record.definition, definition)) return record
@@ -152,8 +155,8 @@ export class ConnectorCatalog {
   }
 
   /**
-   * Creates or updates a connector's queues and routes, then marks its stored record as applied. Repeats this if the
-   * record was changed meanwhile.
+   * Creates or updates a connector's queues and subscriptions to match its stored definition, and then records that
+   * this is done. Starts again if the definition was changed meanwhile.
    */
   async apply(first: ConnectorRecord): Promise<void> {
     let record = first
@@ -192,8 +195,8 @@ export class ConnectorCatalog {
   }
 
   async #requireGate(): Promise<void> {
-    // Connectors are enabled by a feature gate. In a new cluster that happens just after the node has started, so wait
-    // briefly.
+    // Connectors can be used only once the cluster has confirmed that every node supports them. A new cluster confirms
+    // that just after start-up, so wait briefly.
     await this.#until(() => this.isEnabled)
     if (this.isEnabled) return
     throw new BrokerError(

@@ -37,8 +37,8 @@ export class InboundPublisher {
   readonly #throttled = new Fifo<Pending>()
   #throttledSinceMs: number | null = null
   /**
-   * The first temporary error of any pending publish. While it is set, new messages fail instead of being published.
-   * That lasts until no publish is pending.
+   * Set when publishing one of the connector's inbound messages fails temporarily. New messages then fail with the same
+   * error, so that they cannot overtake it. That lasts until no publish is pending.
    */
   #failure: Error | null = null
   /**
@@ -91,7 +91,10 @@ export class InboundPublisher {
     }
   }
 
-  /** Returns false if the message must wait for the tenant's rate quota. */
+  /**
+   * Tries to publish one inbound message of the connector. Returns false if the tenant's rate quota is exceeded, so
+   * that the message must wait.
+   */
   #route(pending: Pending): boolean {
     const { router, publisher, hlc, clock } = this.#parts
     const { tenant } = this.#connector
@@ -103,9 +106,9 @@ export class InboundPublisher {
       this.#throttledSinceMs ??= clock.monotonic()
       if (hasCode(error, 'QUOTA_EXCEEDED') && clock.monotonic() - this.#throttledSinceMs < THROTTLE_MS_MAX) return false
       this.#fail(pending, error as Error)
-      // After one message fails, the messages published right after it must fail too, to keep their order. So reject
-      // this one in a microtask. Rejecting it now could leave this `InboundPublisher` idle, and it would be replaced by
-      // one that does not know of the failure.
+      // Reject this message in a microtask, not immediately. To keep their order, the messages that the caller
+      // publishes right after it must fail too. An immediate rejection could leave this `InboundPublisher` idle, and
+      // its owner would replace it with one that does not know of the failure.
       queueMicrotask(() => this.#settle())
       return true
     }

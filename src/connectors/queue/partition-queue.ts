@@ -28,8 +28,8 @@ export class InboxPartitionQueue implements PartitionQueue {
   #lastAcknowledged = 0
   #attached: { owner: SessionHandle; feed: Feed; lost: (error: Error) => void } | null = null
   /**
-   * True while this node is late in renewing its lease on the queue. Another node may be about to take the queue over,
-   * so no new messages are read.
+   * True while this node is late in renewing its time-limited right (lease) to read the connector's queue. Another node
+   * may be about to take the queue over, so no new messages are read.
    */
   #isSuspended = false
   #ended: Error | null = null
@@ -129,8 +129,8 @@ export class InboxPartitionQueue implements PartitionQueue {
   }
 
   /**
-   * Stops reading the queue because of `error`, and gives up its ownership. Returns false if reading had already
-   * stopped.
+   * Stops reading the connector's queue because of `error`, and releases the queue so that another node can read it.
+   * Returns false if reading had already stopped.
    */
   #end(error: Error): boolean {
     if (this.#ended !== null) return false
@@ -141,8 +141,8 @@ export class InboxPartitionQueue implements PartitionQueue {
   }
 
   /**
-   * Releases this node's ownership of the stored queue, so that another node can take it over. A failure is ignored:
-   * the ownership also ends when this node's lease expires.
+   * Gives up this node's exclusive right to read the connector's queue, so that another node can take over. A failure
+   * is ignored, because that right also ends when this node's lease expires.
    */
   async #release(): Promise<void> {
     if (this.#attached === null) return

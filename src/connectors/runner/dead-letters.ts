@@ -31,8 +31,8 @@ export interface DeadLetterOptions {
 export class DeadLetters {
   readonly #options: DeadLetterOptions
   /**
-   * One function for each undeliverable-message report (dead letter) whose publish is waiting for a retry. Calling it
-   * ends the wait.
+   * Cancels the waits between attempts to publish a dead letter (the report of an undeliverable message). The set has
+   * one function for each current wait.
    */
   readonly #waits = new Set<() => void>()
   #isClosed = false
@@ -41,7 +41,10 @@ export class DeadLetters {
     this.#options = options
   }
 
-  /** Resolves once the message may be removed from the queue, or after `close`. Temporary failures are retried. */
+  /**
+   * Publishes a report (dead letter) about a message that the connector's destination has rejected, and retries
+   * temporary failures. Resolves once the rejected message may be removed from the connector's queue, or after `close`.
+   */
   async add(message: Message, reason: string): Promise<void> {
     const { connector, random, status } = this.#options
     const letter = deadLetterOf(connector, message, reason)

@@ -19,8 +19,9 @@ export interface StreamStatus {
 }
 
 /**
- * Keeps an event stream open, and reconnects after a failure. An input of null closes it. `onEvents` receives all events
- * of one network read together. With `finite`, a stream that the server ends is not opened again.
+ * A UI hook that keeps a stream of server-sent events open, and reconnects after a failure. Pass null as `input` to
+ * close the stream. `onEvents` is called once per network read, with all of its events. If `finite` is set, a stream
+ * that the server ends is not reopened.
  */
 export function useStream<Name extends Operation>(
   name: Name,

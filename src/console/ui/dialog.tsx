@@ -83,7 +83,7 @@ interface Confirmation {
   message: ComponentChildren
   /** The text of the button that runs the action. */
   action: string
-  /** For an action that cannot be undone: a name that the user must type first. */
+  /** If set, the user must type this name to confirm the action. Used for actions that cannot be undone. */
   typed?: string
   run(): Promise<unknown>
   /** The notification text to show after the action has succeeded. */

@@ -53,7 +53,10 @@ interface LoadedProps<Data> {
   children: (data: Data) => ComponentChildren
 }
 
-/** Renders a resource's data once it has arrived. Data whose refresh has failed stays visible, marked with its age. */
+/**
+ * Shows data from an API request once it has arrived. If a later refresh fails, the old data stays visible and is
+ * marked with its age.
+ */
 export function Loaded<Data>({ resource, children }: LoadedProps<Data>): VNode {
   const { data, error, updatedAt, refresh } = resource
   const reason = error && <Text value={error.message} max={1000} />

@@ -6,22 +6,26 @@ import { unpackOptions } from '../subscription-options.ts'
 import { HashIndex, mix, Records } from './arena.ts'
 import { Interner } from './interner.ts'
 
-/** Field of a route record: the id of the list that holds all routes of the same topic filter. */
+/**
+ * Index of the field in a subscription's route record that identifies its list. All routes of one topic filter are in
+ * the same list.
+ */
 const LIST = 0
 /**
- * Field of a subscription route record: the interned name of the receiver, which is a node, a persistent session, a
- * plugin's subscriber or a shared group member.
+ * Index of the field that names a subscription's receiver in its route record. The receiver is a node, a persistent
+ * session, a plugin's subscriber or a shared group member. The field holds the name's id in the string table.
  */
 const NAME = 1
 /**
- * The index of the `kind` field in a subscription route's record. The field's low 3 bits hold the kind of receiver (a
- * KIND_ constant). Its higher bits hold the interned name of the receiver's shared group or plugin.
+ * Index of the field in a subscription's route record that describes its receiver. The low 3 bits hold the type of
+ * receiver (a KIND_ constant). The higher bits identify the receiver's shared group or plugin, by the id of its name in
+ * the string table.
  */
 const KIND = 2
 /**
- * Position of a subscription route record's field whose meaning depends on the receiver. For a persistent session, the
- * field holds the packed subscription options. For a node, it holds the number of shared subscription members on that
- * node.
+ * Index of the detail field in a subscription's route record. If the receiver is a persistent session, the field holds
+ * the packed subscription options. If it is a node, the field holds how many members of the shared subscription are on
+ * that node.
  */
 const DETAIL = 3
 const INCARNATION_HIGH = 4
@@ -30,8 +34,8 @@ const NEXT = 6
 const PREVIOUS = 7
 const CHAIN = 8
 /**
- * Field of a subscription route record. Each load of routes from storage has a number, and this field holds the number
- * of the last load that found the route.
+ * Index of the field in a subscription's route record that tells when the route was last seen in storage. The scans
+ * that load routes from storage are numbered, and the field holds the number of the last scan that found it.
  */
 const STAMP = 9
 const STRIDE = 10
@@ -41,7 +45,10 @@ export const KIND_INBOX = 1
 export const KIND_PLUGIN = 2
 export const KIND_GROUP_NODE = 3
 export const KIND_GROUP_INBOX = 4
-/** The offset that is added to a route's KIND_ constant to mark its shared subscription as ordered (`$oshare`). */
+/**
+ * Added to a KIND_ constant, which gives a route's type of receiver, if the route belongs to an ordered shared
+ * subscription (`$oshare`).
+ */
 const ORDERED = 2
 const KIND_BITS = 3
 const KIND_MASK = 7
@@ -64,7 +71,7 @@ export class RouteLists {
     return this.#records.count
   }
 
-  /** Exclusive upper bound of the route ids in use, for scans over all routes. */
+  /** A number above the id of every entry in the routing table. A scan over all entries stops here. */
   get limit(): number {
     return this.#records.limit
   }
@@ -73,7 +80,7 @@ export class RouteLists {
     return this.#records.bytes + this.#index.bytes + this.#names.bytes
   }
 
-  /** Returns the route of `receiver` in `list`, or 0 if there is none. */
+  /** Returns the id of the route to `receiver` in one topic filter's list of routes, or 0 if there is none. */
   find(list: number, receiver: Receiver): number {
     const name = this.#names.find(nameOf(receiver))
     const owner = ownerOf(receiver)
@@ -105,8 +112,10 @@ export class RouteLists {
   }
 
   /**
-   * Overwrites a subscription route's options, its version (`incarnation`) and the id of the storage scan that last saw
-   * it (`stamp`). Returns true if the change affects subscriber lookups.
+   * Updates the routing table entry `id` with a subscription's current options. Returns true if the change affects
+   * subscriber lookups.
+   * @param incarnation the entry's version number
+   * @param stamp identifies the latest scan of storage that found the entry
    */
   update(id: number, receiver: Receiver, incarnation: number, stamp: number): boolean {
     const detail = (detailOf(receiver) ?? 0) | 0
@@ -121,7 +130,10 @@ export class RouteLists {
     return changed
   }
 
-  /** Unlinks a route from its list, whose current first route is `head`. Returns the new head. */
+  /**
+   * Removes the route `id` from its topic filter's linked list, which currently starts at `head`. Returns the list's
+   * new head.
+   */
   remove(id: number, head: number): number {
     const next = this.#records.get(id, NEXT)
     const previous = this.#records.get(id, PREVIOUS)
@@ -165,8 +177,8 @@ export class RouteLists {
   }
 
   /**
-   * Returns a numeric key for the route's shared subscription group, derived from the group's name and whether it is
-   * ordered. The key is stable as long as the group has routes.
+   * Returns a number that identifies the shared subscription group of the routing table entry `id`. It is derived from
+   * the group's name and whether the group is ordered. It stays the same as long as the group has entries.
    */
   groupKey(id: number): number {
     const kind = this.#records.get(id, KIND)
@@ -177,7 +189,7 @@ export class RouteLists {
     return this.#names.text(this.#records.get(id, NAME))
   }
 
-  /** Returns the name of the shared group or plugin that the route belongs to. */
+  /** Returns the name of the shared subscription group or plugin that owns the routing table entry `id`. */
   owner(id: number): string {
     return this.#names.text(this.#records.get(id, KIND) >>> KIND_BITS)
   }
@@ -217,8 +229,8 @@ function hashOf(list: number, name: number, kind: number): number {
 }
 
 /**
- * Whether a subscription lookup also returns the route's version number (incarnation) for this kind of receiver. True
- * for persistent sessions and plugins, false for nodes.
+ * True if a subscriber lookup reports a route's version number for this kind of receiver. It does for persistent
+ * sessions and plugins, but not for nodes.
  */
 function carriesIncarnation(kind: number): boolean {
   return kind === KIND_INBOX || kind === KIND_GROUP_INBOX || kind === KIND_PLUGIN

@@ -29,8 +29,8 @@ export interface FeedSchedulerOptions {
   undelivered: (key: InboxKey, count: number) => void
   closed: (feed: RunningFeed) => void
   /**
-   * Adjusts, by `count`, the number of shared subscription consumers that are still closing. Such a consumer has
-   * stopped on this node, but its close command is not committed yet.
+   * Adds `count`, which may be negative, to the number of members that are leaving a shared subscription's queue. Such
+   * a member has stopped consuming on this node, but Raft has not committed its departure yet.
    */
   countClosing: (count: number) => void
   /** Whether the connection is consuming from the queue of the given shared subscription. */
@@ -74,7 +74,10 @@ export class FeedScheduler {
     this.pages = new QueueReadScheduler(options.clock)
   }
 
-  /** Number of feeds (senders of queued messages to clients) that get their queue's updates from another node. */
+  /**
+   * Number of stored message queues that this node delivers to its clients while receiving their updates from another
+   * node.
+   */
   get watching(): number {
     return this.options.watches?.count ?? 0
   }
@@ -91,8 +94,8 @@ export class FeedScheduler {
   }
 
   /**
-   * Grants flow control credit to a range leader on another node: it may send the session's queue entries up to the
-   * sequence number `upTo`.
+   * Tells the node that streams a session's queue to this node that it may send entries up to the sequence number
+   * `upTo` (flow control).
    */
   allow(feed: WatchingFeed, upTo: number): void {
     this.options.watches?.limit({ feed, upTo })

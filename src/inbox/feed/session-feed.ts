@@ -28,8 +28,8 @@ const PAGE_BYTES = 1024 * 1024
  */
 const AHEAD_ENTRIES = 1_024
 /**
- * Flow control window for a range leader on another node: how many queue entries it may send to this node beyond those
- * already sent to the client.
+ * A session's queue may be stored on another node, which then streams the entries to this one. That stream may be at
+ * most this many entries ahead of what the client has been sent.
  */
 const PUSHED_ENTRIES = 512
 
@@ -57,8 +57,9 @@ export class SessionFeed implements Feed, WatchingFeed {
    */
   #window = 0
   /**
-   * Queue entries may be sent to the client only up to a sequence number limit, which is raised in steps. This is the
-   * size of the last step. It starts small, because most new sessions receive few messages.
+   * The stored session limits how far its queue may be sent to the client, and that limit is raised in steps. This is
+   * the number of queue entries that the last step added. It starts small, because most new sessions receive few
+   * messages.
    */
   #width = 0
   #floor = 1
@@ -116,8 +117,8 @@ export class SessionFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * A trim is a numbered command that deletes acknowledged messages from the session's queue. Returns the number of the
-   * trim that deletes the most recently acknowledged message, even if that trim has not been sent yet.
+   * Acknowledged messages are deleted from the session's queue by "trim" commands, which are numbered consecutively.
+   * Returns the number of the trim that will cover all acknowledgements so far. That trim may not have been sent yet.
    */
   get nextTrim(): number {
     return this.#acknowledged.length > 0 ? this.#trims + 1 : this.#trims
@@ -130,8 +131,8 @@ export class SessionFeed implements Feed, WatchingFeed {
   /**
    * Queries the state of the session's stored queue. Called when delivery starts and whenever updates may have been
    * missed.
-   * @param here true to query the local replica first. A lagging replica may not know yet that this connection owns the
-   * session; the query is then repeated at the leader.
+   * @param here true to try this node's replica first. If it lags and does not know of the client's current connection
+   * yet, the query is repeated at the Raft leader.
    */
   resync(here = !this.remote): void {
     if (this.#state === 'closed') return
@@ -160,8 +161,8 @@ export class SessionFeed implements Feed, WatchingFeed {
         this.lost('taken-over')
         return done(conflict(this.owner))
       }
-      // If storing the PUBREC failed, retry. The client sends PUBREC only once, and would otherwise wait for PUBREL
-      // indefinitely.
+      // PUBREL is sent only after the client's PUBREC has been stored, so retry if storing failed. The client does not
+      // repeat its PUBREC, and would wait indefinitely.
       if (error !== null && this.#state !== 'closed') {
         return this.#scheduler.retry(this, () => this.received(sequence, packetId, done), error)
       }
@@ -177,8 +178,8 @@ export class SessionFeed implements Feed, WatchingFeed {
   close(): void {
     if (this.#state === 'closed') return
     this.#end()
-    // Propose the deletion of the remaining acknowledged queue entries. An earlier deletion that is still in flight is
-    // applied first, because commands for the same key stay in order.
+    // Delivery is stopping, so delete the queue entries that the client has acknowledged since the last delete command.
+    // There is no need to wait for that command to finish, because a session's commands are applied in order.
     if (this.#acknowledged.length > 0) this.#sendTrim()
   }
 
@@ -219,13 +220,13 @@ export class SessionFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Pushes the queue entries that are ready to the client's connection. This method never runs inside a call that the
-   * connection makes to this feed.
+   * Passes the queue entries that are ready to be sent to the client's connection. It is never called from within one
+   * of that connection's calls to this object, so the connection is not re-entered.
    */
   run(): void {
     if (this.#state === 'opening') {
-      // The session's stored queue is not loaded yet and may hold earlier messages. To keep the order, QoS 0 messages
-      // wait in memory. If too many are waiting, send just the excess.
+      // The session's stored queue is not loaded yet and may hold earlier messages, so QoS 0 messages wait in memory to
+      // keep the order. If they exceed their memory limit, send the oldest of them anyway.
       this.#release(-1)
       return this.#deliver()
     }
@@ -251,17 +252,17 @@ export class SessionFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Whether a queue update is for this session, judged by the session's incarnation. A delayed update may be for the
-   * client's previous session, which used the same sequence numbers. Updates from earlier releases carry no incarnation
-   * and are accepted.
+   * True if a queue update is for this session and not for an earlier one with the same client id, whose queue used the
+   * same sequence numbers. The incarnation number tells such sessions apart. Updates from nodes of earlier releases
+   * lack that number, and are always accepted.
    */
   #isOwn(incarnation: number | undefined): boolean {
     return incarnation === undefined || incarnation === this.owner.incarnation
   }
 
   /**
-   * Grants flow control credit to the range leader that sends this session's queue entries from another node. The
-   * leader may run up to {@link PUSHED_ENTRIES} entries ahead of the last entry sent to the client.
+   * Another node streams this session's queue entries to this node. Lets it send more (flow control), up to {@link
+   * PUSHED_ENTRIES} entries beyond the last one sent to the client.
    */
   #allow(): void {
     const upTo = this.#next - 1 + PUSHED_ENTRIES
@@ -283,8 +284,8 @@ export class SessionFeed implements Feed, WatchingFeed {
     this.#width = response.window - response.head + 1
     this.#sentUpTo = response.sentUpTo
     this.#queuesQos0 = response.queueQos0
-    // A lagging replica may have reported old queue entries as new, although the client has already acknowledged them.
-    // So discard the buffered entries that the stored session records as already sent.
+    // Discard the buffered queue entries that the stored session records as already sent. They may have come from a
+    // lagging replica, which reported them as new after the client had acknowledged them.
     this.#forget(response.sentUpTo)
     this.#lookahead = lookaheadOf(response.messagesMax, this.#options.credit)
     this.run()
@@ -307,8 +308,8 @@ export class SessionFeed implements Feed, WatchingFeed {
       this.#scheduler.release(first.bytes)
       if (first.entry.sequence === this.#next) this.#push(first.entry, first.bytes)
     }
-    // Queue entries may be sent to the client only up to the sequence number `#window`. Raising that limit takes a Raft
-    // commit, so request the increase early to avoid a pause in delivery.
+    // `#window` is the highest sequence number that may be sent to the client. Raising it takes a Raft commit, so
+    // request that before the limit is reached. Otherwise delivery would pause.
     const left = this.#window - this.#next + 1
     const isNarrow = this.#width < this.#lookahead && this.#tail > this.#window
     if (isNarrow || left < Math.min(this.#width, this.#lookahead) / 2) this.#trimNow()
@@ -330,8 +331,8 @@ export class SessionFeed implements Feed, WatchingFeed {
     const { sequence, message } = entry
     this.#release(sequence - 1)
     this.#next = sequence + 1
-    // Skip expired messages, except a `standing` one: a retained message that was queued for a new subscription. The
-    // client's connection waits until it has been given that message, and then drops it if it has expired.
+    // Skip expired messages. The exception is a retained message that was queued for a new subscription (`standing`).
+    // The client's connection is waiting for that message, so pass it on and let the connection drop it.
     const skips = sequence > this.#sentUpTo && !entry.standing
     if (skips && message !== null && message.expirySeconds >= 0 && this.#isExpired(message)) {
       this.#scheduler.options.expired(this.owner, 1)
@@ -414,9 +415,9 @@ export class SessionFeed implements Feed, WatchingFeed {
     const { incarnation, connection } = this.owner
     const acknowledged = this.#acknowledged
     const first = this.#outstanding.size === 0 ? this.#next : this.#outstanding.keys().next().value!
-    // A delete command's `floor` tells the session store that all queue entries below that sequence number are already
-    // acknowledged and deleted. While the session closes, an earlier delete command may still be in flight and could
-    // fail. So `floor` must not exceed the first entry of that earlier command.
+    // This command deletes acknowledged queue entries. Its `floor` declares that all entries below that sequence number
+    // are already gone. When the session closes, the previous delete command may still be in flight and could fail, so
+    // keep `floor` at or below that command's first entry.
     const floor = Math.min(first, this.#trim?.ranges[0] ?? first)
     const command: TrimCommand = {
       type: 'trim',

@@ -497,8 +497,8 @@ function readOptional(reader: RecordReader): number | null {
 }
 
 /**
- * In an encoded detach command, the `discardWill` byte is normally 0 or 1. This third value means that the session goes
- * offline because its client's node has died. It is sent only while the feature gate `fast-takeover` is open.
+ * A special value of the `discardWill` byte, which is otherwise 0 or 1, in the command that takes a session offline. It
+ * means that the client's node has died. It is sent only once the feature gate `fast-takeover` is enabled.
  */
 const DETACH_ABANDONED = 2
 

@@ -1,6 +1,6 @@
 /**
- * Keeps duplicate messages out of a session's queue. This applies to wills and to QoS 2 messages from persistent
- * sessions, which carry a sequence number for that purpose.
+ * Keeps duplicate messages out of a session's queue. Two kinds of message carry a sequence number by which duplicates
+ * are recognized: wills, and QoS 2 messages published by persistent sessions.
  */
 import type { Dedup } from '../contract.ts'
 import { type DedupMarks, decodeMarks, encodeMarks, type QueueState } from './records.ts'
@@ -8,8 +8,9 @@ import { after, PART_MARKS, partStart, textKey } from './schema.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
 /**
- * To detect duplicates, a session's queue keeps this many of each publisher's most recent message sequence numbers. The
- * limit does not apply to a publisher that reports which messages it will never resend.
+ * To detect duplicates, a session's queue remembers this many of each publisher's most recent message sequence numbers.
+ * Some publishers report the lowest number that they may still resend. For those, {@link OUTSTANDING_MAX} is the limit
+ * instead.
  */
 const SEEN_MAX = 1_024
 /**

@@ -28,8 +28,8 @@ import type { InboxTxn } from './transaction.ts'
  * or the membership changes.
  */
 export function place(txn: InboxTxn, opened: GroupContext, online: readonly GroupMember[]): void {
-  // Keep distributing messages until every member of the shared subscription has one in flight. The rest can wait,
-  // because each acknowledgement triggers another distribution.
+  // Distribute the shared subscription's queued messages batch by batch, and stop once every member has a message in
+  // flight. Stopping early is safe, because each acknowledgement starts another distribution.
   while (placeSome(txn, opened, online)) if (online.every(({ assigned }) => assigned > 0)) return
 }
 
@@ -137,10 +137,10 @@ export function dropOldestFromBacklog(txn: InboxTxn, opened: GroupContext): bool
 }
 
 /**
- * Makes space in the full queue of an ordered shared subscription, under the drop policy `newest`. It drops the newest
- * message of the member with the longest backlog.
- * Returns false if the incoming message would make its own member's backlog the longest, or equally long. The caller
- * then drops the incoming message instead.
+ * Makes space in the full queue of an ordered shared subscription whose drop policy is `newest`. It drops the newest
+ * message that waits for the member with the longest backlog.
+ * Returns false if the incoming message should be dropped instead. That is the case if its recipient's backlog would
+ * become at least as long as any other.
  */
 export function dropNewestFromBacklog(txn: InboxTxn, opened: GroupContext, publisher: string): boolean {
   const longest = longestBacklog(opened.group)

@@ -45,8 +45,8 @@ export function restore(txn: InboxTxn, command: RestoreCommand): Response {
   if (outcome !== 'restored' && outcome !== 'replaced') return respond(outcome)
   const session = inbox.session.get()!
   const mark = inbox.restoreMark.get()!
-  // If an earlier restore was interrupted, the client may have connected since. It has then set up its own
-  // subscriptions, which the backup must not overwrite.
+  // Restore the backup's subscriptions only if the client has not connected to this session yet. It may have connected
+  // after an interrupted restore, and the subscriptions that it made then must not be overwritten.
   const isUnused = session.attachment === 0
   if (isUnused) addSubscriptions(txn, inbox, session, command)
   for (const entry of takeNew(mark, command)) {
@@ -77,8 +77,8 @@ export function finishRestore(txn: InboxTxn, key: Uint8Array, incarnation: numbe
 }
 
 /**
- * A dry run of a restore that does not replace existing sessions. Returns the expected outcome for each session in
- * `keys`. It stops at the first key that this storage range does not own, so the result may be shorter than `keys`.
+ * Predicts the outcome of restoring each session in `keys` from a backup, assuming that existing sessions are kept. It
+ * changes nothing. It stops at the first key that belongs to another range, so the result may be shorter than `keys`.
  */
 export function previewRestore(
   { keys, backup }: { keys: readonly Uint8Array[]; backup: string },
@@ -159,8 +159,8 @@ function addSubscriptions(txn: InboxTxn, inbox: InboxState, session: Session, co
 }
 
 /**
- * Returns the queue entries in the restore command that have not been restored yet. `mark` holds the sequence number of
- * the last restored entry, and is updated to include the returned entries.
+ * Returns those of the command's queue entries that an earlier restore command has not already stored. `mark` tracks
+ * the restore's progress as the last stored sequence number, and is advanced past the returned entries.
  */
 function takeNew(mark: RestoreMark, { entries }: RestoreCommand): RestoredEntry[] {
   const fresh = entries.filter(({ sequence }) => sequence > mark.sequence)
@@ -198,7 +198,7 @@ function append(txn: InboxTxn, inbox: InboxState, value: Uint8Array): void {
 }
 
 function store(txn: InboxTxn, inbox: InboxState, queue: QueueState, value: Uint8Array): Uint8Array {
-  // Copy the value, because it may share its memory with the Raft log entry.
+  // Copy the encoded message before storing it, because it may be a view into the buffer of a Raft log entry.
   const copy = Buffer.from(value)
   txn.putEntry(inbox, queue.incarnation, ++queue.tail, copy)
   txn.addUsage(queue, 1, copy.length)
@@ -207,9 +207,9 @@ function store(txn: InboxTxn, inbox: InboxState, queue: QueueState, value: Uint8
 }
 
 /**
- * Restores messages from a backup into the queue of a shared subscription or a connector. The messages are skipped
- * unless the restore of this queue has been started, by a command with `isFirst` set for the same backup. That first
- * command is sent when the connector, or a member of the subscription, is restored.
+ * Restores messages from a backup into the queue of a shared subscription or a connector. Restoring the connector, or a
+ * member of the subscription, first sends a command with `isFirst` set. If no such command has arrived for this backup,
+ * the messages are skipped.
  */
 function restoreShared(txn: InboxTxn, inbox: InboxState, command: RestoreCommand): RestoreOutcome {
   const queue = inbox.queue.get()
@@ -242,9 +242,9 @@ function appendToGroup(txn: InboxTxn, opened: GroupContext, entries: readonly Re
       continue
     }
     ids.add(packetId)
-    // The next entry was in flight at the time of the backup, and is restored as assigned to a group member. That
-    // advances `queue.window`, the last sequence number considered for assignment, past earlier entries that are still
-    // unassigned. Mark those as returned to the group, so that they are still delivered.
+    // This entry was in flight when the backup was taken, so it is restored as assigned to a group member. That moves
+    // the queue's assignment cursor (`queue.window`) past any earlier entries that are still unassigned. Mark those as
+    // returned to the group, or they would never be delivered.
     for (let sequence = Math.max(queue.window, queue.droppedTo) + 1; sequence <= queue.tail; sequence++) {
       const waiting = txn.entry(inbox, queue.incarnation, sequence)
       if (waiting !== undefined) putReturned(txn, opened, sequence, publisherIn(waiting))

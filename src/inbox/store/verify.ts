@@ -58,8 +58,8 @@ import {
 import { decodeHead } from './timer-head.ts'
 
 /**
- * Checks that a stored subscription has a route in the routing table. It is called only for subscriptions whose route
- * is recorded as added.
+ * Checks that a session's stored subscription also exists in the routing table. It is not called for a subscription
+ * that is still waiting to be added to that table.
  */
 export type SubscriptionCheck = (
   key: InboxKey,
@@ -118,8 +118,8 @@ class Verifier {
   readonly #report: VerifyReport
   readonly #checkSubscription: SubscriptionCheck
   /**
-   * How far the range's timer index has been built: it covers the sessions below this key. Null if it covers all
-   * sessions, and undefined if the range has no timer index.
+   * The range's index of session timers may still be under construction, in which case it covers only the sessions
+   * below this key. Null if the index is complete, and undefined if the range has none.
    */
   #covered: Uint8Array | null | undefined
   #records: InboxRecords | null = null
@@ -180,8 +180,8 @@ class Verifier {
   }
 
   /**
-   * Checks a key of one of the session store's indexes, such as the index of timers by due time. A leftover timer is
-   * not reported as corruption, because it has no effect when it fires.
+   * Checks one entry of a session store index, such as the index of timers by due time. A timer that is no longer
+   * needed does not count as corruption, because it has no effect when it fires.
    */
   #visitIndex(key: Buffer, value: Uint8Array): void {
     const { start } = this.#boundary

@@ -23,7 +23,9 @@ export function explain(clusterState: ClusterState, nowMs: number, rules: Rules,
   return lines
 }
 
-/** True if the rules require a replica of the range on that store, as a voter or a learner. */
+/**
+ * True if the replica placement rules call for a replica of `where.range` on `where.store`, as a voter or a learner.
+ */
 export function isWanted(clusterState: ClusterState, rules: Rules, where: { range: string; store: string }): boolean {
   const view = new ClusterView(clusterState, 0, rules)
   const range = view.ranges.find(({ descriptor }) => descriptor.id === where.range)

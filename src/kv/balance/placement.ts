@@ -77,8 +77,8 @@ export function chooseVoters(view: PlacementView, range: RangeView): VoterTarget
 }
 
 /**
- * A range's number of voters changes in small steps. Returns the number after the next step from `now` towards
- * `wanted`. Unless that step reaches `wanted`, it stops at an odd number.
+ * A range's number of voters is changed from `now` to `wanted` in small steps. Returns the number of voters after the
+ * next step. Intermediate numbers are always odd.
  */
 function nextCount(now: number, wanted: number): number {
   const size = Math.min(Math.max(wanted, now - SIZE_STEP_MAX), now + SIZE_STEP_MAX)
@@ -87,15 +87,15 @@ function nextCount(now: number, wanted: number): number {
 }
 
 /**
- * Chooses which of the range's current voters stay in its next configuration, which has `size` voters. One change can
- * add at most {@link ADDED_VOTERS_MAX} new voters. So a voter that should be replaced may have to stay until a later
- * change.
+ * Chooses which of the range's current voters stay in its next Raft configuration, which has `size` voters. One
+ * configuration change can add at most {@link ADDED_VOTERS_MAX} voters. If more than that need replacing, the rest stay
+ * until a later change.
  */
 function keepable(view: PlacementView, range: RangeView, now: readonly string[], size: number): string[] {
   const kept = now.filter((id) => view.keeps(id, range))
   while (kept.length > size) kept.splice(kept.indexOf(mostDispensable(view, range, kept)), 1)
-  // If not all unwanted voters can be replaced in this change, keep the live ones and replace the dead ones. The live
-  // ones keep the range available until the next change.
+  // More voters may need replacing than one configuration change allows. In that case, replace the dead ones first. The
+  // live ones keep the range available until the next change.
   const rest = now.filter((id) => !view.keeps(id, range)).sort((a, b) => Number(view.alive(b)) - Number(view.alive(a)))
   while (size - kept.length > ADDED_VOTERS_MAX) kept.push(rest.shift()!)
   return kept
@@ -180,9 +180,9 @@ function competingLoad(view: PlacementView, range: RangeView, store: string): nu
 }
 
 /**
- * True if `store` is more loaded than `other`, not counting the range being placed. If that range is balanced by write
- * load, this compares the service's writes that each store applies. Otherwise it compares how many voters each store
- * holds: first for this service, then for all services.
+ * True if `store` is more loaded than `other`, not counting `range` itself. If `range` is balanced by write load, this
+ * compares the stores' write loads from ranges of the same service (such as retained messages). Otherwise it compares
+ * their numbers of voters: first within that service, then in total.
  */
 function isFuller(view: PlacementView, range: RangeView, store: string, other: string): boolean {
   if (view.weight(range) > 0) return competingLoad(view, range, store) > competingLoad(view, range, other)
@@ -192,7 +192,10 @@ function isFuller(view: PlacementView, range: RangeView, store: string, other: s
   return difference > 0 || (difference === 0 && replicaCounts.of(store) > replicaCounts.of(other))
 }
 
-/** Returns the first item with the lowest rank. Ranks are compared lexicographically. */
+/**
+ * Returns the item for which `rank` gives the lowest array of numbers, compared element by element. On a tie, returns
+ * the first such item.
+ */
 export function least<T>(items: readonly T[], rank: (item: T) => readonly number[]): T | undefined {
   let best: { item: T; rank: readonly number[] } | undefined
   for (const item of items) {

@@ -25,9 +25,9 @@ export function zoneStep(view: ClusterView, range: RangeView): Step | null {
 }
 
 /**
- * Plans the next move that spreads a range's voters evenly across stores. If the range is placed by its write load, the
- * move evens out the stores' writes per second. Otherwise it evens out their numbers of voters, first within the
- * range's service and then in total. No move worsens the spread over zones.
+ * Plans the next move of one of the range's voters, to balance the stores. For a range with significant write load, the
+ * move evens out the stores' writes per second. For any other range, it evens out their numbers of voters: first among
+ * ranges of the same service, then in total. No move worsens the spread over zones.
  */
 export function spreadStep(view: ClusterView, range: RangeView): Step | null {
   const coolDownMs = view.moveCoolDownMs(range)
@@ -77,8 +77,8 @@ function spreadByCount(view: ClusterView, range: RangeView): Step | null {
 }
 
 /**
- * Lists the possible moves of one of the range's voters to another store, filtered by the predicate `better`. Voters on
- * dead stores are not moved, because those stores may return soon.
+ * Lists the ways to move one of the range's voters to another store, keeping only the moves that `better` accepts. A
+ * voter on a store that is down is not moved, because that store may return soon.
  */
 function swapsOf(
   view: ClusterView,

@@ -1,12 +1,13 @@
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 
 /**
- * The interface through which a service reaches its ranges, local or remote.
+ * The interface through which a service sends commands and queries to its ranges (Raft-replicated shards), local or
+ * remote.
  *
- * The commands of one event loop iteration are sent as one batch per range. Each run of the client numbers its commands
- * to a range consecutively. The range stores the last number that it applied and rejects gaps, so a retry is never
- * applied twice or out of order. The client handles redirects, splits and other changes of a range. The caller gets a
- * response, or a BrokerError after the deadline.
+ * The commands of one event loop iteration are sent as one batch per range. Each instance of this client numbers its
+ * commands to a range consecutively. The range stores the last number that it applied and rejects gaps, so a retry is
+ * never applied twice or out of order. The client handles redirects, splits and other changes of a range. The caller
+ * gets a response, or a BrokerError after the deadline.
  */
 export interface RangeClient<Command, Response, Query, QueryResult> {
   /** Runs `command` on the range that contains `key`. Commands for the same key are applied in call order. */
@@ -43,8 +44,8 @@ export type Received = (tag: number) => void
 
 export interface CallOptions {
   /**
-   * The call's timeout in ms (default 10,000). It is extended by up to 20 s while the range is still responding to
-   * earlier calls. When a call times out, all later calls to the same range fail too.
+   * The call's timeout in ms (default 10,000). A call that is queued behind others gets up to 20 s more, as long as the
+   * range keeps responding to those. When a call times out, the calls queued behind it for the same range fail too.
    */
   deadlineMs?: number
 }
@@ -59,8 +60,8 @@ export interface MutateOptions extends CallOptions {
 
 export interface QueryOptions extends CallOptions {
   /**
-   * If true (the default), the read sees every write acknowledged before the call. If false, it reads the presumed
-   * leader's applied state.
+   * If true (the default), the read sees every write acknowledged before the call. If false, the replica that is
+   * believed to be the leader responds without confirming its leadership, so the result may be stale.
    */
   linearizable?: boolean
   /**

@@ -14,8 +14,8 @@ interface Measurement {
   taken: RangeStats['taken']
   mean: Load
   /**
-   * An estimate of the range's load. A new measurement has too little data at first, so this estimate is reported
-   * during its first {@link WARM_UP_MS}.
+   * The load to report for the range during the first {@link WARM_UP_MS} of measuring it, when there is too little data
+   * for a real value.
    */
   estimate: Load
 }
@@ -112,9 +112,9 @@ export class LoadMeter {
     const own = this.#histories.get(id)
     if (own !== undefined) return scaled(own, end !== undefined && within(end, own.descriptor) ? 0.5 : 1)
     if (start === undefined) return IDLE
-    // A range that was just split off has no load history, so assume half the load of its parent range. If the parent's
-    // recorded boundaries still include the key `start`, its load predates the split and must be halved. If they end at
-    // `start`, its load has been halved already.
+    // A range that was just split off has no load history, so give it half the load that its parent had before the
+    // split. The parent's last report may predate the split: its boundaries then still contain `start`, the new range's
+    // first key, and its load is halved here. A report whose boundaries end at `start` already shows the halved load.
     for (const other of this.#histories.values()) {
       const { descriptor } = other
       if (descriptor.service !== service) continue

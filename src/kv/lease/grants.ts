@@ -2,9 +2,9 @@ import { assert } from '../../base/assert.ts'
 import { checkOptions, grantMaxMs, type LeaseOptions, onLeadersClock } from './options.ts'
 
 interface Grant {
-  /** The Raft log index that the lease holder must have applied before this lease becomes valid. */
+  /** The node that holds this lease may use it only after it has applied the Raft log up to this index. */
   index: number
-  /** The latest time at which the lease can expire, on the leader's clock. */
+  /** The latest time at which this lease can expire, measured on the clock of the Raft leader that granted it. */
   endMs: number
 }
 
@@ -15,7 +15,8 @@ interface Grant {
 const GRANTS_MAX = 16
 
 /**
- * Tracks the leases that a leader has granted in its term, and when the leases of earlier leaders must have expired.
+ * Tracks the leases (time-limited rights) that a Raft leader has granted to nodes in its term. It also knows by when
+ * the leases of earlier leaders must have expired.
  *
  * A lease ends at most {@link grantMaxMs} after the leader sent a heartbeat that a quorum acknowledged. The next leader
  * needs a vote from a member of that quorum, so it is elected after that heartbeat. A new leader therefore only has to
@@ -24,8 +25,8 @@ const GRANTS_MAX = 16
 export class LeaseGrants {
   readonly options: LeaseOptions
   /**
-   * The latest time at which another leader may have granted a lease: an earlier leader of this range, or the leader of
-   * a range that was merged into it.
+   * The latest time at which another Raft leader may have granted a lease to a node. That leader is a predecessor of
+   * this one, or led a range that was merged into this range.
    */
   #othersMs: number
   readonly #byHolder = new Map<string, Grant[]>()
@@ -34,15 +35,19 @@ export class LeaseGrants {
   #ready = false
 
   /**
-   * @param electedMs when this replica became leader, which starts the wait for the leases of earlier leaders to
-   * expire. Pass -Infinity if this has always been the only replica, because there are no such leases then.
+   * Creates the lease records of a newly elected Raft leader.
+   * @param electedMs when this replica became leader. The wait for earlier leaders' leases to expire starts then. Pass
+   * -Infinity if this has always been the only replica, because there are no such leases.
    */
   constructor(electedMs: number, options: LeaseOptions) {
     this.options = checkOptions(options)
     this.#othersMs = electedMs
   }
 
-  /** Records that a quorum (of both halves of a joint configuration) has acknowledged a heartbeat sent at `sentMs`. */
+  /**
+   * Records that a quorum has acknowledged the heartbeat sent at `sentMs`. New leases are timed from the latest such
+   * heartbeat. In a joint configuration, both halves need a quorum.
+   */
   confirmed(sentMs: number): void {
     if (sentMs > this.#stalledMs) this.#confirmedMs = Math.max(this.#confirmedMs, sentMs)
   }
@@ -56,8 +61,8 @@ export class LeaseGrants {
   }
 
   /**
-   * Call this when the leader's clock may have stalled. New leases are timed from acknowledged heartbeats, so
-   * heartbeats sent up to `nowMs` are no longer used for that, even if they are acknowledged later. Existing leases
+   * Call this when the leader's clock may have stalled. A lease is timed from when a heartbeat was sent, and the times
+   * recorded so far are now unreliable. So new leases must wait for a heartbeat sent after `nowMs`. Existing leases
    * need no correction: the leader merely waits longer than necessary for them to expire.
    */
   clockStalled(nowMs: number): void {
@@ -66,8 +71,8 @@ export class LeaseGrants {
   }
 
   /**
-   * Grants a lease to the node `holder`. Returns its duration in ms on that node's clock, or null if none can be
-   * granted now.
+   * Grants the node `holder` a lease, which takes effect once that node has applied the Raft log up to `index`. Returns
+   * the lease's duration in ms on that node's clock, or null if none can be granted now.
    */
   grant(holder: string, index: number, nowMs: number): number | null {
     assert(this.#confirmedMs <= nowMs, 'A heartbeat is acknowledged after it was sent')
@@ -79,8 +84,8 @@ export class LeaseGrants {
     if (grants.length === 0 && !this.#byHolder.has(holder) && this.#byHolder.size >= this.options.holdersMax)
       return null
     const grant = { index, endMs: nowMs + onLeadersClock(forMs, this.options) }
-    // Drop this node's earlier leases that the new lease makes redundant, to keep the list short. A lease is redundant
-    // if the new one ends no earlier and becomes valid at the same or a lower log index.
+    // To keep the holder's list of leases short, drop those that the new lease fully covers. The new lease covers
+    // another if it expires no earlier, and takes effect at the same or a lower Raft log index.
     const kept = grants.filter((other) => other.index < index || other.endMs > grant.endMs)
     this.#byHolder.set(holder, bounded([...kept, grant]))
     return forMs
@@ -92,22 +97,22 @@ export class LeaseGrants {
   }
 
   /**
-   * A lease becomes valid only once the node that holds it has applied the Raft log up to an index given in the lease.
-   * Returns the lowest such index among the unexpired leases of `holder`, or Infinity if it has none.
+   * Returns the lowest Raft log index that the node `holder` must have applied before it can use any of its unexpired
+   * leases. Returns Infinity if it has no such lease.
    */
   countsFrom(holder: string, nowMs: number): number {
     return this.#unexpired(holder, nowMs).reduce((least, { index }) => Math.min(least, index), Number.POSITIVE_INFINITY)
   }
 
-  /** Returns the latest expiry among the leases granted to the node `holder`, or null if it has none. */
+  /** Returns the time at which the node `holder` loses its last lease from this leader, or null if it holds none. */
   endMs(holder: string, nowMs: number): number | null {
     const ends = this.#unexpired(holder, nowMs).map(({ endMs }) => endMs)
     return ends.length === 0 ? null : Math.max(...ends)
   }
 
   /**
-   * Returns the next time at which a lease expires, or null if none is outstanding. This covers the leases that this
-   * leader granted, and the time by which all leases of earlier leaders must have expired.
+   * Returns the next time at which a lease granted to a node expires, or null if none is outstanding. The leases of
+   * earlier Raft leaders are unknown, so they count as expiring at the latest possible time.
    */
   nextMs(nowMs: number): number | null {
     const ends = this.holders(nowMs).flatMap((holder) => this.#unexpired(holder, nowMs).map(({ endMs }) => endMs))
@@ -116,8 +121,8 @@ export class LeaseGrants {
   }
 
   /**
-   * True while leases may still be valid that were granted by an earlier leader of this range, or by the leader of a
-   * range that was merged into it.
+   * True while a node might still hold a valid lease from another Raft leader. That is an earlier leader of this range,
+   * or the leader of a range that was merged into this one.
    */
   mayHaveEarlierLeases(nowMs: number): boolean {
     return nowMs < this.oldEndMs
@@ -128,8 +133,8 @@ export class LeaseGrants {
   }
 
   /**
-   * Call this after another range was merged into this one. That range's leader may have been granting leases until
-   * `nowMs`, so this leader must wait for those leases to expire too.
+   * Call this after another range was merged into this one. The other range's leader may have granted leases to nodes
+   * until `nowMs`. This leader must wait for those to expire, as it does for the leases of its own predecessors.
    */
   adopt(nowMs: number): void {
     this.#othersMs = Math.max(this.#othersMs, nowMs)
@@ -147,8 +152,8 @@ export class LeaseGrants {
 }
 
 /**
- * Keeps the list of leases granted to one node within its maximum length, by replacing the two oldest with one that
- * covers both. That lease becomes valid at the lower of their log indexes, and expires at the later of their times.
+ * Limits how many leases are remembered for one node, by merging the two oldest into one. The merged lease covers both:
+ * it starts at the lower Raft log index and expires at the later time.
  */
 function bounded(grants: Grant[]): Grant[] {
   if (grants.length <= GRANTS_MAX) return grants

@@ -5,51 +5,55 @@ import { type LeaseOptions, NODE_LEASE } from './options.ts'
 interface Tracked {
   incarnation: number
   /**
-   * True if the node serves a session stored in this range. When such a node's leases expire, the range's leader fences
-   * it (rejects its further requests) and detaches its sessions.
+   * True if a client on this node is using a session stored in this range. If the node then fails to renew its lease in
+   * time, the range's leader rejects its further requests and marks its sessions as offline.
    */
   attached: boolean
   /**
-   * A previous leader may have granted the tracked node a lease that this leader does not know about. This is the time
-   * by which any such lease has expired.
+   * An earlier range leader may have granted this node a lease that the current leader does not know about. This is the
+   * time by which any such lease has expired.
    */
   untilMs: number
   /**
-   * True once the leader has decided to fence the node, that is, to bar it from serving the range's sessions. The
-   * decision cannot be undone, because the proposed Raft entry may still commit.
+   * True once the range's leader has decided to bar this node from serving the range's sessions. The decision cannot be
+   * undone, because the Raft entry that was proposed for it may still commit.
    */
   fencing: boolean
 }
 
 /**
- * Grants the leases that allow nodes to serve the persistent sessions of one `inbox` range. It runs on the range's
- * leader, for one Raft term.
+ * Grants leases: time-limited rights for nodes to serve the persistent sessions stored in one range. It runs on the
+ * range's leader, for one Raft term.
  *
- * A node that loses its lease is fenced: its sessions are detached, their wills are published and its routes are
- * removed. This happens once all of the node's leases have expired on the leader's clock. By then, the node has closed
- * the affected connections. A node's new incarnation fences its old one immediately.
+ * A node that loses its lease is "fenced": its sessions are marked as offline, their wills are published and its
+ * subscription routes are removed. This happens once all of the node's leases have expired on the leader's clock. By
+ * then, the node has closed the affected connections. When a node restarts, its previous run (incarnation) is fenced
+ * immediately.
  *
- * Each fence is recorded in a Raft entry, so later leaders find it in the range's state. The driver proposes an entry
- * for each node that {@link toFence} returns, and calls {@link fenced} once that entry is applied.
+ * Fencing is recorded in a Raft entry, so that later leaders know of it. The caller proposes an entry for each node
+ * that {@link toFence} returns, and calls {@link fenced} once that entry is applied.
  */
 export class NodeLeader {
   readonly #options: LeaseOptions
   readonly #grants: LeaseGrants
   readonly #electedMs: number
   readonly #nodes = new Map<string, Tracked>()
-  /** Earlier incarnations (processes) of restarted nodes that still have sessions attached in this range. */
+  /**
+   * Earlier runs of nodes that have since restarted, if this range still records sessions as connected to those runs.
+   */
   #replaced: NodeIncarnation[] = []
   /**
-   * For each node, the highest incarnation number that is fenced, that is, barred from serving the range's sessions.
-   * All lower incarnations of that node are fenced too.
+   * For each node, the latest of its runs (by incarnation number) that is barred from serving the range's sessions. All
+   * of its earlier runs are barred too.
    */
   readonly #fenced = new Map<string, number>()
   #ready = false
   #version = 0
 
   /**
-   * @param electedMs the time at which this replica became leader. Pass -Infinity if no earlier leader can have granted
-   * a node a lease to serve the range's sessions.
+   * Creates the lease state of a newly elected range leader. A lease is a node's time-limited right to serve the
+   * range's sessions.
+   * @param electedMs when this replica became leader. Pass -Infinity if no earlier leader can have granted a lease.
    */
   constructor(electedMs: number, options: LeaseOptions = NODE_LEASE) {
     this.#options = options
@@ -58,11 +62,11 @@ export class NodeLeader {
   }
 
   /**
-   * Lets this leader start granting node leases, which entitle nodes to serve the range's sessions. Call it once the
-   * first Raft entry of its term is applied.
-   * @param attached the nodes that have sessions in the range
-   * @param fenced for each node, the highest incarnation that is barred from serving sessions
-   * @param version the version of the range's boundaries
+   * Lets this leader start granting leases: time-limited rights for nodes to serve the range's sessions. Call it once
+   * the first Raft entry of its term is applied.
+   * @param attached the nodes that serve sessions of the range
+   * @param fenced for each node, the latest of its runs that is barred from serving sessions
+   * @param version the version of the range's key boundaries
    */
   ready(attached: readonly NodeIncarnation[], fenced: readonly NodeIncarnation[], version: number): void {
     this.#ready = true
@@ -77,8 +81,9 @@ export class NodeLeader {
   }
 
   /**
-   * Call this when the leader's clock may have stalled, or when nodes' requests to renew their leases may be waiting
-   * unread. As after an election, every node then gets a full lease period to renew its lease on this range's sessions.
+   * Call this when the leader may have stalled, so that its clock is unreliable or nodes' requests are waiting unread.
+   * Every node then gets a full lease period to renew its right to serve the range's sessions, as it does after an
+   * election.
    */
   clockStalled(nowMs: number): void {
     this.#grants.clockStalled(nowMs)
@@ -86,8 +91,8 @@ export class NodeLeader {
   }
 
   /**
-   * Called after this range has absorbed another range in a merge. Some nodes may still hold valid leases to serve the
-   * absorbed range's sessions, so this leader starts tracking those nodes.
+   * Takes over the nodes that serve the sessions of a range that was just merged into this one. Their leases from the
+   * other range's leader may still be valid, so each node is assumed to hold one for a full lease period from `nowMs`.
    */
   adopt(attached: readonly NodeIncarnation[], version: number, nowMs: number): void {
     this.#version = version
@@ -98,7 +103,10 @@ export class NodeLeader {
     }
   }
 
-  /** Sets the version of the range's key boundaries. Lease requests that carry another version are refused. */
+  /**
+   * Sets the version of the range's key boundaries, which each split or merge changes. A node that requests a lease
+   * with another version is refused.
+   */
   bounded(version: number): void {
     this.#version = version
   }
@@ -122,14 +130,14 @@ export class NodeLeader {
   }
 
   /**
-   * True if the node holds a valid lease to serve this range's sessions. The leader checks this before it proposes to
-   * attach a session to that node.
+   * True if the node currently has the time-limited right (lease) to serve this range's sessions. The leader checks
+   * this before it lets a client on that node take over a session.
    */
   mayAttach(host: string, incarnation: number, nowMs: number): boolean {
     return !this.#isFenced(host, incarnation) && this.#grants.endMs(key(host, incarnation), nowMs) !== null
   }
 
-  /** Records that a node has started serving its first session stored in this range. */
+  /** Records that a node now serves at least one of the sessions stored in this range. */
   attached(host: string, incarnation: number): void {
     if (incarnation <= (this.#fenced.get(host) ?? -1)) return
     const node = this.#nodes.get(host)
@@ -144,8 +152,8 @@ export class NodeLeader {
   }
 
   /**
-   * Records that a node no longer serves any session of this range. The leader then has no sessions to detach when that
-   * node's lease on the range expires.
+   * Records that a node no longer serves any session of this range. No cleanup is then needed when its right to serve
+   * them (its lease) expires.
    */
   detached(host: string, incarnation: number): void {
     const node = this.#nodes.get(host)
@@ -154,8 +162,8 @@ export class NodeLeader {
   }
 
   /**
-   * Fences a node's incarnation (bars it from serving the range's sessions) before its lease has expired. The caller
-   * must know that the node has already suspended those sessions.
+   * Bars one run (incarnation) of a node from serving the range's sessions, without waiting for its lease to expire.
+   * This is safe only if the caller knows that the node has already stopped serving them.
    */
   fenceEarly(host: string, incarnation: number): void {
     const node = this.#nodes.get(host)
@@ -163,8 +171,9 @@ export class NodeLeader {
   }
 
   /**
-   * Returns the nodes that must be fenced, that is, barred from serving the range's sessions. The leader proposes one
-   * Raft entry for each. A node stays in the result until its entry is applied.
+   * Returns the nodes that have lost the right to serve this range's sessions, for example because their lease has
+   * expired. The leader must propose a Raft entry for each, which bars (fences) the node. A node stays in the result
+   * until that entry is applied.
    */
   toFence(nowMs: number): NodeIncarnation[] {
     if (!this.#ready) return []
@@ -182,8 +191,8 @@ export class NodeLeader {
   }
 
   /**
-   * Records that the Raft entry that fences a node's incarnation has been applied. That incarnation and all earlier
-   * ones may no longer serve the range's sessions.
+   * Records that one run (incarnation) of a node, and all earlier runs, may no longer serve the range's sessions. Call
+   * it once the Raft entry that says so has been applied.
    */
   fenced(host: string, incarnation: number): void {
     this.#fenced.set(host, Math.max(incarnation, this.#fenced.get(host) ?? incarnation))
@@ -205,8 +214,8 @@ export class NodeLeader {
   }
 
   /**
-   * True while any node has sessions in this range, or still holds a valid lease to serve them. During that time, the
-   * Raft group must keep ticking even if it is idle.
+   * True while any node serves sessions of this range, or still has the time-limited right (lease) to do so. The
+   * range's Raft group must then keep sending heartbeats even if it is idle.
    */
   held(nowMs: number): boolean {
     return this.#grants.nextMs(nowMs) !== null || [...this.#nodes.values()].some(({ attached }) => attached)
@@ -220,15 +229,15 @@ export class NodeLeader {
   }
 
   /**
-   * Starts tracking the leases of one incarnation (run) of a node. An older incarnation of that node may still have
-   * sessions in this range. It is then queued to be fenced: barred from serving them, so that they are detached.
+   * Starts tracking one run (incarnation) of a node. If an earlier run of that node still has sessions in this range,
+   * it is scheduled to be barred from serving them, which takes them offline.
    */
   #track(host: string, incarnation: number): void {
     const node = this.#nodes.get(host)
     if (node?.incarnation === incarnation) return
     if (node?.attached) this.#replaced.push({ host, incarnation: node.incarnation })
-    // An earlier leader may have granted the node a lease to serve this range's sessions. Assume that such a lease
-    // expires one full lease period after the current leader's election.
+    // An earlier leader may have given this node a time-limited right (lease) to serve the range's sessions. We cannot
+    // know, so assume that it holds one until a full lease period after our election.
     const untilMs = this.#electedMs + this.#options.leaseMs
     this.#nodes.set(host, { incarnation, attached: false, untilMs, fencing: false })
   }

@@ -5,9 +5,9 @@ import { difference, MetaState } from './state.ts'
 const PAGE_BYTES = 256 * 1024
 
 /**
- * Keeps the copy of the cluster metadata current on a node that has no Raft replica of it. It fetches pages until it
- * has all pages of one revision, and then polls for a newer revision. The driver periodically sends the query from
- * {@link next} and passes back the response.
+ * Keeps a copy of the cluster metadata current on a node that has no Raft replica of it. It fetches one revision of the
+ * metadata page by page, and then polls for a newer revision. It does no I/O: the caller periodically sends the query
+ * from {@link next} and passes back the response.
  */
 export class MetaWatch {
   #state = new MetaState()

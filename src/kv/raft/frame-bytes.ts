@@ -2,7 +2,10 @@ import { BinaryReader, BinaryWriter, binaryFormat } from '../../base/binary.ts'
 
 const WRITER_OPTIONS = { assertVarints: true }
 
-/** Creates a writer for a frame that one store sends to another. An invalid number fails here, not at the receiver. */
+/**
+ * Creates a writer for a frame that one store sends to another. It asserts that each varint is a valid non-negative
+ * integer, so that a bug shows at the sender and not at the receiver.
+ */
 export function createFrameWriter(capacity = 1024): BinaryWriter {
   return new BinaryWriter(capacity, WRITER_OPTIONS)
 }

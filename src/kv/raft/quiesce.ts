@@ -7,8 +7,8 @@ export class QuiesceTimer {
   readonly #ticksMin: number
   #ticks = 0
   /**
-   * True while leases granted through this Raft group are outstanding. The group must then not quiesce, because
-   * renewing a lease needs heartbeats.
+   * True while a node holds a time-limited right (lease) granted by this Raft group's leader. The group must then keep
+   * sending heartbeats even if it is idle, because they are needed to renew the lease.
    */
   leaseHeld: boolean
 

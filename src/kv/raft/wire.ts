@@ -22,6 +22,13 @@ import { createFrameReader, createFrameWriter } from './frame-bytes.ts'
  * Numbers are varints. Data and names are length-prefixed. Entry indexes are implied by `previousIndex`, and entry
  * terms are delta-encoded.
  *
+ * Most field names are those of the message types in `contract.ts`. In particular:
+ * - `answer` says when the follower must respond to an append, if at all.
+ * - `hintIndex` and `hintTerm` give the last entry at which the follower's log may match the leader's.
+ * - `round` numbers the leader's ReadIndex rounds, and `quiesce` announces that an idle group stops its heartbeats.
+ * - `bits` is a byte of flags: `pre` marks a pre-vote, and `transfer` an election for a leadership transfer.
+ * - `wake` requests a heartbeat, and `received` reports entries that are in the follower's memory.
+ *
  * Decoded entries are views into the frame, so keeping one entry keeps the whole frame in memory.
  */
 const VERSION = 1

@@ -39,14 +39,20 @@ export interface RecordWrite extends RecordKey {
 }
 
 export interface RecordWriteOptions {
-  /** `abort` (the default) writes nothing if any expected version differs. `skip` leaves out only those writes. */
+  /**
+   * What to do if a record does not have the version that its write expects. `abort` (the default) writes nothing at
+   * all. `skip` leaves out only the conflicting writes.
+   */
   onConflict?: 'abort' | 'skip'
 }
 
 export interface RecordWriteResult {
   /** The version of the records that were written. */
   version: number
-  /** The indexes of the writes whose expected version differed. A conflict is reported here and does not throw. */
+  /**
+   * The indexes of the writes that conflicted, because the record did not have the expected version. A conflict does
+   * not throw.
+   */
   conflicts: number[]
 }
 
@@ -70,7 +76,10 @@ export interface RecordScan {
   after?: RecordPosition | null | undefined
   /** Scans in descending order. */
   reverse?: boolean | undefined
-  /** Maximum records in the page. `RECORD_LIMITS` also bounds a page, so only `next` shows whether more follow. */
+  /**
+   * Maximum records in the page. `RECORD_LIMITS` may cut the page shorter, so a short page need not be the last: check
+   * the result's `next`.
+   */
   limit: number
 }
 
@@ -81,15 +90,17 @@ export interface RecordPage {
 }
 
 /**
- * Called with the keys that were just written or deleted on this node's replica. It gets null if the replica was
- * opened, replaced by a snapshot or removed. In that case any record, and the `loaded` flag, may have changed. The
- * listener must not throw.
+ * Called with the keys of the records that were just written or deleted on this node's replica. `changed` is null if
+ * the whole replica was opened, replaced by a snapshot or removed. Any record may then have changed, and so may the
+ * reader's `loaded` flag. The listener must not throw.
  */
 export type RecordListener = (changed: readonly RecordKey[] | null) => void
 
 /** Reads this node's replica of the records. Reads are synchronous and need no quorum, but may lag behind the leader. */
 export interface RecordReader {
-  /** False while this node has no usable replica. `get`, `scan` and `count` then throw UNAVAILABLE. */
+  /**
+   * False while this node has no usable replica of the record store. `get`, `scan` and `count` then throw UNAVAILABLE.
+   */
   readonly loaded: boolean
   get(key: RecordKey): StoredRecord | null
   scan(scan: RecordScan): RecordPage

@@ -71,8 +71,8 @@ export class StoreLinks {
   }
 
   /**
-   * Delivers incoming packets to `store`. When the Raft connection to a node breaks, reports that node to the store as
-   * possibly failed.
+   * Connects the local `store` to the network, so that it receives the packets from other nodes. If the Raft connection
+   * to a node breaks, the store is told that the node may have failed.
    */
   attach(store: Store): void {
     const received = (from: NodeId, frame: Uint8Array) => {
@@ -103,8 +103,8 @@ export class StoreLinks {
   }
 
   /**
-   * Logs an undecodable frame. Without this warning both nodes would look healthy while their replicas cannot
-   * communicate.
+   * Warns that Raft traffic from another node could not be decoded. Without this warning, both nodes would look healthy
+   * although their replicas cannot communicate.
    */
   #warnUndecodable(from: NodeId, error: unknown): void {
     const nowMs = this.#clock.monotonic()

@@ -48,7 +48,7 @@ export function countsConnections(scenario: ScenarioName): boolean {
   return scenario === 'connect' || scenario === 'idle'
 }
 
-/** Returns the result as labelled lines, for the terminal and the HTML report. */
+/** Returns a benchmark's result as pairs of label and text, for the terminal and the HTML report. */
 export function summaryRows(result: BenchResult): [string, string][] {
   const { latencyMicros: latency, storedPerSecond, generatorCpuPercent } = result
   const connects = countsConnections(result.scenario)

@@ -178,7 +178,8 @@ function decodeDisconnect(reader: ByteReader, version: ProtocolVersion, fromServ
 }
 
 function decodeAuth(reader: ByteReader, fromServer: boolean): Auth | DecodeError {
-  // MQTT 5.0 3.15.2.1: an empty AUTH is success without properties, which only a server may send.
+  // An AUTH packet with an empty body means "Success" with no properties (MQTT 5.0 3.15.2.1). Only a server may send
+  // that reason code.
   if (reader.left === 0 && fromServer) return { type: 'auth', reasonCode: REASON.SUCCESS, properties: {} }
   const reasonCode = readReason(reader, PACKET.AUTH, fromServer)
   const properties = readProperties<AuthProperties>(reader, PACKET.AUTH)

@@ -38,8 +38,9 @@ import { WriteBuffer } from './write-buffer.ts'
 const PACKETS_PER_CHECK = 64
 
 /**
- * Maximum pending storage requests (filters, PUBRELs, unawaited writes) per client. Above it, reads pause, so one
- * client cannot fill the shared proposal queue.
+ * Maximum storage requests that one client may have pending, such as subscription changes, PUBRELs and writes that need
+ * no acknowledgement. Above it, reading from the client pauses, so that it cannot fill the Raft proposal queue that all
+ * clients share.
  */
 const REQUESTS_MAX = 1_000
 
@@ -241,9 +242,9 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
       transport.onClose = () => done(false)
       scan()
       if (this.#transportClosed) done(false)
-      // The client's DISCONNECT may still be in the socket. If reads are not paused, the next I/O poll delivers all
-      // remaining input, so search once more after it (deferring twice waits for that poll). If reads are paused, the
-      // kernel and the client may hold much more input, so the search continues as it arrives.
+      // No DISCONNECT was found so far, but one may still be unread in the socket. If reads were not paused, the next
+      // I/O poll delivers all remaining input, so search one last time after it (two `defer` calls wait for that poll).
+      // If reads were paused, much more input may be waiting, so keep searching as it arrives.
       else if (!this.paused) defer(() => defer(() => done(this.#skipToDisconnect() ?? false)))
     })
   }
@@ -333,8 +334,8 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
     const nowMs = this.#services.clock.monotonic()
     this.#client.onActivity(nowMs)
     const { lease } = this.#services.inbox
-    // This node may serve persistent sessions only while it holds a time-limited lease. If the process was stalled, the
-    // lease may have expired unnoticed. In that case, close the affected connections before handling any input.
+    // This node's right to serve persistent sessions (its lease) is time-limited, and may have expired while the
+    // process was stalled. If so, close those sessions' connections before handling any input.
     if (nowMs >= lease.untilMs) lease.check(nowMs)
     if (!this.#hasInput && !this.#mayBeConnect(chunk)) return
     this.#reader.push(chunk)
@@ -409,8 +410,8 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
   }
 
   /**
-   * Charges this number of publishes to the client's publish rate limit. Returns how many more packets may be parsed
-   * before this method must be called again.
+   * Counts `publishes` against the client's publish rate limit. Returns how many more packets may be parsed before the
+   * limit must be checked again.
    */
   #chargeRate(publishes: number): number {
     if (this.#rateLimiter === null) return PACKETS_PER_CHECK
@@ -421,7 +422,10 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
     return 1
   }
 
-  /** Returns true if parsing must stop at the current PUBLISH, because of a pending SUBSCRIBE or a rate limit. */
+  /**
+   * Returns true if the client's next PUBLISH must wait. It waits while the client is over its rate limit, and while
+   * one of its SUBSCRIBEs is pending, so that the message can match the new subscription.
+   */
   #mustWait(reader: FrameReader): boolean {
     if (this.#overRate && (this.#rateLimiter === null || this.#rateLimiter.published(0) >= 1)) {
       this.#overRate = false

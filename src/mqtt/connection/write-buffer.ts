@@ -148,7 +148,8 @@ export class WriteBuffer {
   }
 
   /**
-   * Writes the buffered bytes, unless the buffer is corked or is coalescing small writes. Called by the flush queue.
+   * Writes the buffered output to the socket, unless it is being held back to be combined with later output. Called by
+   * the flush queue.
    */
   flush(): void {
     if (this.#corks > 0 && this.pendingBytes < LARGE_BYTES) return
@@ -202,8 +203,8 @@ export class WriteBuffer {
    * nothing if writing is not suspended.
    */
   discardSuspended(): void {
-    // The client must get its CONNACK before a DISCONNECT. If the CONNACK is still buffered, leave the buffer and the
-    // suspension as they are.
+    // Do nothing if the only output so far is still buffered. It contains the CONNACK, which must not be dropped,
+    // because a DISCONNECT may not be sent before it.
     if (!this.#suspended || (this.writtenBytes === 0 && this.pendingBytes > 0)) return
     this.#suspended = false
     this.#queue.pendingBytes -= this.pendingBytes
@@ -249,8 +250,8 @@ export class WriteBuffer {
     }
     const slab = this.buffer!
     const bytes = this.#length === slab.length ? slab : slab.subarray(0, this.#length)
-    // If the socket is likely to queue this write, pass it a copy. Otherwise each small queued packet would keep a
-    // whole pooled buffer in memory, a hundred times its own size.
+    // If the socket is likely to queue this write, pass it a copy of the bytes. Otherwise a small queued packet would
+    // keep our whole pooled buffer in memory, which can be a hundred times larger.
     const copied = (this.unsentBytes > 0 || this.#waited) && bytes.length <= slab.length / 2
     sink.write(copied ? Buffer.from(bytes) : bytes)
     this.unsentBytes = sink.writableBytes

@@ -31,7 +31,10 @@ export function byScore(a: Ranked, b: Ranked): number {
   return b.score - a.score || compareUtf8(a.client, b.client)
 }
 
-/** Collects the `limit` highest positive scores of a stream, and buffers at most twice as many. */
+/**
+ * Keeps the `limit` items with the highest scores among those added, and ignores scores of 0 or less. It holds at most
+ * `2 * limit` items at a time.
+ */
 export class Ranking<Item extends Ranked> {
   readonly #limit: number
   #kept: Item[] = []

@@ -19,8 +19,8 @@ export interface GroupDeliveryParts {
   random: Random
   receipts?: DeliveryReceipts | undefined
   /**
-   * Whether clean-session members also consume from a shared group's stored queue, if the group has one. It requires
-   * support on every node.
+   * Whether clean sessions, and not only persistent ones, can consume from a shared subscription's stored queue. False
+   * until every node runs a release that supports this.
    */
   queuesServeAll?: () => boolean
 }
@@ -44,14 +44,14 @@ const late = new Publication()
 /**
  * Chooses which member of a shared subscription group gets a message. The member may be on any node.
  *
- * If the group has a stored queue (its inbox), the queue takes every message and assigns it to a connected member,
- * persistent or clean. The rules below apply to groups without a queue. They also apply to all groups until every node
- * runs a release in which clean sessions can consume from such a queue.
+ * If the group has a stored queue, every message goes there, and the queue assigns it to a connected member. This
+ * requires that all nodes run a release in which clean sessions can consume from such a queue. Until then, and for
+ * groups without a queue, the following rules apply.
  *
- * An unordered group (`$share`) first tries a member on this node that has capacity. Unless `groupStrategy` is `local`,
- * it does so only for a fraction of the messages, equal to this node's fraction of the members. Of the remaining
- * messages, QoS 0 goes to a node chosen by its last known capacity. QoS 1 and 2 go to the group's queue if it has one,
- * and are otherwise offered to one node after another.
+ * An unordered group (`$share`) first tries a member on this node that has capacity. With `groupStrategy: local`, it
+ * tries that for every message. Otherwise it does so in proportion to this node's share of the members. Any other QoS 0
+ * message goes to a node chosen by its last known capacity. Any other QoS 1 or 2 message goes to the group's queue if
+ * there is one, or else is offered to one node after another.
  *
  * An ordered group (`$oshare`) chooses by rendezvous hashing of the publisher over all members, regardless of capacity.
  */
@@ -67,8 +67,8 @@ export class GroupDelivery {
 
   /**
    * Delivers a message to one member of a shared subscription group.
-   * @param again true if the message may be a duplicate; it then goes only to the group's stored queue, which can
-   * deduplicate
+   * @param again true if the message may have been delivered before. It then goes only to the group's stored queue,
+   * because only that queue can detect duplicates.
    */
   deliver(
     tenant: TenantId,

@@ -2,10 +2,11 @@
  * Sends messages to one client. Manages packet ids, the client's Receive Maximum, topic aliases and the messages that
  * wait for flow control.
  *
- * Hot path: for a clean session, QoS 1 and 2 copy a shared packet template and patch the packet id. The message is not
- * kept after sending, because a clean session never retransmits (bench: `pairs --qos 1`). The exception is a shared
- * group's QoS 1 message, which is kept for redelivery to other members. Inbox entries bring their own packet id and
- * stay in the inbox until they are acknowledged.
+ * Hot path (bench: `pairs --qos 1`): a QoS 1 or 2 PUBLISH is encoded once for all subscribers. For each clean session,
+ * it is copied and given a packet id. The message is not kept after sending, because a clean session never retransmits.
+ * Only a shared subscription's QoS 1 message is kept, so that it can be redelivered to another member.
+ *
+ * Messages from a stored queue already have a packet id, and stay in that queue until they are acknowledged.
  *
  * Source: MQTT 5.0 4.3 (QoS), 4.9 (flow control), 3.3.2.3.4 (topic alias).
  */
@@ -51,8 +52,8 @@ export interface OutboundOptions {
   clientPacketBytesMax: number
   clientTopicAliasMax: number
   /**
-   * True if the session is persistent, with a queue in the session store. Packet ids below 32,768 are then reserved for
-   * that queue.
+   * True if the session is persistent and so has a stored message queue. Messages from that queue use the packet ids
+   * below 32,768, and all other messages use the higher ones.
    */
   persistent: boolean
   /** True if the session existed before this connection. */
@@ -71,8 +72,8 @@ export interface OutboundOptions {
   nowMs: () => number
   dropped: (count: number, reason: DropReason, topic: string, qos: number) => void
   /**
-   * `watch.messages` is true while something subscribes to per-message events. If `watch` is omitted, the `sent`
-   * callback is never called.
+   * Decides whether the `sent` callback is called. It is called only while `watch.messages` is true, which means that
+   * something is listening to per-message events.
    */
   watch?: { readonly messages: boolean }
   /** Called for each message written to the client, but only while something listens to per-message events. */
@@ -136,7 +137,7 @@ export class Outbound {
   /** Messages that wait for the client's Receive Maximum or for buffer space, in order. */
   readonly #queue = new Fifo<Queued>()
   #queueBytes = 0
-  /** Unacknowledged shared-subscription messages. Created on the first one. */
+  /** The shared subscription messages that this client has not acknowledged yet. Null until the first one is sent. */
   #sharedInFlight: SharedInFlight | null = null
   /** The packet id that was allocated last. */
   #lastId = 0
@@ -158,8 +159,8 @@ export class Outbound {
    */
   #extraPubrels = 0
   /**
-   * True from the resumption of a session until the client's first valid acknowledgement. In that time, a PUBACK may
-   * still refer to a message from the previous connection.
+   * True if a PUBACK might still refer to a message that was sent on the client's previous connection. That is the case
+   * after a session is resumed, until the client's first valid acknowledgement.
    */
   #mayAckEarlierConnection: boolean
   /** The packet id whose acknowledgement latency is being sampled (0 if none), and when it was sent. */
@@ -170,16 +171,16 @@ export class Outbound {
   constructor(options: OutboundOptions) {
     this.#options = options
     this.#mayAckEarlierConnection = options.resumed === true
-    // This map tracks unacknowledged messages from stored queues. A clean session needs it only if it reads the queue
-    // of a shared subscription, so in that case it is allocated on first use.
+    // `#entries` tracks unacknowledged messages that came from stored queues. A clean session has no such queue of its
+    // own, so its map is allocated only when it first reads from a shared subscription's queue.
     this.#entries = options.persistent ? new Map() : NO_ENTRIES
     this.#ids = new PacketIds(options.persistent ? OTHER_IDS : 1, 65_535)
     this.#aliases = options.clientTopicAliasMax > 0 ? new OutboundAliases(options.clientTopicAliasMax) : null
   }
 
   /**
-   * Lets shared subscriptions allocate and free packet ids of this connection. A shared subscription stores the id with
-   * the queued message before sending it, and frees the id once the message is deleted from the queue.
+   * Returns the functions with which a shared subscription's queue takes and frees this connection's packet ids. The
+   * queue stores an id with each message before sending it, and frees the id once the message is deleted.
    */
   get groupIds(): { take(): number; free(packetId: number): void } {
     return {
@@ -312,9 +313,9 @@ export class Outbound {
       this.#extraPubrels--
       return 0
     }
-    // Tolerate a PUBACK that belongs to the session's previous connection. It can arrive for a QoS 1 message of a
-    // shared subscription. The broker does not store the packet ids of those, so it may have reused the id for a QoS 2
-    // message.
+    // After a reconnect, tolerate a PUBACK for an id that now belongs to a QoS 2 message. It may acknowledge a shared
+    // subscription's QoS 1 message from the previous connection. The broker did not store that message's packet id, so
+    // it may have reused it.
     return type === PACKET.PUBACK && this.#mayAckEarlierConnection && id >= OTHER_IDS ? 0 : expected
   }
 
@@ -341,8 +342,8 @@ export class Outbound {
     const entry = this.#entries.get(id)
     if (entry !== undefined) return this.#onEntryPubrec(id, entry, failed)
     const state = this.#ids.state(id)
-    // The PUBLISH with this packet id is about to be retransmitted, so do not send a PUBREL yet. After a PUBREL, the
-    // client would treat the retransmission as a new message and accept it twice.
+    // This PUBREC is for a message from an earlier connection, whose PUBLISH is about to be retransmitted. Do not send
+    // PUBREL yet: the client would then treat the retransmission as a new message, and accept it twice.
     if (state === RESERVED) return true
     if (state !== AWAITS_PUBREC && state !== AWAITS_PUBCOMP) return false
     if (failed) {
@@ -403,8 +404,9 @@ export class Outbound {
     this.inFlight--
     this.acknowledged++
     if (entry.taken) this.#ids.free(id)
-    // The message came from a shared subscription's queue, which stores the packet id with it. After a crash, the queue
-    // may resend the message under that id. So keep the id reserved until the queue has removed the message.
+    // The client has acknowledged a message from a shared subscription's queue, but its packet id cannot be reused yet.
+    // The queue stores that id, and could resend the message under it after a crash. The id is freed once the queue has
+    // deleted the message.
     else if (this.#ids.state(id) !== 0) this.#ids.set(id, AWAITS_TRIM)
     entry.feed.acknowledge(entry.sequence)
     this.resume()
@@ -423,8 +425,8 @@ export class Outbound {
   }
 
   #hold(feed: Feed, entry: FeedEntry): void {
-    // Reserve the packet id of this waiting message. The client may have received the message under that id on an
-    // earlier connection, so no other message may use it.
+    // This queued message cannot be sent yet, but it already has a packet id. Reserve that id, because the client may
+    // have received the message under it on an earlier connection.
     if (entry.packetId >= OTHER_IDS) this.#ids.reserve(entry.packetId, RESERVED)
     this.#held.push({ feed, entry })
     this.#options.target.onRoom = this.#resume
@@ -465,7 +467,7 @@ export class Outbound {
     if (entry.dup) this.#options.traffic.resent++
   }
 
-  /** Counts a sent message that came from a queue or the retained store. */
+  /** Updates the traffic counters after sending a message from storage, that is, a queued or a retained message. */
   #noteStored(bytes: number): void {
     if (bytes === 0) return
     this.#options.traffic.sentStored++

@@ -6,7 +6,10 @@ import { memoryBytes } from '../memory-limits.ts'
 import type { BrokerConfig } from './types.ts'
 
 export interface EmbeddedConfig extends LoadedConfig {
-  /** The plugins that were passed as objects or functions, keyed by their placeholder names in `config.plugins`. */
+  /**
+   * The plugins that the embedding application passed as objects or functions. `config.plugins` can hold only names, so
+   * each plugin is replaced there by a generated name, which is its key in this map.
+   */
   plugins: ReadonlyMap<string, unknown>
   /** True if the application that embeds the broker configured no data directory. */
   isTemporary: boolean

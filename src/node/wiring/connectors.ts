@@ -77,8 +77,8 @@ export function openConnectors(parts: Omit<NodeParts, 'mqtt'>): NodeConnectors {
 }
 
 /**
- * Returns the live nodes that may run connector partitions: those that are not draining. If all nodes are draining,
- * returns all of them, because no other node could take the partitions.
+ * Returns the live nodes that may be assigned a share (partition) of a connector's work. Draining nodes are excluded,
+ * unless all nodes are draining and no other could do the work.
  */
 function withoutDraining(alive: readonly NodeId[], { registry }: ClusterNode): readonly NodeId[] {
   const draining = new Set(registry.instances('mqtt').flatMap(({ node, draining }) => (draining ? [node] : [])))

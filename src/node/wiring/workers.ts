@@ -20,13 +20,16 @@ export interface NodeWorkers {
   /** The node's worker processes. Null if none are configured, or if this process is itself a worker. */
   pool: WorkerPool | null
   handoff: Handoff | undefined
-  /** Returns the ids of former worker processes that must still be removed from the cluster's membership. */
+  /**
+   * Each worker process is a cluster member. Returns the ids of workers from earlier runs that are no longer used, but
+   * have not been removed from the cluster yet.
+   */
   retired(): NodeId[]
 }
 
 /**
- * Creates the pool of worker processes without starting it. Each worker is a cluster member, so workers from earlier
- * runs that exceed the configured number are marked for removal from the cluster.
+ * Creates the pool of worker processes without starting it. Each worker is a cluster member. If fewer workers are
+ * configured than in an earlier run, the surplus ones are marked for removal from the cluster.
  * @param lossy true if this node's disk has lost writes. All workers from earlier runs are then removed, because their
  * data may be newer than the node's own.
  */

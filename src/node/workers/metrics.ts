@@ -1,4 +1,7 @@
-/** Adds the workers' client traffic to the metrics of their node. Storage, gossip and RPC metrics stay per process. */
+/**
+ * Adds the client traffic of a node's worker processes to that node's metrics. Storage, gossip and RPC metrics are not
+ * added up, and describe only one process.
+ */
 import { Histogram, type MetricLabels, type MetricSink, type MetricSource } from '../../base/metrics.ts'
 import type { MetricSample } from './messages.ts'
 import type { WorkerPool } from './pool.ts'
@@ -8,8 +11,8 @@ import type { WorkerProcess } from './worker-process.ts'
 const SUMMED =
   /^flockmq_(auth|clients|deliver|dist_(cache|publishes)|event_(sink|plugin)|inbox_feeds_watching|listener|messages|mqtt|node_(lease_closed|held_for_gone)|plugin|quota|sub_broker|tenant)/
 /**
- * Metrics that match {@link SUMMED} but must not be added up across a node's processes, because each process reports
- * the same value.
+ * Metrics that must not be added up across a node's processes, because every process reports the same value. These are
+ * exceptions to {@link SUMMED}.
  */
 const COPIED = /^flockmq_(auth_users$|listener_certificate_|plugin_circuit_open$)/
 /**
@@ -20,7 +23,9 @@ const FETCH_MS_MAX = 2_000
 
 type Samples = Map<string, MetricSample>
 
-/** Collects the metrics of a worker process that the main process adds to the node's totals. */
+/**
+ * Runs in a worker process and records its metric values, so that the main process can add them to the node's totals.
+ */
 export class SampleRecorder implements MetricSink {
   readonly samples: MetricSample[] = []
 
@@ -111,8 +116,8 @@ export class NodeMetrics implements MetricSource {
 }
 
 /**
- * Wraps `sink` so that each reported metric is increased by the workers' total for it, which is taken from `sums`. Each
- * total is removed from `sums` when it is used.
+ * Returns a metric sink that adds the worker processes' total to each metric, and passes the result to `sink`. The
+ * totals are in `sums`, and each is removed from there once it has been added.
  */
 function adding(sink: MetricSink, sums: Samples): MetricSink {
   const take = (name: string, labels: MetricLabels | undefined) => {

@@ -53,15 +53,15 @@ export type RetainQuery =
       messagesMax: number
       bytesMax: number
       /**
-       * Lets the scan skip topic subtrees that cannot match the filter: see {@link LevelMatcher}. Earlier releases
-       * ignore this field.
+       * If set, the scan for retained messages skips topic subtrees that cannot match the filter: see {@link
+       * LevelMatcher}. Nodes of earlier releases ignore this field.
        */
       levels?: true
     }
   | { type: 'usage'; tenant: TenantId }
   /**
-   * Requests a digest of the retained message under each of these keys. The result stops at the first key that belongs
-   * to another range.
+   * Requests a hash of the retained message stored under each key. A dry run of a restore compares these hashes with
+   * the backup. The result stops at the first key that belongs to another range.
    */
   | { type: 'digests'; keys: readonly Uint8Array[] }
   | ExportQuery
@@ -79,9 +79,9 @@ export type RetainQueryResult =
 export type RetainCoprocessor = Coprocessor<RetainCommand, RetainResponse, RetainQuery, RetainQueryResult, UsageUpdate>
 
 /**
- * Work limit of one retained-message query, in cost units. Stepping to the next key costs 1, returning a message 1
- * more, and a seek {@link SEEK_COST}. On RocksDB a step takes 3 us and a seek 30 us, so a query finishes in about 3 ms
- * for any filter, or in 1 ms in memory (bench/micro/retain.ts).
+ * Limits the work of one query for retained messages, so that it takes about 3 ms on RocksDB for any filter, or 1 ms in
+ * memory (bench/micro/retain.ts). Work is counted in units: 1 for stepping to the next key, 1 for returning a message,
+ * and {@link SEEK_COST} for a seek. On RocksDB a step takes 3 us and a seek 30 us.
  */
 const QUERY_COST_MAX = 1_000
 const MESSAGE_COST = 1
@@ -179,8 +179,8 @@ class Entry {
   #set(command: SetCommand): RetainResponse {
     const { key, slot } = command
     const { timestamp, deadlineMs } = readSlot(slot)
-    // A retained message that expired before it was applied is not stored, but it still removes the topic's previous
-    // message.
+    // If the new retained message has already expired, do not store it. It still replaces the topic's previous retained
+    // message, so delete that one.
     if (deadlineMs <= this.#context.nowMs) return this.#clear({ type: 'clear', key, timestamp })
     const stored = this.#get(key)
     if (stored !== undefined && readSlot(stored).timestamp > timestamp) return this.#response(key, 'unchanged')
@@ -200,9 +200,9 @@ class Entry {
     const exists = stored !== undefined && isLive(stored, nowMs)
     if (exists && haveSameMessage(stored, slot)) return 'present'
     if (exists && !replace) return 'skipped'
-    // Of two retained messages for a topic, the later timestamp wins. A message restored from a backup must not disturb
-    // that order for concurrent publishes. So clamp its timestamp: no older than the stored message's, and not in the
-    // future.
+    // Adjust the timestamp of the message from the backup, because the later timestamp wins between two retained
+    // messages for a topic. It must not be older than the message that it replaces, or a delayed older publish could
+    // win. It must not be in the future, or new publishes would lose.
     const floor = stored === undefined ? 0 : readSlot(stored).timestamp
     const timestamp = Math.max(floor, Math.min(own.timestamp, lastTimestamp(nowMs)))
     this.#put(key, stored, timestamp === own.timestamp ? slot : slotOf(slot, timestamp))
@@ -214,9 +214,9 @@ class Entry {
     if (stored === undefined) return this.#response(key, 'unchanged')
     const before = readSlot(stored)
     if (before.timestamp > timestamp) return this.#response(key, 'unchanged')
-    // Deleting a retained message normally leaves a tombstone, which is later removed through the range's expiry index.
-    // A range with a very narrow key span has no space for the keys of that index. Such a range writes no tombstone,
-    // because nothing would remove it.
+    // Deleting a retained message normally leaves a tombstone, which an index of expiry times later removes. That index
+    // is stored within the range's own key span, and a very narrow span has no keys to spare for it. In that case write
+    // no tombstone, because nothing would remove it.
     const tombstone =
       this.#usageIndex.start === null ? undefined : tombstoneSlot(timestamp, this.#context.nowMs + TOMBSTONE_MS)
     this.#put(key, stored, tombstone)

@@ -27,12 +27,13 @@ export interface Claim {
   caller: string
   target: string
   /**
-   * A random value that the called node chose for this connection. Signing it prevents a replay on another connection.
+   * A random value that the server of the gRPC connection chose for it. It is signed too, so that the signature cannot
+   * be replayed on another connection.
    */
   challenge: string
   /**
-   * Nodes authenticate a gRPC call with signatures, and this signed field prevents their reuse. The calling node puts
-   * the method's path here. The called node puts the caller's nonce here.
+   * Ties a node's signature to one use, so that it cannot be reused for another gRPC call. When the caller signs, this
+   * is the method's path. When the called node signs, it is the caller's nonce.
    */
   subject: string
 }

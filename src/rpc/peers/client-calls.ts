@@ -96,7 +96,7 @@ export class ClientCalls {
     this.#context.deadlines.remove(waiting)
   }
 
-  /** Fails a call after a timeout or an undecodable response, and notifies the peer. */
+  /** Fails an RPC call after a timeout or an undecodable response, and tells the called node to cancel it. */
   abandon(waiting: Waiting, error: BrokerError): void {
     this.settle(waiting)
     this.#context.sender.signal(TYPE.cancel, waiting.id, 0)
@@ -176,7 +176,7 @@ export class ClientCalls {
     this.abandon(waiting, new BrokerError('UNAVAILABLE', message, { cause }))
   }
 
-  /** Queues a request on the link. Returns null on success, or the error. */
+  /** Queues an RPC request for sending to the peer node. Returns null on success, or the error. */
   #write<Request>(
     type: typeof TYPE.request | typeof TYPE.open,
     channel: { number: number; name: string; request: Codec<Request> },

@@ -1,8 +1,10 @@
 /**
- * The format of a frame's body, which is a sequence of messages:
+ * The body of an RPC frame is a sequence of messages, each with this little-endian layout:
  *
- * `type u8 | channel u8 | length u32 | [id u32] | [extra u32] | payload`, little endian. The type determines which of
- * the bracketed fields are present.
+ * `type u8 | channel u8 | length u32 | [id u32] | [extra u32] | payload`
+ *
+ * `id` identifies a call or stream, and `extra` is a number such as a timeout or flow control credit. The type
+ * determines whether those two fields are present.
  */
 export const TYPE = {
   /** A one-way message, sent by the node that opened the link. */
@@ -21,8 +23,8 @@ export const TYPE = {
   grant: 8,
   end: 9,
   /**
-   * A fragment of a message that is larger than a frame. `extra` is the size of the whole message, including its
-   * header.
+   * A fragment of an RPC message that is too large for one frame. The header field `extra` holds the size of the whole
+   * message, including its header.
    */
   part: 10,
 } as const
@@ -33,8 +35,9 @@ export type MessageType = (typeof TYPE)[keyof typeof TYPE]
 const HEADER_BYTES: readonly number[] = [0, 6, 14, 10, 10, 10, 14, 10, 14, 10, 10]
 
 /**
- * Byte offset of the `extra` field in an RPC message header, by message type, or 0 if the type has no such field. A
- * fragment has no `id` field, so its `extra` comes four bytes earlier.
+ * Some RPC message headers have an `extra` field, which holds a number such as a timeout. This table gives its byte
+ * offset for each message type, or 0 if the type has none. In a fragment it comes four bytes earlier, because a
+ * fragment has no `id` field.
  */
 const EXTRA_OFFSETS: readonly number[] = [0, 0, 10, 0, 0, 0, 10, 0, 10, 0, 6]
 

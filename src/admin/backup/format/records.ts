@@ -13,7 +13,7 @@ export type BackupLimits = proto.Limits
 type Typed<Type extends string, Fields, Narrowed = { tenant: TenantId }> = { type: Type } & Narrowed &
   Omit<Fields, keyof Narrowed>
 
-/** The sections of the cluster metadata whose settings a backup may contain. */
+/** The groups of cluster-wide settings that a backup may contain. Each is a section of the cluster metadata. */
 export const SETTING_SECTIONS = ['tenants-common', 'tenants', 'traffic', 'balancer'] as const
 
 export type SettingRecord = Typed<'setting', proto.Setting, { section: (typeof SETTING_SECTIONS)[number] }>
@@ -41,7 +41,10 @@ export type BackupRecord =
   | QueuedRecord
   | RetainedRecord
 
-/** The record types, in the order of their protobuf field numbers and of the trailer's counts. */
+/**
+ * The types of record in a backup, ordered by protobuf field number. The record counts at the end of a backup file use
+ * the same order.
+ */
 export const RECORD_TYPES = [
   'setting',
   'row',

@@ -24,14 +24,16 @@ export interface MetadataRestoreParts {
   records: Pick<RecordStore, 'sync' | 'get' | 'write'>
 }
 
-/** The cluster metadata is stored in a single range, so a request with any key reaches it. */
+/**
+ * An arbitrary key for addressing requests to the cluster metadata. Any key works, because one range stores all of it.
+ */
 const ANY_KEY = new Uint8Array(1)
 /** Maximum number of settings that a restore reads or writes concurrently. */
 const SETTINGS_IN_FLIGHT_MAX = 100
 
 /**
- * A validator for each table that a backup may contain. It throws if a row is invalid, and otherwise returns the row's
- * value encoded as the API would store it.
+ * The validators for the users, roles, tokens and bans in a backup, by table name. Each throws if a row is invalid, and
+ * otherwise returns the row's value encoded as the API would store it.
  */
 const ROW_CHECKS = new Map<string, (row: RowRecord) => { value: Uint8Array }>([
   ['users', (row) => encodeUser(decodeUser(row))],

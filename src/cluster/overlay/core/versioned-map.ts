@@ -3,12 +3,16 @@ import { assert } from '../../../base/assert.ts'
 /** One versioned key-value pair in the state that a node gossips about itself. */
 export interface Entry {
   /**
-   * The gossiped entry's key: a service discovery membership ({@link memberKey}) or an ordinary key ({@link plainKey}).
+   * The key under which the entry is gossiped. It is built by {@link memberKey} if the entry announces a service, and
+   * by {@link plainKey} otherwise.
    */
   readonly key: string
   /** The entry's value, or null if the entry is a tombstone. */
   readonly value: Uint8Array | null
-  /** The value of the owning node's write counter when it wrote this entry. Unique among that node's entries. */
+  /**
+   * Each node numbers the writes to its own gossiped entries. This is the number of the write that produced this entry,
+   * so it is unique among that node's entries.
+   */
   readonly version: number
 }
 
@@ -51,11 +55,15 @@ export function entryBytes(entry: Entry): number {
  */
 export class VersionedMap {
   /**
-   * The entries by key, in ascending order of version. Overwriting a key moves it to the end, which keeps that order.
+   * The node's gossiped entries by key. The map iterates in ascending order of version, because a write always moves
+   * its key to the end.
    */
   readonly #entries = new Map<string, Entry>()
   #version = 0
-  /** Tombstones with a version up to this one have been purged from the gossiped map. */
+  /**
+   * A deleted key stays in the gossiped entries as a tombstone until it is purged. All tombstones up to this version
+   * have been purged.
+   */
   purgedVersion = 0
   bytes = 0
 
@@ -85,14 +93,17 @@ export class VersionedMap {
       this.#entries.delete(entry.key)
     }
     this.#version = entry.version
-    // Do not store a tombstone that was already purged here. A peer that has not purged it yet may still send it.
+    // Do not store a deletion marker (tombstone) that this node has already purged. A peer that still has the marker
+    // may gossip it back to us.
     if (entry.value === null && entry.version <= this.purgedVersion) return previous
     this.#entries.set(entry.key, entry)
     this.bytes += entryBytes(entry)
     return previous
   }
 
-  /** Records that this copy of a node's map has received all writes up to `version`. */
+  /**
+   * Records that this copy of a node's gossiped key-value entries includes all of that node's writes up to `version`.
+   */
   advance(version: number): void {
     assert(version >= this.#version, 'Versions must not go back')
     this.#version = version

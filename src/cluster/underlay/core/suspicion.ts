@@ -27,8 +27,8 @@ export class Suspicion {
   }
 
   /**
-   * Records a node that also suspects the member. Returns true if that node is new and the suspicion still needed a
-   * confirmation.
+   * Records that the node `by` also suspects this SWIM member of having failed. Returns false if `by` was already
+   * counted, or if the suspicion has enough confirmations.
    */
   confirm(by: NodeId): boolean {
     if (this.confirmed || this.#accusers.has(by)) return false

@@ -18,11 +18,17 @@ export interface StorageWorkerData {
   sharedBuffer: Uint8Array
 }
 
-/** Writes groups of batches to a database. All methods block, and throw if the disk fails. */
+/**
+ * Writes batches of key-value changes to a database, several batches at a time. All methods block, and throw if the
+ * disk fails.
+ */
 export interface BatchWriter {
   /** The number of database writes that this writer has synced to disk so far. */
   readonly syncs: number
-  /** True if the database's syncs reach the drive, but do not flush the drive's volatile cache. */
+  /**
+   * True if data may still be in the drive's volatile cache after the database has synced it, as with RocksDB on macOS.
+   * The storage worker then flushes that cache itself.
+   */
   readonly leavesDriveCache?: boolean
   /** Reads one of the storage engine's internal keys, such as its format version. */
   getInternal(key: Uint8Array): Uint8Array | undefined
@@ -38,8 +44,8 @@ export interface BatchWriter {
 }
 
 /**
- * A request to the storage worker to write a group of write batches. Their bytes are in shared memory or, if too large
- * for it, in `enclosed`.
+ * Asks the storage worker thread to write several batches of changes together. The encoded batches are in shared
+ * memory, or in `inline` if they do not fit there.
  */
 interface GroupRequest {
   type: 'group'
@@ -76,7 +82,10 @@ export type Reply =
   | { type: 'failed'; message: string }
   | { type: 'closed' }
 
-/** The minimum interval between two syncs of the file that records the last durable batch number. */
+/**
+ * A marker file records the sequence number of the last write batch that is durable. This is the minimum time in ms
+ * between two syncs of that file.
+ */
 const MARKER_SYNC_MS = 100
 
 export class StorageWorker {

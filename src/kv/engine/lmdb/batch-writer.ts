@@ -56,7 +56,7 @@ export class LmdbBatchWriter implements BatchWriter {
     this.#commit(() => this.#putInternal(key, value))
   }
 
-  /** LMDB needs no recovery after a crash, because its transactions are atomic. */
+  /** Does nothing: a crash cannot leave an LMDB write half done, because its transactions are atomic. */
   resume(): void {}
 
   /** LMDB needs no separate sync, because every commit is durable. */

@@ -8,8 +8,8 @@ import type { Tree, Walk } from './tree.ts'
 const NOTHING = new Uint8Array(0)
 
 /**
- * A cursor over one family in an LMDB read transaction. Cursors opened between the same two writes share the
- * transaction.
+ * A cursor over one column family, which reads from an LMDB read transaction. Cursors share that transaction if no
+ * write happened between their creation.
  */
 export class LmdbCursor implements Cursor {
   readonly #tree: Tree

@@ -19,7 +19,10 @@ type Database = LmdbDatabase<Buffer, Buffer>
  */
 type ReadTransaction = Transaction | undefined
 
-/** The chunk of a long key that leads from a tree node to its child node. */
+/**
+ * Long keys are split into chunks and stored as a tree. A link is the chunk in the tree node `node` that leads to one
+ * of its children.
+ */
 interface Link {
   node: number
   chunk: Uint8Array
@@ -142,8 +145,8 @@ export class Tree {
   }
 
   /**
-   * Searches one tree node backwards from the LMDB key `from.start`, and returns the first key found. Returns null if
-   * there is none.
+   * Long keys are stored in chunks, as a tree. Searches one node of that tree backwards from the LMDB key `from.start`.
+   * Returns the first key found, or null if there is none.
    */
   #backward(node: number, from: RangeOptions, transaction: ReadTransaction): NodeKey | null {
     const first = lmdbKeyOf(node, NOTHING)
@@ -171,7 +174,10 @@ export class Tree {
   }
 }
 
-/** Iterates over the keys of a tree in order, within one transaction. */
+/**
+ * Iterates over the stored keys in order, within one LMDB transaction. Long keys are stored in chunks, as a tree, and
+ * are reassembled here.
+ */
 export class Walk {
   readonly #tree: Tree
   readonly #database: Database

@@ -30,7 +30,7 @@ export interface Recovery {
   service: ServiceName
   /** The local replica's role before recovery. */
   role: ReplicaDescriptor['role'] | null
-  /** The other stores that hold replicas of the range. Recovery removes those replicas from it. */
+  /** The other stores that hold replicas of the range. The recovery removes them from the range's Raft group. */
   others: readonly string[]
   applied: number
   commit: number
@@ -59,8 +59,9 @@ export function planRecovery(engine: Engine, store: string): Recovery[] {
 }
 
 /**
- * Returns the writes that make the local replica the range's only voter. Committed entries that it lacks are lost. Its
- * log is kept, but unapplied configuration changes become empty entries, because they would bring lost replicas back.
+ * Recovers a range that has lost its quorum: returns the writes that make the local replica its only voter. Committed
+ * entries that this replica lacks are lost. Its log is kept, but unapplied configuration changes become empty entries,
+ * because they would add the lost replicas again.
  */
 export function recoveryWrites(engine: Engine, store: string, { range, service }: Recovery): Batch['writes'] {
   const descriptor = decodeDescriptor(engine.get('meta', descriptorKey(service, range))!)

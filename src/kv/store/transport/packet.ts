@@ -26,7 +26,10 @@ export type Packet =
    * theirs.
    */
   | { type: 'checksum'; range: string; index: number; hash: number }
-  /** The sender's replica is halted or destroyed, and must be replaced. */
+  /**
+   * Reports that the sender's replica of the range has halted or was destroyed, so the range needs a replacement for
+   * it.
+   */
   | { type: 'damaged'; range: string; replica: ReplicaId }
   /** The leader reports that every replica has the log up to `index`, so followers can compact their logs that far. */
   | { type: 'replicated-index'; range: string; index: number }
@@ -37,8 +40,9 @@ export type Packet =
   | { type: 'snapshot'; service: ServiceName; toSender: boolean; message: SnapshotMessage }
 
 /**
- * During a merge, a request from the left-hand range's leader to freeze or unfreeze the right-hand range. The request
- * is repeated until it is answered.
+ * Two adjacent ranges merge by the left one absorbing the right one, which must first stop applying commands (freeze).
+ * The left range's leader sends this request to freeze the right range, or to unfreeze it. It repeats the request until
+ * it gets a response.
  */
 export interface MergeRequest {
   type: 'merge-ask'
@@ -46,8 +50,8 @@ export interface MergeRequest {
   range: string
   left: string
   /**
-   * The version of the right-hand range's key boundaries, which each split or merge increases. The merge request is
-   * valid only while the range has this version.
+   * The version of the key boundaries of the range that the merge will absorb. Each split or merge increases that
+   * version, which makes this request invalid.
    */
   version: number
   /** The stores that hold a replica of each of the two ranges being merged. */
@@ -62,7 +66,7 @@ export interface MergeResponse {
   right: string
   version: number
   /**
-   * The right-hand range's response to a merge request.
+   * The state of the range that a merge is about to absorb. That range must first stop applying commands (freeze).
    * - `frozen`: the log entry at `index` has frozen the range, and all its replicas have persisted that entry.
    * - `thawed`: the range is not frozen for this merge attempt, and the attempt can no longer freeze it.
    * - `refused`: see `reason`.

@@ -18,8 +18,9 @@ const pipe = new SocketTransport()
 const channel = new Channel({ pipe, clock, defer: setImmediate, onControl: pong })
 
 process.title = 'flockmq tls'
-// This TLS child process ignores the signals that are sent to the whole process group. The main process handles them,
-// and still needs this one to relay DISCONNECT packets to the clients.
+// This child process terminates TLS for the broker's main process. It ignores shutdown and reload signals, which may be
+// sent to the whole process group. It must keep running while the main process shuts down, to relay the DISCONNECT
+// packets to the clients.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, nothing)
 pipe.attach(new Socket({ fd: CHANNEL_FD }))
 pipe.onClose = () => process.exit(0)
