@@ -27,8 +27,8 @@ export const STORED_TOKEN_PREFIX = 'fmq_'
 
 /**
  * The API tokens that are stored in the cluster. They are accepted in addition to the tokens in a node's configuration.
- * Storing a token does not turn authentication on; only configuring one does. A request that presents a stored token is
- * checked even if authentication is off.
+ * Only a token in the configuration makes authentication mandatory. Without one, requests need no token, but a stored
+ * token that a request does present is still checked.
  */
 export interface StoredTokens {
   /**

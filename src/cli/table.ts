@@ -54,7 +54,10 @@ export function formatJson(value: unknown, indent = 0): string {
   return `${escapeJson(JSON.stringify(value, null, indent))}\n`
 }
 
-/** A payload is written unchanged to a pipe or a file, and escaped for a terminal. */
+/**
+ * Prepares a message payload for standard output. Control characters are escaped for a terminal, while a pipe or a file
+ * gets the bytes unchanged.
+ */
 export function formatPayload(payload: Uint8Array): Uint8Array {
   return process.stdout.isTTY ? Buffer.from(escapeLines(Buffer.from(payload).toString())) : payload
 }

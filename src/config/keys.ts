@@ -10,7 +10,8 @@ export interface FoundOption {
 }
 
 /**
- * How a source spells keys: the environment joins words with `_` and ignores case, and `--set` joins them with dots.
+ * How configuration keys are spelled in one source of configuration. Environment variables join words with `_` and
+ * ignore case, while `--set` flags join them with dots.
  */
 export interface Naming {
   joiner: string
@@ -31,8 +32,8 @@ export const ENVIRONMENT: Naming = {
 }
 
 /**
- * The configuration is read from several sources in turn. This gives the map and list entries, such as listeners, that
- * the sources have defined so far.
+ * Looks up the named entries, such as listeners, that the configuration has so far. More can follow, because the
+ * configuration is read from several sources in turn.
  */
 export interface KnownEntries {
   /** Returns the names of the entries of the map at `path`. */

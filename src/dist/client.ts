@@ -2,8 +2,8 @@ import { DIST_PROTO, type DistRpc } from '../rpc/generated/dist.ts'
 import type { LegacyAdapter, ServiceClient, ServiceDefinition, ServiceHost } from '../rpc/index.ts'
 
 /**
- * The deadline for listing routes. It is longer than a range's wait for a quorum, so that the caller gets the range's
- * error instead of a timeout.
+ * The RPC deadline for listing subscription routes. A range without a quorum fails the read after a timeout of its own.
+ * This deadline is longer, so that the caller gets that more specific error.
  */
 const LIST_DEADLINE_MS = 15_000
 

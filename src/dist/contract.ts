@@ -49,8 +49,8 @@ export interface Dist {
    */
   touch(tenant: TenantId, filter: string): void
   /**
-   * Adds `bytes` to the accounted size of a topic's cached list of receivers. The caller reports what it has stored in
-   * the entry's `derived` field, so that the cache's memory limit covers it.
+   * Counts `bytes` more towards the memory limit of the cache of topic matches. Call it after storing data of that size
+   * in the entry's `derived` field.
    */
   addCacheCost(entry: TopicEntry, bytes: number): void
   /**
@@ -64,11 +64,15 @@ export interface Dist {
   stats(): DistStats
 }
 
-/** The changes to one tenant's routes that this node has applied since the watch was opened. */
+/**
+ * A stream of the changes to one tenant's subscription routes. It reports each change that this node applies after the
+ * stream is opened.
+ */
 export interface RouteWatch {
   /**
-   * Waits for changes and returns them in order, or null once the watch is closed. Rejects with OVERLOADED if too many
-   * changes were waiting, and with UNAVAILABLE if changes may have been missed. Only one call may be pending.
+   * Waits for changes to the tenant's routes and returns them in order, or null after `close`. Rejects with OVERLOADED
+   * if too many unread changes have accumulated, and with UNAVAILABLE if changes may have been missed. Only one call
+   * may be pending.
    */
   next(): Promise<RouteChange[] | null>
   close(): void
@@ -81,9 +85,9 @@ export interface SharedGroup extends SharedFilter {
 /** Reports which shared subscription groups have a persistent queue, according to this node's route table. */
 export interface GroupQueues {
   /**
-   * Calls `listener` with the incarnation number of a shared subscription's stored queue: immediately if the queue
-   * exists, and whenever the number changes. Null means that the queue no longer exists. Returns a function that stops
-   * the calls.
+   * Watches whether a shared subscription has a stored queue. `listener` gets the queue's incarnation number, which
+   * changes when the queue is created again, or null once the queue is deleted. It is called on each change, and
+   * immediately if the queue exists. Returns a function that stops the calls.
    */
   watch(group: SharedGroup, listener: (incarnation: number | null) => void): () => void
   /** Lists the tenant's shared subscriptions that have a stored queue. */
@@ -96,8 +100,8 @@ export interface Route {
   filter: string
   receiver: Receiver
   /**
-   * A version number of the route's receiver, such as a node's or session's incarnation. Of two conflicting changes to
-   * a route, the one with the higher number wins.
+   * Orders conflicting changes to a route: the change with the higher number wins. The number is a version of the
+   * route's receiver, and increases when, for example, a node restarts or a session is created again.
    */
   incarnation: number
 }
@@ -150,8 +154,8 @@ export interface TopicEntry {
   readonly groups: readonly MatchedGroup[]
   readonly plugins: readonly MatchedPlugin[]
   /**
-   * Data that the MQTT layer computes from this topic's match result and caches here. Null initially and after the
-   * result is invalidated.
+   * A slot in which the MQTT layer caches this topic's receivers, grouped for fast delivery. Null initially, and again
+   * once a subscription change invalidates this entry.
    */
   derived: unknown
 }
@@ -199,8 +203,8 @@ export interface DistStats {
   cacheMisses: number
   invalidations: number
   /**
-   * The number of publishes now waiting until this node's route table is confirmed up to date. `publishesWaited` counts
-   * all that have ever waited, and `publishesRefused` those that were rejected.
+   * A publish may have to wait until this node knows that its copy of the route table is up to date. These fields count
+   * the publishes that are waiting now, those that have ever waited, and those that were rejected.
    */
   publishesWaiting: number
   publishesWaited: number

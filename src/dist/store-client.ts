@@ -23,8 +23,8 @@ const COUNT_MAX = 0xffff_ffff
  * The client of the `dist` service, which stores the subscription routing table. It writes route changes to the ranges,
  * and matches topics against this node's copy of the table.
  *
- * A change resolves once its range has applied it. Other nodes may hold a lease to route from their own copies of the
- * table. A change also waits until those copies have it.
+ * Other nodes may also be routing messages from their own copies of the table. The promise for a change therefore
+ * resolves only when both its range and all such copies have applied it.
  */
 export class DistStoreClient implements Dist {
   readonly #ranges: RouteRanges

@@ -45,7 +45,9 @@ export type DropReason = (typeof DROP_REASONS)[number]
 
 const TOPIC_AND_QOS = { topic: 'string', qos: 'number' } as const
 const FILTER = { filter: 'string', qos: 'number' } as const
-/** The packet identifier links all events about one in-flight message to one client. */
+/**
+ * Events about an in-flight message include its packet id, so that the events of the same delivery can be matched up.
+ */
 const PACKET_ID = { packetId: 'number' } as const
 /** The event fields of a subscription route. `receiver` is the kind of its target: node, inbox, group or plugin. */
 const ROUTE = { filter: 'string', receiver: 'string' } as const

@@ -29,8 +29,8 @@ interface Cause {
   written: number
   byTenant: Map<string, Window>
   /**
-   * The log rate limiter tracks at most {@link TENANTS_MAX} tenants. This counts the events of any further tenants,
-   * which are not logged.
+   * The number of events that were not logged because the rate limiter was already tracking {@link TENANTS_MAX} other
+   * tenants.
    */
   suppressedOfOthers: number
 }
@@ -41,9 +41,9 @@ interface Cause {
  */
 const TENANTS_MAX = 100
 /**
- * Keeps many tenants from flooding the log together. Normally each tenant may log `linesMax` lines per period for one
- * event type and reason. Once the total of all tenants reaches `FULL_WINDOWS_MAX * linesMax` lines, each may log only
- * one.
+ * Limits the log output when many tenants have the same kind of event at once. Each tenant may normally log `linesMax`
+ * lines per period for one event type and reason. Once all tenants together have logged this multiple of `linesMax`,
+ * the limit drops to one line per tenant.
  */
 const FULL_WINDOWS_MAX = 5
 /** Maximum length of a text field in a log line. A client id, user name or topic can have 65,535 bytes. */
@@ -79,8 +79,8 @@ export class EventLog implements EventPlugin {
   }
 
   /**
-   * Sets the minimum level of logged events. The caller must then add this listener to the event bus again, so that the
-   * bus reads the new event types.
+   * Sets the minimum level of logged events, which changes the event types that this log listens for. The event bus
+   * reads those types only when a listener is added, so the caller must add this log to the bus again.
    */
   setLevel(level: EventLevel): void {
     this.#level = level

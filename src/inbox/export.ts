@@ -21,8 +21,9 @@ export interface ExportedInbox extends InboxKey, Pick<InboxPart, 'start' | 'subs
 }
 
 /**
- * The key interval that covers the data of all tenants, whose keys start with the tenant name. It begins at 0x01,
- * because lower keys hold the first range's metadata. It ends at 0xff, a byte that never occurs in a UTF-8 name.
+ * The key interval that covers the stored sessions of all tenants. Their keys start with the tenant name. The interval
+ * begins at 0x01, because keys that start with 0x00 hold range metadata instead. It ends at 0xff, a byte that never
+ * occurs in a UTF-8 name.
  */
 const ALL_TENANTS = { start: Buffer.of(1), end: Buffer.of(0xff) }
 

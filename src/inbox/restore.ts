@@ -24,8 +24,8 @@ export class InboxRestorer {
   }
 
   /**
-   * Restores one part of a session or queue. Calls in the same event loop turn are batched into shared Raft log
-   * entries.
+   * Restores a session or queue from a backup, one part of its data per call. Calls in the same event loop turn are
+   * batched into shared Raft log entries.
    * @param addRoutes adds the session's subscriptions to the routing table. It is called after the last part, before
    * the client may connect.
    */

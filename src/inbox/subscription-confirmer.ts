@@ -12,27 +12,27 @@ interface Waiting {
   owner: SessionHandle
   filters: string[]
   /**
-   * Acknowledged messages are deleted from a session's queue by numbered commands. This is the number of the command
-   * that must commit before these subscriptions are marked as fully set up.
+   * These subscriptions may be confirmed only after the messages acknowledged so far are deleted from the session's
+   * queue. The commands that delete messages are numbered, and this is the number of the one to wait for.
    */
   trim: number
 }
 
 /**
- * Confirms new subscriptions of persistent sessions. A new subscription is first stored as pending. It is confirmed
- * after two steps: its route is added, and its retained messages are sent. If the confirmation is lost, both steps are
- * repeated when the client next connects. Nothing waits for a confirmation, so those of many sessions share one log
- * entry.
+ * Makes subscribing crash-safe for persistent sessions. A new subscription is first stored as pending. Once its route
+ * is added and its retained messages are sent, this class stores a confirmation. If that confirmation is lost, both
+ * steps are repeated when the client next connects. Nothing waits for confirmations, so many are batched into one Raft
+ * log entry.
  *
- * A confirmation is delayed until the messages acknowledged before it are deleted from the session's queue. These can
- * include an old retained message that was skipped because a newer one had arrived. A crash could put the old message
- * back in the queue. The subscription must then still be pending, so that the newer message is sent after it.
+ * A confirmation also waits until the messages acknowledged before it are deleted from the session's queue. One of them
+ * may be an old retained message that was skipped in favour of a newer one. After a crash, that old message could be
+ * delivered after all. The subscription must then still be pending, so that the newer message is sent again after it.
  */
 export class SubscriptionConfirmer implements DelayedWriter {
   readonly #options: Options
   /**
-   * The pending confirmations, by connection id. Each is a command that marks new subscriptions as fully set up, and
-   * has not been proposed to Raft yet.
+   * The new subscriptions that are still stored as pending, by connection id. The Raft command that confirms them has
+   * not been proposed yet.
    */
   readonly #waiting = new Map<string, Waiting>()
 
@@ -52,8 +52,9 @@ export class SubscriptionConfirmer implements DelayedWriter {
   }
 
   /**
-   * Immediately proposes the delayed commands that mark this connection's new subscriptions as fully set up. Call this
-   * before the connection changes its subscriptions or detaches from its session.
+   * A new subscription is stored as pending until a later command confirms it, and that command is normally delayed.
+   * This proposes the connection's delayed confirmations immediately. Call it before the connection changes its
+   * subscriptions or detaches from its session.
    */
   flush({ connection }: SessionHandle): void {
     const waiting = this.#waiting.get(connection)

@@ -10,7 +10,10 @@ const CONNECT_MS_MAX = 10_000
 const PORTS: Readonly<Record<string, number>> = { 'mqtt:': 1883, 'mqtts:': 8883, 'ws:': 8083, 'wss:': 8084 }
 
 export interface TransportOptions {
-  /** Used by `mqtts://` and `wss://`. SNI defaults to the URL's host name, and for `mqtts://`, ALPN defaults to `mqtt`. */
+  /**
+   * TLS options for `mqtts://` and `wss://` URLs. SNI defaults to the URL's host name. For `mqtts://`, ALPN defaults to
+   * `mqtt`.
+   */
   tls: Pick<
     ConnectionOptions,
     'ca' | 'cert' | 'key' | 'secureContext' | 'rejectUnauthorized' | 'servername' | 'ALPNProtocols'

@@ -4,12 +4,13 @@ import type { UnderlayPort } from '../cluster/underlay/index.ts'
 
 const POLL_MS = 10
 /**
- * How long a starting node waits for a message from any other member. The wait is bounded because the first node to
- * start after a power cut receives none.
+ * A starting node tries to register with the cluster, but continues starting after this time if it has found no other
+ * live member. After a power cut, for example, the first node to start finds none.
  */
 const CONTACT_MS_MAX = 1_000
 /**
- * How long a starting node waits to be registered in the cluster, which needs a quorum of the cluster's metadata range.
+ * Maximum time that a starting node waits until the cluster has registered it. Registration is a write to the range
+ * that holds the cluster's metadata, so it cannot finish while that range has no quorum.
  */
 const REGISTRATION_MS_MAX = 8_000
 

@@ -63,8 +63,8 @@ function loadPlugins(
       tenantFrom: certificates(name).tenantFromCert,
       userFrom: certificates(name).userFromCert,
     }),
-    // True if some listener takes user names from client certificates. A node without the mqtt role has no listeners,
-    // so it assumes that a listener on another node does.
+    // Whether users can log in with a client certificate, without being in the users file. A node without the mqtt role
+    // has no listeners that would show this, so it assumes that other nodes allow it.
     certificateUsers:
       !config.node.roles.includes('mqtt') ||
       Object.values(config.mqtt.listeners).some(({ tls }) => tls.userFromCert !== 'none'),

@@ -90,7 +90,10 @@ export interface Identity {
 /** True allows the subscription, false denies it, and a number denies it with that MQTT 5 reason code. */
 export type SubscribeDecision = boolean | number
 
-/** True = allowed, false = denied, null = the authorizer is unavailable and the client should retry. */
+/**
+ * Whether a client may publish a message: true allows it and false denies it. Null means that the authorizer is
+ * unavailable and the client should retry.
+ */
 export type PublishDecision = boolean | null
 
 /** What a client is authorized to do. If `all` is true, the broker skips every check. */
@@ -109,8 +112,9 @@ export interface Permissions {
    */
   readonly revoked?: boolean
   /**
-   * Set this to true if {@link subscribe} grants filters that are only partly allowed. The broker then delivers only the
-   * topics that {@link receive} allows. It may cache those decisions until {@link AuthPlugin.generation} changes.
+   * Set this to true if {@link subscribe} accepts a wildcard filter even when the client may receive only some of the
+   * matching topics. The broker then checks each delivered topic with {@link receive}. It may cache those decisions
+   * until {@link AuthPlugin.generation} changes.
    */
   readonly filtersDeliveries?: boolean
   /** If true, a client whose will is denied connects without it, as in mosquitto. By default it is refused with 0x87. */
@@ -148,7 +152,7 @@ export type ExtendedAuthResult =
   | { result: 'accepted'; identity: Identity; data: Uint8Array | null }
   | { result: 'refused'; reasonCode: number; reason: string }
 
-/** Overrides tenant settings. The broker polls it for every tenant in use. */
+/** A plugin that overrides tenant settings. The broker polls the plugin for the settings of every tenant in use. */
 export interface SettingsPlugin {
   /**
    * Returns the overrides for a tenant; absent keys keep their configured value. Must be synchronous, so serve it from
@@ -229,7 +233,10 @@ export interface ReceiverRoute {
   filter: string
   broker: string
   receiver: string
-  /** A version number that orders changes to the same subscription. The default is higher than any used so far. */
+  /**
+   * A version number: of two changes to the same subscription, the one with the higher number wins. If it is omitted,
+   * the broker picks a number higher than any used so far.
+   */
   incarnation?: number
 }
 

@@ -6,8 +6,8 @@ import type { ExportResult } from './store/export.ts'
 import { afterSubtree, readSlotMessage, tenantOf, tenantStart } from './store/schema.ts'
 
 /**
- * The key interval that holds the retained messages of all tenants. Keys below it hold usage counters and indexes, not
- * messages. It ends at 0xff, a byte that never occurs in a UTF-8 name.
+ * The key interval that holds the retained messages of all tenants. It begins at 0x01, because keys that start with
+ * 0x00 hold quota counters and indexes instead. It ends at 0xff, a byte that never occurs in a UTF-8 name.
  */
 const ALL_TENANTS = { start: Buffer.of(1), end: Buffer.of(0xff) }
 

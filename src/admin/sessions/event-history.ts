@@ -38,17 +38,16 @@ export class EventHistory {
     const before = readCursor(after)
     const { answers, silent } = await this.#nodes.all((stub) => stub.listRecentEvents({ ...query, before }))
     const merged = answers.flatMap(({ node, answer: { events, more } }) => {
-      // The paging cursor holds one position per node. If this node has none yet, start at its newest event, so that
-      // events recorded later do not appear on the following pages.
+      // The event history is read in pages, and the paging cursor holds one position for each node. If it has none for
+      // this node yet, start at the node's newest event. Events recorded after that then stay off the following pages.
       before[node.id] ??= (events[0]?.event.sequence ?? -1) + 1
       return events.map(({ tenant, event }, index) => {
         return { node, tenant, event: fromTraceEvent(event), isCut: more && index === events.length - 1 }
       })
     })
     merged.sort((a, b) => b.event.timeMs - a.event.timeMs)
-    // The page merges the events of all nodes, newest first, but a node may have returned only some of its events. End
-    // the page at that node's last returned event. Continuing could skip its remaining events, which may be next in
-    // time order.
+    // A node may have more events than it returned. The merged page must end at the last event that such a node did
+    // return. Beyond that point, the node's missing events could belong between those of the other nodes.
     const cut = merged.findIndex(({ isCut }) => isCut)
     const page = merged.slice(0, cut === -1 ? query.limit : Math.min(query.limit, cut + 1))
     const events = page.map(({ node, tenant, event: { sequence, timeMs, ...event } }): HistoryEvent => {

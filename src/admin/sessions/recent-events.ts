@@ -19,8 +19,8 @@ export interface RecentEvent extends TracedEvent {
 const EVENTS_MAX = 10_000
 const BYTES_MAX = 8 * 1024 * 1024
 /**
- * Maximum events per client that are kept when old events are evicted. The limit keeps a client that reconnects
- * constantly from displacing the events of others.
+ * When the event history is full and must shrink, each client keeps at most this many events. A client that reconnects
+ * constantly therefore cannot displace the events of others.
  */
 const CLIENT_EVENTS_MAX = 50
 /** Maximum bytes of events in one response. Further events are left for the next page. */
@@ -120,8 +120,8 @@ export class RecentEvents {
       this.#endWatch?.()
       this.#endWatch = null
     }
-    // Do not record the end of a clean session if the cause is that its client disconnected. The `client.disconnected`
-    // event already shows that.
+    // A clean session ends when its client disconnects. Skip that event, because `client.disconnected` already shows
+    // it.
     else if (event.detail.reason !== 'disconnected') this.#record(event)
   }
 
@@ -133,8 +133,8 @@ export class RecentEvents {
   }
 
   /**
-   * Evicts old events so that each tenant keeps an equal number of bytes of its newest ones. All unauthenticated
-   * clients count as one tenant, because they can claim to belong to any tenant.
+   * Frees space in the event history by evicting old events. Each tenant may keep the same number of bytes, filled with
+   * its newest events. All unauthenticated clients count as one tenant, because they can claim to belong to any tenant.
    */
   #evict(): void {
     const tenants = new Map<string, { bytes: number; clients: Map<string, number> }>()

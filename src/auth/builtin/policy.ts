@@ -14,7 +14,10 @@ export type Policy = AclIndex | null
  * tenant's roles changes.
  */
 export class TenantPolicies {
-  /** True once one of the tenant's roles has changed, which makes the ACLs cached here outdated. */
+  /**
+   * True once one of the tenant's roles has changed. The ACLs that this object compiled from the old roles are then
+   * outdated.
+   */
   stale = false
   readonly #records: RecordReader
   readonly #tenant: string
@@ -25,7 +28,10 @@ export class TenantPolicies {
     this.#tenant = tenant
   }
 
-  /** Returns the policy of a user with these roles. Throws UNAVAILABLE if it must read roles that are not loaded. */
+  /**
+   * Returns the ACL of a user with these roles, compiling it if it is not cached. Throws UNAVAILABLE if that needs role
+   * definitions which this node has not loaded.
+   */
   of(roles: readonly string[]): Policy {
     const key = roles.join('\0')
     let policy = this.#policies.get(key)
@@ -42,8 +48,8 @@ export class TenantPolicies {
     for (const name of roles) {
       const record = this.#records.get({ table: 'roles', tenant: this.#tenant, name })
       if (record !== null) rules.push(...decodeRole(record).rules.map(toAclRule))
-      // The default role need not be defined. If it is not, it allows everything except what the roles before it in the
-      // user's list deny.
+      // A user's roles are evaluated in order. If the default role has no stored definition, it allows everything that
+      // the user's earlier roles have not denied.
       else if (name === DEFAULT_ROLE) return rules.length === 0 ? null : indexOf(rules, 'allow')
     }
     return indexOf(rules, 'deny')
@@ -57,7 +63,8 @@ function indexOf(rules: readonly AclRule[], byDefault: 'allow' | 'deny'): AclInd
 function toAclRule({ effect, action, topics }: RoleRule): AclRule {
   const templates = topics.map((text) => {
     const template = TopicTemplate.parse(text)
-    // Patterns are validated before they are stored. If one is invalid anyway, fail closed.
+    // A role's topic patterns are validated before they are stored. If one is invalid anyway, err on the safe side: in
+    // a deny rule it matches `#`, and in an allow rule it matches nothing.
     if (typeof template !== 'string') return template
     return effect === 'deny' ? (TopicTemplate.parse('#') as TopicTemplate) : []
   })

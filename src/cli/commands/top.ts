@@ -11,7 +11,8 @@ export async function top(flags: WatchFlags & { tenant?: string; limit: number }
   const { tenant, limit } = flags
   const path = `${tenant === undefined ? '' : tenantPath(tenant)}/top?limit=${limit}`
   const query = () => apiRequest<Top>(flags, { to: 'list the busiest clients', path })
-  // Refresh the output without a pause, because each request already takes one second to sample the traffic.
+  // `flockmq top` needs no pause between screen updates, because each request already takes one second to sample the
+  // traffic.
   await watch(flags, { query, format: formatTop, everyMs: 0 })
   return EXIT.ok
 }

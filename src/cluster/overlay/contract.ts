@@ -36,8 +36,8 @@ export interface Agent {
    */
   members(): readonly AgentMember[]
   /**
-   * Calls `watcher` for each change in the group's membership, after `members()` reflects it. The watcher must not
-   * throw. Returns a function that removes it.
+   * Calls `watcher` for each change to the members of this service discovery group, after `members()` reflects the
+   * change. The watcher must not throw. Returns a function that removes the watcher.
    */
   watch(watcher: (event: AgentEvent) => void): () => void
 }

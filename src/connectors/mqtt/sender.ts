@@ -86,8 +86,8 @@ export class Sender {
     this.#retry = retry
     this.#mapping = new TopicMapping(out, 'out')
     this.#packet.version = protocol === 5 ? 5 : 4
-    // Split the in-flight message limit among several batches, so that sending continues while the oldest batch waits
-    // for its last acknowledgements.
+    // Only `inFlightMax` messages may be unacknowledged at a time. Divide them into several batches, so that sending
+    // continues while the oldest batch waits for its last acknowledgements.
     const messagesMax = Math.min(BATCH_MESSAGES_MAX, Math.ceil(inFlightMax / 4), 8 * client.limits.receiveMaximum)
     const window = Math.min(inFlightMax, Math.max(client.limits.receiveMaximum, 2 * messagesMax))
     this.limits = { messagesMax, bytesMax: BATCH_BYTES_MAX, batchesMax: Math.floor(window / messagesMax) }
@@ -176,8 +176,8 @@ export class Sender {
   }
 
   /**
-   * Records a failed attempt to send a message. If the error is permanent or the attempts are used up, marks the
-   * message as rejected, so that the retry makes it a dead letter.
+   * Records a failed attempt to send a message. If the error is permanent or no attempts remain, the message is marked
+   * as rejected. When its batch is retried, the message then becomes a dead letter instead of being sent again.
    */
   #blame(id: string, error: BrokerError): void {
     const retry = this.#retry
@@ -196,8 +196,8 @@ export class Sender {
   }
 
   /**
-   * Prepares the reused PUBLISH packet for `message`. Returns undefined if the packet is ready to send. If the message
-   * must be skipped, as when it has expired, returns its final result instead.
+   * Fills the reusable PUBLISH packet with `message`, and returns undefined if the packet is ready to send. If the
+   * message must not be sent, for example because it has expired, returns the result to report for it instead.
    */
   #prepare(message: Message): SendResult | undefined {
     const route = this.#routeOf(message.topic)

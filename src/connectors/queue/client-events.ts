@@ -121,8 +121,8 @@ export class ClientEventFeed {
   #insert(key: InboxKey, message: Message, number: number, floor: number): Promise<boolean> {
     const { inbox } = this.#parts
     if (inbox.connectors.isFull(key)) return Promise.resolve(false)
-    // Mark this queue entry as a client event by setting `standing`. In a session's queue, that flag means "retained
-    // message". A connector's queue does not need that meaning, so the flag is reused.
+    // In a connector's queue, the flag `standing` marks an entry as a client event rather than a published message.
+    // Session queues use the same flag to mark retained messages, a meaning that connectors do not need.
     const target: InsertTarget = {
       inbox: key.inbox,
       incarnation: 0,

@@ -8,8 +8,8 @@ import { partitionKey, type QueueParts } from './parts.ts'
 import { ensurePartition, removePartition } from './setup.ts'
 
 /**
- * Stores the outgoing messages of connectors. Each partition of a connector has a replicated queue (an inbox), like a
- * persistent session. The router appends the matching messages to that queue.
+ * Stores the outgoing messages of connectors. A connector's messages are divided into partitions, and each partition
+ * has a replicated queue like that of a persistent session. The router appends matching messages to these queues.
  */
 export class InboxConnectorQueues implements ConnectorQueues {
   readonly #parts: QueueParts

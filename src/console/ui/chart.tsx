@@ -106,7 +106,8 @@ function optionsOf(
   onCursor: (index: number | null) => void,
 ): UPlot.Options {
   const { series, fit = false, group } = props()
-  // A canvas cannot use CSS variables, so the browser resolves them on the element.
+  // A canvas cannot use colours that are CSS variables. To get the actual colour, set it on the DOM element and read
+  // the computed style.
   const resolve = (colour: string) => {
     element.style.color = colour
     return getComputedStyle(element).color
@@ -174,7 +175,10 @@ function widthOf(labels: string[] | null): number {
   return Math.max(48, ...(labels ?? []).map((text) => 10 + text.length * 6.5))
 }
 
-/** Returns the indexes of the values that have no neighbour, because a line cannot show them. */
+/**
+ * Returns the indexes of the chart's values that have a gap on both sides. A line needs two adjacent values, so it
+ * cannot show these.
+ */
 function isolatedPoints({ data }: UPlot, seriesIndex: number): number[] | null {
   const values = data[seriesIndex] as (number | null)[]
   const isMissing = (i: number) => (values[i] ?? null) === null

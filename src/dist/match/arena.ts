@@ -1,8 +1,8 @@
 import { murmurFinish } from '../../base/hash.ts'
 
 /**
- * Storage for the tries: fixed-size records of 32-bit integers in chunked typed arrays, and an intrusive hash index
- * over them.
+ * Compact memory for the tries that match topics against subscription filters. Data is kept as fixed-size records of
+ * 32-bit integers in chunks of typed arrays. A hash index finds records, and keeps its links inside them.
  *
  * A million routes take a few hundred typed arrays, so the garbage collector has almost nothing to trace. Growing never
  * copies records, and the index resizes one bucket at a time, so no single change is slow.
@@ -114,7 +114,7 @@ export class HashIndex {
     return this.#heads.length * CHUNK_RECORDS * 4
   }
 
-  /** Returns the first record in the chain for `hash`, or 0 if the chain is empty. */
+  /** Returns the id of the first record in the hash bucket for `hash`, or 0 if the bucket is empty. */
   head(hash: number): number {
     let bucket = hash & this.#mask
     if (bucket >= this.#buckets) bucket &= this.#mask >>> 1

@@ -38,9 +38,8 @@ interface OpenRange {
   descriptor: RangeDescriptor
   reader: Reader
   /**
-   * The number of the latest load of this range from storage. Each load gets a higher number and marks every
-   * subscription route that it finds with that number. A route in memory that still has a lower number has been deleted
-   * from storage.
+   * Used to find routes in memory that no longer exist in storage. Each time the range is loaded, it gets a higher
+   * stamp, which is copied to every route found. Afterwards, a route with a lower stamp is known to be deleted.
    */
   stamp: number
   /** The storage key at which loading the range's routes continues, or null once all are loaded. */
@@ -50,11 +49,12 @@ interface OpenRange {
 /**
  * A node's in-memory table of subscription routes: one trie for all local `dist` replicas, plus a cache of lookups.
  *
- * Stored routes are loaded in time slices after {@link opened}, while {@link applied} makes live changes immediately.
- * Each slice reads the current storage state without yielding, so it never undoes a live change.
+ * When a range of routes opens on this node ({@link opened}), its stored routes are loaded in short time slices. Newly
+ * committed changes ({@link applied}) take effect immediately, even during loading. Each slice reads the current
+ * storage state without yielding, so loading never undoes such a change.
  *
- * The routes of a closed range are removed later, and only if no open range covers them by then. No route therefore
- * disappears during a split or merge.
+ * When a range closes, its routes are removed later, and only if no other open range contains them by then. No route
+ * therefore disappears during a split or merge.
  */
 export class RouteTable implements RangeObserver<RouteChange> {
   readonly groupQueues = new GroupQueueIndex()
@@ -67,7 +67,9 @@ export class RouteTable implements RangeObserver<RouteChange> {
   readonly #ranges = new Map<string, OpenRange>()
   #stamp = 0
   #loading: OpenRange[] = []
-  /** True while the trie may still contain the routes of a range whose local replica has been closed. */
+  /**
+   * True if a range of routes is no longer open on this node, but its routes may not have been removed from memory yet.
+   */
   #hasClosedRangeRoutes = false
   /**
    * True if the in-memory trie may hold subscription routes that no longer exist in storage. A closed range's routes
@@ -129,9 +131,10 @@ export class RouteTable implements RangeObserver<RouteChange> {
   }
 
   /**
-   * Finds the subscription routes that `node` created before its incarnation `incarnation`. Returns up to `limit` of
-   * them, scanning from route id `from`. `next` is 0 when the scan is complete. The table may have millions of routes,
-   * so await {@link yieldToEventLoop} between calls.
+   * Finds the subscription routes that `node` left behind in earlier runs: those with an incarnation number below
+   * `incarnation`. Returns up to `limit` routes, scanning from route id `from`. In the result, `next` is the id at
+   * which to continue, or 0 when the scan is complete. The table may have millions of routes, so await {@link
+   * yieldToEventLoop} between calls.
    */
   olderRoutes(node: string, incarnation: number, from: number, limit: number): { routes: Route[]; next: number } {
     const { routes } = this.#trie
@@ -158,8 +161,8 @@ export class RouteTable implements RangeObserver<RouteChange> {
   }
 
   /**
-   * Keeps the loaded routes after a range split. The new range loads only the keys that the original range had not
-   * loaded yet.
+   * Handles a range split without reloading routes that are already in memory. If the original range was still being
+   * loaded from storage, the new range loads only its share of the remaining keys.
    */
   split(parent: RangeDescriptor, descriptor: RangeDescriptor, reader: Reader): void {
     const from = this.#ranges.get(parent.id)
@@ -261,8 +264,8 @@ export class RouteTable implements RangeObserver<RouteChange> {
   }
 
   /**
-   * Runs one time slice of background work: first loading routes from storage, then removing the routes of closed
-   * ranges.
+   * Runs one time slice of the route table's background work. It first loads routes from storage, and then removes the
+   * routes of ranges whose local replica has been closed.
    */
   #work(): void {
     const until = this.#options.now() + SLICE_MS
@@ -297,7 +300,10 @@ export class RouteTable implements RangeObserver<RouteChange> {
     return true
   }
 
-  /** Removes routes that no open range contains, until the time `until`. Returns true once the sweep is complete. */
+  /**
+   * Removes from memory the subscription routes that belong to none of the ranges open on this node. Pauses at the time
+   * `until`. Returns true once all routes have been checked.
+   */
   #sweepUntil(until: number): boolean {
     if (this.#ranges.size === 0) this.#clear()
     const { routes } = this.#trie

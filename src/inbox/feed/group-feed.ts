@@ -13,9 +13,9 @@ import type { WatchingFeed } from './remote/watch-client.ts'
 import type { FeedScheduler } from './scheduler.ts'
 
 /**
- * Acknowledged messages are deleted from the queue in batches, normally on a timer. A batch of at least this size is
- * deleted immediately, unless even more messages are still unacknowledged. A batch that reaches a quarter of the
- * client's in-flight limit is always deleted immediately.
+ * Acknowledged messages are deleted from the queue in batches, normally on a timer. A batch is deleted immediately once
+ * it has this many messages and is at least as large as the number still unacknowledged. It is also deleted immediately
+ * once it reaches a quarter of the client's in-flight limit.
  */
 const TRIM_MIN = 64
 
@@ -34,8 +34,8 @@ export interface GroupMemberOptions {
   options: FeedOptions
   sink: FeedSink
   /**
-   * A barrier for all shared subscriptions of one connection. It delays the allocation of new packet ids until each
-   * subscription has loaded its in-flight messages and reserved their ids.
+   * Keeps a connection from allocating a packet id that is already in use. New ids are held back until each of the
+   * connection's shared subscriptions has loaded its in-flight messages and reserved their ids.
    */
   gate: PacketIdBarrier<GroupFeed>
 }
@@ -47,9 +47,9 @@ interface Binding {
 }
 
 /**
- * Delivers to one client the messages that a shared subscription's queue assigns to it. The replicated state machine
- * assigns messages within the client's in-flight limit, so every one that arrives here may be sent. If the MQTT layer
- * supplies packet ids, a QoS 2 message's id is committed before it is sent.
+ * Delivers to one client the messages that a shared subscription's replicated queue assigns to it. The queue already
+ * respects the client's in-flight limit, so this class need not check it. If the MQTT layer provides packet ids, a QoS
+ * 2 message is sent only after its id is committed through Raft.
  */
 export class GroupFeed implements Feed, WatchingFeed {
   readonly member: SessionHandle
@@ -80,8 +80,8 @@ export class GroupFeed implements Feed, WatchingFeed {
   #cancelHold: (() => void) | null = null
   readonly #onOpen: (() => void)[] = []
   /**
-   * Messages that arrived before the response to this member's `member-open` request, which opens the shared
-   * subscription. They are buffered because that response carries older messages, which must be delivered first.
+   * Messages that arrived while the request to open this shared subscription (`member-open`) was still in flight. They
+   * must wait, because the response carries older messages that are delivered first.
    */
   #early: FeedEntry[] = []
   /**
@@ -104,9 +104,9 @@ export class GroupFeed implements Feed, WatchingFeed {
    */
   #left = false
   /**
-   * QoS 2 packet id assignments that wait to be proposed again. An id is committed through Raft before its message is
-   * sent, and a proposal with an unknown outcome is retried. Later assignments also wait here, to keep the order. The
-   * ids stay reserved until they commit.
+   * QoS 2 messages whose packet id must be proposed to Raft again, because the outcome of the first proposal is
+   * unknown. A message is sent only after its id is committed, and the id stays reserved until then. Later messages
+   * also wait here, to keep the order.
    */
   #retrying: Binding[] = []
 
@@ -148,8 +148,8 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Registers the member as online with its shared group, and fetches the queue entries assigned to it. Called when
-   * delivery to the member starts, and whenever assignments may have been missed.
+   * Marks this client as online in its shared subscription group, and fetches the queued messages assigned to it.
+   * Called when delivery to the client starts, and whenever notifications of new assignments may have been missed.
    */
   resync(): void {
     if (this.#state === 'closed' || this.#state === 'silent') return
@@ -170,8 +170,8 @@ export class GroupFeed implements Feed, WatchingFeed {
       else if (response === 'conflict') this.lost('taken-over')
       else if (response === 'quota') this.lost('removed')
       else {
-        // Opening this shared subscription failed, so mark it as ended. The connection's other shared subscriptions are
-        // blocked until this one has opened or ended.
+        // This shared subscription could not be opened, so mark it as ended. Otherwise the connection's other shared
+        // subscriptions would wait indefinitely for it to load its in-flight messages.
         this.#end()
         if (!isTransientMember(this))
           this.#scheduler.refused(this, 'the session is not a member of the shared subscription group')
@@ -190,8 +190,8 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Delivers a QoS 0 message without storing it, once the queue entry with the sequence number `after` has been pushed
-   * to the client.
+   * Delivers a QoS 0 message without storing it in the queue. To keep the order, it first waits until the queued
+   * message with the sequence number `after` has been sent to the client.
    */
   deliverQos0(message: Message, target: Omit<InsertTarget, 'inbox'>, after: number): void {
     this.#held.add(this.#adapt(unqueuedEntry(message, target)), after)
@@ -215,9 +215,8 @@ export class GroupFeed implements Feed, WatchingFeed {
       if (error !== null && this.#state !== 'closed') {
         return this.#scheduler.retry(this, () => this.received(sequence, packetId, done), error)
       }
-      // For a clean session, report success even if the shared subscription's queue refused to record the client's
-      // PUBREC. The record is not needed, because the message is deleted from the queue anyway when the client leaves
-      // the group.
+      // For a clean session, it does not matter if the shared subscription's queue refused to record the client's
+      // PUBREC, so report success. When such a client leaves the group, the message is deleted from the queue anyway.
       if (error === null && isTransientMember(this)) return done(null)
       done(error === null && response === 'conflict' ? conflict(this.member) : error)
     })
@@ -244,8 +243,8 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * A queued QoS 2 message is given a packet id before it is sent, and can then go only to this subscriber. This
-   * removes the id from the messages that were never sent, so that other subscribers in the group can get them.
+   * Returns unsent QoS 2 messages to the shared subscription's other members. Such a message may already have a packet
+   * id, which ties it to this member, so the id is removed.
    */
   #unbindUnsent(): void {
     for (const { qos, dup, sequence } of this.#batch) {
@@ -256,8 +255,8 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Marks the member as offline in its shared group, which would otherwise keep assigning it messages that are never
-   * delivered. Retries until the change is committed or the connection starts consuming from the group again.
+   * Marks this client as offline in its shared subscription group, so that the group stops assigning it messages.
+   * Retries until the change is committed, or until the connection starts consuming from the group again.
    */
   #leave(): void {
     this.#scheduler.ranges.mutateWith(this.key, { type: 'member-close', ...this.#names() }, (error, response) => {
@@ -271,8 +270,8 @@ export class GroupFeed implements Feed, WatchingFeed {
 
   lost(reason: Parameters<FeedSink['lost']>[0]): void {
     if (this.#state === 'closed') return
-    // This client is no longer a member of the shared subscription. If it has a clean session, it stays connected, so
-    // stop delivery gracefully and let its messages in flight complete.
+    // This client is no longer a member of the shared subscription. A client with a clean session keeps its connection
+    // in that case, so let its messages in flight complete. For other clients, end delivery immediately.
     if (isTransientMember(this) && reason !== 'closed') this.close()
     else this.#end()
     this.#sink.lost(reason)
@@ -299,8 +298,8 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Starts the timer that detects a client that has stopped acknowledging. Without it, such a client would block its
-   * publishers indefinitely.
+   * Starts the timer that detects a client that has stopped acknowledging. In an ordered shared subscription, all
+   * messages of a publisher go to one member, so such a client would hold them up indefinitely.
    */
   #watchClient(): void {
     const { silenceMs = 0 } = this.#options
@@ -351,9 +350,9 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Releases the held QoS 0 messages whose turn has come. A QoS 0 message is held so that it does not overtake earlier
-   * messages in the stored queue.
-   * @param takenUpTo the sequence number up to which queued messages no longer need to be waited for
+   * A QoS 0 message is held back so that it does not overtake earlier messages in the stored queue. This releases the
+   * held messages that no longer have to wait.
+   * @param takenUpTo queued messages up to this sequence number no longer hold back any QoS 0 message
    */
   #release(takenUpTo: number): void {
     if (this.#held.length === 0 || this.#state !== 'open') return

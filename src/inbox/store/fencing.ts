@@ -1,15 +1,17 @@
 /**
- * Tracks which nodes may have sessions attached in a range of the session store. A node that loses its lease is fenced:
- * the range no longer lets it attach sessions.
+ * Tracks which nodes are allowed to serve the sessions in a range of the session store. A node must keep renewing that
+ * right (its lease) with the range's leader. If the lease expires, the node is fenced: the range no longer lets it
+ * attach clients to sessions.
  *
- * A fence is one small log entry. The range's leader then detaches the node's sessions, a few at a time. Since the node
- * cannot attach them again, each session is detached once and its will is handled once.
+ * Fencing a node takes one small Raft log entry. The range's leader then marks the node's sessions as disconnected, a
+ * few at a time. The node cannot attach them again, so each session is detached once and its will is handled once.
  *
- * Each range keeps its own records. A node may therefore be fenced in only some ranges, until it notices and returns
- * with a new incarnation.
+ * Each range keeps its own record about each node. A node may therefore be fenced in only some ranges, until it notices
+ * and registers again with a higher incarnation number.
  *
- * After a split, the new right range has no node records. It recreates them while it builds its timer index. A merge
- * lifts a fence that only the right range had, because the node may still hold sessions in the left range.
+ * After a split, the new right range has no node records. It recreates them while it scans its sessions to build its
+ * timer index. In a merge, a node that was fenced only in the right range is no longer fenced, because it may still be
+ * serving sessions of the left range.
  */
 
 import { BinaryWriter } from '../../base/binary.ts'
@@ -24,23 +26,23 @@ import type { InboxTxn } from './transaction.ts'
 
 export interface NodeRecord {
   /**
-   * A node gets a new incarnation number each time it restarts. This is the incarnation that may currently attach
-   * sessions in this range, or 0 if none may.
+   * The run of the node that is currently allowed to serve this range's sessions, or 0 if none is. A run is identified
+   * by its incarnation number, which increases each time the node restarts.
    */
   present: number
   /**
-   * This range treats the node's processes with this incarnation number or a lower one as failed, and rejects their
-   * commands. 0 if there are none.
+   * The incarnation number of the node's latest run that is treated as failed, or 0 if there is none. The range rejects
+   * commands from that run and from all earlier ones.
    */
   fenced: number
   /**
-   * When a node is treated as failed, a scan detaches its sessions in key order. This is the key at which that scan
-   * continues, or null once the scan is complete.
+   * When a node fails, the range scans its sessions in key order and marks those connected through that node as
+   * disconnected. This is the key at which the scan continues, or null once it is complete.
    */
   swept: Uint8Array | null
   /**
-   * True if the routing table may still contain subscriptions that an earlier process of this node left behind. Only
-   * one range removes them: of the ranges that store sessions, the first in key order.
+   * True if subscriptions from an earlier run of this node still have to be removed from the routing table. That must
+   * happen only once for the whole cluster, so only the session store's first range in key order is responsible for it.
    */
   owesRoutes: boolean
 }
@@ -49,8 +51,9 @@ const FROM_START = Buffer.alloc(0)
 const VERSION = 1
 
 /**
- * Returns whether a node's process, identified by its incarnation number, may hold sessions in this range. A higher
- * number than before is accepted and recorded. From then on, the range rejects the previous number.
+ * Returns whether this run of a node is allowed to serve the range's sessions. Each restart gives a node a higher
+ * incarnation number. A higher number than the recorded one is accepted and replaces it, and the earlier run is
+ * rejected from then on.
  */
 export function admit(txn: InboxTxn, node: string, incarnation: number): boolean {
   const record = readNode(txn, node)
@@ -71,8 +74,8 @@ export function enter(txn: InboxTxn, { node, incarnation }: NodeCommand): Respon
   const before = readNode(txn, node)
   if (!admit(txn, node, incarnation)) return 'fenced'
   const record = readNode(txn, node)
-  // The node's earlier processes may have left subscriptions in the routing table, even after a clean shutdown.
-  // Schedule their removal. Only the first range in key order does this, on behalf of all ranges.
+  // Earlier runs of the node may have left subscriptions in the routing table, even after a clean shutdown, so schedule
+  // their removal. That is needed only once, so only the session store's first range in key order does it.
   if (before.present === incarnation || !isFirst(txn) || record.owesRoutes) return 'done'
   record.fenced = Math.max(record.fenced, incarnation - 1)
   record.owesRoutes = true
@@ -90,8 +93,8 @@ export function fence(txn: InboxTxn, { node, incarnation }: NodeCommand): Respon
 }
 
 /**
- * Records in this range that a node's process, identified by its incarnation number, has shut down cleanly. The range
- * rejects any further commands from that process. No sessions need to be detached, because the process holds none.
+ * Records that a node has shut down cleanly. The range rejects any further commands from that run of the node (its
+ * incarnation). A clean shutdown leaves no sessions attached, so the range has none to detach.
  */
 export function exit(txn: InboxTxn, { node, incarnation }: NodeCommand): Response {
   const record = readNode(txn, node)
@@ -112,9 +115,8 @@ export function routed(txn: InboxTxn, { node, incarnation }: NodeCommand): Respo
 }
 
 /**
- * Records that a node holds sessions in this range. A new range, such as after a split, has no such records. They are
- * recreated by the scan that rebuilds its timer index, which calls this for each connected session and shared
- * subscription member.
+ * Records that a node is serving sessions of this range. A range that a split has just created has no such records. It
+ * rebuilds them by scanning its data, and calls this for each connected session and shared subscription member.
  */
 export function recordHolder(txn: InboxTxn, node: string, incarnation: number): void {
   const record = readNode(txn, node)
@@ -131,8 +133,8 @@ export function recordHolder(txn: InboxTxn, node: string, incarnation: number): 
 }
 
 /**
- * Each range has one record per node, which says whether that node's process may hold sessions in the range. When two
- * ranges merge, this returns the writes that combine their records in the left-hand range.
+ * Returns the writes that combine the node records of two merging ranges, and store them in the left range. A node
+ * record says which run of a node is allowed to serve the range's sessions.
  */
 export function mergeNodes(
   reader: Reader,
@@ -160,8 +162,8 @@ function joined(left: NodeRecord, right: NodeRecord): NodeRecord {
 }
 
 /**
- * Returns a range's node records. Each says which process of a node, identified by its incarnation number, may hold
- * sessions in the range.
+ * Returns the records that a range of the session store keeps about nodes, one per node. A record says which run of the
+ * node (its incarnation) is allowed to serve the range's sessions, so that a failed run can be locked out.
  */
 export function readNodes(reader: Reader, rangeStart: Uint8Array | undefined): { node: string; record: NodeRecord }[] {
   const prefix = nodesStart(rangeStart)
@@ -193,8 +195,8 @@ function keyOf(txn: InboxTxn, node: string): Uint8Array {
 }
 
 /**
- * Whether an earlier command in the current batch has changed this range's record for `node`. The record says which of
- * the node's processes may hold sessions in the range.
+ * Whether an earlier command in the current batch has changed the range's record about `node`. That record says which
+ * run of the node is allowed to serve the range's sessions.
  */
 export function isChanging(txn: InboxTxn, node: string): boolean {
   return txn.hasWritten(keyOf(txn, node))

@@ -34,7 +34,10 @@ export interface Session {
    */
   resumed: boolean
   node: string
-  /** Identifies the run (incarnation) of the node through which the client connected to this session. 0 if unknown. */
+  /**
+   * The incarnation number of the node that the client connected to, or 0 if unknown. The number changes each time that
+   * node restarts.
+   */
   nodeIncarnation: number
   user: string
   address: string
@@ -113,9 +116,9 @@ export interface QueueState {
    */
   window: number
   /**
-   * The highest sequence number that was dropped because the queue was full. `window` is the highest sequence number
-   * that may already have been sent to the client, so entries up to it are kept. The entries after `window`, up to this
-   * number, are dropped.
+   * A full queue drops its oldest unsent messages, and this is the highest sequence number dropped so far. Only the
+   * entries above `window` and up to this number are dropped. Entries up to `window` are kept, because they may already
+   * have been sent to the client.
    */
   droppedTo: number
   /**
@@ -126,8 +129,8 @@ export interface QueueState {
   messages: number
   bytes: number
   /**
-   * The serial number of the connection's last command to delete acknowledged entries (a trim), so that a retried
-   * command is applied only once.
+   * A connection numbers the commands that delete acknowledged messages from the queue (trims). This is the number of
+   * the last one applied, so that a retried command is not applied twice.
    */
   trim: number
   /** The number of publishers for which this queue stores deduplication state. */
@@ -231,9 +234,15 @@ export interface ConnectorRecord {
   version: number
   /** Number of messages that the queue has dropped because it was full. */
   dropped: number
-  /** Once a connector's queue has refused a message, it refuses all further messages until this time. */
+  /**
+   * After a connector's queue has refused a message, it refuses all messages until this time. That keeps a publisher's
+   * later messages from overtaking the refused one.
+   */
   refusingUntilMs: number
-  /** True if the connector was deleted. The record is then all that remains of the queue. */
+  /**
+   * True if the connector was deleted. Its queue's other data is then removed, and only this record remains to mark the
+   * deletion.
+   */
   retired: boolean
 }
 
@@ -272,8 +281,8 @@ export interface RestoreMark {
   /** The sequence number, in the backup, of the last queued message that has been restored. */
   sequence: number
   /**
-   * While a session is only partly restored, its client must wait for the restore to finish, but no longer than until
-   * this time.
+   * A client cannot connect to its session while the session is being restored from a backup. That block ends at this
+   * time, even if the restore has not finished.
    */
   heldUntilMs: number
   isComplete: boolean
@@ -334,11 +343,16 @@ export interface ReceivedId {
  * sessions.
  */
 export interface PublishNumbers {
-  /** The deduplication number that the client's next QoS 2 publish or will gets. */
+  /**
+   * The number for the client's next QoS 2 publish or will. Subscribers' queues use these numbers to detect duplicates.
+   */
   next: number
   /** The packet ids of the client's QoS 2 publishes that still await PUBREL, oldest publish first. */
   received: ReceivedId[]
-  /** The deduplication numbers of this client's wills that are still being published, in ascending order. */
+  /**
+   * The numbers of this client's wills that are still being published, in ascending order. Subscribers' queues use a
+   * will's number to detect duplicates.
+   */
   firing: number[]
 }
 
@@ -373,7 +387,10 @@ export function decodeNumbers(bytes: Uint8Array): PublishNumbers {
   return numbers
 }
 
-/** The deduplication numbers of the messages that a queue has received from one publisher. */
+/**
+ * A publisher numbers its messages so that a queue can detect duplicates. This records which numbers a queue has
+ * received from one publisher.
+ */
 export interface DedupMarks {
   /**
    * A publisher numbers its messages so that a queue can detect duplicates. This is the lowest number that the queue

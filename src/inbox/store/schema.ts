@@ -5,7 +5,11 @@ import type { GroupKey, InboxKey } from '../contract.ts'
 import { damaged } from './wire.ts'
 
 /**
- * Key layout of the `inbox` column family. Strings are UTF-8 and never contain U+0000, so 0x00 terminates a key part:
+ * Key layout of the `inbox` column family. An inbox is the stored state of one persistent session, shared subscription
+ * or connector queue. Its incarnation is a number that changes when the inbox is deleted and created again.
+ *
+ * Below, `|` joins the parts of a key, and `->` points to the stored value. Strings are UTF-8 and never contain U+0000,
+ * so 0x00 terminates a key part:
  *
  *     tenant 0x00 inbox 0x00 | 0x01                            -> session      owner and expiry
  *                            | 0x02                            -> queue state  head, tail, window, counters, limits
@@ -25,9 +29,13 @@ import { damaged } from './wire.ts'
  *                            | 0x00 | 0x01 due ms u64 BE | kind u8 | number u64 BE | tenant 0x00 inbox 0x00 -> (empty)
  *                            | 0x00 | 0x02 node                                           -> node record, for fencing
  *
+ * In a shared subscription, a returned entry is one that a member gave back for reassignment. A backlog entry waits for
+ * one particular member, to keep its publisher's order.
+ *
  * All keys of an inbox share a prefix, and ranges start at such a prefix ({@link inboxStart}), so a split never divides
- * an inbox. The time index must lie inside its range and be sorted by time, so it precedes the range's first inbox: see
- * `timers.ts`. Keys under an incarnation are removed with one range deletion when it ends, and are never written again.
+ * an inbox. The time index lists a range's timers by due time. It must lie inside its range, so it precedes the range's
+ * first inbox: see `timers.ts`. When an incarnation ends, one range deletion removes its keys, and they are never
+ * written again.
  */
 export const KIND_INDEX = 0x00
 export const KIND_SESSION = 0x01
@@ -86,8 +94,8 @@ export function parseStart(start: Uint8Array): InboxKey {
 }
 
 /**
- * Returns the key prefix of the stored session or shared subscription queue that `key` belongs to. Returns null if the
- * key has no such prefix, which is the case for the metadata of the first storage range.
+ * Returns the key prefix of the stored session or shared subscription queue that `key` belongs to. Returns null for the
+ * metadata keys at the very start of the key space, which have no such prefix.
  */
 export function startOf(key: Uint8Array): Buffer | null {
   const bytes = asBuffer(key)
@@ -97,9 +105,9 @@ export function startOf(key: Uint8Array): Buffer | null {
 }
 
 /**
- * Returns a key near `key` at which a range of stored sessions may be split. The right half stores its metadata under
- * that key. The key therefore has the form of a session's key prefix, even if no such session exists. With any other
- * form, the metadata could be mistaken for session data.
+ * Returns a key near `key` at which a range of stored sessions may be split. The result always looks like the key
+ * prefix of a session, even if no such session exists. A range stores its own metadata under its start key, and with
+ * any other kind of key that metadata could be mistaken for session data.
  */
 export function cutNear(key: Uint8Array): Buffer | null {
   const [tenant, inbox] = nameOf(key).split('\0')
@@ -132,8 +140,8 @@ export function firingKey(start: Uint8Array, number: number): Buffer {
 }
 
 /**
- * Returns the bounds [start, end) of the keys that belong to one incarnation of a stored session, such as its queue and
- * subscriptions.
+ * Returns the bounds [start, end) of the keys that hold a stored session's data, such as its queue and subscriptions.
+ * `incarnation` distinguishes the session from earlier ones with the same client id.
  */
 export function partsBounds(start: Uint8Array, incarnation: number): { start: Buffer; end: Buffer } {
   return { start: incarnationStart(start, incarnation, 0), end: incarnationStart(start, incarnation + 1, 0) }
@@ -202,8 +210,8 @@ export interface Timer {
   dueMs: number
   kind: TimerKind
   /**
-   * A stored session numbers the wills that are being published. For a timer that retries such a publication (kind
-   * `firing`), this is the will's number. For other timers it is 0.
+   * For a timer that retries publishing a will (kind `firing`), the number that identifies the will within its session.
+   * 0 for other timers.
    */
   number: number
   /** The key prefix ({@link inboxStart}) of the stored session that the timer belongs to. */
@@ -248,8 +256,8 @@ export function rangeMetadataEnd(rangeStart: Uint8Array | undefined): Buffer {
 }
 
 /**
- * Returns the key prefix of a range's per-node records. They track which nodes may serve the range's sessions, and
- * which are fenced (barred after losing their lease): see `fencing.ts`.
+ * Returns the key prefix of the records that a range keeps about nodes. They track which nodes may serve the range's
+ * sessions, and which are barred because they are treated as failed: see `fencing.ts`.
  */
 export function nodesStart(rangeStart: Uint8Array | undefined): Buffer {
   return Buffer.from([...(rangeStart ?? NO_BYTES), KIND_INDEX, NODE])
@@ -297,8 +305,8 @@ export function parseGroupInbox({ tenant, inbox }: InboxKey): GroupKey | null {
 }
 
 /**
- * Returns the member name of a clean-session client in a shared group. It begins with a reserved character, so it
- * cannot collide with a client id.
+ * Returns the name under which a clean-session client is a member of a shared subscription group. Persistent sessions
+ * use their client id. This name begins with a reserved character, so the two cannot collide.
  */
 export function transientMember(connection: string): InboxId {
   return `${GROUP_MARK}${connection}` as InboxId
@@ -316,7 +324,10 @@ export function isGroupStart(start: Uint8Array): boolean {
   return start[start.indexOf(0) + 1] === 1 && !isConnectorStart(start)
 }
 
-/** Whether the stored queue with the key prefix `start` belongs to a partition of a connector. */
+/**
+ * Whether the stored queue with the key prefix `start` holds outgoing messages of a connector, such as a bridge to
+ * another broker.
+ */
 export function isConnectorStart(start: Uint8Array): boolean {
   const at = start.indexOf(0) + 1
   return start[at] === 1 && start[at + 1] === 0x63 // 0x63 is the letter "c".

@@ -111,8 +111,8 @@ export class InboxState {
   /** True if this is the queue of a connector's partition. */
   readonly isConnector: boolean
   /**
-   * A shared subscription can take messages back from a member in order to reassign them. No such message has a
-   * sequence number below this value, so later commands in the same batch can start their search for them here.
+   * The sequence number at which to start searching for messages that members have returned to a shared subscription
+   * for reassignment. None has a lower number, so later commands in the same batch skip that part of the queue.
    */
   returnedFrom = 0
   readonly #reader: Reader
@@ -124,8 +124,8 @@ export class InboxState {
   #connector: Slot<ConnectorRecord> | null = null
   #restoreMark: Slot<RestoreMark> | null = null
   /**
-   * The incarnation number of the queue whose data is cached in `#entries` and `#assignments`. It changes if the queue
-   * is deleted and created again.
+   * Identifies the queue that `#entries` and `#assignments` were read from. A queue that is deleted and created again
+   * gets a new incarnation number, which makes both outdated.
    */
   #incarnation = 0
   #entries: SequenceTable | null = null
@@ -178,8 +178,8 @@ export class InboxState {
   }
 
   /**
-   * Returns the table of this queue's entries. `incarnation` distinguishes the queue from earlier ones with the same
-   * name.
+   * Returns the queue's messages, keyed by sequence number. `incarnation` distinguishes the queue from deleted ones
+   * that had the same name.
    */
   entries(incarnation: number): SequenceTable {
     this.#select(incarnation)
@@ -188,8 +188,8 @@ export class InboxState {
   }
 
   /**
-   * Returns the table that records which messages of a shared subscription's queue are assigned to `member`. A row
-   * holds the packet id for a QoS 2 delivery, and is empty otherwise.
+   * Returns the messages of a shared subscription's queue that are assigned to `member`, keyed by sequence number. The
+   * stored value is the packet id for a QoS 2 delivery, and is empty otherwise.
    */
   assignments(incarnation: number, member: string): SequenceTable {
     this.#select(incarnation)
@@ -234,10 +234,16 @@ export class InboxTxn {
   readonly context: MutateContext
   readonly effects: Effect[] = []
   readonly cache = new EntryCache()
-  /** The usage counters of the current tenant. That is the tenant of the session that {@link inbox} returned last. */
+  /**
+   * The usage counters of the tenant whose session is being processed, which is the session that {@link inbox} returned
+   * last.
+   */
   count = noCount('' as TenantId)
   readonly #uncounted = this.count
-  /** The storage key prefix of the tenant whose session was accessed last in this transaction. */
+  /**
+   * The storage key prefix of the tenant that `count` belongs to. It shows quickly whether the next session has the
+   * same tenant.
+   */
   #tenantStart = '\0'
   readonly #counts = new Map<string, CountEffect>()
   readonly #writes: Write[] = []
@@ -307,8 +313,8 @@ export class InboxTxn {
   }
 
   /**
-   * Deletes a key range. Later reads in the same batch do not see the deletion, so use it only for keys that are never
-   * read again.
+   * Deletes all keys in [start, end). Unlike other writes, this deletion is not visible to later reads in the same
+   * batch of commands. Use it only for keys that nothing will read again.
    */
   deleteRange(start: Uint8Array, end: Uint8Array): void {
     this.#writes.push({ type: 'deleteRange', start, end })
@@ -428,7 +434,8 @@ export class InboxTxn {
   #countFor(name: string): void {
     const tenant = name.slice(0, name.indexOf('\0'))
     let count = this.#counts.get(tenant)
-    // `tenant` was read from a storage key as latin1. It needs no UTF-8 decoding, because tenant names are ASCII.
+    // `tenant` is part of a storage key that was decoded as latin1. Tenant names are ASCII, so it is already the
+    // correct name.
     if (count === undefined) this.#counts.set(tenant, (count = noCount(tenant as TenantId)))
     this.count = count
     this.#tenantStart = `${tenant}\0`

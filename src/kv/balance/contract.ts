@@ -1,8 +1,8 @@
 import type { Epoch, RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
 
 /**
- * The cluster state that the balancers plan from. It may be stale, which is safe because a range rejects any proposal
- * whose epoch is out of date.
+ * The cluster state from which the balancers plan changes to ranges. It may be stale. That is safe, because each plan
+ * names the range's version (epoch), and the range rejects the plan if its version has changed since.
  */
 export interface ClusterState {
   /**
@@ -20,8 +20,8 @@ export interface ClusterState {
 }
 
 /**
- * The state of one node's store, as the balancers see it. If a store is missing from the balancers' list, they treat it
- * as not alive. However, they do not replace its replicas, as they would for a store that is listed as dead.
+ * The state of one node's store, as the balancers see it. The balancers replace a store's replicas only if the store is
+ * listed as dead. A store that is missing from the list counts as not alive, but keeps its replicas.
  */
 export interface StoreView {
   id: string
@@ -30,7 +30,7 @@ export interface StoreView {
   alive: boolean
   /** How long the store has been dead, in ms; 0 while it is alive. */
   deadForMs: number
-  /** The node is leaving permanently, after its replicas have moved away. */
+  /** True if the node is being removed from the cluster permanently. Its replicas must first move to other nodes. */
   decommissioning: boolean
   /**
    * The node is about to stop, for example after SIGTERM. It transfers its leaderships and keeps its replicas, but

@@ -4,7 +4,7 @@ import type { RangeDescriptor } from '../range/coprocessor.ts'
 import type { Run } from '../range/entry.ts'
 import type { Done, Received } from './client.ts'
 
-/** A command that the range client has accepted and whose response it has not yet delivered to the caller. */
+/** A command submitted to a range whose caller is still waiting for the response. */
 export interface Call<Command, Response> {
   readonly key: Uint8Array
   readonly command: Command
@@ -32,8 +32,8 @@ export interface OutgoingBatch<Command> {
   commands: Command[]
   bytes: number
   /**
-   * Whether any command in the batch asked to be acknowledged as soon as a quorum has it in memory, before it is on
-   * disk.
+   * Whether the caller of any command in the batch wants an early acknowledgement. That is sent once a Raft quorum has
+   * the command in memory, without waiting for the disk.
    */
   early: boolean
 }
@@ -50,20 +50,24 @@ export interface ProposalStreamLimits {
 }
 
 /**
- * The queue of a client's pending commands for one range, in sequence number order. This class only keeps state; the
- * client decides when to send.
+ * The commands that this node has submitted to one range and that still await a response, in sequence number order.
+ * This class only keeps state; its caller decides when to send.
  *
- * `sent` counts the commands sent in the current attempt. A window limits it, because further commands would only queue
- * elsewhere and make each retry larger. After an error or timeout, a new attempt resends from the first pending command
- * (go-back-N). The range drops duplicates by sequence number.
+ * `sent` counts the commands sent in the current attempt. The amount in flight is limited, because further commands
+ * would only queue elsewhere and make each retry larger. After an error or timeout, a new attempt resends from the
+ * first pending command (go-back-N). The range drops duplicates, which it recognizes by the queue's id (`stream`) and
+ * the sequence number.
  *
- * A range split or merge can move commands to a separate queue (a fork), which accepts no new commands. They keep their
- * stream id and sequence numbers there, so a number always identifies the same command.
+ * After a range split or merge, commands that now belong to another range move to a separate queue (a fork), which
+ * accepts no new commands. They keep their stream id and sequence numbers, so duplicates are still recognized.
  */
 export class ProposalStream<Command, Response> {
   descriptor: RangeDescriptor
   stream: string
-  /** The number of the current attempt to send the pending commands. Errors from earlier attempts are ignored. */
+  /**
+   * Counts the attempts to send the pending commands to the range. An error that arrives late, from an earlier attempt,
+   * is recognized by this number and ignored.
+   */
   attempt = 0
   /** The number of consecutive failed attempts to send the pending commands to the range. */
   failures = 0
@@ -75,7 +79,9 @@ export class ProposalStream<Command, Response> {
    * attempt is redirected to another leader, the client resends immediately instead of waiting again.
    */
   waited = false
-  /** Whether this range's pending commands are already scheduled for the range client's next flush. */
+  /**
+   * True if sending this queue's pending commands to the range is already scheduled, so that it is not scheduled twice.
+   */
   dirty = false
   /**
    * The monotonic time in ms at which the range last responded or the last attempt to send commands started, whichever
@@ -83,8 +89,8 @@ export class ProposalStream<Command, Response> {
    */
   progressMs = 0
   /**
-   * The monotonic time in ms at which the current wait for the range's response began. It is reset by each response,
-   * and by the first command after an idle period.
+   * The monotonic time in ms since which this client has been waiting for the range to respond. The wait restarts with
+   * each response, and with the first command after an idle period.
    */
   answeredMs = 0
   /** The monotonic time in ms of the last response from the range; 0 if there was none. */
@@ -96,16 +102,15 @@ export class ProposalStream<Command, Response> {
    */
   refusals = 0
   /**
-   * Decides the send order when a range has several command queues after a split or merge. A range's normal queue has
-   * 0. Queues of commands that were moved from another range have positive values, and those with lower values are sent
-   * first.
+   * After a split or merge, several queues can hold commands for the same range, and `age` decides their order. Queues
+   * left over from a split or merge have a positive age and are sent first, lowest age first. The queue that takes new
+   * commands has age 0 and is sent last.
    */
   age = 0
   closed = false
   /**
-   * A client numbers its commands within a stream, which has an id. A range split or merge moves some pending commands
-   * to a new queue with the same stream id. This set holds all queues that share this queue's id, including itself, or
-   * is null if there are no others.
+   * All queues that share this queue's stream id and command numbering, including this queue. Null if there are no
+   * others. There are several after a range split or merge has moved some pending commands to new queues.
    */
   #forks: Set<ProposalStream<Command, Response>> | null = null
   #next = 1
@@ -125,8 +130,9 @@ export class ProposalStream<Command, Response> {
   }
 
   /**
-   * Creates a command queue for pending commands that a split or merge has moved to another range. The new queue
-   * inherits this queue's stream id and last acknowledged sequence number.
+   * Creates a queue for the pending commands whose keys now belong to another range, after a split or merge. The
+   * commands keep their identity for duplicate detection: the new queue inherits this queue's stream id and last
+   * acknowledged sequence number.
    */
   fork(descriptor: RangeDescriptor, age: number): ProposalStream<Command, Response> {
     const fork = new ProposalStream<Command, Response>(descriptor, this.stream)
@@ -229,8 +235,8 @@ export class ProposalStream<Command, Response> {
   }
 
   /**
-   * Restarts the command stream under a new id, and renumbers the pending commands from 1. Used when the range has
-   * forgotten the old id and can no longer detect its duplicates.
+   * Gives this queue a new stream id, and renumbers the pending commands from 1. A range detects duplicate commands by
+   * stream id and number. This is needed when the range has forgotten the old id.
    */
   renew(stream: string): void {
     this.#detachFromForks()
@@ -325,9 +331,9 @@ export class ProposalStream<Command, Response> {
   }
 
   /**
-   * Records in the outgoing batch which earlier sequence numbers are still pending on other ranges. A range split can
-   * move commands to another range, which leaves gaps in this queue's numbers. Without this record, the receiving range
-   * would assume that the missing commands were abandoned or acknowledged.
+   * Commands are numbered consecutively, but a range split can move some of them to another range, which leaves gaps.
+   * This notes in the outgoing batch which of the missing numbers are still pending elsewhere. Otherwise the receiving
+   * range would assume that those commands were abandoned or acknowledged.
    */
   #markPendingElsewhere(run: Run, family: ReadonlySet<ProposalStream<Command, Response>>): void {
     const apart: [number, number][] = []

@@ -16,16 +16,17 @@ interface Scan {
   from: Uint8Array | undefined
   bytes: number
   /**
-   * Keys sampled during the scan, each with the number of bytes before it. The range's middle key is chosen among them.
+   * The keys sampled so far while scanning a range to measure its size, each with the number of bytes that precede it.
+   * One of them is chosen as the key that divides the range in half.
    */
   marks: { key: Uint8Array; before: number }[]
   markEvery: number
 }
 
 /**
- * Ranges are scanned to measure their size only if their column family is at least this large. In a smaller family,
- * each range is assumed to be as large as the whole family. That overestimate does not prevent merges: two such ranges
- * together are still below the default `mergeBytes`.
+ * Measuring a range's size takes a scan, which is skipped if the whole column family is smaller than this. The family's
+ * size then serves as the size of each range in it. That overestimate is harmless: two such ranges together are still
+ * small enough to merge under the default `mergeBytes`.
  */
 const SCAN_BYTES_MIN = 32 * 2 ** 20
 const UNMEASURED: RangeSize = { bytes: 0, middle: null }

@@ -64,7 +64,10 @@ export class Progress {
    * Whether the follower is catching up: it is receiving a snapshot, or the log entries appended after that snapshot.
    */
   catchingUp = false
-  /** The commit index last sent to the follower, capped at the entries sent to it. */
+  /**
+   * The highest commit index that the follower can know from the messages sent to it. It never exceeds the index of the
+   * last entry sent to the follower.
+   */
   sentCommit = 0
   /**
    * Two flags for sending appends to this follower. `waiting` is true while the leader awaits the response to a probe.
@@ -135,8 +138,9 @@ export class Progress {
   }
 
   /**
-   * Resets the progress of a follower that erased its data to install a snapshot and then did not finish. It starts
-   * over like a new replica. This is safe because a quorum of other replicas has all committed entries.
+   * Forgets which log entries a follower had, because it erased its data for a snapshot that it then failed to install.
+   * The leader treats it like a new replica. No committed entry is lost, because a quorum of other replicas has them
+   * all.
    */
   resetAfterClear(): void {
     this.match = 0

@@ -2,27 +2,34 @@ import type { ReplicaId } from './contract.ts'
 import type { Quorum } from './quorum.ts'
 
 /**
- * Tracks which entries each replica has received in memory, for proposals that want an early acknowledgement.
+ * Tracks which log entries each replica has received in memory. A proposer can ask for an early acknowledgement, which
+ * is sent once a quorum has its entry in memory, without waiting for the disk.
  *
- * The result is only reported to the driver. It never affects what is persisted, committed or resent.
+ * This information is used only for those acknowledgements. It never affects what Raft persists, commits or resends.
  */
 export class ReceivedIndexTracker {
   /**
-   * The first and last log index of the entries whose proposers want an early acknowledgement, sent once a quorum has
-   * the entry in memory.
+   * The first and last log index of the entries that need an early acknowledgement. That is sent to the proposer once a
+   * quorum has the entry in memory, without waiting for the disk.
    */
   #from = 0
   #to = 0
-  /** The last log index that was reported to the driver as received in memory by a quorum. */
+  /** The highest log index for which this leader has already announced that a quorum has the entry in memory. */
   #reported = 0
   readonly #marks = new Map<ReplicaId, number>()
 
-  /** Whether a proposal is still waiting to be acknowledged as received in memory by a quorum. */
+  /**
+   * Whether a proposer is still waiting for an early acknowledgement, which is sent once a quorum has its entry in
+   * memory.
+   */
   get waits(): boolean {
     return this.#reported < this.#to
   }
 
-  /** Marks the entry that was just appended, so that it is reported as soon as a quorum has it in memory. */
+  /**
+   * Records that the proposer of the log entry at `index` wants an early acknowledgement, which is sent as soon as a
+   * quorum has the entry in memory.
+   */
   expect(index: number): void {
     if (!this.waits) this.#from = index
     this.#to = index
@@ -49,8 +56,8 @@ export class ReceivedIndexTracker {
   }
 
   /**
-   * A proposal can ask to be acknowledged as soon as a quorum has it in memory, before it is on disk. Returns the
-   * highest log index that a quorum has in memory, or 0 if no further proposal can be acknowledged yet.
+   * Returns the highest log index that a quorum has in memory, so that proposals up to it can be acknowledged before
+   * they are on disk. Returns 0 if that would not acknowledge any new proposal.
    * @param stored returns a replica's match index
    */
   takeQuorumIndex(quorum: Quorum, stored: (id: ReplicaId) => number): number {

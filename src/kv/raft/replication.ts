@@ -6,8 +6,8 @@ import type { RaftState } from './state.ts'
 /** A follower's log write counts as slow if it takes longer than this fraction of the minimum election timeout. */
 const LATE_SHARE = 0.25
 /**
- * A follower's disk counts as fast after this many election timeouts without a slow log write. `LATE_SHARE` sets the
- * threshold for a slow write.
+ * A leader whose disk stalls prefers to transfer leadership to a follower with a fast disk. A disk counts as fast after
+ * this many election timeouts without a slow log write. `LATE_SHARE` defines what is slow.
  */
 const FAST_TIMEOUTS = 2
 
@@ -33,7 +33,10 @@ export class Replication {
     this.configure()
   }
 
-  /** Updates the peers after a configuration change: starts probing new members and drops removed ones. */
+  /**
+   * Updates the leader's list of followers after a Raft membership change. Starts probing the new members, and forgets
+   * the removed ones.
+   */
   configure(): void {
     const { id, log, membership, limits } = this.#replica
     for (const peer of this.peers.keys()) {

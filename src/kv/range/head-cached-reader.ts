@@ -3,22 +3,26 @@ import type { Bounds, Cursor, Write } from '../engine/engine.ts'
 import type { Reader } from './coprocessor.ts'
 
 /**
- * A storage reader that caches the first key of a queue-like index, such as the time index of scheduled commands.
+ * A storage reader that speeds up repeated scans of an index whose first keys are constantly deleted, such as the index
+ * of timers by due time.
  *
- * The engine keeps a tombstone for each deleted key until compaction, and a cursor must skip them all: after 10,000
- * cancelled session expiries, finding the first key took 10 ms. To avoid that, a repeated scan starts at the first key
- * that the previous scan found, or at an earlier key if one was {@link wrote written} since. While that key still
- * exists, it is returned without opening an engine cursor, because under load each range is polled 50 times a second.
+ * The storage engine keeps a tombstone for each deleted key until compaction, and a cursor must skip them all. After
+ * 10,000 cancelled session expiries, finding the first key took 10 ms. Under load, each range is polled 50 times a
+ * second.
+ *
+ * This reader therefore remembers the first key that a scan found, and starts the next scan there. If an earlier key
+ * was {@link wrote written} since, it starts at that key. While the remembered key still exists, it is returned without
+ * opening a storage cursor.
  */
 export class HeadCachedReader implements Reader {
   readonly below: Reader
   #start: Uint8Array | undefined
   /**
-   * The first key that the previous scan found at or after `#start`, or undefined if unknown. There are no keys between
-   * the two, so the next scan can start here.
+   * The first key that the previous scan found, or undefined if unknown. That scan began at `#start`. Storage has no
+   * keys between the two, so the next scan can skip ahead to this one.
    */
   #head: Uint8Array | undefined
-  /** True if the cached first key (`#head`) is known to exist in storage. */
+  /** True if `#head`, the first key that the previous scan found, is known to still exist in storage. */
   #headExists = false
 
   constructor(below: Reader) {
@@ -30,8 +34,9 @@ export class HeadCachedReader implements Reader {
   }
 
   /**
-   * Opens a cursor whose first key comes from the cache. The cursor takes its storage snapshot only when it moves past
-   * that key, so it may see writes made after this call. Use the cursor only within one event loop iteration.
+   * Opens a cursor that starts with the first key remembered from the previous scan. The cursor takes its storage
+   * snapshot only when it moves past that key, so it may see writes made after this call. Use it only within one event
+   * loop iteration.
    */
   cursor(bounds: Bounds = {}): Cursor {
     const { start, end } = bounds
@@ -49,7 +54,10 @@ export class HeadCachedReader implements Reader {
     })
   }
 
-  /** Updates this reader's cached first key to reflect writes that have just become visible in storage. */
+  /**
+   * This reader remembers the first key that its previous scan found. Call this when writes become visible in storage,
+   * because they may delete that key or add an earlier one.
+   */
   wrote(writes: readonly Write[]): void {
     for (const write of writes) {
       if (this.#head === undefined) return
@@ -73,8 +81,8 @@ export class HeadCachedReader implements Reader {
   }
 
   /**
-   * Uses the cache to find the first key before `end`, without reading storage. Returns null if there is no such key,
-   * and undefined if the cache cannot tell.
+   * Returns the first key before `end` as remembered from the previous scan, without reading storage. Returns null if
+   * there is no such key, and undefined if storage must be read to find out.
    */
   #known(end: Uint8Array): Uint8Array | null | undefined {
     if (this.#head === undefined) return undefined
@@ -87,21 +95,25 @@ interface HeadCursorOptions {
   known: Uint8Array | null | undefined
   open(): Cursor
   /**
-   * Called with the first key that the storage cursor finds, or null if there is none, so that the key can be cached
-   * for later scans.
+   * Reports the first key within the scan's bounds, or null if there is none. The reader caches it, so that later scans
+   * can start there.
    */
   found(key: Uint8Array | null): void
 }
 
 /**
- * A cursor that returns the cached first key, and opens a storage cursor only when the caller needs more than that key.
+ * A cursor for repeated scans of the same keys. It starts with the first key that an earlier scan found and cached, and
+ * opens a real storage cursor only if the caller needs more than that key.
  */
 class HeadCursor implements Cursor {
   readonly #options: HeadCursorOptions
   #below: Cursor | null = null
-  /** True while this storage cursor is still at its initial position and has never been moved. */
+  /** True until this cursor is first moved, so while it still stands on the first key of the scan. */
   #fresh = true
-  /** The cursor's current key while it is served from the cached first key, before a storage cursor is opened. */
+  /**
+   * The first key of the scan, as remembered from an earlier scan. It serves as the current key until a real storage
+   * cursor is opened.
+   */
   #known: Uint8Array | null = null
 
   constructor(options: HeadCursorOptions) {

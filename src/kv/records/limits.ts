@@ -2,7 +2,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { RecordCommand } from './contract.ts'
 
 export const RECORD_LIMITS = {
-  /** Maximum length in UTF-8 bytes of the tenant name under which a record is stored. */
+  /** Maximum length in UTF-8 bytes of the tenant name in an administrative record, such as a user or a role. */
   tenantBytesMax: 256,
   /** Maximum UTF-8 length of a record's name. */
   nameBytesMax: 1_024,
@@ -24,7 +24,7 @@ export function recordBytes(record: { tenant: string; name?: string; value: Uint
   return Buffer.byteLength(record.tenant) + Buffer.byteLength(record.name ?? '') + (record.value?.length ?? 0)
 }
 
-/** Returns the total size of the tenants, names and values in a command. */
+/** Returns the total size of the records that a command writes, counting each record's tenant, name and value. */
 export function recordCommandBytes(command: RecordCommand): number {
   let bytes = 0
   for (const item of command.type === 'write-records' ? command.writes : command.entries) bytes += recordBytes(item)

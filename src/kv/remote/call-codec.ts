@@ -16,8 +16,8 @@ const VERSION = 1
 const NAME_BYTES_MAX = 255
 const STREAM_BYTES_MAX = 1_024
 /**
- * A batch of commands from another node lists the storage keys that it uses. A batch with more keys than this is
- * rejected as malformed, because only a bug or a hostile peer would send it.
+ * Maximum number of storage keys in one batch of commands from another node. Only a bug or a hostile peer would send
+ * more, so a larger batch is rejected as malformed.
  */
 const KEYS_MAX = 65_536
 
@@ -115,8 +115,8 @@ export function decodeRequest<Query>(cursor: BinaryReader, values: ResponseCodec
 }
 
 /**
- * Encodes the responses to a command batch. Responses that are no longer cached (`LOST`) are listed by their position
- * in the batch.
+ * Encodes the responses to a batch of commands. A retried command is not applied again, and its original response may
+ * no longer be available (`LOST`). The positions of such commands in the batch are listed separately.
  */
 export function encodeResponses(responses: readonly unknown[], values: ResponseCodec): Uint8Array {
   const lost: number[] = []

@@ -8,7 +8,7 @@ import type { ReplicaWatcher } from './replica/watcher.ts'
 import type { RunQueue } from './run-queue.ts'
 
 /**
- * The restricted interface to a Raft replica that is given to code that observes it, such as lease management in
+ * A restricted view of a Raft replica, for code that observes the replica but does not run it, such as the code in
  * `kv/lease`.
  */
 export interface WatchedReplica {
@@ -44,9 +44,7 @@ interface ServedReplica extends ReplicaHandle {
   enqueue(batch: CommandBatch<unknown>, answer: BatchCallback<unknown>): BrokerError | null
 }
 
-/**
- * Wraps a Raft replica in the restricted interface that is given to code that observes it, such as lease management.
- */
+/** Returns a restricted view of a Raft replica, for code that observes the replica's events but does not run it. */
 export function watched(replica: ServedReplica, runQueue: RunQueue): WatchedReplica {
   const { id, group, range } = replica
   const confirm: WatchedReplica['confirm'] = (done) => {

@@ -42,7 +42,10 @@ export class ReplicaRegistry implements MergeParticipants, SnapshotTarget {
     return this.serviceOf(range)?.initializedReplica(range)
   }
 
-  /** Returns the tombstone of the range's destroyed local replica, or null if there is none. */
+  /**
+   * Destroying a replica leaves a small record on the store, called a tombstone. Returns this store's tombstone for
+   * `range`, or null if there is none.
+   */
   tombstone(range: string): ReplicaTombstone | null {
     for (const service of this.services.values()) {
       const tombstone = service.tombstone(range)

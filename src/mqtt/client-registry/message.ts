@@ -1,8 +1,9 @@
 import { BinaryReader, BinaryWriter, NON_THROWING } from '../../base/binary.ts'
 
 /**
- * The messages of the client registry. `key` identifies a client and `time` its CONNECT. Messages between two nodes
- * arrive in order but may be lost, which the periodic `digest` checksums detect.
+ * The messages that nodes exchange so that each client id has only one connection in the cluster. `key` identifies the
+ * client, and `time` is the timestamp of its CONNECT. Messages between two nodes arrive in order but may be lost.
+ * Periodic checksums (`digest` messages) detect such a loss.
  */
 export type ClientMessage =
   // Each client id is tracked by one node, its owner. The node that a client is connected to sends the following
@@ -24,20 +25,20 @@ export type ClientMessage =
    * registers them again.
    */
   | { type: 'reset' }
-  // Each client id is tracked by one node, which keeps the id unique in the cluster. That node sends the following
-  // messages to the node that the client is connected to.
+  // For each client id, one node (its owner) ensures that only one connection uses the id. The message types below go
+  // from that owner to the node that the client is connected to.
   /** The CONNECT may be accepted: all other connections with this client id are closed, or did not respond in time. */
   | { type: 'granted'; key: string; time: number }
   /** A later CONNECT with the same client id has taken over, so this connection must be closed. */
   | { type: 'close'; key: string; time: number }
   /**
-   * Rejects a new connection's claim to a client id, because clock skew gave an older connection a later timestamp.
-   * `by` is that timestamp. The receiving node must repeat the claim with a timestamp after `by`.
+   * The latest CONNECT normally wins a client id, but clock skew has given an older connection a later timestamp, `by`.
+   * The node with the new connection must request the client id again, with a timestamp after `by`.
    */
   | { type: 'behind'; key: string; time: number; by: number }
   /**
-   * The checksum of the client ids that a node has registered does not match the registry's records, so the node must
-   * register all of them again.
+   * Asks the receiving node to register all of its client ids again. Sent when that node's checksum of them does not
+   * match the sender's records.
    */
   | { type: 'resync' }
 
@@ -45,8 +46,9 @@ const FORMAT = 1
 const TYPES = ['claim', 'withdraw', 'digest', 'reset', 'granted', 'close', 'behind', 'resync'] as const
 
 /**
- * Encodes a batch of client registry messages, big endian. The layout is the format version (u8), the sending node's
- * incarnation (f64), and then each message's type (u8) and fields. A string is a u32 length followed by UTF-8.
+ * Encodes a batch of the messages that nodes exchange about client ids. The batch starts with the format version (u8)
+ * and the sender's incarnation number (f64). Each message follows as its type (u8) and its fields. Numbers are big
+ * endian, and a string is a u32 length followed by UTF-8.
  */
 export function encodeMessages(incarnation: number, messages: readonly ClientMessage[]): Uint8Array {
   const writer = new BinaryWriter()

@@ -16,12 +16,12 @@ export const REGISTRY: RegistryOptions = {
   closeRetryMs: 500,
 }
 
-/** Interval at which the driver must call {@link ClientRegistry.tick}. */
+/** Interval at which {@link ClientRegistry.tick} must be called. The registry has no timer of its own. */
 export const TICK_MS = 100
 
 /** What this node must do with its connections so that each client id has only one: accept, refuse or close them. */
 export interface RegistryOutcomes<Token> {
-  /** Connections whose claim on their client id was granted, so that their CONNECT may be accepted. */
+  /** Connections that now hold their client id cluster-wide, so that their CONNECT can be accepted. */
   granted: Token[]
   /**
    * Connections whose CONNECT must be refused, because a later CONNECT has taken the same client id. The caller must
@@ -51,10 +51,10 @@ export class ClientRegistry<Token> {
   #outcomes: RegistryOutcomes<Token> = { granted: [], refused: [], evicted: [] }
   #messages = new Map<string, ClientMessage[]>()
   #toSelf: ClientMessage[] = []
-  /** Number of messages ignored because they came from an earlier incarnation of the sender. */
+  /** Number of messages that were ignored because their sender has restarted since it sent them. */
   stale = 0
 
-  /** @param incarnation this node's incarnation, which increases with every start */
+  /** @param incarnation the number of this node's current run, which increases with every start */
   constructor(node: string, incarnation: number, options: RegistryOptions = REGISTRY) {
     this.#node = node
     this.#incarnation = incarnation
@@ -93,8 +93,8 @@ export class ClientRegistry<Token> {
   }
 
   /**
-   * Claims a client id for a CONNECT. A `granted` or `refused` outcome follows, synchronously if this node owns the id
-   * and no other connection uses it.
+   * Requests exclusive use of a client id for a new connection. The outcome is `granted` or `refused`. It is available
+   * immediately if this node is the one that manages the id and no other connection uses it.
    */
   claim(key: string, token: Token, time: number, nowMs: number): void {
     this.#claimant.claim(key, token, time, nowMs)
@@ -111,8 +111,8 @@ export class ClientRegistry<Token> {
   }
 
   /**
-   * Handles client registry messages from another node.
-   * @param incarnation the sender's incarnation
+   * Handles another node's messages about which connection holds which client id.
+   * @param incarnation the number of the sender's current run, which increases with every start
    */
   received(from: string, incarnation: number, messages: readonly ClientMessage[], nowMs: number): void {
     for (const message of messages) if (!this.#handle(from, incarnation, message, nowMs)) this.stale++
@@ -168,7 +168,10 @@ export class ClientRegistry<Token> {
     else known.push(message)
   }
 
-  /** Synchronously handles the client registry messages that this node addressed to itself. */
+  /**
+   * Handles the messages that this node has addressed to itself, as it does for the client ids that it manages. They
+   * are handled synchronously and never use the network.
+   */
   #deliverToSelf(nowMs: number): void {
     while (this.#toSelf.length > 0) {
       const messages = this.#toSelf

@@ -17,7 +17,10 @@ export interface SharedDispatchLimits {
   bytesMax: number
   /** Maximum bytes in one batch of shared subscription messages to another node. */
   batchBytes: number
-  /** Time in ms that a node gets no messages of a shared group after it reported that its members have no capacity. */
+  /**
+   * When a node reports that its members of a shared subscription are full, it is skipped for this many ms when that
+   * subscription's messages are distributed.
+   */
   skipMs: number
 }
 

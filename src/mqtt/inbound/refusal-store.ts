@@ -1,7 +1,9 @@
 /**
- * Stores the packet ids of refused publishes in a persistent session. It reuses the session's set of QoS 2 packet ids
- * that await PUBREL. A refused id is stored there as 65,536 plus the id, so it cannot collide with a real packet id.
- * Older broker versions can store such numbers too, so this needs no feature gate.
+ * Stores the packet ids of refused publishes in a persistent session, so that any node also refuses a retransmission.
+ *
+ * The ids are kept in the session's existing set of QoS 2 packet ids that await PUBREL. A refused id is stored there as
+ * 65,536 plus the id, so it cannot collide with a real one. Nodes of older releases can store such numbers too, so this
+ * works during a rolling upgrade without a feature gate.
  */
 import type { Attached, Inbox, SessionHandle } from '../../inbox/index.ts'
 import type { RefusalStore } from './refused-publishes.ts'

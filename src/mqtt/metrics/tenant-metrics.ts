@@ -33,8 +33,9 @@ export class TenantTraffic implements MetricSource {
   }
 
   /**
-   * Returns a tenant's traffic counters. A tenant with its own metrics label keeps the same object while it has
-   * clients. Tenants beyond the label limit use shared counters, and their object may change.
+   * Returns the object that holds a tenant's traffic counters. If the tenant has its own metrics label, the object
+   * stays the same while the tenant has clients. All other tenants share one object, but may get their own on a later
+   * call.
    */
   of(tenant: TenantId): TrafficCounters {
     if (tenant !== this.#lastTenant) {
@@ -45,8 +46,8 @@ export class TenantTraffic implements MetricSource {
   }
 
   /**
-   * Counts an authentication failure. The tenant name is unverified, so this never creates a tenant's metrics or keeps
-   * them from being evicted.
+   * Counts an authentication failure for the tenant that the client claimed. A client can claim any name, so a failure
+   * neither creates metrics for a new tenant nor keeps an idle tenant's metrics from being evicted.
    */
   authFailed(claimed: string): void {
     const traffic = claimed === OTHER_TENANTS ? undefined : this.#byTenant.get(claimed)
@@ -88,8 +89,8 @@ export class TenantTraffic implements MetricSource {
    */
   endTick(): void {
     const isFull = this.#byTenant.size >= this.#tenantsMax
-    // Clear the cached lookup of a tenant's counters. A cache hit does not mark the tenant as active, so the next
-    // lookup must miss.
+    // Forget which tenant was looked up last. Only an uncached lookup marks a tenant as active, so a busy tenant that
+    // stayed cached would seem idle.
     this.#lastTenant = null
     for (const [name, traffic] of this.#byTenant) {
       traffic.heldBytes = traffic.countedBytes

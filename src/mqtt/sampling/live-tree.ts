@@ -1,8 +1,9 @@
 /**
  * Counts one tenant's messages by topic, in a tree of topic levels.
  *
- * Hot path while the tenant is watched: a message costs one Map lookup and an increment. Totals and rates are computed
- * once per second, and only a few payloads are copied (bench: `console`).
+ * This is a hot path while an operator is viewing the tenant's topics, so a message costs only one Map lookup and an
+ * increment. Totals and rates are computed once per second, and only a few payloads are copied for previews. The
+ * benchmark `console` measures it.
  */
 import { compareUtf8, TopKStrings } from '../../base/top-k.ts'
 import type { PublicationSource } from '../routing/publication.ts'
@@ -18,14 +19,14 @@ const TOPIC_LENGTH_MAX = 512
 /** The number of bytes of each payload that the topic tree keeps as a preview. */
 export const PREVIEW_BYTES = 256
 /**
- * Maximum number of payloads copied into the topic tree per tick. TOPIC_COPIES_MAX applies to each topic, and
- * COPIES_MAX to all topics together.
+ * The topic tree copies a message's payload to show it as a preview. These constants limit the copies per second:
+ * TOPIC_COPIES_MAX for each topic, and COPIES_MAX for all topics together.
  */
 const TOPIC_COPIES_MAX = 8
 const COPIES_MAX = 500
 /**
- * Messages on topics that are not in the topic tree are only sampled. One in this many is picked, and adds this many
- * messages to the count of its nearest ancestor in the tree.
+ * Messages on topics that did not fit into the topic tree are counted by sampling. Every 61st such message is counted
+ * as 61 messages, under the topic's nearest ancestor in the tree.
  */
 const OVERFLOW_STRIDE = 61
 /**
@@ -42,7 +43,7 @@ export interface LiveLevel {
   hasChildren: boolean
   /**
    * `topics`, `messages` and `messagesPerSecond` are totals over this topic level and all levels below it. They are
-   * updated once per tick.
+   * updated about once per second.
    */
   topics: number
   messages: number
@@ -56,8 +57,8 @@ class Level {
   /** The number of messages published on this topic since the topic tree last updated its rates. */
   recent = 0
   /**
-   * True if the stored payload preview is older than the topic's latest message. The next message is then copied,
-   * subject to the topic tree's limit on copies.
+   * True if this topic's payload preview is from an older message than its latest one. The next message then refreshes
+   * the preview, unless the limit on refreshes per second has been reached.
    */
   outdated = false
   activeMs = 0
@@ -72,8 +73,8 @@ export class LiveTree {
   #levels = 0
   #copiesLeft = COPIES_MAX
   /**
-   * Only a limited number of payloads are copied into the topic tree per tick. If this is true, only topics whose
-   * stored payload is outdated get a copy, so that every topic gets a turn.
+   * The topic tree keeps a preview of each topic's payload, but refreshes only a limited number of previews per second.
+   * If this is true, only outdated previews are refreshed, so that busy topics do not use up the limit.
    */
   #prefersOutdated = false
   #omitted = 0

@@ -1,4 +1,7 @@
-/** The program of a worker. It runs a node with only the mqtt role, and obeys the main process that started it. */
+/**
+ * The entry point of a worker, a child process that serves MQTT clients for a node. The worker runs its own node with
+ * only the mqtt role, and takes commands from the main process that started it.
+ */
 import { BrokerError } from '../../base/errors.ts'
 import type { Config } from '../../config/index.ts'
 import type { AcceptedConnection } from '../../mqtt/index.ts'
@@ -13,7 +16,10 @@ import { SampleRecorder } from './metrics.ts'
 
 type Handle = AcceptedConnection['handle']
 
-/** Ends the process like a crash. `process.exit` would wait for the storage thread, and so for a stalled disk. */
+/**
+ * Kills this worker immediately, for use when its main process is gone. `process.exit` could hang, because it waits for
+ * the storage thread, which may be blocked on a stalled disk.
+ */
 function abort(): void {
   process.kill(process.pid, 'SIGKILL')
 }

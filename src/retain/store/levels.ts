@@ -31,8 +31,8 @@ export class LevelMatcher {
   }
 
   /**
-   * Returns the key at which the scan continues to skip the rest of a child topic's subtree, given a `key` inside that
-   * subtree. Returns null if `key` belongs to the child topic itself.
+   * Lets a scan skip the descendants of a child topic. If `key` belongs to such a descendant, returns the first key
+   * after all of them. Returns null if `key` belongs to the child topic itself.
    */
   afterChild(key: Uint8Array): Buffer | null {
     const childEnd = key.indexOf(LEVEL_END, this.#nameAt) + 1

@@ -6,7 +6,9 @@ import { type Message, messageBytes, NO_EXPIRY, readMessage, writeMessage } from
 import type { Bounds } from '../../kv/engine/engine.ts'
 
 /**
- * Key layout of the `retain` column family. Messages are sorted by topic:
+ * Key layout of the `retain` column family, which stores retained messages sorted by topic. Below, `|` joins the parts
+ * of a key, and `->` points to the stored value. A slot is the record of one topic, and its deadline is when it
+ * expires.
  *
  *     tenant 0x01 | level 0x01 level 0x01 ...                        -> slot: a message, or a tombstone
  *     start of the range | 0x00 | 0x00                               -> head of the usage index
@@ -19,9 +21,9 @@ import type { Bounds } from '../../kv/engine/engine.ts'
  * terminator sorts below every byte within a level. A topic is therefore followed by its children and then by its next
  * sibling, which lets the matcher skip subtrees.
  *
- * The usage index (counters and time index) must lie inside its range without colliding with topics. It directly
- * follows the range's start key, and no other key contains the byte 0x00. After a split it is rebuilt: see
- * `usage-index.ts`.
+ * Each range also has a usage index: its per-tenant quota counters, and its slots listed by deadline. The index
+ * directly follows the range's start key, so it lies inside the range. It cannot collide with topics, because no other
+ * key contains the byte 0x00. After a split it is rebuilt: see `usage-index.ts`.
  */
 const LEVEL_END = 0x01
 const INDEX = 0x00
@@ -131,8 +133,8 @@ export function messageSlot(message: Message): Buffer {
 }
 
 /**
- * Returns a copy of a stored topic record with a different timestamp in its header. The message inside keeps its
- * original timestamp and expiry.
+ * Returns a copy of a retained message's stored record with a new timestamp in its header. That timestamp decides which
+ * of two writes to a topic wins. The message inside keeps its original timestamp and expiry.
  */
 export function slotOf(value: Uint8Array, timestamp: number): Buffer {
   const slot = Buffer.from(value)
@@ -141,8 +143,8 @@ export function slotOf(value: Uint8Array, timestamp: number): Buffer {
 }
 
 /**
- * Whether two stored records hold the same retained message. The record headers are not compared, because the timestamp
- * in a header may have been adjusted.
+ * Whether two stored records hold the same retained message. Their headers are ignored, because the broker may have
+ * changed a header's timestamp when storing the record, for example to correct a time in the future.
  */
 export function haveSameMessage(a: Uint8Array, b: Uint8Array): boolean {
   return Buffer.compare(a.subarray(SLOT_HEAD_BYTES), b.subarray(SLOT_HEAD_BYTES)) === 0
@@ -195,12 +197,13 @@ export function slotBytes(key: Uint8Array, value: Uint8Array): number {
   return key.length + value.length
 }
 
-// Keys of the usage index, which holds a range's per-tenant counters and its expiry index.
+// The keys below belong to the usage index: the per-tenant quota counters and the expiry index that each range keeps
+// for its retained messages.
 
 /**
  * Returns the key prefix under which a range of retained messages stores its per-tenant quota counters and expiry
- * index. Returns null if the range's end key starts with that prefix, so that some of those keys would lie outside the
- * range. Such a range is so narrow that it holds at most one topic.
+ * index. Returns null if the range is too narrow to contain all keys with that prefix, because its end key is one of
+ * them. Such a range holds at most one topic.
  */
 export function usageIndexStart(boundary: Bounds): Buffer | null {
   const start = boundary.start ?? NO_BYTES
@@ -223,15 +226,15 @@ export function afterUsageIndex(key: Uint8Array): Buffer | null {
 }
 
 /**
- * Returns a valid split key near `key` for a range of retained messages, or null if there is none. Besides messages, a
- * range stores its quota counters and expiry index. A split among those records is invalid, because the left half would
- * lose some of them.
+ * Returns a key near `key` at which a range of retained messages may be split, or null if there is none. Besides
+ * messages, a range stores its quota counters and expiry index. These must stay together in one range, so the split key
+ * must not fall among them.
  */
 export function cutNear(key: Uint8Array): Uint8Array | null {
   const at = key.indexOf(INDEX)
   if (at < 0) return key
-  // A range must not be split inside its expiry index. Each key of that index ends with the storage key of a topic, so
-  // use that topic's key as the split point instead.
+  // `key` belongs to the range's counters or expiry index, where no split is allowed. An expiry index key ends with the
+  // storage key of a topic, so that topic's key can serve as the split point instead.
   const slotKey = key[at + 1] === INDEX_TIME ? key.subarray(at + 10) : NO_BYTES
   return slotKey.length > 0 ? slotKey : null
 }

@@ -3,10 +3,12 @@ import { assert } from '../../base/assert.ts'
 import { type Authenticator, NONCE_BYTES } from '../link/core/index.ts'
 
 /**
- * Authenticates links with the cluster secrets. The first secret signs, and any of them verifies, which allows rotation
- * without downtime: on all nodes, append the new secret, then move it to the front, then remove the old one.
+ * Authenticates connections between nodes with the cluster's shared secrets. A node signs with the first secret, and
+ * accepts a signature made with any of them. That allows rotation without downtime, in three steps on all nodes: append
+ * the new secret, move it to the front, and remove the old one.
  *
- * The secret is never sent. A key is derived from it for links only, and only MACs over nonces go on the wire.
+ * A secret is never sent. The nodes exchange only MACs over nonces, using a key that is derived from the secret for
+ * this purpose alone.
  */
 export function secretAuthenticator(secrets: readonly string[]): Authenticator {
   assert(secrets.length > 0, 'At least one secret is required')
@@ -23,7 +25,10 @@ export function secretAuthenticator(secrets: readonly string[]): Authenticator {
   }
 }
 
-/** A link authenticator that performs no check, for clusters that rely on mutual TLS or are explicitly insecure. */
+/**
+ * Accepts connections between nodes without checking a secret. It is for clusters that rely on mutual TLS or are
+ * explicitly insecure.
+ */
 export const openAuthenticator: Authenticator = {
   nonce: () => randomBytes(NONCE_BYTES),
   prove: () => Buffer.alloc(0),

@@ -28,8 +28,8 @@ export function listenerTls(tls: TlsOptions): ListenerOptions {
 }
 
 /**
- * Returns the client credentials. The host name is not verified: peers are dialled by IP address, and the link
- * handshake checks the node id.
+ * Returns the gRPC credentials for connecting to other nodes. The certificate's host name is not verified, because
+ * nodes are dialled by IP address. The peer's node id is checked instead, in the handshake that follows.
  */
 export function channelCredentials(tls: TlsOptions | null): ChannelCredentials {
   if (tls === null) return ChannelCredentials.createInsecure()

@@ -31,7 +31,10 @@ export interface GrpcServerOptions {
   accept: AcceptWire
   /** The gRPC services to serve in addition to the node-to-node links. */
   methods: ReadonlyMap<ServiceDefinition, UntypedServiceImplementation>
-  /** Handles the calls of the typed services, which have their own authentication and message size limit. */
+  /**
+   * Handles calls to the gRPC services that are defined in proto/. They are served separately, because they have their
+   * own authentication and message size limit.
+   */
   router?: StreamRouter
   /** Maximum concurrent connections. Further ones are closed immediately. */
   connectionsMax: number
@@ -53,7 +56,7 @@ const STREAMS_MAX = 64
 const SERVER_OPTIONS: ChannelOptions = {
   ...CHANNEL_OPTIONS,
   'grpc.max_concurrent_streams': STREAMS_MAX,
-  // gRPC keepalive for connections from external tools such as grpcurl. Links between nodes send their own pings.
+  // gRPC keepalive is needed for connections from external tools such as grpcurl. Other nodes send their own pings.
   'grpc.keepalive_time_ms': 20_000,
   'grpc.keepalive_timeout_ms': 10_000,
 }
@@ -68,7 +71,10 @@ const SETTINGS: Settings = {
  * connecting.
  */
 const IDLE_MS = 15_000
-/** After a link's stream ends, its connection is destroyed if the peer has not closed it within this time. */
+/**
+ * After another node's gRPC stream has ended, that node has this long to close its HTTP/2 connection. Then the
+ * connection is destroyed.
+ */
 const LINGER_MS = 1_000
 
 /**
@@ -83,7 +89,10 @@ export class GrpcServer {
   readonly #unauthenticated: UnauthenticatedConnections
   /** HTTP/2 sessions by remote `address:port`, the form that `call.getPeer()` returns. */
   readonly #sessions = new Map<string, ServerHttp2Session>()
-  /** The HTTP/2 sessions on which a node-to-node link has been opened. Each session may carry only one. */
+  /**
+   * The HTTP/2 sessions on which another node has opened its long-lived stream for node-to-node traffic (a link). Only
+   * one such stream is allowed per session.
+   */
   readonly #linked = new WeakSet<ServerHttp2Session>()
 
   private constructor(options: GrpcServerOptions, listener: Listener) {
@@ -191,19 +200,20 @@ export class GrpcServer {
     let open = true
     const peer = call.getPeer()
     const session = this.#sessions.get(peer)
-    // Allow only one node-to-node link per HTTP/2 connection, because the limit on unauthenticated peers counts
-    // connections, not streams.
+    // Allow another node only one stream per HTTP/2 connection. The limit on unauthenticated peers counts connections,
+    // so extra streams would bypass it.
     if (session !== undefined && this.#linked.has(session)) return void call.end()
     if (session !== undefined) this.#linked.add(session)
     const end = () => {
       open = false
       call.end()
-      // The HTTP/2 connection carried only the link that has just ended, so close the connection too.
+      // The other node's stream has ended, and it was the only stream on this HTTP/2 connection. Close the connection
+      // too.
       setTimeout(() => session?.destroy(), LINGER_MS).unref()
     }
     const events = accept({
-      // gRPC backpressure can be ignored here, because the link's credit-based flow control already bounds what is
-      // written.
+      // gRPC's backpressure is ignored, because the node-to-node protocol on this stream has its own credit-based flow
+      // control.
       write: (packet) => {
         if (open) call.write(packet)
       },

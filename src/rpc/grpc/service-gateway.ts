@@ -91,7 +91,10 @@ export class ServiceGateway implements StreamRouter {
     else this.#server.register(path, stream, bytes, bytes, 'serverStream')
   }
 
-  /** Records that all services are exposed. From now on, an unknown method is UNIMPLEMENTED rather than UNAVAILABLE. */
+  /**
+   * Records that the node has registered all of its gRPC services. Until now, a call to an unknown method failed with
+   * UNAVAILABLE. From now on, it fails with UNIMPLEMENTED.
+   */
   markStarted(): void {
     if (this.#state === 'starting') this.#state = 'serving'
   }

@@ -5,8 +5,8 @@ import { CHANNEL_OPTIONS, CONNECT, WINDOW_BYTES } from './connect.ts'
 import { channelCredentials, type TlsOptions } from './credentials.ts'
 
 /**
- * gRPC options that give each connection attempt its own TCP connection, so that Raft, delivery and bulk traffic never
- * share one. gRPC does not retry, because the link reconnects by itself.
+ * gRPC options for connecting to another node. Each channel gets its own TCP connection, so that Raft, message delivery
+ * and bulk transfers never share one. gRPC's retries are off, because the calling code reconnects by itself.
  */
 export const DIAL_OPTIONS: ChannelOptions = {
   ...CHANNEL_OPTIONS,
@@ -37,7 +37,8 @@ export class GrpcTransport implements LinkTransport {
     try {
       return new ClientWire(address, channelCredentials(this.#tls), events)
     } catch (error) {
-      // The address comes from the peer's gossip metadata and may be invalid.
+      // Dialling can throw, because the address was gossiped by the peer and may be invalid. Report that as a closed
+      // connection.
       setImmediate(() => events.closed(String(error)))
       return { write() {}, close() {}, reset() {} }
     }
@@ -72,8 +73,8 @@ class ClientWire implements DialledWire {
   }
 
   /**
-   * Writes a packet to the gRPC stream. Backpressure can be ignored, because the link's credit-based flow control
-   * already bounds what is written.
+   * Writes a packet to the gRPC stream. gRPC's backpressure is ignored, because the node-to-node protocol on this
+   * stream has its own credit-based flow control.
    */
   write(packet: Buffer): void {
     if (this.#open) this.#call.write(packet)

@@ -85,7 +85,10 @@ export class ClockSkewMonitor implements PeerClocks {
   }
 }
 
-/** Returns the log and health check message for a node whose links are refused because of clock skew. */
+/**
+ * Returns the text for the log and the health check when connections with another node are refused, because the two
+ * clocks differ too much.
+ */
 export function describeRefusedClock(node: string, aheadMs: number): string {
   const difference = `${Math.round(Math.abs(aheadMs) / 1_000)} s ${aheadMs < 0 ? 'behind' : 'ahead of'}`
   return `The clock of node "${node}" is ${difference} this node's: links between them are refused until the wrong clock is corrected. Check NTP on both`

@@ -32,7 +32,10 @@ const BROADCAST_DEADLINE_MS = 1_500
 const ATTEMPTS_MAX = 3
 
 export interface ClientParts {
-  /** All members of the cluster, including workers and the local process. */
+  /**
+   * Returns all members of the cluster. That includes this process, and the worker processes that serve MQTT clients
+   * for a node.
+   */
   members: () => readonly Member[]
   registry: ServiceRegistry
   transport: ServiceTransport
@@ -94,8 +97,8 @@ export class ClusterServiceClient<Server> implements ServiceClient<Server> {
         } catch (error) {
           if (!(error instanceof BrokerError)) throw error
           const silent = { node: node.name, error: error.message.replaceAll(node.id, node.name) }
-          // List an unreachable node only once, although the call to each of its worker processes fails with the same
-          // error.
+          // If a node is unreachable, the calls to all of its worker processes fail with the same error. List the node
+          // only once.
           const isListed = result.silent.some((each) => each.node === silent.node && each.error === silent.error)
           if (!isListed) result.silent.push(silent)
         }
@@ -109,8 +112,8 @@ export class ClusterServiceClient<Server> implements ServiceClient<Server> {
   }
 
   /**
-   * Returns the cluster members that this client can address. Dead worker processes are left out: they have no clients,
-   * and their parent node either responds or is reported as unreachable.
+   * Returns the cluster members that this RPC client can call. A dead worker process is left out, because it has no
+   * MQTT clients left to report on. Its parent node is still called, and either responds or is reported as unreachable.
    */
   #members(): Member[] {
     const role = this.#role
@@ -129,7 +132,10 @@ export class ClusterServiceClient<Server> implements ServiceClient<Server> {
     return node
   }
 
-  /** Returns the other nodes to try, in order, with suspect nodes last. */
+  /**
+   * Returns the other nodes that could serve a call of `method`, in the order in which to try them. Nodes that SWIM
+   * suspects come last.
+   */
   #candidates(method: Method): Member[] {
     const { registry, random } = this.#parts
     const name = this.#role ?? EVERY_NODE
@@ -197,8 +203,8 @@ export class ClusterServiceClient<Server> implements ServiceClient<Server> {
   }
 
   /**
-   * Yields one attempt of a call at a time, and stops after a failure that must not be retried. All attempts share one
-   * deadline.
+   * Drives the retries of an RPC: yields each attempt for the caller to run. Stops after a failure that must not be
+   * retried. All attempts share one deadline.
    */
   *#attempts(nodes: Member[], { method, deadlineMs, signal }: Call, lastFailure: () => unknown) {
     const { clock } = this.#parts
@@ -216,8 +222,8 @@ export class ClusterServiceClient<Server> implements ServiceClient<Server> {
   }
 
   /**
-   * Prepares an RPC call that is handled in this process. A call to this node goes to the local server. A call to a
-   * node of an older release goes to a compatibility adapter.
+   * Prepares an RPC whose handler runs in this process. For a call to this node, the handler is the local server. For a
+   * call to a node of an older release, it is an adapter that forwards the call in the old format.
    */
   #invocation(node: Member, call: Call): Invocation {
     const { method } = call

@@ -27,7 +27,10 @@ export interface RestoreOptions {
 export const OUTCOMES = ['restored', 'replaced', 'present', 'skipped', 'expired'] as const
 export type Outcome = (typeof OUTCOMES)[number]
 
-/** Maximum conflicts and warnings that a report names, and the maximum length of each. */
+/**
+ * A restore report lists only some conflicts and warnings as examples. These constants limit the number of examples and
+ * the length of each.
+ */
 const EXAMPLES_MAX = 20
 const EXAMPLE_CHARS_MAX = 400
 
@@ -69,8 +72,8 @@ export class RestoreReport {
 }
 
 /**
- * Adjusts a dry run's outcome for the `replace` option. A record that would be skipped as a conflict is replaced if
- * that option is set.
+ * Returns the outcome that a dry run of a restore reports for a record. With the `replace` option, the real restore
+ * would overwrite conflicting data, so `skipped` is reported as `replaced`.
  */
 export function predicted(outcome: Outcome, { replace }: RestoreOptions): Outcome {
   return outcome === 'skipped' && replace ? 'replaced' : outcome

@@ -15,15 +15,16 @@ interface Policy {
   /** The directive that names the JSON file of the dynamic-security plugin. */
   dynamicSecurity: Directive | undefined
   /**
-   * The directive that loads a mosquitto plugin other than dynamic-security. Such a plugin may restrict clients in
-   * unknown ways.
+   * The line of `mosquitto.conf` that loads a plugin other than dynamic-security, if any. The import cannot tell which
+   * clients such a plugin would deny.
    */
   plugin: Directive | undefined
 }
 
 /**
- * Converts authentication and ACLs. With `per_listener_settings`, mosquitto has a policy for each listener, but FlockMQ
- * has one per node. The strictest policy is chosen, and a listener on which it would allow more is disabled.
+ * Converts mosquitto's authentication and ACL settings. With `per_listener_settings`, each listener has its own policy,
+ * but FlockMQ has only one per node, so the strictest is chosen. A listener is disabled if the chosen policy would
+ * allow something that its own policy did not.
  */
 export function convertAccess(
   listeners: readonly Listener[],
@@ -90,9 +91,9 @@ function isOpen({ anonymous, passwords, acl, dynamicSecurity }: Policy): boolean
 }
 
 /**
- * mosquitto can have an access policy per listener, but the import must choose one for the whole node. This compares
- * the chosen policy with one listener's own. Returns `other` if the chosen policy may allow something that the
- * listener's did not.
+ * Compares one mosquitto listener's `own` access policy with the policy that the import has `chosen` for the whole
+ * node. The result says whether the chosen policy is the `same`, is `stricter`, or might allow something that the
+ * listener denied (`other`).
  */
 function compare(chosen: Policy, own: Policy, certificateLogin: boolean): 'same' | 'stricter' | 'other' {
   const same = (key: 'passwords' | 'acl' | 'dynamicSecurity') => chosen[key]?.value === own[key]?.value
@@ -153,8 +154,8 @@ function useFiles({ anonymous, passwords, acl, plugin }: Policy, listener: Liste
   if (acl === undefined) return
   const file = pathOf(acl, conversion)
   const text = conversion.read(acl, file)
-  // An ACL file without rules denies everything. FlockMQ recognizes mosquitto's format only if the file has a rule, so
-  // add one that denies all topics.
+  // mosquitto denies everything if its ACL file has no rules, but FlockMQ would not recognize such a file's format. Add
+  // a rule that denies all topics, which has the same effect.
   const rules = /^[ \t]*[^#\s]/m.test(text) ? text : `${text}\ntopic deny #\n`
   parseAclFile(rules, file)
   conversion.set('plugins.authFile.acl', conversion.addFile('mosquitto.acl', rules))

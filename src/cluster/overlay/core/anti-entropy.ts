@@ -78,8 +78,8 @@ export class AntiEntropy {
     const replica = new PeerState(host, generation)
     this.#replicas.set(host, replica)
     this.#bySourceId.set(replica.sourceId, replica)
-    // Request a newly joined node's gossip entries only from that node itself, so that several peers do not send the
-    // same entries.
+    // When a node joins, request its gossiped entries from that node only. Asking several peers would fetch the same
+    // entries several times.
     this.#requests.set(replica, { peerId: host, attemptsLeft: REQUEST_ATTEMPTS })
   }
 

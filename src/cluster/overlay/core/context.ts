@@ -72,8 +72,8 @@ export class Reply {
   }
 
   /**
-   * Asks the peer, as part of this gossip reply, to send the newer entries of one node's state. `position` names that
-   * node and the version after which entries are wanted.
+   * Adds to this gossip reply a request for entries that this node lacks. `position` says whose entries are wanted, and
+   * after which version.
    */
   want(position: Position): void {
     if (this.freeBytes < POSITION_BYTES_MAX) return
@@ -88,7 +88,7 @@ export class Reply {
 }
 
 /**
- * A gossip digest lists which version of each node's state the sender has. This is the maximum encoded size of one such
- * version: three varints of up to 48 bits.
+ * Maximum encoded size of one item in a gossip digest, which says what version of one node's state the sender has. An
+ * item consists of three varints of up to 48 bits each.
  */
 const POSITION_BYTES_MAX = 21

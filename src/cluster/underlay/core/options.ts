@@ -6,9 +6,15 @@ import { assert } from '../../../base/assert.ts'
  * Source: Das, Gupta, Motivala, "SWIM", DSN 2002; Dadgar et al., "Lifeguard", arXiv:1707.00788.
  */
 export interface SwimOptions {
-  /** Interval between probes. Each probe targets one member. Scaled by the local health multiplier. */
+  /**
+   * Interval between SWIM probes, each of which targets one member. Lifeguard lengthens it while this node itself seems
+   * slow (the local health multiplier).
+   */
   probeIntervalMs: number
-  /** Time to wait for a direct ack before probing indirectly and over TCP. Scaled by the local health multiplier. */
+  /**
+   * Time to wait for the ack of a direct SWIM probe, before probing indirectly and over TCP. Lifeguard lengthens it
+   * while this node itself seems slow (the local health multiplier).
+   */
   probeTimeoutMs: number
   /** Number of members that are asked to ping a node that missed a direct probe (SWIM's indirect probes). */
   indirectProbes: number
@@ -62,7 +68,9 @@ export interface SwimOptions {
    * timeouts.
    */
   lagPerHealthMs: number
-  /** Maximum datagram size before encryption. The driver sets it to 1,400 minus the encryption overhead. */
+  /**
+   * Maximum size of a SWIM datagram before encryption. A running node uses 1,400 bytes minus the encryption overhead.
+   */
   packetBytesMax: number
   /** Maximum number of members, including dead ones. Further members are refused and counted. */
   membersMax: number

@@ -8,7 +8,10 @@ import { HealthBanner, type Overview } from '../cluster/health.tsx'
 import { type History, HOUR_SECONDS, lastSeconds, useHistory } from './history.ts'
 
 const SPANS: Readonly<Record<string, number>> = { '5m': 300, '15m': 900, '1h': HOUR_SECONDS }
-/** Nodes that start within this time of each other count as started together. */
+/**
+ * A node is listed as having started late only if it misses more than this many seconds of the period shown in the
+ * charts.
+ */
 const START_SECONDS = 60
 const SPAN_OPTIONS = [
   ['5m', '5 min'],

@@ -1,7 +1,7 @@
 import type { HealthReason } from '../../../base/health.ts'
 import type { GroupCommit } from './group-commit.ts'
 
-/** The part that the RocksDB and LMDB engines share: both write to disk through a {@link GroupCommit}. */
+/** The base class of the RocksDB and LMDB storage engines. Both write to disk through a {@link GroupCommit}. */
 export abstract class DiskEngine {
   readonly persistent = true
   protected abstract readonly commit: GroupCommit

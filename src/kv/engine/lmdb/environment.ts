@@ -17,9 +17,11 @@ export interface Environment {
 /**
  * Opens or creates the LMDB environment. Threads of one process that open the same path share it.
  *
- * A commit waits for two syncs: its data pages, then the meta page. `overlappingSync` is off because it would return
- * earlier. `mapBytes` is address space, not memory. It should be large, so that the map rarely has to grow during
- * reads.
+ * A commit returns only after two disk syncs: first its data pages, then LMDB's meta page. The option `overlappingSync`
+ * is off, because it would let a commit return before those syncs.
+ *
+ * `mapBytes` is the size of the memory map, which takes address space rather than memory. It should be large, so that
+ * the map rarely has to grow during reads.
  * @param path the database directory
  */
 export function openEnvironment(

@@ -4,12 +4,14 @@ import type { ReplicaRegistry } from '../replica-registry.ts'
 import type { PacketOutbox } from '../transport/outbox.ts'
 
 /**
- * Detects replicas that were removed from their range but never notified. A removed voter finds out when it campaigns.
- * A learner, or a quiesced or uninitialized replica, does not campaign and would remain indefinitely. So a replica that
- * has received no message since the previous check asks its peers whether it is still a member.
+ * Detects replicas that were removed from their Raft group but never told. A removed voter finds out when it starts an
+ * election. Learners, replicas of an idle (quiesced) group and replicas without data never start one, so they would
+ * remain indefinitely. A replica that has received no message since the previous check therefore asks its peers whether
+ * it is still a member.
  *
- * A quiesced leader also sends its range descriptor to a peer. A peer that has lost its replica then reports the loss,
- * without waiting for the range's next request.
+ * The check also finds the opposite case: a member that has lost its replica. The leader of an idle group sends a peer
+ * the range's descriptor. If that peer has no replica, it reports the loss without waiting for the range's next
+ * request.
  */
 export class StaleReplicaCheck {
   readonly #storeId: string
@@ -24,8 +26,8 @@ export class StaleReplicaCheck {
   }
 
   /**
-   * Checks once, for every local replica, whether it was removed from its range without noticing. Returns false if no
-   * replica has peers.
+   * Runs one round of checks for local replicas that were removed from their Raft group but never told. Returns false
+   * if there was nothing to check, because every local replica is the only one of its range.
    */
   round(): boolean {
     let any = false

@@ -20,8 +20,9 @@ export interface ReplicaChange {
 const VOTER_LAG_ENTRIES_MAX = 10_000
 
 /**
- * Validates replica changes and translates them into a Raft configuration change. A new replica gets an unused id. A
- * new voter must be a learner that has caught up, and a quorum must be reachable after the change.
+ * Validates changes to a range's replicas, and translates them into a Raft configuration change. A new replica gets an
+ * unused id. A replica can become a voter only after it has caught up as a learner. A quorum must be reachable after
+ * the change.
  *
  * Source: Ongaro, thesis, 4.2.1.
  */

@@ -17,8 +17,8 @@ export class PendingReads {
   }
 
   /**
-   * Runs the linearizable reads that the replica can now serve. If the replica has halted, all reads run, so that each
-   * fails instead of waiting indefinitely.
+   * Runs the waiting linearizable reads that the replica can now serve. A replica that has halted will never catch up.
+   * In that case all reads are run, so that they fail instead of waiting indefinitely.
    */
   run(applied: number, established: boolean, halted: boolean): void {
     if (this.#reads.length === 0) return

@@ -56,14 +56,14 @@ export class RangeLog implements LogStorage {
   #cache: Entry[] = []
   #cacheBytes = 0
   /**
-   * A range with a single replica need not write applied Raft log entries to disk (see {@link settle}). This is the
-   * position of the last entry that was skipped in this way. No entry up to it will be written later.
+   * The index and term of the last Raft log entry that was kept only in memory. A range with a single replica saves
+   * disk writes that way (see {@link settle}). Entries up to this one will never be written to disk.
    */
   #settled = { index: 0, term: 0 }
   #state: HardState
   /**
-   * Determines when Raft log entries are evicted from the cache. If true (a range with several replicas), an entry
-   * stays until the results of applying it are on disk. If false (a single replica), it is evicted when it is first
+   * Whether Raft log entries stay in the in-memory cache after they are read. True for a range with several replicas,
+   * which keeps an entry until its effects are on disk. False for a single replica, which evicts an entry on the first
    * read.
    */
   cached = false
@@ -159,8 +159,8 @@ export class RangeLog implements LogStorage {
   }
 
   /**
-   * Appends `entries` to the Raft log in memory only, to save disk writes. Returns writes that mark the log on disk as
-   * fully compacted.
+   * Appends `entries` to the Raft log in memory only, to save disk writes. Returns writes that make the log on disk
+   * look as if these and all earlier entries had already been compacted away.
    *
    * This is safe only if no other replica needs the entries. In addition, the results of applying them must be written
    * in the same write batch or an earlier one.

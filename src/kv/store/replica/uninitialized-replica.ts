@@ -57,9 +57,9 @@ export class UninitializedReplica implements ReplicaHandle {
     if (this.#closed) return
     const writes: Write[] = []
     const { persisted, messages, afterPersist } = this.group.take(writes)
-    // Writes in `writeBatch.last` are applied after all others, and may include the deletion of this range's previous
-    // replica. That deletion must not erase the new Raft term and vote. So if `last` is not empty, put the Raft writes
-    // at its end.
+    // This range may have had an earlier replica on this store, whose deletion can be among the writes in
+    // `writeBatch.last`. Those writes are applied after all others. If there are any, put the new Raft term and vote
+    // behind them, so that the deletion does not erase them.
     if (writeBatch.last.length === 0) writeBatch.raft.push(...writes)
     else writeBatch.last.push(...writes.map((write) => ({ family: 'raft' as const, write })))
     for (const message of messages) this.#send(message)

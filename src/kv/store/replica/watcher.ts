@@ -2,14 +2,15 @@ import type { BrokerError } from '../../../base/errors.ts'
 import type { RangeDescriptor } from '../../range/coprocessor.ts'
 
 /**
- * A client response that is being held back, although its commands are committed and applied. The holder must call
- * either `release` or `reject`, exactly once.
+ * The response to commands that are already committed and applied, which an observer of the replica is delaying. For
+ * example, a subscription change is acknowledged only once other nodes have applied it. The observer must call either
+ * `release` or `reject`, exactly once.
  */
 export interface HeldResponse {
   release(): void
   /**
-   * Responds to the client with an error, even though its commands were already applied. The client then sends them
-   * again, so they must be idempotent.
+   * Sends the client an error instead of the held response. The client will retry commands that were in fact applied,
+   * so those commands must be idempotent.
    */
   reject(error: BrokerError): void
 }
@@ -25,20 +26,23 @@ export interface ReplicaWatcher {
    */
   leaderChanged(): void
   /**
-   * Called when the range `child` has been split off, before {@link applied}. The child's local replica already has its
-   * own watcher.
+   * Called when this range has split, and `child` is the new range. The call comes before {@link applied} is called for
+   * the split's log entry. The local replica of `child` already has an observer of its own.
    */
   split?(child: RangeDescriptor): void
   /**
-   * Called when the adjacent range `right` has been merged into this range, before {@link applied}. The local replica
-   * of `right` is already closed.
+   * Called when this range has absorbed its neighbour `right`. The call comes before {@link applied} is called for the
+   * merge's log entry. The local replica of `right` is already closed.
    */
   merged?(right: RangeDescriptor): void
-  /** Called after all log entries up to `index` have been applied and reported to the service's observer. */
+  /**
+   * Called after all Raft log entries up to `index` have been applied, and the service that owns the range has been
+   * notified of their effects.
+   */
   applied(index: number): void
   /**
-   * Lets this observer of the replica delay the client responses for the log entry at `index`. If the method is
-   * omitted, responses are sent immediately.
+   * Takes over the responses to the commands in the log entry at `index`, so that the implementation can decide when
+   * they are sent. Without this method, responses are sent immediately.
    */
   answers?(index: number, held: HeldResponse): void
   /** Called when the replica has been closed. */

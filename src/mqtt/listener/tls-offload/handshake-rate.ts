@@ -19,8 +19,8 @@ export class HandshakeBurstDetector {
   readonly #bucket = new TokenBucket(STEADY_PER_SECOND, 0, 2 * BURST)
 
   /**
-   * Counts one new TLS client towards the handshake rate. However long a surge of handshakes lasted, it is considered
-   * over after ten idle seconds.
+   * Counts the TLS handshake of one new client, and returns whether a burst of handshakes begins or continues. Even a
+   * very long burst is considered over after ten seconds without handshakes.
    * @param nowMs monotonic time
    */
   arrive(nowMs: number): 'calm' | 'begins' | 'goes-on' {
