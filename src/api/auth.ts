@@ -33,8 +33,8 @@ export class ApiAuthenticator {
   readonly #throttle: AuthThrottle
   readonly #log: Logger
   /**
-   * Requests in progress are watched in case their caller loses access. This holds the callback that rechecks each one,
-   * except for requests that use a token stored in the cluster.
+   * Callbacks that recheck whether an HTTP request in progress is still authorized, one per request. Requests that use
+   * a token stored in the cluster have no callback here.
    */
   readonly #rechecks = new Set<() => void>()
 

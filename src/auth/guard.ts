@@ -63,8 +63,8 @@ export class GuardedAuth implements AuthPlugin, MetricSource {
   }
 
   /**
-   * Authorizes the will of an offline client. Returns true if the plugin throws, so that a plugin failure does not lose
-   * a will.
+   * Asks the auth plugin whether an offline client's will may still be published, now that it is due. Returns true if
+   * the plugin throws, so that a plugin failure does not lose a will.
    */
   mayPublishWill(client: AwayClient, will: Pick<Message, 'topic' | 'qos' | 'retain'>): boolean {
     const invoke = () => this.#plugin.mayPublishWill?.(client, will) !== false

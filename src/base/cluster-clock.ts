@@ -7,11 +7,11 @@ import { HybridClock } from './hlc.ts'
  */
 export interface ClockSample {
   /**
-   * Decides whose reading of the cluster-wide clock is adopted when two nodes connect. The higher rank wins; at equal
-   * rank, the later time wins.
+   * How much this reading of the cluster-wide clock is trusted. When two nodes connect, both adopt the reading with the
+   * higher rank, or the later time if the ranks are equal.
    * - 0: the node has no cluster-wide time yet and follows its wall clock.
    * - Even: the clock has run without interruption.
-   * - Odd: the time was estimated after a reboot. It ranks just below the uninterrupted clock.
+   * - Odd: the time was estimated after a reboot, so it ranks just below a clock that kept running.
    */
   rank: number
   timeMs: number
@@ -29,12 +29,16 @@ export interface WallOffset {
 /** The saved state from which a {@link ClusterClock} resumes after a restart. */
 export interface ClockState extends ClockSample {
   /**
-   * The offset between the cluster-wide clock and the wall clock for each earlier boot of the machine, oldest first.
+   * Used to display old timestamps as wall clock times. For each earlier boot of the machine, oldest first, it holds
+   * the offset between the cluster-wide clock and the wall clock.
    */
   offsets: readonly WallOffset[]
 }
 
-/** Wall clock readings are clamped to 1 January 2200, because hybrid logical timestamps are only exact until 2248. */
+/**
+ * Wall clock readings are clamped to 1 January 2200. A hybrid logical timestamp is the time in ms times 1024, which
+ * stops being an exact JavaScript number in 2248.
+ */
 const WALL_MS_MAX = 7_258_118_400_000
 /** Clock differences between two nodes below this many ms are attributed to network delay. */
 export const TOLERANCE_MS = 1_000
@@ -63,8 +67,8 @@ export class ClusterClock implements Clock {
    */
   #baseMs: number
   /**
-   * The time in ms that the machine has spent suspended and that has already been added to this clock's offset,
-   * `#baseMs`.
+   * The time in ms that the machine has spent suspended, as far as the cluster-wide clock has already been advanced to
+   * make up for it.
    */
   #suspendedMs: number
   /**
@@ -93,8 +97,8 @@ export class ClusterClock implements Clock {
   /** Converts a timestamp of the clock that all nodes share (cluster time) to this node's wall clock, for display. */
   readonly toWallMs = (timeMs: number): number => {
     for (const { untilMs, offsetMs } of this.#offsets) if (timeMs <= untilMs) return timeMs + offsetMs
-    // Ignore small changes in the offset between the cluster-wide clock and the wall clock. Otherwise the displayed
-    // time of an event would vary from call to call.
+    // Update the stored offset between the cluster-wide clock and the wall clock only when it has changed
+    // significantly. Otherwise jitter would make the displayed time of an event vary from call to call.
     const offsetMs = this.system.now() - this.now()
     if (Math.abs(offsetMs) <= TOLERANCE_MS) this.#wallOffsetMs = 0
     else if (Math.abs(offsetMs - this.#wallOffsetMs) > TOLERANCE_MS) this.#wallOffsetMs = offsetMs
@@ -168,9 +172,9 @@ export class ClusterClock implements Clock {
   }
 
   /**
-   * Declares this node's reading of the cluster-wide clock authoritative, so that reconnecting nodes adopt it. Called
-   * when this node leads the metadata range, because a leader has compared its clock with a quorum. Nothing changes
-   * unless the reading so far came from the wall clock or was estimated after a reboot.
+   * If this node's cluster-wide time came from its wall clock or was estimated after a reboot, raises its rank so that
+   * reconnecting nodes adopt it. Called when this node leads the metadata range. Its time can then be trusted, because
+   * a leader has compared its clock with a quorum.
    */
   establish(): void {
     this.countSuspend()
@@ -191,11 +195,12 @@ export class ClusterClock implements Clock {
   #set(rank: number, timeMs: number): void {
     const jumpMs = timeMs - this.now()
     const isNew = rank !== this.#rank
-    // Leave the clock untouched if it already shows this time, because setting it would drop the fraction of the
-    // current millisecond.
+    // Do not set the cluster-wide clock if it already shows `timeMs`. Setting it would drop the fraction of the current
+    // millisecond.
     if (jumpMs !== 0 || this.#rank === 0) this.#baseMs = timeMs - this.system.monotonic()
-    // Reset the hybrid logical clock if it may have issued timestamps later than the new time. That can happen in two
-    // cases: the time moves backwards, or this node has so far followed its own wall clock (rank 0).
+    // The cluster-wide clock is being set to `timeMs`. Reset the hybrid logical clock if it may already have issued
+    // later timestamps. That is possible if the time moves backwards, or if this node has so far followed its own wall
+    // clock (rank 0).
     if (this.#rank === 0 || jumpMs < 0) this.hlc.forgetAfter(timeMs + TOLERANCE_MS)
     this.#rank = rank
     if (isNew || Math.abs(jumpMs) > TOLERANCE_MS) for (const listener of this.#listeners) listener()

@@ -10,9 +10,9 @@ const SLAB_BYTES = 16 * 1024
 export const SLAB_PART_BYTES_MAX = SLAB_BYTES / 4
 
 /**
- * Allocates small arrays as views into larger buffers. Memory is never reused, and each view keeps its whole slab
- * alive, so use one Slab for data with similar lifetimes. Unlike pooled `Buffer`s, the arrays are zeroed and their
- * `slice` copies.
+ * Allocates small byte arrays as views into larger buffers (slabs). Memory is never reused, and each view keeps its
+ * whole slab alive, so use one allocator for data with similar lifetimes. Unlike Node's pooled `Buffer`s, the arrays
+ * start zeroed, and their `slice` method returns a copy.
  */
 export class Slab {
   #memory = new ArrayBuffer(0)
@@ -38,7 +38,7 @@ export class Slab {
 }
 
 /**
- * The slab allocator for short-lived bytes that are about to be written to disk or to the network. Copy bytes that are
- * kept longer, or they keep their whole slab alive.
+ * Allocates short-lived byte arrays, such as those about to be written to disk or to the network. Each array is a view
+ * into a large shared buffer (a slab). To keep one for longer, copy it, or it keeps that whole buffer in memory.
  */
 export const shortLived = new Slab()

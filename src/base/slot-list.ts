@@ -1,9 +1,9 @@
 /**
  * An insertion-ordered collection for short-lived items with high churn, such as connections.
  *
- * A plain `Set` would retain garbage: V8 keeps a long-lived hash table in the old generation, and each table that it
- * outgrows stays there with its entries until the next full collection. The items in it are then promoted and kept for
- * minutes. Here the table holds a {@link Slot} instead, which is cleared on removal (benchmark: `isolation`).
+ * A plain `Set` would keep removed items in memory for minutes. When a long-lived `Set` grows, V8 leaves its previous
+ * hash table in the old generation until the next full collection, and that table still refers to the items. Here the
+ * table refers only to a wrapper ({@link Slot}), which is cleared when its item is removed (benchmark: `isolation`).
  */
 export class SlotList<Item extends object> implements Iterable<Item> {
   readonly #slots = new Set<Slot<Item>>()

@@ -16,7 +16,7 @@ export function startLogRotation(path: string): void {
 export async function rotateLogFile(path: string, bytesMax = BYTES_MAX): Promise<void> {
   const { size } = await stat(path)
   if (size < bytesMax) return
-  // Truncate the log file even if saving a copy of it fails, for example because the disk is full.
+  // Ignore a failure to copy the log file, for example on a full disk. The file must still be truncated to free space.
   await copyFile(path, `${path}.1`).catch(() => {})
   await truncate(path)
 }

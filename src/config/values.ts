@@ -7,7 +7,10 @@ import { isSecretFile } from './secrets.ts'
 export type ReadValue =
   /** A valid configuration value. `hidden` is true if it was read from a file and must not be printed. */
   | { kind: 'value'; value: OptionScalar; hidden: boolean }
-  /** The value was `${NAME:-}` and the variable is unset, so the key counts as not given. */
+  /**
+   * The option counts as not configured. Its value was the reference `${NAME:-}`, and the environment variable NAME is
+   * unset.
+   */
   | { kind: 'absent' }
   /**
    * A configuration value that cannot be used. The kind `unresolved` means that it refers to an environment variable or
@@ -15,7 +18,10 @@ export type ReadValue =
    */
   | { kind: 'invalid' | 'unresolved'; problem: string }
 
-/** Turns what the user wrote into the value of an option: expands references, parses, then expands `~` in paths. */
+/**
+ * Converts the raw value of a configuration option. It expands `${...}` references to environment variables and files,
+ * parses the result, and then expands `~` in paths.
+ */
 export function readValue(spec: ScalarOption, raw: unknown, environment: Environment): ReadValue {
   try {
     return expandAndParse(spec, raw, environment)
@@ -24,7 +30,10 @@ export function readValue(spec: ScalarOption, raw: unknown, environment: Environ
   }
 }
 
-/** Reads the secret `spec` from a file. A list has one item per line. */
+/**
+ * Reads the value of the secret configuration option `spec` from the file at `path`. If the option is a list, each line
+ * is one item.
+ */
 export function readSecretValue(spec: ScalarOption, path: string): ReadValue {
   let lines: string[]
   try {
@@ -49,8 +58,8 @@ function expandAndParse(spec: ScalarOption, raw: unknown, environment: Environme
   const variables = new Set<string>()
   let hidden = false
   /**
-   * Expands the `${...}` references in one item of a configuration value. Returns undefined if the item is `${NAME:-}`
-   * and the variable is unset.
+   * Expands the `${...}` references in a configuration value, or in one element of a list. Returns undefined, meaning
+   * not configured, if the text is `${NAME:-}` and the environment variable NAME is unset.
    */
   const expand = (item: unknown): unknown => {
     if (typeof item !== 'string' || !item.includes('${')) return item

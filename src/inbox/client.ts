@@ -21,7 +21,8 @@ import { isSessionName } from './store/schema.ts'
  */
 const DEADLINE_MS = 15_000
 /**
- * The deadline of the ExpireSessions call. It is long because the call makes up to ten rounds of requests to ranges.
+ * The deadline of the ExpireSessions call. It is long because one call lists and deletes up to ten batches of sessions,
+ * one after another.
  */
 const EXPIRE_DEADLINE_MS = 60_000
 
@@ -86,7 +87,10 @@ export class InboxClient {
     return isSessionName(clientId) && (await this.#inbox.deleteSession({ tenant, clientId })).removed
   }
 
-  /** Deletes sessions that have been offline for `idleSeconds`. Call it again with `next` until that is null. */
+  /**
+   * Deletes one batch of the sessions that have been offline for `idleSeconds`. To continue, pass the response's `next`
+   * as `after`, until `next` is null.
+   */
   expire(tenant: TenantId, parameters: { idleSeconds: number; after: string }): Promise<ExpireSessionsResponse> {
     return this.#inbox.expireSessions({ tenant, ...parameters })
   }

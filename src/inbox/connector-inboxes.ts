@@ -14,12 +14,12 @@ import type { Response } from './store/command.ts'
 import { NEVER_SECONDS } from './store/records.ts'
 import { inboxStart } from './store/schema.ts'
 
-/** Interval in ms at which a node checks whether a full queue accepts messages again. */
+/** Interval in ms at which a node checks whether a connector's full queue accepts messages again. */
 const PROBE_MS = 100
 
 /**
- * Dummy queue limits. The `attach` command, which opens a stored queue, requires limits. For a connector's queue they
- * are ignored, and the configured limits stay in effect.
+ * Placeholder limits for the `attach` command, which opens a stored queue. The command has a required field for limits,
+ * but ignores it for a connector's queue, which keeps its configured limits.
  */
 const UNUSED_LIMITS = { messagesMax: 0, bytesMax: 0, dropPolicy: 'newest', filtersMax: 0 } as const
 
@@ -101,8 +101,8 @@ export class ConnectorInboxClient implements ConnectorInboxes {
   }
 
   async #probe(key: InboxKey): Promise<void> {
-    // If the queue's size cannot be read, forget that the queue was full. The next insert then goes to storage, and its
-    // caller sees the real error instead of "queue full".
+    // This checks whether a connector's full queue has space again. If the check fails, stop treating the queue as
+    // full. The next insert then goes to storage, so its caller gets the real error instead of "queue full".
     const backlog = await this.backlog(key).catch(() => null)
     if (backlog?.refuses) this.#probeLater(key)
     else this.#full.delete(nameOf(key))

@@ -15,8 +15,9 @@ import { inboxStart, nameOf, parseStart } from './store/schema.ts'
 import { InboxUsageScan, InboxUsageTracker } from './tenant-usage.ts'
 
 /**
- * Maximum number of session notifications that are buffered before {@link InboxObserver.start} is called. Further ones
- * are dropped. This is safe even for a notification that a will message is due, because a timer repeats it.
+ * Maximum number of session notifications that are buffered until {@link InboxObserver.start} is called. Further ones
+ * are dropped. No will message is lost that way, because a timer repeats the request to publish a will until it is
+ * confirmed.
  */
 const EARLY_MAX = 10_000
 
@@ -42,7 +43,10 @@ export class InboxObserver implements RangeObserver<Effect> {
   /** For each session on this node, the readers that deliver the stored queues of its shared subscriptions. */
   readonly members = new Map<string, PacketIdBarrier<GroupFeed>>()
   readonly stored = new InboxUsageTracker()
-  /** Wills whose publication is in flight. A will that is not confirmed is published again. */
+  /**
+   * The publications of will messages that are in flight. If a publication is never recorded as complete, the will is
+   * published again.
+   */
   readonly wills = new TaskTracker()
   /** The running background scans that count each tenant's stored sessions and messages. */
   #counts: InboxUsageScan[] = []
@@ -60,7 +64,10 @@ export class InboxObserver implements RangeObserver<Effect> {
   #watchServer: FeedWatchServer | null = null
   #publisher: WillPublisher | null = null
   #confirm: Confirm = async () => {}
-  /** Called with the name of a persistent session's queue when the session is no longer attached to a connection. */
+  /**
+   * Called when a persistent session has been detached from its connection and is now offline. `name` identifies the
+   * session.
+   */
   freed: (name: string) => void = () => {}
   nodeChanged: (range: string, effect: NodeEffect) => void = () => {}
   contended: (range: string, effect: ContendedEffect) => void = () => {}
@@ -74,8 +81,8 @@ export class InboxObserver implements RangeObserver<Effect> {
   }
 
   /**
-   * True if none of the session store's ranges on this node has a replica on another node. In that case, every
-   * acknowledged write to them is already applied here.
+   * True if no other node has a replica of the session ranges that this node stores. Every acknowledged write to those
+   * ranges is then already applied here, so the local state is never stale.
    */
   get isOnlyReplica(): boolean {
     return this.#replicated.size === 0
@@ -91,8 +98,10 @@ export class InboxObserver implements RangeObserver<Effect> {
   }
 
   /**
-   * Supplies the observer's dependencies: `scheduler` runs the readers of stored queues, `confirm` records that a will
-   * was published, and `source` forwards queue updates to other nodes.
+   * Supplies the dependencies of this object after its construction.
+   * @param scheduler runs the readers that deliver stored queues to clients
+   * @param confirm records that a will message was published
+   * @param source forwards queue updates to other nodes
    */
   connect(scheduler: FeedScheduler, confirm: Confirm, source: FeedWatchServer | null = null): void {
     this.#scheduler = scheduler
@@ -120,8 +129,8 @@ export class InboxObserver implements RangeObserver<Effect> {
   }
 
   /**
-   * Handles a range split: moves the counts of sessions and messages for the split-off keys from the parent range to
-   * the new one. The parent's counts already include every change before the split.
+   * Handles a range split. The parent range's counts of stored sessions and messages are up to date, but still include
+   * the keys that were split off. Those keys are counted, and their share is moved to the new range.
    */
   split(parent: RangeDescriptor, child: RangeDescriptor, reader: Reader): void {
     this.#open.set(parent.id, parent)
@@ -133,8 +142,9 @@ export class InboxObserver implements RangeObserver<Effect> {
   }
 
   /**
-   * Handles a range merge by adding up both ranges' counts of stored sessions and messages. The data is not scanned
-   * again, because a scan could include the writes of later log entries, and those would be counted twice.
+   * Handles a range merge by adding up both ranges' counts of stored sessions and messages. Recounting with a scan
+   * would be wrong: the scan could see the writes of later log entries, which are also counted when those entries are
+   * reported.
    */
   merged(left: RangeDescriptor, right: RangeDescriptor, reader: Reader): void {
     this.stored.join(left.id, right.id)
@@ -336,9 +346,9 @@ export class InboxObserver implements RangeObserver<Effect> {
 }
 
 /**
- * Whether the connection in a notification has taken over the session from `owner`. False if the notification was
- * delayed and is about an older connection. Notifications from older releases have no connection number, and count as
- * newer.
+ * Given a notification that a connection has claimed a session, returns whether that connection is newer than `owner`
+ * and so takes the session over. A delayed notification may be about an older connection. Older releases do not number
+ * connections, so theirs count as newer.
  */
 function displaces({ connection, incarnation, attachment }: Claim, owner: SessionHandle): boolean {
   if (connection === owner.connection) return false

@@ -28,7 +28,10 @@ export class Meter {
   received = 0
   sent = 0
   readonly latency = new LatencyRecorder()
-  /** Latencies since the last sample. Null unless the scenario samples them. */
+  /**
+   * An optional second record of message latencies, covering only the time since the benchmark last sampled them. Null
+   * if the benchmark scenario takes no such samples.
+   */
   recent: LatencyRecorder | null = null
   /**
    * How far the load generator fell behind its schedule when sending at a fixed rate. This delay is included in every

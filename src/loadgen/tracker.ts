@@ -16,7 +16,10 @@ export interface Tracker {
    * publisher that is waiting for their delivery.
    */
   giveUp(below: number): number
-  /** Returns how many messages never arrived, given that `sent` were published. */
+  /**
+   * Returns how many of the benchmark's messages never arrived.
+   * @param sent the number of messages that were published
+   */
   lost(sent: number): number
 }
 
@@ -106,7 +109,8 @@ export class SharedTracker implements Tracker {
   duplicated = 0
   outOfOrder = 0
   /**
-   * The start of the tracking window. All messages with a lower sequence number have arrived or were counted as lost.
+   * The lowest sequence number that the benchmark still tracks. All messages with lower numbers have arrived or were
+   * counted as lost.
    */
   #base = 0
   readonly #window: Uint8Array
@@ -167,8 +171,8 @@ export class CopyCounter {
   readonly #copies: number
 
   /**
-   * @param windowMin the minimum size of the ring buffer that holds one counter per message. Pass the maximum number of
-   * messages in flight.
+   * @param windowMin how many messages must be tracked at once, each with a count of the subscribers that are done with
+   * it. Pass the maximum number of messages in flight.
    */
   constructor(copies: number, windowMin: number) {
     this.#copies = copies
@@ -177,8 +181,8 @@ export class CopyCounter {
   }
 
   /**
-   * Records that the subscriber with index `copy` has received, or counted as lost, its next `count` messages. Returns
-   * how many of those messages no subscriber is waiting for any more.
+   * Records that one subscriber has received its next `count` messages, or has counted them as lost. `copy` is that
+   * subscriber's index. Returns how many of those messages all subscribers are now done with.
    */
   settle(copy: number, count: number): number {
     const mask = this.#counts.length - 1

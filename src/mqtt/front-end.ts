@@ -71,8 +71,8 @@ export class MqttServer implements MetricSource {
   /** Bytes buffered for all clients, as measured at the server's last timer tick. */
   #heldBytes = 0
   /**
-   * Counts timer ticks. Each tick scans all connections to total each tenant's memory use, and this number identifies
-   * the scan. It also schedules the retries of routing table updates.
+   * The number of timer ticks so far. It labels each tick's scan of all connections, which totals each tenant's memory
+   * use. Every `ROUTE_RETRY_TICKS` ticks, failed routing table updates are also retried.
    */
   #round = 0
   readonly #memory: MemoryGuard
@@ -125,8 +125,9 @@ export class MqttServer implements MetricSource {
   }
 
   /**
-   * Closes the listeners, sends DISCONNECT to MQTT 5 clients and detaches every persistent session from its connection.
-   * Waits at most `msMax`. The session store detaches any remaining sessions itself when this node's leases expire.
+   * Closes the listeners, sends DISCONNECT to MQTT 5 clients and marks every persistent session offline. Waits at most
+   * `msMax`. Sessions that are left after that are marked offline by the session store, once this node's right to serve
+   * them (its lease) expires.
    */
   async stop(msMax = STOP_MS_MAX): Promise<void> {
     this.#stopping = true
@@ -212,8 +213,8 @@ export class MqttServer implements MetricSource {
     const ownBytesMax = this.#options.processBytesMax - (this.#offload?.residentBytes ?? 0)
     const { heldBytesMax, heapBytesMax = Number.POSITIVE_INFINITY } = this.#options
     this.#overload = this.#memory.check(ownBytesMax)
-    // Lower the budget for client buffers while the JavaScript heap is full. Queued messages use the heap too, and it
-    // can be much smaller than the total memory for which `heldBytesMax` is sized.
+    // Lower the limit on the clients' buffers while the JavaScript heap is full. Buffered messages occupy the heap too.
+    // The normal limit, `heldBytesMax`, is sized for the total memory, which can be much larger than the heap.
     const budget = this.#memory.heapFull ? Math.min(heldBytesMax, heapBytesMax / 4) : heldBytesMax
     if (heldBytes <= budget) return
     this.#overload ??= 'its buffers for clients are above mqtt.limits.heldBytesMax'
@@ -221,8 +222,8 @@ export class MqttServer implements MetricSource {
   }
 
   /**
-   * Applies changed tenant settings to open connections. To save memory, the new settings object is reused for the
-   * tenant's next connection if both had the same old one.
+   * Applies changed tenant settings to open connections. To save memory, consecutive connections of a tenant that
+   * shared one settings object also share its replacement.
    */
   #renewSettings(): void {
     const last = new Map<TenantSettings, { before: TenantSettings; settings: TenantSettings }>()
@@ -237,7 +238,10 @@ export class MqttServer implements MetricSource {
     this.#changed.clear()
   }
 
-  /** Closes the connections with the largest buffers until the total is down to 80 % of the budget. */
+  /**
+   * Frees memory when the buffers of all clients together exceed `budget` bytes. Closes the connections with the
+   * largest buffers until the total is down to 80 % of `budget`.
+   */
   #shedLoad(heldBytes: number, budget: number): void {
     const heavy = [...this.#connections].filter(
       ({ heldBytes: held, session }) => held >= SHED_BYTES_MIN && session.state !== 'closed',
@@ -323,8 +327,9 @@ export function checkMqttOptions(options: MqttOptions): void {
 }
 
 /**
- * Builds a Quota Exceeded refusal that tells the client to retry, because the quota may free up soon. Other clients may
- * disconnect. Also, the clients of a crashed node remain counted for only a few seconds while they reconnect.
+ * Builds a Quota Exceeded refusal that tells the client to retry, because the quota may free up soon. That happens when
+ * other clients disconnect. It also happens a few seconds after a node crashes, when that node's clients stop being
+ * counted.
  */
 function temporaryQuotaRefusal(reason: string): Refusal {
   return { reasonCode: REASON.QUOTA_EXCEEDED, reason, temporary: true }

@@ -23,8 +23,8 @@ export class MemoryGuard {
   }
 
   /**
-   * Returns which memory limit the process exceeds, or null. An infinite limit is not measured, which keeps simulations
-   * deterministic.
+   * Returns a description of the memory limit that the process exceeds, or null if it exceeds none. If a limit is
+   * Infinity, the memory use is not measured at all, so that simulation tests stay deterministic.
    */
   check(residentBytesMax: number): string | null {
     this.heapFull = Number.isFinite(this.#heapBytesMax) && oldGenerationBytes() > this.#heapBytesMax
@@ -42,9 +42,9 @@ export class MemoryGuard {
   }
 
   /**
-   * Requests a garbage collection. A node that refuses connections allocates too little to trigger one, so the memory
-   * of disconnected clients would never be freed. An eager `measureMemory` is the only way to start an incremental
-   * collection; `gc()` would stall the process.
+   * Requests a garbage collection while the heap is over its limit. The node then refuses connections and allocates too
+   * little to trigger one, so it would never free the memory of disconnected clients. `measureMemory` in eager mode is
+   * used because only it starts an incremental collection; `gc()` would stall the process.
    */
   #collectGarbage(): void {
     const nowMs = this.#clock.monotonic()

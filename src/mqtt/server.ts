@@ -170,8 +170,8 @@ function queryOf(request: rpc.ListClientsRequest): { after: string; prefix: stri
 }
 
 /**
- * Cuts a list of clients down to one page, and returns it with the cursor for the next page.
- * @param until the cursor to return if no client was cut off
+ * Returns the first page of a list of clients, with the client id after which the next page starts.
+ * @param until returned in place of that client id if the whole list fits into the page
  */
 function pageOfClients(all: readonly rpc.Client[], limit: number, until: string | null): rpc.ListLocalClientsResponse {
   const clients = firstPage(all, limit, ({ clientId, user }) => clientId + user)

@@ -20,8 +20,8 @@ const FAMILIES = [
 const TABLES = ['users', 'roles', 'tokens', 'bans'] as const
 
 /**
- * Whether the engine holds any user data: a session, a subscription, a retained message, or a user, role, API token or
- * ban.
+ * Whether this node stores any user data: a session, a subscription, a retained message, or a user, role, API token or
+ * ban. A node that has some must not be wiped to join another cluster.
  */
 export function hasStoredData(engine: Engine): boolean {
   const meta = engineReader(engine, 'cluster')

@@ -9,7 +9,10 @@ const MIB = 1024 * 1024
  * connected clients and uncollected garbage.
  */
 const HEAP_SHARE_MAX = 0.75
-/** The largest default size of a semi-space (part of V8's young generation) in the supported Node versions. */
+/**
+ * The largest default size of a V8 semi-space in any supported Node.js version. V8's young generation consists of
+ * semi-spaces, so this is needed to derive the old generation's limit from the heap limit.
+ */
 const SEMI_SPACE_DEFAULT_MAX = 64 * MIB
 
 /** Returns the heap usage in bytes above which this process refuses new connections. */

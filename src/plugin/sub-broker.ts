@@ -7,7 +7,9 @@ import { type GuardOptions, PluginGuard } from './guard.ts'
 
 /** Maximum number of messages in one `deliver()` call. */
 const BATCH_MAX = 500
-/** Limits on the messages that are queued while the plugin is busy, by count and by bytes. */
+/**
+ * Maximum number and total bytes of the messages that wait while the sub-broker plugin is busy with an earlier batch.
+ */
 const WAITING_MAX = 50_000
 const WAITING_BYTES_MAX = 64 * 1024 * 1024
 
@@ -20,7 +22,10 @@ const START_PAUSE_MS_MAX = 60_000
 
 const RESULTS: readonly unknown[] = ['ok', 'no-receiver', 'overloaded', 'failed'] satisfies DeliveryResult[]
 
-/** A message for one receiver of a sub-broker plugin, with the version (incarnation) of the route that matched it. */
+/**
+ * A message for one receiver of a sub-broker plugin (a plugin that delivers to receivers other than MQTT clients).
+ * `incarnation` is the version of the subscription that the message matched.
+ */
 export interface RoutedDelivery extends Delivery {
   incarnation: number
 }
@@ -28,15 +33,16 @@ export interface RoutedDelivery extends Delivery {
 interface Waiting {
   delivery: RoutedDelivery
   /**
-   * Callback that reports the result of delivering a message to the plugin. Null if the publisher does not wait for the
-   * result: a failure is then counted as a dropped message.
+   * Called with the result of delivering the message to the sub-broker plugin. Null if the publisher does not wait for
+   * the result. In that case, a failure is counted as a dropped message.
    */
   done: ((error: Error | null) => void) | null
 }
 
 /**
- * Adapts a sub-broker plugin to the router. It accepts one message at a time and never throws. The plugin receives the
- * messages in order and in batches, one call at a time. A call that fails or times out fails all its messages.
+ * Passes matched messages to a sub-broker plugin, which delivers them to receivers other than MQTT clients. The router
+ * hands over single messages and never gets an exception. The plugin gets them in order and in batches, with only one
+ * call in flight. If a call fails or times out, every message in its batch fails.
  */
 export class SubBrokerDispatcher implements MetricSource {
   readonly name: string
@@ -83,8 +89,8 @@ export class SubBrokerDispatcher implements MetricSource {
   }
 
   /**
-   * Queues a message for the plugin.
-   * @param done called once with the result; null if the publisher does not wait
+   * Queues a message for delivery to the sub-broker plugin.
+   * @param done called once with the result; null if the publisher does not wait for it
    */
   deliver(delivery: RoutedDelivery, done: ((error: Error | null) => void) | null): void {
     const waits = done !== null && this.#plugin.acknowledges ? done : null
@@ -154,8 +160,8 @@ export class SubBrokerDispatcher implements MetricSource {
   }
 
   /**
-   * Removes a subscription route whose receiver in the sub-broker plugin no longer exists. The request names the
-   * route's version, so it has no effect if the route has been added again since.
+   * Removes a subscription from the routing table, because its receiver in the sub-broker plugin no longer exists. Only
+   * the given version (`incarnation`) of the subscription is removed, so one that has been added again since is kept.
    */
   #removeRoute({ tenant, filter, receiver, incarnation }: RoutedDelivery): void {
     const route: ReceiverRoute = { tenant, filter, broker: this.name, receiver, incarnation }

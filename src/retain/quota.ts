@@ -17,8 +17,8 @@ const RANGES_MAX = 1_024
 
 interface RangeUsage extends Usage {
   /**
-   * The version of the range's key boundaries when its retained message totals were queried. The version changes with
-   * every split or merge.
+   * The version of the range's key boundaries at the time these retained message totals were read. A different version
+   * later means that the range has split or merged, so that the totals are stale.
    */
   version: number
 }

@@ -14,15 +14,15 @@ const QUERY_BYTES_MAX = 1024 * 1024
 export interface RetainedLevel {
   name: string
   hasChildren: boolean
-  /** The retained message of the topic that ends at this level, or null if there is none. */
+  /** The retained message of the topic that this node of the topic tree stands for, or null if that topic has none. */
   message: Message | null
 }
 
 export interface RetainedLevels {
   levels: RetainedLevel[]
   /**
-   * The `from` value for the next page, or null on the last page. Even a page with fewer entries than requested may
-   * have a next page.
+   * Where the next page of topic levels starts: pass it as `from` to {@link RetainedTree.list}. Null on the last page.
+   * A short page is not necessarily the last one.
    */
   next: string | null
 }
@@ -36,12 +36,12 @@ export class RetainedTree {
   }
 
   /**
-   * Lists the topic levels directly below the path `parents`. Only names that have the prefix `stem` are listed,
-   * starting at `from`.
+   * Lists one page of the topic levels directly below the path `parents`. Only names that begin with `stem` are listed,
+   * starting at the name `from`.
    *
-   * The query's `levels` flag asks the range to skip deeper topics. A leader on an earlier release ignores the flag and
-   * returns them too. This method still gives the same result, because each further query starts after the last subtree
-   * seen. Only top-level `$` topics may differ.
+   * The storage query asks the range's leader to skip deeper topics (the `levels` flag). A leader of an older release
+   * ignores that flag and returns them too. The result is still the same, because each further query starts after the
+   * last subtree seen. Only top-level topics that begin with `$` may differ.
    */
   async list(
     tenant: TenantId,
@@ -93,7 +93,8 @@ function cutOff(levels: RetainedLevel[], first: string, reached: string): Retain
   if (compareUtf8(reached, first) > 0) {
     return { levels: levels.filter(({ name }) => compareUtf8(name, reached) < 0), next: reached }
   }
-  // The scan used up its storage queries while still inside the subtree of the page's first topic level. Return just
-  // that level and assume that it has children, so that the next page can start after it.
+  // The scan reached its limit of storage queries before it got past the topics below `first`, the first name on this
+  // page of the topic tree. Return only that name and assume that it has children, so that the next page can start
+  // after it.
   return { levels: [{ name: first, message: levels[0]?.message ?? null, hasChildren: true }], next: `${first}\x01` }
 }

@@ -25,7 +25,10 @@ const DEADLINE_MS = 3_000
  * adapters send on it, and only to such nodes.
  */
 export class LegacyControl {
-  /** Whether this node handles incoming control requests. False while it is starting or stopping. */
+  /**
+   * Whether this node handles requests on the legacy JSON control channel. False while the node is starting or
+   * stopping.
+   */
   serving = false
   readonly #peers: Peers
   readonly #handlers = new Map<string, ControlHandler>()

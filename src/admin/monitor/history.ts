@@ -15,8 +15,9 @@ export interface MergedHistory extends Record<SampleField, number[]> {
 }
 
 /**
- * Sums the traffic samples of all nodes for each sampling interval from `fromSlot` to `toSlot`. The newest interval is
- * omitted until all nodes have sampled it, because a partial sum would look like a drop in traffic.
+ * Adds up the traffic history of all nodes. Time is divided into numbered sampling intervals (slots), and the result
+ * covers `fromSlot` to `toSlot`. The newest slot is omitted until all nodes have reported it, because a partial sum
+ * would look like a drop in traffic.
  */
 export function mergeHistories(nodes: readonly (readonly Sample[])[], fromSlot: number, toSlot: number): MergedHistory {
   const bySlot = new Map<number, Sample[]>()

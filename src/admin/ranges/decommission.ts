@@ -52,7 +52,10 @@ export interface DecommissionInfo {
   node: string
   id: NodeId
   state: 'member' | 'leaving' | 'gone'
-  /** The decommission plan, with node names instead of ids in its texts. Null once the node has been removed. */
+  /**
+   * The plan for decommissioning the node. Its messages show node names instead of node ids. Null once the node has
+   * been removed.
+   */
   plan: DecommissionPlan | null
 }
 
@@ -63,19 +66,20 @@ const CHECK_MS = 1_000
  */
 const EMPTY_CHECKS = 5
 /**
- * Once the cluster metadata lists this many members, those that have been dead so long that gossip has forgotten them
- * are removed. This leaves space for new nodes under the member limit.
+ * Once the cluster metadata lists this many members, the cluster starts to remove long-dead ones, to stay below its
+ * member limit. It removes those that gossip has already forgotten.
  */
 const MEMBERS_MANY = META_LIMITS.membersMax / 2
 /**
- * How long a member must be missing from gossip before it is removed from the cluster. Gossip forgets a member after it
- * has been dead for a day. The wait protects live members that a newly started leader has not learned about yet.
+ * How long a node that the cluster metadata lists must be unknown to gossip before it is removed from the cluster.
+ * Normally it is unknown because it has been dead for a day. But a leader that has just started does not know the live
+ * nodes yet either, so it must wait.
  */
 const FORGOTTEN_MS = 3_600_000
 /**
- * Once the cluster has this many members, those that hold no replicas are removed after being dead for DEAD_MS. This
- * keeps the member list from filling up, for example if a container without a volume joins as a new node on every
- * restart.
+ * Once the cluster has this many members, it removes each member that has no replicas and has been dead for DEAD_MS (10
+ * minutes). Otherwise the member list could fill up. For example, a container without a volume joins as a new node on
+ * every restart.
  */
 const MEMBERS_TOO_MANY = META_LIMITS.membersMax * 0.875
 const DEAD_MS = 600_000
@@ -88,9 +92,9 @@ const LISTED_MAX = 5
 const ANY_KEY = new Uint8Array(1)
 
 /**
- * Removes nodes from the cluster permanently. This class marks a node as leaving, and the balancers move its replicas
- * away. Once the node has no replicas, it records its own removal. For a dead node, the leader of the range that stores
- * the cluster metadata records it.
+ * Removes nodes from the cluster permanently. A node is first marked as leaving, and automatic balancing moves its
+ * replicas away. When none is left, the node writes its own removal to the cluster metadata. If the node is dead, the
+ * leader of the metadata range does that instead.
  */
 export class Decommissioner {
   readonly #options: DecommissionerOptions
@@ -132,8 +136,8 @@ export class Decommissioner {
     const { names } = this.#options
     const { members, gone } = this.#state()
     if (gone.has(nameOrId)) return { node: names.of(nameOrId), id: nameOrId as NodeId, state: 'gone', plan: null }
-    // Look up the node in the cluster metadata first: gossip forgets long-dead nodes that may still be listed as
-    // replicas.
+    // Look up the node in the cluster metadata before trying gossip. Gossip forgets a node that has been dead for long,
+    // although ranges may still list it as holding a replica.
     const id = members.has(nameOrId) ? (nameOrId as NodeId) : names.find(nameOrId)
     if (gone.has(id)) return { node: names.of(id), id, state: 'gone', plan: null }
     const leaving = members.get(id)?.leaving === true
@@ -155,8 +159,9 @@ export class Decommissioner {
     if (refusal !== null) throw new BrokerError('CONFLICT', refusal)
     if (info.state === 'leaving') return info
     await this.#write({ type: 'leave', host: id, leaving: true }, info.node)
-    // Repeat the safety check now that this decommission is committed. Two concurrent decommissions may both have
-    // passed the first check without seeing each other. The later one sees both in the second check.
+    // Repeat the safety check now that this decommission is committed. Two nodes that are decommissioned concurrently
+    // may both have passed the first check, although removing both is unsafe. The decommission that commits last
+    // detects that here.
     await this.#waitWhile(() => this.#state().members.get(id)?.leaving === false)
     const conflict = refusalOf(await this.#afterElections(nameOrId, unreachable), yes)
     if (conflict === null) return { ...info, state: 'leaving' }
@@ -194,8 +199,9 @@ export class Decommissioner {
   }
 
   /**
-   * Polls the cluster metadata while this node has no replica of it. The balancers remove that replica from a leaving
-   * node and give it no new one, so a node that lags or restarts would otherwise never learn that it is leaving.
+   * Polls the cluster metadata while this node has no replica of it. Otherwise a node could miss that it is being
+   * decommissioned. Such a node loses its metadata replica, possibly before it has seen the decommission there, for
+   * example if it lags or restarts.
    */
   async #pollMetadata(): Promise<void> {
     const { meta, hasMetaReplica, log } = this.#options
@@ -288,8 +294,8 @@ export class Decommissioner {
   }
 
   /**
-   * Whether this store has no replicas. False while the node knows of no ranges at all, since its view is then
-   * incomplete.
+   * Whether this node is known to have no replicas left. Returns false if the node has not learned of any range in the
+   * cluster yet, because its information is then incomplete.
    */
   #isEmpty(): boolean {
     const { held, clusterState } = this.#options
@@ -326,8 +332,8 @@ export class Decommissioner {
     const stores = clusterState.stores.map((store) =>
       unreachable.includes(store.id) ? { ...store, alive: false } : store,
     )
-    // After `flockmq recover`, a lost node is listed only in the cluster metadata, not in gossip or in any replica set.
-    // Add it to `stores`, so that its decommission can be planned.
+    // Planning a decommission requires the node to be in `stores`. But after `flockmq recover` (recovery from a lost
+    // quorum), a lost node is known only to the cluster metadata, not to gossip or to any range. So add it here.
     if (state().members.has(host) && !stores.some(({ id }) => id === host)) stores.push(forgottenStore(host))
     return decommissionPlan({ ...clusterState, stores }, clock.now(), rules(), host)
   }
@@ -362,7 +368,7 @@ function forgottenStore(id: string): StoreView {
  */
 export function refusalOf({ node, plan }: DecommissionInfo, yes: boolean): string | null {
   if (plan === null) return null
-  // `restart` needs a default: the CLI may have received this plan from a node of an older release, which omits that
+  // Default the plan's `restart` list to empty. The plan may come from a node of an older release, which omits that
   // field.
   const { refused, warnings, restart = [] } = plan
   if (refused.length === 0) {

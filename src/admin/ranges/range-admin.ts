@@ -54,12 +54,15 @@ const POLL_MS = 100
 /** A new replica counts as caught up when it is at most this many Raft log entries behind the leader. */
 const CAUGHT_UP = 100
 /**
- * A replica move is abandoned if the new replica has not caught up in this time. The balancers then remove that
- * replica, which is still a Raft learner.
+ * How long a replica that is being moved to another node may take to catch up with the leader. After that, the move is
+ * abandoned. The new replica is then still a Raft learner, and automatic balancing removes it.
  */
 const COPY_MS_MAX = 3_600_000
 
-/** Runs an operator's split, transfer, move or merge on the store that leads the range. */
+/**
+ * Runs an operator's command on a range: a split, a merge, a leadership transfer or a replica move. The command runs on
+ * the node that leads the range.
+ */
 export class RangeAdmin {
   readonly #options: RangeAdminOptions
 

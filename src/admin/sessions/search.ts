@@ -68,7 +68,9 @@ const TENANT_SCANS_MAX = 4
  * cannot keep the node busy.
  */
 const REUSE_FACTOR = 5
-/** A search result is cached only if its scan took at least this many ms. */
+/**
+ * The result of a session search is cached only if it was expensive, meaning that its scan took at least this many ms.
+ */
 const REUSE_SCAN_MS_MIN = 250
 const REUSED_MAX = 16
 const HEAD_MS = 1_000
@@ -178,8 +180,8 @@ class Search {
     const page = await this.#options.sessions.list(this.#tenant, { state, node, after, limit, prefix: '' })
     const listed = firstPage(page.sessions, limit, ({ client }) => client)
     const { queueDrops } = await this.#lookUp(listed, false)
-    // The nodes were asked first for their sessions and then for queue drop counts. Report a node as unreachable only
-    // if the first request failed, because nodes of older releases do not support the second.
+    // Two requests went to each node: one for its sessions, and one for its counts of dropped messages. Nodes of older
+    // releases do not support the second. So report a node as unreachable only if the first request failed.
     this.#silent.clear()
     for (const each of page.silent) this.#silent.set(each.node, each)
     const next = listed.length < page.sessions.length ? listed.at(-1)!.client : page.next
@@ -322,7 +324,8 @@ class Search {
       clients.length === 0
         ? []
         : this.#answersOf(await this.#options.nodes.all((stub) => stub.describeClients(request)))
-    // Two nodes may both report a client that is moving between them. The newer connection is added last and wins.
+    // Two nodes may both report a client that is moving between them. Sort by connection time, so that the newer
+    // connection overwrites the older one in the map.
     const reported = answers
       .flatMap(({ node, answer }) => answer.clients.map((client) => ({ node, open: fromClient(client) })))
       .sort((a, b) => a.open.connectedAtMs - b.open.connectedAtMs)
@@ -345,8 +348,9 @@ function sumByClient(drops: readonly { clientId: string; count: number }[]): Map
 }
 
 /**
- * Returns the session with the total number of messages dropped for it. Queue overflows are added only for a persistent
- * session. For a clean session, `session.lost` already includes them.
+ * Returns a copy of the session's details with the total number of its dropped messages. `queueDrops` counts the
+ * messages that did not fit into each client's queue. It is added only for a persistent session, because a clean
+ * session's own count (`lost`) already includes those.
  */
 function withDrops(session: SessionInfo, queueDrops: ReadonlyMap<string, number>): FoundSession {
   const overflow = session.persistent ? (queueDrops.get(session.client) ?? 0) : 0

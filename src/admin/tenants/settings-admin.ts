@@ -42,8 +42,8 @@ export interface SettingList {
   /** The tenant whose settings are listed, or null for the defaults of all tenants. */
   tenant: TenantId | null
   /**
-   * Version of the tenant's stored settings, or 0 if there are none. A change can name it, to apply only if nothing
-   * else has changed since.
+   * Version of the tenant's stored settings, or 0 if there are none. Pass it with a change to get a compare-and-set:
+   * the change then applies only if the settings still have this version.
    */
   version: number
   settings: SettingInfo[]
@@ -66,8 +66,8 @@ export interface SettingsChange {
  */
 const ANY_KEY = new Uint8Array(1)
 /**
- * Maximum size of the stored settings of all tenants together. It is half the capacity of the cluster metadata, which
- * must also have room for balancer rules.
+ * Maximum size of the stored settings of all tenants together. They are stored in the cluster metadata and may use half
+ * of its capacity. The rest is needed for other data, such as the rules for balancing ranges.
  */
 const BYTES_MAX = 8 * 2 ** 20
 const TENANTS_MAX = 50_000
@@ -88,12 +88,15 @@ export class SettingsAdmin {
     return listOf(tenant, settings.layers(tenant), versionOf(this.#localRecord(tenant)), limits)
   }
 
-  /** Applies all changes atomically and returns the new effective settings. */
+  /**
+   * Changes several settings of a tenant atomically, or the defaults if `tenant` is null. Returns the settings that are
+   * then in effect.
+   */
   async change(tenant: TenantId | null, { settings, version, by }: SettingsChange): Promise<SettingList> {
     const { set, unset } = parseChanges(settings)
     let record = this.#localRecord(tenant)
-    // The caller's version differs from this node's copy of the settings, but that copy may be stale. Read the settings
-    // from the leader of the metadata range before reporting a conflict.
+    // The change is conditional on a version of the settings, and this node's copy has a different one. That copy may
+    // be stale, so read the settings from the leader of the metadata range before reporting a conflict.
     if (version !== null && version !== versionOf(record)) record = await this.#read(tenant)
     for (let tries = 0; tries < TRIES_MAX; tries++) {
       if (version !== null && version !== versionOf(record)) throw versionConflict(tenant, version, versionOf(record))
@@ -122,7 +125,8 @@ export class SettingsAdmin {
     value: Uint8Array | null,
   ): Promise<{ version: number } | { conflict: Setting | null }> {
     if (record === null && value === null) {
-      // Read the settings from the leader of the metadata range, because this node's copy may not have them yet.
+      // There seems to be nothing to delete, but this node's copy of the tenant's settings may be stale. Confirm with
+      // the leader of the metadata range that none are stored.
       const current = await this.#read(tenant)
       return current === null ? { version: 0 } : { conflict: current }
     }
@@ -162,7 +166,8 @@ export class SettingsAdmin {
 
 function parseChanges(given: SettingsChange['settings']): { set: Partial<TenantSettings>; unset: SettingName[] } {
   const unset = Object.keys(given).filter((name) => given[name] === null)
-  // Validate the names of the settings to unset too, so that an unknown name is an error.
+  // A null value unsets a setting and needs no parsing. But an unknown setting name must still be an error, so such
+  // names are passed to the parser with a dummy value.
   const valued = Object.fromEntries(Object.entries(given).filter(([, value]) => value !== null))
   const unknown = unset.filter((name) => !Object.hasOwn(SETTINGS, name)).map((name) => [name, ''])
   const { settings, errors } = parseSettings({ ...valued, ...Object.fromEntries(unknown) })

@@ -12,8 +12,8 @@ export interface MessageSample {
   /** The sampled messages, oldest first. */
   messages: MessageOutput[]
   /**
-   * The number of messages that matched the topic filter since the previous sample was read, including those that were
-   * not sampled.
+   * The total number of messages that matched the topic filter since the previous read. The sample itself may contain
+   * only some of them.
    */
   matched: number
   /** Seconds since the previous sample of messages was read. */
@@ -34,8 +34,8 @@ export class MessageSamples {
   }
 
   /**
-   * Returns a function that reads the next sample. Its first call starts the sampling. Every call includes the nodes
-   * that have joined or restarted meanwhile.
+   * Returns a function that fetches, from all nodes, a sample of the messages that have matched `filter` since its
+   * previous call. Its first call starts the sampling. Nodes that join or restart later are included too.
    */
   open(tenant: TenantId, filter: string): () => Promise<MessageSample> {
     const id = randomName(this.#random, ID_LENGTH)
@@ -46,8 +46,9 @@ export class MessageSamples {
       previousMs = nowMs
       const { answers, silent } = await this.#nodes.all((stub) => stub.readSample({ tenant, id, filter }))
       const matched = answers.reduce((sum, { answer }) => sum + answer.matched, 0)
-      // Each node's share of the combined sample is proportional to its number of matching messages. Rounding up gives
-      // every node with traffic at least one message.
+      // Combine the nodes' message samples into one of limited size. Each node contributes in proportion to how many of
+      // its messages matched the filter. Rounding up ensures that every node with a match contributes at least one
+      // message.
       const share = Math.min(1, SAMPLE_MESSAGES_MAX / matched)
       const sampled = answers.flatMap(({ answer }) => spread(answer.messages, Math.ceil(answer.matched * share)))
       sampled.sort((a, b) => a.acceptedAtMs - b.acceptedAtMs)

@@ -17,8 +17,8 @@ export interface TrafficRulesAdminOptions {
 
 export interface TrafficRuleInfo extends TrafficRule {
   /**
-   * The nodes that the traffic rule selects: those that have its tag and accept clients. `reference` is the node's MQTT
-   * 5 Server Reference, or null if it has none.
+   * The nodes to which this traffic rule directs its tenants: those that have the rule's tag and accept clients.
+   * `reference` is the MQTT 5 Server Reference that redirects a client to the node, or null if the node has none.
    */
   nodes: { node: string; reference: string | null }[]
 }
@@ -81,7 +81,8 @@ export class TrafficRulesAdmin {
   }
 
   async #write(prefix: string, value: Uint8Array | null): Promise<void> {
-    // The write needs no compare-and-set, because a traffic rule is always replaced as a whole.
+    // A traffic rule (which directs tenants to particular nodes) is always replaced as a whole, so the write needs no
+    // compare-and-set.
     const change = { section: TRAFFIC_SECTION, name: prefix, value, expected: null }
     const command: MetaCommand = { type: 'set', changes: [change] }
     const response = await this.#options.meta.mutate(ANY_KEY, command)

@@ -60,8 +60,8 @@ export function testAccess(records: RecordReader, roles: RoleAdmin, user: UserIn
   const allowed = policy === null || policy.compile(subject).acl[action](topic)
   const matches: AccessMatch[] = []
   /**
-   * True if the first ACL pattern that matches is an allow rule, and it covers every topic of the topic filter whose
-   * access is being tested.
+   * True if one allow rule grants access to the whole topic filter being tested. That rule's pattern must be the first
+   * to match, and must cover every topic of the filter.
    */
   let isWhole = false
   for (const name of user.roles.length === 0 ? [DEFAULT_ROLE] : user.roles) {

@@ -43,7 +43,9 @@ export class Account {
   readonly #tenant: string
   readonly #name: string
   #rules = DELETED
-  /** The tenant's access policies from which this user's rules were built. Null once the user has been deleted. */
+  /**
+   * The tenant's cache of compiled ACLs, from which this user's rules were taken. Null once the user has been deleted.
+   */
   #policies: TenantPolicies | null = null
 
   constructor(accounts: Accounts, tenant: string, name: string) {

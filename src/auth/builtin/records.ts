@@ -6,10 +6,11 @@ import { validateTenant } from '../identity.ts'
 import { parseStoredPassword } from '../password.ts'
 
 /**
- * The users, roles and API tokens in the record store. The tenant and the name form a record's key. Its value is a JSON
- * object with the other fields.
+ * The stored form of users, roles and API tokens. Each is one record, whose key is its tenant and name, and whose value
+ * is a JSON object with the other fields.
  *
- * The `encode` functions validate and throw INVALID_ARGUMENT. Their result is a write for `RecordStore.write`.
+ * Each `encode` function validates its input and throws INVALID_ARGUMENT if it is invalid. It returns a write to pass
+ * to `RecordStore.write`.
  */
 
 /**

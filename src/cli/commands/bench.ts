@@ -175,7 +175,10 @@ function withSecureContext(transport: TransportOptions): TransportOptions {
   }
 }
 
-/** The first SIGINT or SIGTERM aborts the signal, so that the run can clean up. A second one exits immediately. */
+/**
+ * Returns an AbortSignal that fires on the first SIGINT or SIGTERM, so that the benchmark can clean up. A second SIGINT
+ * or SIGTERM exits the process immediately.
+ */
 function abortOnSignal(): AbortSignal {
   const controller = new AbortController()
   const onSignal = () => (controller.signal.aborted ? process.exit(EXIT.failed) : controller.abort())

@@ -5,7 +5,7 @@ import type { Config } from '../../config/index.ts'
 import { CommandError, EXIT } from '../exit.ts'
 
 interface Port {
-  /** The node and listener that will use this port, such as `n2 gossip`. */
+  /** Names the node and listener of the local cluster that will bind this port, such as `n2 gossip`. */
   user: string
   host: string
   port: number

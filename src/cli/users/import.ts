@@ -25,7 +25,10 @@ const PIPE_BYTES_MAX = 256 * 1024 * 1024
 /** A batch is sent once it has this many plaintext passwords, so that progress stays visible while they are hashed. */
 const BATCH_PASSWORDS = 32
 
-/** Validates the whole file, and then reads it again and sends it in batches. Passwords are hashed in this process. */
+/**
+ * Imports users from a file. The whole file is validated first. It is then read again and sent to the broker in
+ * batches. Passwords are hashed here in the CLI, before they are sent.
+ */
 export async function importUsers(file: string, flags: ImportFlags): Promise<number> {
   const target = targetOf(flags)
   const progress = new Progress()
@@ -51,7 +54,10 @@ export async function importUsers(file: string, flags: ImportFlags): Promise<num
   })
 }
 
-/** Checks every row, and that the roles exist. Returns the number of users. */
+/**
+ * Validates every row of a file of users to import, and checks that the roles named in it exist. Returns the number of
+ * users.
+ */
 async function validate(chunks: Chunks, target: Target, flags: ImportFlags, progress: Progress): Promise<number> {
   const seen = new SeenUsers()
   const roles = new Set<string>()

@@ -25,7 +25,10 @@ export interface ControlOptions {
   nodeName(node: string): string
 }
 
-/** Validates users' operations on connectors and carries them out on the catalog. */
+/**
+ * Validates operators' requests to manage connectors, and applies them to the stored connector definitions (the
+ * catalog).
+ */
 export class ConnectorOperations implements ConnectorControl {
   readonly #options: ControlOptions
   readonly #catalog: ConnectorCatalog

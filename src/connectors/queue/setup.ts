@@ -23,8 +23,8 @@ export async function ensurePartition(parts: Parts, connector: Connector, partit
   await changeRoutes(parts, key, incarnation, 'remove', without(before.subscriptions, wanted))
   const after = await connectors.configure(key, { ...setup, routed: true })
   if (after?.version === version) return
-  // The connector was changed or deleted concurrently, so the routes that were just written may be outdated. Correct
-  // them to match the subscriptions that are stored now.
+  // The connector was changed or deleted while its subscriptions were being added to the routing table. Correct the
+  // routing table to match the subscriptions that the connector has now.
   const current = after?.subscriptions ?? []
   await changeRoutes(parts, key, incarnation, 'add', current)
   await changeRoutes(parts, key, incarnation, 'remove', without(wanted, current))

@@ -36,8 +36,8 @@ export class MatchCache {
   readonly #found: number[] = []
   readonly #defer: (work: () => void) => void
   /**
-   * The cache entries that were invalidated in this event loop turn. Their lists of receivers are emptied after the
-   * turn, because a delivery may still be iterating over them.
+   * The topics whose cached subscriber lists were invalidated in this event loop turn. The lists are emptied only after
+   * the turn, because a delivery may still be iterating over them.
    */
   #ended: CachedTopic[] = []
 
@@ -82,10 +82,9 @@ export class MatchCache {
   }
 
   /**
-   * Caches the entry of a topic that is not cached yet. An entry larger than the whole cache is not stored, and its
-   * `alive` flag is cleared.
-   *
-   * @param levels the topic's level ids, as just returned by the interner
+   * Caches the subscribers of a topic that is not cached yet. An entry larger than the whole cache is not stored, and
+   * is marked as stale (`alive` is false).
+   * @param levels the numeric ids of the topic's levels, as just returned by the `Interner`
    */
   add(entry: CachedTopic, levels: LevelBuffer): void {
     if (entry.bytes > this.#bytesMax) {
@@ -105,15 +104,15 @@ export class MatchCache {
     topics.entries.set(entry.topic, entry)
     this.#count++
     this.#bytes += entry.bytes
-    // Add the new entry first and evict afterwards. Otherwise evicting the tenant's last entry would free the tenant's
-    // root node in the trie, which the new entry needs.
+    // Evict only after the new entry has been added. Evicting first could remove the tenant's last cached topic, and
+    // with it the tenant's root in the topic trie, which the new entry needs.
     this.#evict(entry)
   }
 
   /**
-   * Adds `bytes` to a cache entry's recorded size, because the router has attached delivery data to the entry. The
-   * recorded size is capped at a quarter of the cache's limit, so that even a topic with a million subscribers is not
-   * evicted for its size.
+   * Counts `bytes` more towards the size of a cached topic, after the router has attached delivery data to it. At most
+   * a quarter of the cache's limit is counted for one topic. Otherwise a topic with a million subscribers would be
+   * evicted just for its size.
    */
   addCost(entry: CachedTopic, bytes: number): void {
     const counted = Math.min(bytes, Math.floor(this.#bytesMax / 4) - entry.bytes)
@@ -124,9 +123,9 @@ export class MatchCache {
   }
 
   /**
-   * Removes the tenant's cached subscriber lookups for all topics that match `filter`, and returns their count. If the
-   * search is too expensive, all of the tenant's entries are removed instead; rebuilding them costs no more than
-   * building them did.
+   * Removes the cached subscribers of all of the tenant's topics that match `filter`, and returns the number of topics.
+   * If finding those topics is too expensive, it removes all of the tenant's topics instead. At worst, each of them
+   * must then be looked up once more.
    */
   invalidate(tenant: TenantId, filter: string): number {
     const topics = this.#tenants.get(tenant)
@@ -182,8 +181,8 @@ export class MatchCache {
 
   #end(entry: CachedTopic): void {
     entry.alive = false
-    // Clear the delivery data that the router attached to this cache entry. That data refers to client connections. A
-    // caller may still hold the stale entry, and would otherwise keep those connections in memory.
+    // Clear the delivery data that the router attached to this cache entry, because it refers to client connections.
+    // Otherwise a caller that still holds the removed entry would keep those connections in memory.
     entry.derived = null
     if (this.#ended.push(entry) > 1) return
     this.#defer(() => {

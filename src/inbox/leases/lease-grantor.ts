@@ -15,8 +15,9 @@ export interface InboxLeaseGrantorOptions {
   defer: (callback: () => void) => void
   log: Logger
   /**
-   * Called after a node has lost its right to serve sessions (its lease). Removes the subscriptions that the node made
-   * up to and including its incarnation number `incarnation` from the routing table. See `WillPublisher`.
+   * Removes a node's subscriptions from the routing table, after the node has lost its right to serve sessions (its
+   * lease). `incarnation` identifies the run of the node that lost it. Subscriptions made by later runs are kept. See
+   * `WillPublisher`.
    */
   nodeGone: (node: string, incarnation: number) => Promise<void>
   /**
@@ -32,12 +33,15 @@ interface Leadership {
   readonly takeovers: Takeovers
   ready: boolean
   version: number
-  /** The pending Raft commands by which this leader fences nodes, that is, revokes their leases. */
+  /**
+   * The commands that this leader has proposed to revoke a node's right to serve sessions (its lease), and whose result
+   * is still pending.
+   */
   readonly proposed: Set<string>
   /**
-   * The nodes that have lost their right to serve sessions (lease), and whose subscriptions must still be removed from
-   * the routing table. `incarnation` is the node's latest incarnation that lost a lease. Only the leader of the first
-   * session range (`inbox`) does this cleanup.
+   * The nodes whose subscriptions must still be removed from the routing table, because they have lost their right to
+   * serve sessions (their lease). `incarnation` identifies the last run of the node that lost its lease. Only one
+   * leader does this cleanup: that of the first of the ranges that store sessions.
    */
   readonly owed: Map<string, { incarnation: number; inFlight: boolean; retryAtMs: number }>
 }
@@ -48,8 +52,8 @@ interface Replica {
 }
 
 /**
- * An event loop pause longer than this many ms counts as a stall. This node could not read other nodes' lease renewals
- * during a stall, so it then restarts their expiry timers.
+ * An event loop pause longer than this many ms counts as a stall. During a stall, this node cannot read other nodes'
+ * requests to renew their leases. So after one, it restarts the expiry timers of those leases.
  */
 const STALL_MS = 2_000
 const RETRY_MS = 1_000
@@ -98,8 +102,8 @@ export class InboxLeaseGrantor {
   }
 
   /**
-   * Called after this node, as a range's leader, has updated its record of which nodes may serve the range's sessions.
-   * That happens when the range's leader, key bounds or list of permitted nodes changes.
+   * Called when this node, as a range's leader, has updated its list of the nodes that may serve the range's sessions.
+   * It also updates that list when the range's leader or key boundaries change.
    */
   onChange: () => void = () => {}
 
@@ -161,8 +165,8 @@ export class InboxLeaseGrantor {
       if (!leads || replica.led !== led || this.#replicas.get(range) !== replica) return
       const nowMs = clock.monotonic()
       this.#syncReplica(replica, nowMs)
-      // Leave the lease request unanswered if this replica's leadership has changed since it arrived, or if the range
-      // is about to be merged into another one.
+      // Do not respond to the node's request for a lease if this replica has lost its leadership since the request
+      // arrived. The same applies if the range is about to be merged into another one.
       if (replica.led !== led || replica.watched.range.merge.frozen !== null) return
       led.machine.confirmed(requestedMs)
       reply(led.machine.handleRequest(request, nowMs))
@@ -178,7 +182,10 @@ export class InboxLeaseGrantor {
     this.#replicas.get(range)?.led?.takeovers.wanted(node, incarnation, this.#options.clock.monotonic())
   }
 
-  /** Handles a committed command that changes whether a node is fenced (barred from serving a range's sessions). */
+  /**
+   * Updates the range leader's record of which nodes may serve the range's sessions. Called after a committed command
+   * has granted that right to a node or revoked it.
+   */
   applied(range: string, effect: NodeEffect): void {
     const led = this.#replicas.get(range)?.led
     if (!led?.ready) return
@@ -197,8 +204,8 @@ export class InboxLeaseGrantor {
   }
 
   /**
-   * A range leader grants leases that let nodes serve the range's sessions. This updates its lease state after the
-   * range's leader or key boundaries have changed.
+   * Updates this node's record of the leases (rights to serve sessions) that it grants as the leader of a range. That
+   * is needed after the range's leader or key boundaries have changed.
    */
   #syncReplica(replica: Replica, nowMs: number): void {
     const { group, range } = replica.watched
@@ -225,9 +232,9 @@ export class InboxLeaseGrantor {
       .map(({ node, record }) => ({ host: node, incarnation: record.fenced }))
     if (!led.ready) led.machine.ready(attached, fenced, version)
     else {
-      // This range has absorbed another one in a merge. Its leader does not know which nodes the other range had
-      // allowed to serve sessions. To be safe, assume that every node with connected sessions still holds that right (a
-      // lease).
+      // This range has absorbed another one in a merge, and the leader does not know which leases (rights to serve
+      // sessions) the other range had granted. To be safe, assume that every node that is recorded as serving sessions
+      // still holds a valid lease.
       led.machine.bounded(version)
       for (const { host, incarnation } of fenced) led.machine.fenced(host, incarnation)
       led.machine.adopt(attached, version, nowMs)
@@ -248,9 +255,9 @@ export class InboxLeaseGrantor {
       const name = `${node} ${incarnation}`
       if (led.proposed.has(name)) continue
       led.proposed.add(name)
-      // Propose the revocation of the node's lease on this replica only, so that it fails if the replica is no longer
-      // the leader. Going through the range client would retry it at the new leader, which may have renewed that lease
-      // meanwhile.
+      // The revocation of a node's lease must fail if this replica is no longer the leader, because a new leader may
+      // have renewed that lease. So propose it directly on this replica. The range client would retry it at the new
+      // leader.
       watched.propose({ type: 'fence', key, node, incarnation } satisfies Command, () => led.proposed.delete(name))
     }
     for (const [node, owed] of led.owed) {

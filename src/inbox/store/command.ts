@@ -22,8 +22,9 @@ import type { ExportQuery, ExportResult } from './export-types.ts'
 import type { TimerKind } from './schema.ts'
 
 /**
- * The commands in the Raft log of the session store. `key` is the key prefix of a session or shared subscription (see
- * `schema.ts`), and selects the range. Every command is idempotent, either by its content or through a sequence number.
+ * The commands that change stored sessions, as they are replicated through the Raft log. A command's `key` identifies a
+ * session or shared subscription by its key prefix (see `schema.ts`), and decides which range runs the command. Every
+ * command is safe to retry: it is idempotent by nature, or has a sequence number.
  */
 export type Command =
   | AttachCommand
@@ -37,11 +38,15 @@ export type Command =
   | (Fenced & { type: 'received'; sequence: number })
   | (Fenced & { type: 'receive'; packetId: number })
   /**
-   * Records that the client has resent a QoS 2 PUBLISH with DUP set. `digest` is a hash of the message. It is used to
-   * recognize a message that the broker has already rejected.
+   * Records that the client has resent a QoS 2 PUBLISH with DUP set. If the broker has rejected a message with this
+   * packet id, the client may have reused the id since. `digest`, a hash of the message, shows whether this is the
+   * rejected message again or a new one.
    */
   | (Fenced & { type: 'again'; packetId: number; digest: number })
-  /** Records that the broker rejected the client's QoS 2 PUBLISH with this packet id. */
+  /**
+   * Records that the broker rejected the client's QoS 2 PUBLISH with this packet id. `digest` is a hash of the message,
+   * by which it is recognized if the client resends it.
+   */
   | (Fenced & { type: 'refuse'; packetId: number; digest: number })
   | (Fenced & { type: 'release'; packetId: number })
   | { type: 'fired'; key: Uint8Array; number: number }
@@ -78,8 +83,8 @@ export interface RestoreCommand {
   /** The id of the backup. */
   backup: string
   /**
-   * What to do if this client id already has a session that did not come from this backup. If true, that session is
-   * deleted and replaced.
+   * True if restoring the backup may overwrite a session that the cluster already has for this client id. A session
+   * that was restored from this same backup does not count as such a conflict.
    */
   replace: boolean
   isFirst: boolean
@@ -107,11 +112,14 @@ export interface RestoredSession {
 export interface RestoredEntry {
   /** The entry's sequence number in the backup. */
   sequence: number
-  /** The packet id with which this queued message may already have been sent to a client, or 0 if there is none. */
+  /**
+   * If this queued message was possibly sent to a client before the backup was taken, the packet id that it had.
+   * Otherwise 0.
+   */
   packetId: number
   /**
-   * Used only for a shared subscription's queue. It names the subscriber that may already have received this message
-   * under `packetId`.
+   * For a message in a shared subscription's queue: the member to which it was possibly sent, with `packetId`, before
+   * the backup was taken. Unused for other queues.
    */
   member: string
   /** The encoded queue entry. */
@@ -142,12 +150,13 @@ export interface ConfigureCommand extends ConnectorInboxSetup {
 }
 
 /**
- * Records whether one incarnation of a node may serve the sessions stored in a range. `key` is any key in the range.
+ * Grants or revokes a node's right to serve the sessions stored in a range. The right belongs to one incarnation, that
+ * is, one run of the node. `key` is any key in the range.
  *
  * - `enter`: this incarnation may serve sessions from now on, and earlier ones are barred (fenced).
  * - `fence`: this incarnation may no longer serve sessions.
  * - `exit`: this incarnation has released all its sessions and is stopping.
- * - `routed`: cleanup is done. The subscriptions that the barred incarnations left in the routing table are removed.
+ * - `routed`: the subscriptions of the barred incarnations have been removed from the routing table.
  */
 export interface NodeCommand {
   type: 'enter' | 'fence' | 'exit' | 'routed'
@@ -197,16 +206,16 @@ export interface AttachCommand {
 }
 
 /**
- * Detaches a connection from its stored session. The connection id is unique, so the sender need not know the session's
- * `incarnation` number, and may pass 0 to match any.
+ * Detaches a connection from its stored session. The connection id alone identifies the session uniquely. So
+ * `incarnation`, which normally distinguishes a client's successive sessions, may be 0 to match any of them.
  */
 export interface DetachCommand extends Fenced {
   type: 'detach'
   expirySeconds: number | null
   discardWill: boolean
   /**
-   * Set if the client's node has died, and another node is detaching the session in its place. The client's permission
-   * to publish its will message is then checked again before the will is published.
+   * Set if the client's node has died, so that another node detaches the session instead. The dead node could not
+   * recheck the client's permission to publish its will, so that is done just before the will is published.
    */
   abandoned?: true
   sentUpTo: number
@@ -231,8 +240,8 @@ export interface InsertCommand {
 export interface TrimCommand extends Fenced {
   type: 'trim'
   /**
-   * Serial number of this command among the connection's commands that delete acknowledged messages from the queue. It
-   * starts at 1 and ensures that a retried command is applied only once.
+   * Each connection numbers its commands that delete acknowledged messages, starting at 1. The number ensures that a
+   * retried command is applied only once.
    */
   number: number
   /**
@@ -241,8 +250,8 @@ export interface TrimCommand extends Fenced {
    */
   ranges: readonly number[]
   /**
-   * Count and size of the deleted queue entries. The sender of the command supplies them, so that the replicas need not
-   * read the entries.
+   * The number and total size of the acknowledged messages that this command deletes from the queue. They are part of
+   * the command so that the replicas need not read those messages.
    */
   messages: number
   bytes: number
@@ -257,9 +266,9 @@ export interface TrimCommand extends Fenced {
 export interface MemberOpenCommand extends Member {
   type: 'member-open'
   /**
-   * Distinguishes the member's session from earlier sessions of the same client id. `attachment` numbers the
-   * connections of one session. Together they show which of two connections is newer, so that an older one cannot
-   * replace a newer one.
+   * `incarnation` and `attachment` order a client's connections, so that an older one cannot replace a newer one as the
+   * member. `incarnation` increases with each new session of the client id. `attachment` increases with each connection
+   * to that session.
    */
   incarnation: number
   attachment: number
@@ -280,8 +289,8 @@ export interface JoinCommand {
   incarnation: number
   options: SubscriptionOptions
   /**
-   * The new limits of the shared subscription's queue. The field `filtersMax` is reused here for the maximum number of
-   * subscribers in the group, with 0 for no limit.
+   * The new limits of the shared subscription's queue. The type is shared with sessions, where `filtersMax` limits
+   * topic filters. Here that field limits the number of members instead, and 0 means no limit.
    */
   limits: InboxLimits
 }
@@ -301,7 +310,8 @@ export interface DueCommand {
 export type Response =
   | InsertResult
   /**
-   * The command succeeded. For the commands `release` and `remove`, it also means that there was something to delete.
+   * The command succeeded. The deleting commands `release` and `remove` return this only if they found something to
+   * delete.
    */
   | 'done'
   /** The session or other record that the command refers to does not exist, so nothing changed. */
@@ -351,16 +361,20 @@ export interface InboxRef {
   incarnation: number
 }
 
-/** A connected session, or a connected member of a shared subscription. */
+/**
+ * A connected client to which a QoS 0 message can be forwarded. It is the client of a session, or a member of a shared
+ * subscription.
+ */
 export interface Receiver {
   /**
-   * Name of the shared subscription member that receives the message, or empty if the receiver is an ordinary session.
+   * If the QoS 0 message is for a shared subscription, the name of the member that this receiver stands for. Otherwise
+   * empty.
    */
   inbox: string
   node: string
   /**
-   * The sequence number of the last message in this subscriber's stored queue, or 0 if there is none. A QoS 0 message
-   * must be delivered after that one, to keep the order.
+   * To keep the order, a forwarded QoS 0 message must be delivered after the messages already in the subscriber's
+   * stored queue. This is the sequence number of the last of those, or 0 if there is none.
    */
   after: number
 }
@@ -373,16 +387,16 @@ export type Location = 'absent' | { receivers: Receiver[]; queue: boolean }
 
 export type Query =
   /**
-   * Reads a session's state. If the flag `wills` is set and the client's will message is still being published, the
-   * response is `will-pending` instead. Nodes that run an older release ignore the flag.
+   * Reads a session's state. A caller that must wait for the client's will message sets `wills`. It then gets the
+   * response `will-pending` as long as that will is being published. Nodes of older releases ignore `wills`.
    */
   | { type: 'head'; key: Uint8Array; wills?: true }
   | (Fenced & { type: 'open' })
   /** Reads up to `limit` queue entries in [from, to]. The result exceeds `bytesMax` by at most one entry. */
   | { type: 'entries'; key: Uint8Array; incarnation: number; from: number; to: number; limit: number; bytesMax: number }
   /**
-   * Looks up the nodes to which a session's QoS 0 messages must be forwarded. More sessions can be looked up in the
-   * same query by listing them in `others`. The response then has the type `locations`. Earlier releases ignore
+   * Looks up the nodes to which a session's QoS 0 messages must be forwarded. To look up several sessions at once, list
+   * the additional ones in `others`: the response then has the type `locations`. Nodes of older releases ignore
    * `others`.
    */
   | { type: 'qos0'; key: Uint8Array; incarnation: number; others?: InboxRef[] }
@@ -393,8 +407,8 @@ export type Query =
   | { type: 'list'; from: Uint8Array; to: Uint8Array; limit: number; detached?: boolean }
   | { type: 'filters'; key: Uint8Array }
   /**
-   * Reads the size of a queue. For a shared subscription, set `membersMax` to also get its members that have persistent
-   * sessions. Earlier releases ignore `membersMax`.
+   * Reads the size of a queue. For a shared subscription, it also lists up to `membersMax` of the members that have
+   * persistent sessions. Nodes of older releases ignore `membersMax`.
    */
   | { type: 'queue'; key: Uint8Array; membersMax?: number }
   /** Reads the state of a connector's queue. */
@@ -408,8 +422,8 @@ export type InboxQueryResult =
   | InboxHead
   | FeedStart
   /**
-   * A page of a session's queued messages, encoded. The page includes every requested message whose sequence number is
-   * at most `examined`.
+   * A page of a session's queued messages, encoded. `examined` is the sequence number up to which the queue was read,
+   * so the page lacks no requested message up to that number.
    */
   | { type: 'entries'; sequences: number[]; values: Uint8Array[]; examined: number }
   | 'absent'
@@ -437,7 +451,10 @@ export type InboxQueryResult =
   | ExportResult
   | { type: 'preview-restore'; outcomes: RestoreOutcome[] }
 
-/** The state of a session's queue at the moment a connection starts reading it. */
+/**
+ * The initial state of a session's stored queue, which a connection receives when it opens the queue to deliver its
+ * messages.
+ */
 export interface FeedStart {
   type: 'feed'
   head: number
@@ -455,12 +472,15 @@ export interface FeedStart {
 export type Effect =
   /** A message was appended to the queue of a connected session and can be sent to its client. */
   | { type: 'grown'; name: string; incarnation: number; entry: FeedEntry; bytes: number }
-  /** An entry of a shared group's queue was assigned to a member that is connected and reading the queue. */
+  /**
+   * Reports that a message in a shared subscription's queue was assigned to a member. That member is connected and is
+   * reading the queue.
+   */
   | { type: 'assigned'; name: string; member: string; connection: string; entry: FeedEntry }
   /**
-   * A new connection has taken over the session, or is waiting to do so. A session's connections are numbered in order,
-   * and `attachment` is the number of the new one. Any other connection must release the session, unless its own number
-   * is higher.
+   * A new connection has taken over the session, or is waiting to do so, and older connections must release the
+   * session. `attachment` is the new connection's number, which increases with each connection to the session. A
+   * connection with a higher number is newer and ignores this event.
    */
   | { type: 'attached'; name: string; incarnation: number; attachment: number; connection: string }
   /** The session was detached from its connection and is now offline. */
@@ -498,11 +518,13 @@ export interface NodeEffect {
   fenced: number
   owesRoutes: boolean
   /**
-   * True if this log entry fenced the node, that is, took away its right to serve sessions. Either the range's leader
-   * decided so, or the node has registered a newer incarnation.
+   * True if this log entry took away the node's right to serve sessions (fenced it). That happens when the range's
+   * leader revokes the right, or when a newer run of the same node registers.
    */
   isFence: boolean
-  /** Number of sessions that this log entry detached from their node and marked offline. */
+  /**
+   * Number of sessions that this log entry marked offline, because the node that served them lost its right to do so.
+   */
   sessions: number
 }
 
@@ -522,8 +544,8 @@ export interface EndedEffect {
   name: string
   incarnation: number
   /**
-   * Why the session ended. `replaced` means that the client connected and got a new session. The client's new node then
-   * removes the old session's subscription routes.
+   * Why the session ended. `replaced` means that the client connected again and got a new session. In that case, the
+   * node that it connected to removes the old session's subscriptions from the routing table.
    */
   reason: 'expired' | 'removed' | 'replaced'
   subscriptions: InboxSubscription[]
@@ -532,8 +554,8 @@ export interface EndedEffect {
 }
 
 /**
- * Reports how a tenant's storage usage in this range has changed. It also counts the messages that were queued, the
- * messages that were dropped, and the wills.
+ * Reports how a tenant's storage usage in this range has changed. It also carries the numbers of newly queued messages,
+ * dropped messages and published will messages.
  */
 export interface CountEffect extends InboxUsage {
   type: 'count'

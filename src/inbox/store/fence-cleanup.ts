@@ -23,9 +23,9 @@ export function sweep(txn: InboxTxn): Response {
     setSweeping(txn, false)
     return 'none'
   }
-  // The scan for the sessions of `next.node`, whose lease has expired, reads only stored data. It would miss writes
-  // made earlier in this command batch. So if this batch has changed that node's record, postpone the scan to a later
-  // batch.
+  // The scan below finds the sessions of the node whose lease has expired. It reads only stored data, so it would miss
+  // writes made earlier in this batch of commands. If this batch has changed that node's lease record, postpone the
+  // scan to a later batch.
   if (isChanging(txn, next.node)) return 'none'
   const { node, record } = next
   const { start, end } = txn.context.boundary

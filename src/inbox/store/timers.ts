@@ -53,9 +53,9 @@ export function disarm(txn: InboxTxn, timer: Timer): void {
 }
 
 /**
- * Returns an incarnation number for a new session, higher than all earlier ones in this range. The number is at least
- * the current time in units of 1/1024 ms. It therefore keeps increasing even if the client's previous session was
- * removed or stored in another range.
+ * Returns the number that distinguishes a new session from the client's earlier ones (its incarnation). It is higher
+ * than all earlier numbers in this range, and at least the current time in units of 1/1024 ms. Using the time keeps it
+ * increasing even if the client's previous session was removed or stored in another range.
  */
 export function nextIncarnation(txn: InboxTxn): number {
   const head = readHead(txn)
@@ -162,12 +162,12 @@ export function nextDue(reader: Reader, boundary: Bounds): number | null {
 }
 
 /**
- * Locates the index of session timers, which is stored at the start of the range. Returns the range's start key and the
- * index's header (`head`), or null if the range is empty. `head` is null if the index has not been created yet.
+ * Each range stores an index of its session timers at the start of its keys. Returns the range's start key and that
+ * index's header (`head`), which is null if the index has not been created yet. Returns null if the range is empty.
  */
 function findIndex(reader: Reader, { start }: Bounds): { rangeStart: Uint8Array; head: IndexHead | null } | null {
-  // Under load, this function runs 50 times per second. So first try to read the index's header by its key, which is
-  // cached. Opening a cursor would cost 0.1 ms.
+  // First try to read the header of the timer index directly by its key, because that read is cached. Opening a cursor
+  // would cost 0.1 ms, and under load this function runs 50 times per second.
   const known = reader.get(timerHeadKey(start))
   if (known !== undefined) return { rangeStart: start ?? NO_KEY, head: decodeHead(known) }
   return readFirst(reader.cursor(), () => ({ rangeStart: start ?? NO_KEY, head: null }))

@@ -16,7 +16,10 @@ export type WillMoment =
    * ended.
    */
   | 'abandoned'
-  /** A new connection takes over the session while the connection that set the will is still attached. */
+  /**
+   * Session takeover: the client has connected again while its earlier connection, which set the will, is still
+   * attached to the session.
+   */
   | 'taken-over'
   /**
    * A new connection attaches to the session while the will delay of the previous, closed connection is still running.
@@ -96,20 +99,21 @@ export function settleWill(
   }
   inbox.will.set(null)
   if (decision !== 'fire') return
-  // The will's `user` is normally authorized again just before the will is published. After a lost connection, the
-  // client's node has already done that check. A null user keeps it from being repeated.
+  // Just before a will is published, the permissions of its `user` are normally checked again. If the connection was
+  // lost, the client's node has already made that check. Pass a null user in that case, which skips it.
   const user = given.moment === 'lost' ? null : inbox.session.get()!.user
   fire(txn, inbox, incarnation, { user, ...will })
 }
 
 /**
- * Time in ms after which an unconfirmed will is published again, on the assumption that the publishing node has died.
+ * How long in ms a node has to confirm that it has published a will message. After that, the node is assumed to have
+ * died, and the will is published again.
  */
 const FIRING_MS = 30_000
 
 /**
- * Emits an effect that tells the node to publish the will message. The will stays stored until a `fired` command
- * confirms its publication.
+ * Starts publishing a will message. The state machine does no I/O, so it only emits a request for the node to publish
+ * it. The will stays stored until the node confirms the publication with a `fired` command.
  */
 function fire(
   txn: InboxTxn,
@@ -164,9 +168,9 @@ export function fired(txn: InboxTxn, inbox: InboxState, number: number): 'done' 
 }
 
 /**
- * Returns the counter that numbers a client's QoS 2 publishes and wills, to detect duplicates. If none is stored, a new
- * counter starts at `incarnation`, the number that the session got when it was created. That is higher than any number
- * that this client id has used before.
+ * Returns the counter that numbers a client's QoS 2 publishes and wills, so that duplicates can be detected. A new
+ * counter must start above every number that this client id has used before. It therefore starts at `incarnation`, the
+ * ever-increasing number that a session gets when it is created.
  */
 export function numbersOf(inbox: InboxState, incarnation: number): PublishNumbers {
   return inbox.numbers.get() ?? { next: incarnation, received: [], firing: [] }

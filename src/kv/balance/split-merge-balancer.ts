@@ -33,8 +33,8 @@ export function loadSplitStep(view: ClusterView, range: RangeView): Step | null 
 }
 
 /**
- * Plans the split of a range that receives too large a fraction of a busy service's writes. Without the split, those
- * writes could not be spread evenly over the nodes.
+ * Plans the split of a range that gets too large a share of the writes of a busy service, such as the session store.
+ * One range's writes cannot be spread over all nodes, but those of several ranges can.
  */
 function shareSplitStep(view: ClusterView, range: RangeView): Step | null {
   const { service } = range.descriptor
@@ -51,8 +51,8 @@ function shareSplitStep(view: ClusterView, range: RangeView): Step | null {
 }
 
 /**
- * Prepares a range for merging into its left neighbour, which requires both to be on the same stores. Plans the move of
- * one replica to a store of that neighbour.
+ * Two ranges can merge only if their replicas are on the same stores. To prepare a range for merging into its left
+ * neighbour, this plans the move of one of its replicas to a store that the neighbour uses.
  */
 export function colocateStep(view: ClusterView, range: RangeView): Step | null {
   const step = responsibleBalancer(view, range) === 'merge' ? membershipStep(view, range) : null
@@ -74,7 +74,10 @@ export function mergeStep(view: ClusterView, range: RangeView, right: RangeView 
   return { action: { type: 'merge', right: right.descriptor.id }, reason }
 }
 
-/** True if more than one node could lead the ranges that result from a split. */
+/**
+ * True if splitting the range could spread its load, because more than one live node runs its service and could lead
+ * one of the halves.
+ */
 function canShare(view: ClusterView, { descriptor }: RangeView): boolean {
   return view.stores.filter(({ id, roles }) => view.alive(id) && roles.includes(descriptor.service)).length > 1
 }

@@ -11,7 +11,10 @@ export interface NodeView {
   /** The node has the `mqtt` role. */
   servesClients: boolean
   draining: boolean
-  /** The node cannot accept clients at all, because it is loading routes or its store has failed. */
+  /**
+   * True if the node cannot accept any clients, because it is still loading the routing table or its storage has
+   * failed.
+   */
   blocked: boolean
   /** The node's disk is nearly full or hangs, so it rejects writes that need space. */
   diskFull: boolean
@@ -56,8 +59,9 @@ export interface FailureTolerance {
 const LISTED_MAX = 10
 
 /**
- * How well a node can use a range, as a score: not at all, partly (a full disk rejects writes that need space), or
- * fully. Nodes are ranked by the sum of their scores over all data ranges.
+ * Scores for how well a node can use a range: not at all, partly or fully. Partly means that a full disk rejects the
+ * writes that need space. The readiness probe compares nodes by the sum of their scores over all ranges that hold
+ * client data.
  */
 const ACCESS = { none: 0, rejectsGrowth: 1, full: 2 } as const
 
@@ -71,9 +75,9 @@ interface RatedRange extends RangeState {
 }
 
 /**
- * Computes which ranges each node can use. The readiness probe uses this: a node reports that it is not ready if
- * another node can use more ranges. Nodes that exchange gossip reach the same ranking, so at least one of them stays
- * ready.
+ * Computes which ranges each node can use, for the readiness probe. A node reports that it is not ready if another node
+ * can use more ranges. At least one node stays ready, because nodes that gossip with each other all compute the same
+ * result.
  */
 export class Availability {
   readonly #view: AvailabilityView
@@ -175,8 +179,8 @@ export class Availability {
   }
 
   /**
-   * Returns how many more voters a range could lose and keep its quorum once the nodes in `stopped` are down, or -1 if
-   * it would have no quorum.
+   * Assumes that the nodes in `stopped` are down, and returns how many more voters the range could then lose without
+   * losing its quorum. Returns -1 if it would already have no quorum.
    */
   #margin({ descriptor, voters, leaders }: RatedRange, stopped: ReadonlySet<string>): number {
     const working = this.#working(descriptor.id, voters).filter(({ id }) => !stopped.has(id))

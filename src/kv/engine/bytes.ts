@@ -98,7 +98,10 @@ export function compareStarts(a: Bounds, b: Bounds): number {
   return compareBytes(a.start ?? FIRST_KEY, b.start ?? FIRST_KEY)
 }
 
-/** Returns the span that contains `key`. The spans must be disjoint and sorted by their first key. */
+/**
+ * Finds the key interval in `spans` that contains `key`, by binary search. The intervals must be disjoint and sorted by
+ * their first key.
+ */
 export function spanAt<Span extends Bounds>(spans: readonly Span[], key: Uint8Array): Span | undefined {
   let low = 0
   let high = spans.length

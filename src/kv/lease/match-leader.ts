@@ -11,15 +11,16 @@ import { type LeaseOptions, MATCH_LEASE } from './options.ts'
  */
 export class MatchLeader extends LeaseGrants {
   /**
-   * The highest applied log index reported by each replica that holds a lease to route publishes. It does not decrease
-   * when that replica restarts.
+   * For each replica that may route publishes from its local subscriptions (that holds a lease), the highest applied
+   * log index that it has reported. The value is kept even if the replica restarts and reports a lower one.
    */
   readonly #applied = new Map<string, number>()
 
   /**
-   * Creates the leader's record of the leases that it grants. A lease lets a replica route publishes for a limited
-   * time.
-   * @param electedMs when this replica became leader, or -Infinity if no lease of an earlier leader can exist
+   * Creates the range leader's record of the leases that it grants. A lease lets a replica route publishes from its
+   * local copy of the subscriptions for a limited time.
+   * @param electedMs when this replica became leader. Leases granted by an earlier leader may still be valid for a
+   * while after that. Pass -Infinity if there can be none.
    */
   constructor(electedMs: number, options: LeaseOptions = MATCH_LEASE) {
     super(electedMs, options)
@@ -57,8 +58,8 @@ export class MatchLeader extends LeaseGrants {
     let least = Number.POSITIVE_INFINITY
     for (const holder of [...this.#applied.keys()]) {
       const from = this.countsFrom(holder, nowMs)
-      // A holder counts as having applied `from`, the commit index when its lease to route publishes was granted. It
-      // cannot use the lease before it has applied that index.
+      // `from` was the commit index when this replica got its lease to route publishes. Treat the replica as having
+      // applied at least that index, because it cannot use the lease before it has.
       least = Math.min(least, Math.max(from, this.#applied.get(holder)!))
       if (from === Number.POSITIVE_INFINITY) this.#applied.delete(holder)
     }

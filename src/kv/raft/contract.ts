@@ -155,9 +155,9 @@ export interface HeartbeatResponse extends Envelope {
  * Vote requests and responses carry the sender's commit index, so that the recipient can learn that a voter's removal
  * is committed.
  *
- * Without this, elections could deadlock. Suppose that replica A knows of the removal but is no longer eligible to
- * lead. Replica B is eligible, but still campaigns under the old configuration. B then loses, because it lacks some
- * uncommitted entries.
+ * Without this, elections could deadlock. Suppose that replica A knows that the removal is committed, but is no longer
+ * eligible to lead. Replica B is eligible but does not know, so it still needs a majority of the old voters. B cannot
+ * get that majority if it lacks some of their uncommitted entries.
  */
 interface VoteEnvelope extends Envelope {
   commit: number
@@ -216,9 +216,9 @@ export type Message =
   | WakeMessage
 
 /**
- * Reports that disk write number `write` and all earlier ones have completed. `index` and `term` identify the last log
- * entry that they cover. `hardTerm` is the term of the hard state that they cover. The driver takes this object from
- * {@link Ready.persisted} and passes it back unchanged.
+ * Tells Raft that a disk write and all earlier ones have completed. The driver takes this object from {@link
+ * Ready.persisted} and passes it back unchanged. `write` is the write's number, `index` and `term` identify the last
+ * log entry written, and `hardTerm` is the term in the hard state written.
  */
 export interface Persisted {
   type: 'persisted'
@@ -256,13 +256,13 @@ export type Input =
    */
   | { type: 'snapshot-report'; id: ReplicaId; arrived: boolean }
   /**
-   * Reports that the log entry at `index` is committed, provided that its term is `term`. The driver has learned this
-   * outside Raft.
+   * Tells Raft that the log entry at `index` is committed, provided that its term is `term`. The driver uses this when
+   * it knows so without a message from the leader, as during a range merge.
    */
   | { type: 'committed'; index: number; term: number }
   /**
-   * Tells Raft whether any lease that this leader has granted to a node is still valid. While one is, the Raft group
-   * keeps sending heartbeats even when idle.
+   * Tells Raft whether the leader must keep sending heartbeats even when the group is idle. That is needed while a
+   * lease (a time-limited right) that the leader has granted to a node is still valid, and during a range merge.
    */
   | { type: 'lease'; held: boolean }
 
@@ -327,7 +327,10 @@ export interface Ready {
    * snapshot and log entries of the same Ready batch.
    */
   committed: readonly Entry[]
-  /** The configuration after each `config` entry in `committed`. Store it with the applied index. */
+  /**
+   * The Raft membership that results from each configuration change among the `committed` entries. The driver must
+   * store it together with the applied index.
+   */
   configs: readonly AppliedConfig[]
   /**
    * Proposals that were appended to the log but are not committed yet, each with its index and term. A proposal is lost
@@ -345,9 +348,9 @@ export interface Ready {
   /** The replica's new Raft role, term and leader; null if unchanged. */
   leadership: Leadership | null
   /**
-   * True if a size limit cut this batch of Raft output short, so the driver should call `ready` again soon. Entries
-   * that the log storage cannot supply yet do not set this flag. For those, the driver calls `ready` when they become
-   * available.
+   * True if a size limit cut this batch of Raft output short, so the driver should call `ready` again soon. It is not
+   * set if Raft is only waiting for the log storage to load entries. In that case the driver calls `ready` once they
+   * are loaded.
    */
   more: boolean
 }

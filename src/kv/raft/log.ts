@@ -10,14 +10,15 @@ export function entryBytes(entry: Entry): number {
 }
 
 /**
- * The replica's view of the log: the entries known to be on disk, followed by the in-memory entries that are being
- * written or have yet to be. `issued` is the last index returned in a Ready for writing.
+ * A replica's Raft log: the entries known to be on disk, followed by the entries that are still held in memory. The
+ * in-memory part starts at `offset`. Its entries up to `issued` have been handed to the driver to write.
  *
  *     first ... persisted | offset ... issued ... last        commit and applied can be in either part
  *           on disk       |        in memory
  *
- * A write completion is ignored if any issued entry has been replaced since. Comparing terms is not enough: a later
- * leader can restore an index's old term while the disk has yet to perform the writes in between.
+ * When a disk write completes, it is ignored if any issued entry has been replaced since the write began. Comparing
+ * terms would not detect that: a later leader can put the original entry back while the write that replaced it is still
+ * on its way to the disk.
  */
 export class RaftLog {
   commit: number
@@ -33,8 +34,8 @@ export class RaftLog {
   /** Disk writes of the log are numbered in order. This is the number of the latest one that was requested. */
   #write = 0
   /**
-   * Completions of disk writes up to this sequence number are ignored, because a new leader has overwritten their log
-   * entries.
+   * Disk writes of the log are numbered in order. The completion of any write up to this number is ignored, because a
+   * new leader has since replaced entries that were being written.
    */
   #barrier = 0
   /** A snapshot that is being installed and is not in the storage yet. */
@@ -108,8 +109,8 @@ export class RaftLog {
   }
 
   /**
-   * Appends a leader's entries after a matching `previousIndex`, replacing conflicts. Returns the index of the last of
-   * them.
+   * Appends the leader's entries to a follower's log, replacing any that conflict. The log must already match the
+   * leader's at `previousIndex`. Returns the index of the last of the given entries.
    */
   extend(previousIndex: number, entries: readonly Entry[]): number {
     let at = 0
@@ -122,8 +123,9 @@ export class RaftLog {
   }
 
   /**
-   * Searches backwards from `index` for the first log entry whose term is at most `term`, and returns its position. If
-   * the search reaches a compacted entry, returns that entry's index with term 0.
+   * Helps to find where two logs diverge after a rejected append. Returns the last entry at or before `index` whose
+   * term is at most `term`. If the search reaches the compacted part of the log, returns the index reached, with term
+   * 0.
    */
   lastNotAbove(index: number, term: number): { index: number; term: number } {
     for (let at = Math.min(index, this.lastIndex); ; at--) {
@@ -191,8 +193,8 @@ export class RaftLog {
   }
 
   /**
-   * Numbers a new disk write of the Raft log. Returns the `persisted` input that the driver must pass back to the state
-   * machine once this write and all earlier ones are on disk.
+   * Registers a new disk write of the Raft log, and returns a numbered token for it. The driver must pass the token
+   * back to Raft once this write and all earlier ones are on disk.
    */
   startWrite(hardTerm: number): Persisted {
     const term = this.term(this.#issued) ?? 0

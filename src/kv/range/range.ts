@@ -50,8 +50,8 @@ export interface FrozenRange {
 }
 
 /**
- * A Raft log entry for one step of merging two ranges, without the header fields that all entries share (state machine
- * version, time and key boundary version).
+ * One step of merging two ranges, as it is proposed to Raft. It lacks the header that every log entry has: the state
+ * machine version, the time and the version of the range's key boundaries.
  */
 export type MergeProposal = WithoutHead<MergeEntry>
 type WithoutHead<Each> = Each extends unknown ? Omit<Each, 'logic' | 'nowMs' | 'epochVersion'> : never
@@ -79,11 +79,12 @@ const CHILDREN_MAX = 16
  *
  *     check -> propose -> (Raft commits the entry) -> apply -> (the store writes the batch) -> persisted
  *
- * It reads from the engine but never writes; an {@link ApplyResult} lists the writes. Until the engine has them, an overlay
- * makes them visible to later entries and, if the entry is committed, to queries.
+ * It reads from the storage engine but never writes to it. Instead, it returns its writes in an {@link ApplyResult},
+ * and keeps them in memory until the engine has them. Later entries see those pending writes, and so do queries if the
+ * entry is committed.
  *
- * A single voter may apply an entry before it is committed, because persisting the entry commits it and its writes are
- * in the same batch. Queries do not see those writes until the batch is written.
+ * A range with a single voter may apply an entry before it is committed. That is safe, because one disk batch holds
+ * both the entry and its writes, and writing that batch commits the entry. Queries do not see those writes until then.
  */
 export class Range<Command, Response, Query, QueryResult, Effect> {
   readonly streams: ClientSessions
@@ -112,14 +113,14 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
   #reader: Reader
   #headCache: HeadCachedReader
   /**
-   * Two readers for queries, limited to the key boundaries that clients currently see. One includes writes that are
-   * applied but not yet in the storage engine, and the other does not.
+   * The two readers that serve queries. `withPending` also sees writes that are applied but not yet in the storage
+   * engine, and `storedOnly` does not. Both are limited to the range's key boundaries as clients currently see them.
    */
   #publishedReaders: { withPending: Reader; storedOnly: Reader }
   #persistedIndex: number
   /**
-   * Log entries up to this index were applied before they were committed, which is safe for a range with a single
-   * voter.
+   * A range with a single voter can safely apply log entries before they are committed. This is the index of the last
+   * entry that was applied in that way.
    */
   #aheadIndex: number
   readonly #visible: Reader = {
@@ -146,8 +147,8 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
 
   /**
    * Whether the next log entry may be applied before it is committed, an optimization for ranges with a single voter.
-   * Queries must not see uncommitted writes, so meanwhile they skip the in-memory writes and read only the storage
-   * engine. That is correct only if all committed writes have already reached the engine.
+   * To hide that entry's writes, queries then read only the storage engine and ignore all writes that are pending in
+   * memory. So this is allowed only if no committed write is still pending.
    */
   get mayApplyAhead(): boolean {
     return this.settled || this.#aheadIndex === this.#applied.index
@@ -323,8 +324,8 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
   checkQuery(epochVersion: number, key: Uint8Array, linearizable = true): BrokerError | null {
     const { descriptor } = this.#published
     if (epochVersion !== descriptor.epoch.version || !within(key, descriptor)) return this.#epochError()
-    // A range is frozen while its neighbour absorbs it in a merge. The neighbour may already have accepted newer writes
-    // to these keys, so reject linearizable reads.
+    // Reject linearizable reads while this range is being merged into its neighbour (it is frozen). The neighbour may
+    // already have taken over these keys and accepted newer writes to them.
     if (linearizable && this.#merge.frozen !== null) return this.#frozenError()
     return this.#halted === null ? null : this.#haltedError()
   }
@@ -480,7 +481,10 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
     }
   }
 
-  /** Advances the applied index, timestamp and checksum past the log entry, and completes the entry's result. */
+  /**
+   * The last step of applying a log entry. Updates the range's applied index, timestamp and checksum, and fills in the
+   * remaining fields of `outcome`.
+   */
   #advance(outcome: ApplyResult<Response, Effect>, nowMs: number): ApplyResult<Response, Effect> {
     const index = this.#applied.index + 1
     this.#applied = { index, nowMs, hash: hashWrites(this.#applied.hash, outcome.writes) }

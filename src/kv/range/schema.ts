@@ -3,7 +3,8 @@ import type { Interval, Intervals } from './intervals.ts'
 import { createEntryReader, createEntryWriter, numberedKey } from './wire.ts'
 
 /**
- * Key layout of a range's metadata, in the column family `meta`:
+ * Key layout of a range's metadata, in the column family `meta`. A stream is the sequence of numbered commands from one
+ * client. Its records let the range recognize a retried command and repeat the original response.
  *
  *     service 0x00 rangeId 0x00 'd'                            -> descriptor
  *     service 0x00 rangeId 0x00 'a'                            -> applied state
@@ -111,14 +112,12 @@ export interface Mark {
    * duplicates.
    */
   number: number
-  /**
-   * The timestamp of the last log entry that applied a command from the sender that this deduplication record tracks.
-   */
+  /** When this range last applied a command from this sender, taken from the timestamp of the log entry. */
   nowMs: number
   /**
-   * Each sender numbers its commands, so that a range can detect duplicates. These are the sequence numbers below
-   * `number` that this range has not applied. Such gaps arise after a range split, when some of the sender's commands
-   * go to the other range.
+   * Each sender numbers its commands, so that a range can detect duplicates. This lists the gaps: numbers below the
+   * highest applied one that this range has not applied. Gaps arise after a range split, when some of the sender's
+   * commands go to the other half.
    */
   open?: Intervals
 }

@@ -118,8 +118,8 @@ export class ReplicaSet implements ReplicaOwner {
     if (this.#context.lossy) raft.push({ type: 'put', key: LOSS_KEY, value: encodeTombstone(0, null) })
     const isHere = ({ descriptor }: StoredRange) => descriptor.replicas.some(({ store }) => store === storeId)
     for (const each of ranges) {
-      // This replica was removed from its Raft group, but the process stopped before deleting it. Delete it now and
-      // leave a tombstone. The tombstone prevents its recreation under any replica id that the range has used so far.
+      // This replica was removed from its Raft group, but the process stopped before deleting it. Delete it now. Leave
+      // a tombstone, so that this store never recreates the replica with an id that the range has already used.
       if (!isHere(each)) {
         this.#erase(each.descriptor, each.log, {
           replica: storedConfig(engine, each.descriptor).next - 1,
@@ -163,9 +163,9 @@ export class ReplicaSet implements ReplicaOwner {
   }
 
   /**
-   * Handles a range descriptor received from another store. If the descriptor lists a replica on this store that does
-   * not exist yet, creates it uninitialized. If the listed replica has already been destroyed here, returns its id.
-   * Otherwise returns 0.
+   * Handles another store's description of a range and its replicas. If it lists a replica on this store that does not
+   * exist yet, creates that replica without data. Returns 0, unless this store has already destroyed the listed
+   * replica: then it returns that replica's id.
    */
   handleDescriptor(descriptor: RangeDescriptor): ReplicaId | 0 {
     const { engine, storeId } = this.#context
@@ -242,12 +242,12 @@ export class ReplicaSet implements ReplicaOwner {
   }
 
   /**
-   * Finds the local replica of the right-hand range that the replica `by` absorbs in a merge. The right-hand range must
-   * first be frozen by an entry in its own Raft log.
+   * In a merge, the replica `by` absorbs its right-hand neighbour. That neighbour must first stop accepting writes, by
+   * applying a freeze entry from its own Raft log. This method looks up the neighbour's replica on this store.
    *
-   * - Returns the right-hand range once its replica has applied that entry.
+   * - Returns the neighbouring range once its replica has applied the freeze entry.
    * - Returns 'waits' until then. `by` is woken whenever that replica makes progress.
-   * - Returns null if this store has no replica of the right-hand range.
+   * - Returns null if this store has no replica of the neighbour.
    */
   rightOf(by: ReplicaHandle, { right, index, term }: MergeCommitEntry): FrozenRange | 'waits' | null {
     const localReplica = this.#initialized.get(right.id)
@@ -255,12 +255,12 @@ export class ReplicaSet implements ReplicaOwner {
       return this.replica(right.id) === undefined && !this.#isInstalling(right.id) ? null : 'waits'
     const isFrozen = localReplica.range.merge.frozen?.index === index
     if (isFrozen && localReplica.applier.settled && localReplica.range.settled) return localReplica.range
-    // The merge cannot finish until the absorbed range has applied the log entry that freezes it. Tell that range's
-    // local replica that the entry is committed. This is safe, because a merge commits only after every replica has
-    // persisted the entry.
+    // The range being absorbed must apply its freeze entry (which stops its writes) before the merge can finish. Its
+    // local replica may not know yet that this entry is committed, so tell it. That is safe, because a merge commits
+    // only after every replica has persisted the freeze entry.
     localReplica.group.step({ type: 'committed', index, term })
-    // During a merge, wake the replica of the absorbed range only the first time that the absorbing replica waits for
-    // it. Each wakes the other, so they would otherwise loop forever.
+    // Wake the replica of the range being absorbed only when this wait begins. When it runs, it wakes the absorbing
+    // replica, which calls this method again. Waking it on every call would therefore loop forever.
     if (localReplica.awaitedBy !== by) this.#context.runQueue.wake(localReplica)
     localReplica.awaitedBy = by
     return 'waits'
@@ -279,7 +279,10 @@ export class ReplicaSet implements ReplicaOwner {
     this.#context.batches.writeLast(destroyReplicaWrites(localReplica.service, range, localReplica.group.log, record))
   }
 
-  /** Deletes all replicas without leaving tombstones, to abandon a cluster that this node bootstrapped. */
+  /**
+   * Deletes all replicas without leaving tombstones. Used when this node gives up the cluster that it founded, in order
+   * to join another one.
+   */
   reset(): void {
     for (const localReplica of [...this.replicas()]) {
       this.#closeReplica(localReplica, 'belonged to an abandoned cluster')
@@ -300,9 +303,9 @@ export class ReplicaSet implements ReplicaOwner {
       return { refused: 'the snapshot predates the target replica' }
     }
     if (!localReplica.group.wants(snapshot, term)) {
-      // Raft has declined the offered snapshot, which normally means that none is needed. But an uninitialized replica
-      // has no data: it may have deleted it to install a newer snapshot. It still needs a snapshot, so tell the sender
-      // that this one is too old.
+      // Raft has declined the offered snapshot, so normally tell the sender that none is needed. The exception is a
+      // replica without data, which may have deleted its data to install a newer snapshot. It does need a snapshot, so
+      // tell the sender that this one is too old.
       return localReplica instanceof UninitializedReplica ? { refused: 'the snapshot is too old' } : 'needless'
     }
     if (localReplica instanceof Replica && !localReplica.applier.settled)
@@ -414,8 +417,8 @@ export class ReplicaSet implements ReplicaOwner {
   }
 
   /**
-   * Deletes a replica's data, metadata and log. Unless `gone` is null, it is stored as a tombstone that records the
-   * deletion.
+   * Deletes a replica's data, metadata and log.
+   * @param gone the tombstone to store as a record of the deletion, or null to store none
    */
   #erase({ id, start: from, end: to }: Bounds & { id: string }, log: RangeLog, gone: ReplicaTombstone | null): void {
     if (gone !== null) this.#tombstones.set(id, gone)
@@ -447,8 +450,8 @@ export class ReplicaSet implements ReplicaOwner {
   }
 
   /**
-   * Returns the key spans to clear before installing a snapshot: the replica's current span, or the spans left by an
-   * interrupted install.
+   * Returns the key intervals whose old data must be deleted before a snapshot is installed. For a working replica,
+   * that is its own key interval. Otherwise they are the intervals in which an interrupted install left partial data.
    */
   #spansToClear(localReplica: ReplicaHandle, descriptor: RangeDescriptor): Bounds[] {
     if (localReplica instanceof Replica) return [this.#boundsOf(localReplica)]

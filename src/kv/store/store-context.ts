@@ -20,8 +20,8 @@ export interface StoreContext {
   readonly streamLimits: Partial<StreamLimits>
   readonly raftLimits: Partial<RaftLimits>
   /**
-   * True if the disk has lost writes that this node had acknowledged. The local replicas are then dropped and rebuilt
-   * from other nodes. A replica is kept if its range has no other voter.
+   * True if this node's disk has lost writes that the node had acknowledged. Its replicas can then not be trusted, so
+   * they are dropped and rebuilt from other nodes. The exception is a range with no other voter to rebuild from.
    */
   readonly lossy: boolean
   readonly decodeAlways: boolean
@@ -39,8 +39,8 @@ export interface StoreContext {
 }
 
 /**
- * Is notified when a replica has been created, or reopened after a snapshot install. `RaftRouter` implements this
- * interface.
+ * A listener that is called when a replica has been created, or has been reopened after installing a snapshot.
+ * `RaftRouter` implements it.
  */
 export interface ReplicaOpenListener {
   opened(replica: ReplicaHandle): void

@@ -75,8 +75,8 @@ export class FlushBarrier {
     const { clock, request } = this.#ports
     const leftMs = untilMs - clock.monotonic()
     if (leftMs <= 0 || sender.state !== 'joined') return arrived()
-    // The link to the other node is congested while forwarded messages are queued for it. Wait before asking that node
-    // to confirm their arrival, because the request must not overtake them.
+    // If forwarded messages are still queued for the other node, wait until they have been sent. The request that asks
+    // the node to confirm their arrival must not overtake them.
     if (sender.busy) clock.after(POLL_MS, () => this.#confirm(sender, untilMs, arrived))
     else request(sender.node, this.#emptyBatch, leftMs, arrived)
   }

@@ -32,7 +32,10 @@ export class CertificateReloader implements MetricSource {
   #use: (credentials: Credentials) => void = () => {}
   #cancelCheck = () => {}
   #stopped = false
-  /** The credentials for which an outdated CRL was last logged. Remembered so that the warning is not repeated. */
+  /**
+   * The TLS credentials for which this object last warned about an outdated certificate revocation list. They are
+   * remembered so that the warning is logged only once.
+   */
   #outdated: Credentials | null = null
 
   private constructor(options: ReloaderOptions, credentials: Credentials) {

@@ -31,8 +31,8 @@ export class Stages {
   }
 
   /**
-   * Starts the handshakes and calls exactly one method of `outcome`. The timeout counts from when the socket was
-   * accepted.
+   * Starts the PROXY, TLS and WebSocket handshakes that the listener requires on a new socket. Reports the result by
+   * calling exactly one method of `outcome`. The handshake timeout counts from when the socket was accepted.
    */
   begin(accepted: Origin & Pick<Handshake, 'socket' | 'transport'>, outcome: Outcome): void {
     const { clock, handshakeTimeoutMs } = this.#context

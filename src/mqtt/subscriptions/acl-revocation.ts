@@ -1,6 +1,9 @@
 import type { Services } from '../services.ts'
 
-/** A connected client that can be checked against the current users, ACL, bans and CRLs. */
+/**
+ * A connected client whose access can be checked again after users, ACL rules, bans or certificate revocation lists
+ * have changed.
+ */
 interface AclSubject {
   enforceAcl(): void
   enforceExclusions(): void

@@ -188,9 +188,9 @@ export class PersistentSubscriptions implements Subscriptions {
   /** Restores a stored subscription when the session resumes. */
   #resume({ filter, options, pending }: InboxSubscription): void {
     this.#filters.set(filter, options)
-    // Open the shared subscription's queue now, without waiting for the routing table update. Opening a queue reveals
-    // which packet ids its unacknowledged messages use. The resumed connection cannot allocate packet ids until it
-    // knows them.
+    // Open the shared subscription's queue now, without waiting for the routing table update. The resumed connection
+    // cannot allocate new packet ids until it knows which ones its unacknowledged messages still use. Opening the queue
+    // reveals them.
     this.#openGroup(filter)
     if (!pending) {
       if (isShared(filter)) void this.#services.routes.renewLimits(this.#owner, filter, options)
@@ -205,8 +205,9 @@ export class PersistentSubscriptions implements Subscriptions {
         else retained.add(filter, options)
         retained?.settled()
       },
-      // If a resumed subscription cannot be put back in the routing table, disconnect the client, because it may
-      // already have a SUBACK for the filter. Its next connection retries.
+      // Disconnect the client if this subscription of its resumed session cannot be added to the routing table. The
+      // client may have received a SUBACK for it earlier, and so relies on getting its messages. Its next connection
+      // tries again.
       (error: unknown) => this.#resumeFailed(error),
     )
   }
@@ -214,8 +215,8 @@ export class PersistentSubscriptions implements Subscriptions {
   /**
    * Adds a stored subscription to the routing table. Returns 0 on success, and otherwise the MQTT reason code.
    *
-   * A failure normally removes the subscription from the session. An existing subscription survives a temporary
-   * failure, and the client's next connection adds it to the routing table.
+   * On failure, the subscription is removed from the session, with one exception. If it existed before this SUBSCRIBE
+   * and the failure is temporary, it is kept. The client's next connection then adds it to the routing table.
    */
   async #route(request: FilterRequest, fresh: boolean): Promise<number> {
     const { filter, options } = request
@@ -224,8 +225,9 @@ export class PersistentSubscriptions implements Subscriptions {
       this.#filters.set(filter, options)
       await this.#services.routes.add(this.#owner, filter, options)
       if (session.state === 'closed') await this.#assertSessionExists()
-      // The subscription is now in the routing table, so clear its `pending` flag in the stored session. If retained
-      // messages must be sent first, `RetainedStream` clears the flag after sending them.
+      // A stored subscription has a `pending` flag until its setup is complete. It is now in the routing table, so
+      // clear the flag. The exception is when retained messages must be sent first: `RetainedStream` then clears it
+      // after sending them.
       if (options.qos === 0 || !getsRetained(request, fresh)) this.#services.inbox.confirm(this.#owner, [filter])
       this.#openGroup(filter)
       return 0
@@ -254,7 +256,8 @@ export class PersistentSubscriptions implements Subscriptions {
   #openGroup(filter: string): void {
     const group = groupOf(this.#owner.tenant, filter)
     if (group === null || this.#client.session.state !== 'open') return
-    // Do not read the shared subscription's queue if the client unsubscribed while its route was being added.
+    // Do not start reading the shared subscription's queue if the client has unsubscribed meanwhile, while the routing
+    // table was being updated.
     if (!this.#filters.has(filter)) return
     const feed = this.#openGroupFeed(group, filter)
     this.#groups.set(filter, feed)
@@ -291,8 +294,8 @@ export class PersistentSubscriptions implements Subscriptions {
     const options = {
       packetIds: this.#sender.outbound.groupIds,
       ...this.#feedOptions(),
-      // Only an ordered shared subscription needs an acknowledgement timeout, because its messages wait for one
-      // particular member. In an unordered one, any other member can take the next message.
+      // An ordered shared subscription (`$oshare`) needs an acknowledgement timeout: each message waits for one
+      // particular member, so a silent member blocks it. With `$share`, any other member can take the next message.
       get silenceMs() {
         return group.ordered ? session.settings!.groupSilenceSecondsMax * 1_000 : 0
       },
@@ -317,7 +320,7 @@ export class PersistentSubscriptions implements Subscriptions {
 
   /**
    * Applies this client's Retain As Published option and subscription identifier to a QoS 0 message of a shared
-   * subscription. The session store does not apply them to such messages.
+   * subscription. The session store does this for other messages, but not for these.
    */
   #adapt(entry: FeedEntry, filter: string): void {
     const options = this.#filters.get(filter)
@@ -341,16 +344,16 @@ export class PersistentSubscriptions implements Subscriptions {
     if (this.#client.session.state !== 'open') return
     const kept = this.#sender.withoutStaleRetained(feed, entries)
     if (feed !== this.#feed) return this.#sender.deliverEntries(feed, kept, 'shared')
-    // A subscription stays in the session even if the ACL no longer allows it, so every queued message must be checked
-    // against the ACL. Do that here, unless `#sender` filters deliveries itself.
+    // Check every queued message against the ACL, because a subscription stays in the session even after the ACL stops
+    // allowing it. Skip the check if `deliverEntries` will make it anyway.
     const isFiltered = this.#sender.filtersDeliveries
     const allowed = isFiltered ? kept : withoutDenied(this.#client, this.#services.events, feed, kept)
     this.#sender.deliverEntries(feed, allowed, 'own')
   }
 
   /**
-   * Closes the connection because a resumed subscription is missing from the routing table. A client that stayed
-   * connected would silently miss messages.
+   * Closes the connection after a subscription of a resumed session could not be added to the routing table. If the
+   * client stayed connected, it would silently miss that subscription's messages.
    */
   #resumeFailed(error: unknown): void {
     const { tenant } = this.#client

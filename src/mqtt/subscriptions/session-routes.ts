@@ -19,7 +19,8 @@ import type { SettingsSource } from '../../tenant/index.ts'
 export interface SessionRoutesParts {
   dist: Dist
   /**
-   * Reports which shared subscriptions have a stored queue. If absent, clean sessions do not consume from such queues.
+   * Reports which shared subscriptions have a stored queue. If this option is not given, clients with clean sessions
+   * receive no messages from such queues.
    */
   groupQueues?: GroupQueues
   inbox: Inbox
@@ -42,8 +43,9 @@ const RETRY_MS = 1_000
 const LIMITED_MAX = 10_000
 
 /**
- * Maintains the subscription routes of persistent sessions. The filter list stored with the session is the source of
- * truth. Subscribing has three steps: store the filter marked pending, add its route, clear the mark.
+ * Keeps the routing table in step with the subscriptions of persistent sessions. The topic filters stored in the
+ * session are the source of truth. A new filter is first stored as pending, then added to the routing table, and then
+ * marked complete. An interrupted subscribe can therefore be finished later.
  */
 export class SessionRoutes {
   readonly groupQueues: GroupQueues | null
@@ -54,8 +56,8 @@ export class SessionRoutes {
   readonly #log: Logger
   #retriesPending = 0
   /**
-   * The shared subscriptions whose queue limits this node has already updated from a tenant's settings. Keyed by the
-   * settings object, so that changed settings start with an empty set.
+   * Remembers which shared subscriptions already have their tenant's current queue limits, so that this node updates
+   * each only once. The map's key is the tenant's settings object, so a change of settings starts a new, empty set.
    */
   readonly #limited = new WeakMap<TenantSettings, Set<string>>()
 
@@ -69,8 +71,8 @@ export class SessionRoutes {
   }
 
   /**
-   * Adds a persistent session's stored filter to the routing table, and resolves once every node that routes messages
-   * has applied the change. The caller then marks the stored subscription as complete.
+   * Adds a persistent session's topic filter to the routing table. Resolves once every node that routes messages has
+   * applied the change. The caller can then clear the subscription's `pending` flag in the stored session.
    */
   async add(owner: SessionHandle, filter: string, options: SubscriptionOptions): Promise<void> {
     const shared = parseSharedFilter(filter)
@@ -89,8 +91,8 @@ export class SessionRoutes {
   }
 
   /**
-   * Removes the routes of an ended session and retries failures. Its topics may never be published to again, so its
-   * routes would otherwise stay on all nodes.
+   * Removes an ended session's subscriptions from the routing table, and retries on failure. A leftover subscription is
+   * otherwise removed only when a message matches it. That may never happen, so it could stay on all nodes forever.
    */
   async removeEnded(key: InboxKey, incarnation: number, subscriptions: readonly InboxSubscription[]): Promise<void> {
     for (let left = subscriptions; ; ) {

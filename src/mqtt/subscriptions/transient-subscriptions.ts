@@ -87,8 +87,8 @@ export class TransientSubscriptions implements Subscriptions {
   }
 
   /**
-   * Resolves immediately, because a clean session can close while its subscription changes are still pending. Those
-   * changes do not refer to the session: the cluster's routing table records only that this node has a subscriber.
+   * Resolves immediately: closing a clean session need not wait for its pending subscription changes. Those changes do
+   * not depend on the session, because the cluster's routing table records only that this node has a subscriber.
    */
   async settled(): Promise<void> {}
 
@@ -105,8 +105,8 @@ export class TransientSubscriptions implements Subscriptions {
       traffic.subscribed('transient', this.#services.clock.monotonic() - beganMs)
       return { request, refusal: 0, fresh }
     } catch (error) {
-      // The subscription could not be added to the cluster's routing table, so remove it locally too. Even if the
-      // failed write takes effect later, the client then gets no messages for a filter that it was refused.
+      // The subscription could not be added to the cluster's routing table and is refused, so remove it locally too.
+      // The failed write may still take effect later, and the client must not get messages for a refused filter.
       if (this.#filters.delete(request.filter)) this.#remove(request.filter)
       return { request, refusal: failureReason(error), fresh }
     }

@@ -53,7 +53,8 @@ export const KERNEL_LOCK_FILE = 'flockmq.lock'
  */
 const ENGINE_LOCK_FILES = ['store/rocksdb/LOCK', 'store/lmdb/lock.mdb']
 /**
- * A CLI command that checks the data directory's lock holds it briefly, so a busy lock is tried up to this many times.
+ * Maximum number of attempts to lock the data directory. One attempt is not enough, because CLI commands take the lock
+ * briefly to check whether a node is running.
  */
 const LOCK_ATTEMPTS = 10
 const LOCK_RETRY_MS = 20
@@ -62,9 +63,9 @@ const TAKEOVER_FILE = 'flockmq.pid.takeover'
 const YOUNG_MS = 5_000
 
 /**
- * Locks the data directory for this process: first takes the kernel file lock, then creates the pid file. The pid file
- * tells CLI commands how to reach the node, and keeps out processes that do not use the kernel lock. It is created with
- * O_EXCL, and replaced if it is stale.
+ * Locks the data directory for this process, in two steps. It first takes a kernel file lock. It then creates a pid
+ * file with O_EXCL, replacing a stale one. The pid file keeps out processes that do not use the kernel lock, and tells
+ * CLI commands how to reach the node.
  */
 export function acquireLock(directory: string): DirectoryLock {
   let fd = takeKernelLock(directory)
@@ -156,13 +157,13 @@ function openLockFile(directory: string, path: string): number {
   }
   if (process.getuid?.() !== 0) return fd
   try {
-    // Give the lock file to the directory's owner, so that the node's user can still open it if a command run by root
-    // is killed.
+    // Make the data directory's owner the owner of the lock file. A command run by root leaves the file behind if it is
+    // killed, and the node's user must still be able to open it.
     const { uid, gid } = statSync(directory)
     fchownSync(fd, uid, gid)
   } catch {
-    // Changing the owner fails for root without CAP_CHOWN, or on a file system without owners. The lock works
-    // regardless.
+    // Ignore a failure to change the lock file's owner, because locking works regardless. It fails for root without
+    // CAP_CHOWN, and on a file system without owners.
   }
   return fd
 }
@@ -184,8 +185,8 @@ export function inUse(directory: string): BrokerError {
 }
 
 /**
- * Replaces a stale pid file with this process's own. A second lock file admits only one process at a time, because
- * otherwise one process could delete the pid file that another has just created.
+ * Replaces a stale pid file with this process's own. Only one process at a time may do so, or it could delete the pid
+ * file that another has just created. Creating `TAKEOVER_FILE` exclusively ensures that.
  */
 function replaceStale(directory: string, own: LockHolder): void {
   refuseIfHeld(directory, own)
@@ -205,8 +206,8 @@ function replaceStale(directory: string, own: LockHolder): void {
 
 function refuseIfHeld(directory: string, own: LockHolder): void {
   const holder = readFile(directory, LOCK_FILE)
-  // The pid file is stale: its writer held the kernel file lock, and this process could only get that lock because the
-  // writer has exited.
+  // If both the pid file's writer and this process use the kernel file lock, the pid file is stale. This process now
+  // holds that lock, which proves that the writer has exited.
   if (holder?.namespace !== undefined && own.namespace !== undefined) return
   if (holder && isAlive(holder)) throw inUse(directory)
   const age = holder === null ? ageMs(join(directory, LOCK_FILE)) : Number.POSITIVE_INFINITY

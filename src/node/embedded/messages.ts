@@ -18,8 +18,8 @@ const SUBSCRIPTION = { qos: 0, noLocal: false, retainAsPublished: true, subscrip
 /** Page size for reading retained messages. */
 const PAGE = { messagesMax: 256, bytesMax: 256 * 1024 }
 /**
- * While a new subscription reads its retained messages, it remembers the latest live message of each topic, so as not
- * to deliver an older one afterwards. This limits the number of topics remembered.
+ * Maximum number of topics that a new subscription tracks while it reads its retained messages. For each topic it
+ * remembers the latest live message, so that it does not deliver an older retained message afterwards.
  */
 const LIVE_TOPICS_MAX = 10_000
 const EXPIRY_SECONDS_MAX = 0xffff_fffe
@@ -54,8 +54,8 @@ const PUBLISH_RULES: OptionRules = {
 }
 
 /**
- * Publishes and subscribes for the program that embeds the broker, without a connection. Authentication and ACLs do not
- * apply. The tenant's settings and quotas apply to publishes, as they do in the HTTP API.
+ * Lets a program that embeds the broker publish and subscribe directly, without an MQTT connection. Authentication and
+ * ACLs do not apply. The tenant's settings and quotas apply to publishes, as they do in the HTTP API.
  */
 export class EmbeddedMessages {
   readonly #path: MessagePath
@@ -77,7 +77,10 @@ export class EmbeddedMessages {
     this.#isClosed = true
   }
 
-  /** Rejects the calls that are still pending after the node has stopped. */
+  /**
+   * Called after the node has stopped. Rejects the embedding program's publish and subscribe calls that are still
+   * pending.
+   */
   rejectPending(): void {
     for (const reject of this.#pending)
       reject(new BrokerError('CLOSED', 'The broker stopped before the call completed'))

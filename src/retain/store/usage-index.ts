@@ -28,14 +28,17 @@ export interface UsageUpdate {
    */
   tenants: readonly (Usage & { tenant: Uint8Array })[]
   /**
-   * True if the range's retained message counters were cleared. Tenants that are missing from `tenants` then have a
+   * True if the range's retained message counters were reset. Every tenant that this update does not list then has a
    * usage of zero.
    */
   wasReset: boolean
 }
 
 interface Head {
-  /** The range's end key at the time when this usage index was built. Null if the range had no upper bound. */
+  /**
+   * The range's end key at the time when this index of its retained messages was built. The index is valid only while
+   * that key is unchanged. Null if the range had no upper bound.
+   */
   end: Uint8Array | null
   /**
    * The progress of rebuilding the index of retained messages: only topics before this key are indexed. Null if the
@@ -70,8 +73,8 @@ const REBUILD_BYTES_MAX = 1024 * 1024
  */
 export class UsageIndex {
   /**
-   * The key prefix under which the range stores its retained message counters and expiry index, or null if the range's
-   * key span is too narrow to hold them.
+   * The key prefix under which the range stores its retained message counters and expiry index. Null if keys with that
+   * prefix could lie outside the range. Such a range is so narrow that it holds at most one topic.
    */
   readonly start: Buffer | null
   readonly #reader: Reader
@@ -88,7 +91,10 @@ export class UsageIndex {
    */
   #cleared = false
   #changed = false
-  /** True if the range had no valid index of its retained messages before the current log entry. */
+  /**
+   * True if the range had no valid index of its retained messages before the current log entry. The counters then start
+   * from zero, which is reported in {@link UsageUpdate.wasReset}.
+   */
   readonly #isNew: boolean
   readonly #usages = new Map<string, TenantUsage>()
   #last: TenantUsage | null = null
@@ -208,8 +214,8 @@ export class UsageIndex {
   }
 
   /**
-   * Deletes an obsolete index of retained messages. A range merge leaves such an index behind. So does a range split
-   * whose split key falls inside the index.
+   * Deletes an obsolete index of retained messages. Each range stores such an index among its own keys. One becomes
+   * obsolete when its range is absorbed in a merge, or when a range is split in the middle of the index's keys.
    */
   #removeIndex(key: Uint8Array, behind: Buffer): Write {
     return { type: 'deleteRange', start: key.slice(), end: earlierEnd(behind, this.#boundary.end)! }

@@ -38,14 +38,17 @@ const CERTIFICATE_HOLDER: ApiCaller = { name: 'rpc.tls', role: 'admin', tenant: 
 export class CallAuthenticator {
   readonly #options: CallAuthenticatorOptions
   #tokens = new TokenTable([])
-  /** The API tokens that are stored in the cluster. Null until the node has opened its ranges. */
+  /**
+   * The API tokens that are stored in the cluster. Null during startup, until this node has opened its replicated
+   * storage.
+   */
   storedTokens: StoredTokens | null = null
   readonly #throttle: AuthThrottle
   /** The identity of a caller who sends no token, or null if a token is required. */
   #withoutToken: ApiCaller | null = null
   /**
-   * One callback for each open stream that was not authenticated by a token stored in the cluster. When the configured
-   * tokens are replaced, each callback checks whether its stream is still authorized.
+   * Callbacks that recheck whether an open gRPC stream is still authorized. They run when the API tokens in the
+   * configuration are replaced. Streams that use a token stored in the cluster have no callback here.
    */
   readonly #rechecks = new Set<() => void>()
   readonly #challenges = new WeakMap<Http2Session, string>()
@@ -63,8 +66,8 @@ export class CallAuthenticator {
       (token): ApiToken => ({ token, name: 'cluster.secret', role: 'admin', tenant: null }),
     )
     this.#tokens = new TokenTable([...tokens, ...secretTokens])
-    // With TLS but no cluster secret, a certificate is all that is needed to join the cluster as a node. Any
-    // certificate holder therefore has full access already, and needs no API token.
+    // If the cluster uses TLS but no shared secret, anyone with a valid certificate can join it as a node and so gain
+    // full access. Requiring an API token from such a caller would add no protection.
     if (tls !== null && secrets.length === 0) this.#withoutToken = CERTIFICATE_HOLDER
     else this.#withoutToken = this.#tokens.isEmpty && isLoopback(host) ? ANONYMOUS : null
     for (const recheck of this.#rechecks) recheck()
@@ -133,8 +136,8 @@ export class CallAuthenticator {
   }
 
   /**
-   * Verifies that a call comes from a node of this cluster. Nodes authenticate with a two-step handshake. Until that is
-   * complete, this throws a {@link Refusal} that carries what the caller needs for its next step.
+   * Verifies that a gRPC call comes from a node of this cluster, by challenge and response. Until the caller has passed
+   * both steps of that handshake, this throws a {@link Refusal} that carries the data for the caller's next step.
    */
   #checkNode(session: Http2Session, headers: IncomingHttpHeaders): void {
     const { identity, admits } = this.#options

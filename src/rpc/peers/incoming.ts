@@ -24,7 +24,7 @@ export class IncomingLinks {
   readonly #wake: DeadlineTimer
   readonly #wires = new Map<number, AcceptedWire>()
   readonly #served = new Map<AcceptedSession, Served>()
-  /** The incoming RPC sessions that are serving at least one streaming call. */
+  /** For each incoming RPC link with at least one streaming call in progress, the object that tracks its calls. */
   readonly #streaming = new Set<ServerCalls>()
   readonly #reader = new BodyReader()
   #lastConnection = 0

@@ -9,8 +9,8 @@ import { syncDirectory } from '../../../base/io/sync-directory.ts'
  */
 export async function writeBackupFile(given: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
   const existing = await stat(given).catch(() => null)
-  // If the destination is a device or a named pipe, write to it directly. Renaming a temporary file over it would
-  // replace it.
+  // If the backup's path is a device or a named pipe, write to it directly. The usual method, renaming a temporary file
+  // to that path, would replace the device or pipe.
   if (existing !== null && !existing.isFile()) return await writeFile(given, chunks)
   const path = existing === null ? given : await realpath(given)
   const temporary = `${path}.${randomBytes(4).toString('hex')}.partial`

@@ -85,8 +85,8 @@ function restoreSessions(
   options: RestoreOptions,
 ): Promise<Outcome[]> {
   /**
-   * The queue of a shared subscription accepts a backup's messages only after it has been told to. This tells it, if
-   * the given subscription of a restored session is shared.
+   * If a restored session's subscription is a shared one, tells its queue to accept this backup's messages. The queue
+   * takes no messages from a backup without that step.
    */
   const admitGroup = async (tenant: TenantId, { filter }: InboxSubscription) => {
     const group = groupQueueOf(tenant, filter)
@@ -105,9 +105,9 @@ function restoreSessions(
         isRouted = true
         return Promise.all(all.map((each) => addRoute(key, incarnation, each)))
       })
-      // The restore added no subscription routes for this session. That happens if an earlier restore was interrupted,
-      // and the session's client has since connected and added the routes itself. The queues of its shared
-      // subscriptions must still be told to accept the backup's messages.
+      // Normally, adding a restored session's routes also tells the queues of its shared subscriptions to accept the
+      // backup's messages. If no routes were added, tell those queues here. That happens if an earlier restore was
+      // interrupted, and the client has since connected and added the routes itself.
       if (outcome === 'restored' && !isRouted) {
         await Promise.all(part.subscriptions.map((each) => admitGroup(key.tenant, each)))
       }

@@ -4,10 +4,13 @@ import { caFileOf, choiceOf, integerOf, pathOf, type Section, wordsOf } from './
 export interface Listener {
   subject: Subject
   section: Section
-  /** The listener's key under `mqtt.listeners` in the generated configuration. `config` holds its options. */
+  /**
+   * The name that this mosquitto listener gets under `mqtt.listeners` in the generated FlockMQ configuration. `config`
+   * holds its options.
+   */
   name: string
   config: ConfigTree
-  /** Whether the client certificate is the login, so that no password is checked. */
+  /** True if this mosquitto listener authenticates clients by their certificate alone, without a password. */
   certificateLogin: boolean
 }
 
@@ -34,7 +37,10 @@ export function disableListener(listener: Listener, subject: Subject, reason: st
   conversion.note('unconverted', subject, `the listener ${listener.name} is disabled: ${reason}`)
 }
 
-/** Converts a listener. A `host` of undefined means all addresses, and port 0 a unix socket at the path `host`. */
+/**
+ * Converts a mosquitto listener to a FlockMQ listener. If `host` is undefined, it listens on all addresses. If `port`
+ * is 0, it is a unix socket and `host` is the socket's path.
+ */
 export function convertListener(
   { subject, section, port, host }: { subject: Subject; section: Section; port: number; host: string | undefined },
   nameOf: (type: string) => string,

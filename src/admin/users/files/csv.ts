@@ -64,7 +64,10 @@ export class CsvTable {
     return rows?.length === lines.length ? rows : lines.map(({ text }) => parseRows(text, this.#delimiter)?.[0] ?? null)
   }
 
-  /** Returns the fields of a row, or null if it is empty or repeats the header. */
+  /**
+   * Returns the user fields in one row of the CSV file. Returns null for an empty row, and for a row that repeats the
+   * header.
+   */
   read(cells: readonly string[] | null): Fields | null {
     if (cells === null) refuse('a quote is not closed, or a cell contains a line break')
     if (cells.every((cell) => cell === '')) return null

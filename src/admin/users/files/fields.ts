@@ -38,8 +38,9 @@ export function fieldOf(title: string): Field | undefined {
 }
 
 /**
- * Maps the column titles or JSON keys of a user file to user fields. An unknown title is an error, because a misspelled
- * `roles` would give users full access. With `ignoreUnknown`, unknown titles are ignored instead.
+ * Maps the column titles or JSON keys of a user file to user fields. An unknown title is an error, unless
+ * `ignoreUnknown` is set. Otherwise a misspelled `roles` column would leave users with the default role, which grants
+ * full access.
  */
 export function fieldsOf(titles: readonly string[], what: 'column' | 'field', ignoreUnknown = false): Field[] {
   const fields = titles.map((title) => {
@@ -68,7 +69,10 @@ export function toUser(fields: Fields, saltPosition: SaltPosition | undefined): 
   return user
 }
 
-/** Formats roles for one cell: separated by `|`, or as a JSON array if a name would not be read back from that. */
+/**
+ * Formats a user's roles as one CSV cell, separated by `|`. Uses a JSON array instead if a role name would be misread,
+ * for example because it contains a separator.
+ */
 export function formatRoles(roles: readonly string[]): string {
   return roles.some((role) => /[,;|]|^[\s[]|\s$/.test(role)) ? JSON.stringify(roles) : roles.join('|')
 }

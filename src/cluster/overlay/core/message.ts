@@ -12,13 +12,13 @@ export interface Position {
    */
   readonly sourceId: number
   /**
-   * The version up to which the sender has copied one node's gossiped entries. An older write can be missing from the
-   * copy if a later version has overwritten it.
+   * The version up to which the sender has copied one node's gossiped entries. The copy need not include every write up
+   * to this version, because a write is skipped once a later one has overwritten the same key.
    */
   readonly version: number
   /**
-   * Set while the sender is fetching all of one node's gossiped entries again from the start, and otherwise 0. The
-   * sender's partial copy already reflects all deletions up to this version.
+   * Normally 0. A sender that has missed deletions of a node's gossiped entries must copy all those entries again.
+   * Meanwhile this is the version up to which its new, partial copy already reflects all deletions.
    */
   readonly resetTo: number
 }
@@ -29,12 +29,16 @@ export interface Position {
  */
 export interface Digest {
   type: 'digest'
-  /** True if the receiver may reply with its own digest, to request the entries that it lacks. */
+  /**
+   * True if the receiver may reply with its own list of versions (its digest), to request the gossiped entries that it
+   * lacks.
+   */
   wantsReply: boolean
   positions: readonly Position[]
   /**
-   * All nodes replicate one last-writer-wins map by gossip. This is the checksum of the sender's copy, for the receiver
-   * to compare with its own. Null skips the comparison.
+   * Besides each node's own entries, gossip replicates one last-writer-wins map that any node may write (the hints).
+   * This is the checksum of the sender's copy of that map, which the receiver compares with its own. Null skips the
+   * comparison.
    */
   hints: readonly [number, number] | null
 }
@@ -53,21 +57,24 @@ export interface Delta {
    */
   from: number
   /**
-   * The highest version that this batch of gossiped changes covers. It is lower than `last` if the sender had more
-   * changes than fit into the message.
+   * The highest version that this batch of gossiped changes covers. If not all changes fit into the message, it is
+   * lower than the highest version that the sender has (`last`).
    */
   to: number
-  /** The latest version of the node's gossiped entries that the sender has. */
+  /** The highest version that the sender has of the gossiped entries of the node that this message is about. */
   last: number
   /**
-   * A deleted entry leaves a tombstone, which the node that owns the entry eventually purges. All tombstones up to this
-   * version have been purged.
+   * The version up to which tombstones have been purged. Deleting a gossiped entry leaves a tombstone, which the node
+   * that owns the entry keeps only for a while.
    */
   purgedVersion: number
   entries: readonly Entry[]
 }
 
-/** Per-bucket checksums of the shared last-writer-wins map, sent when two nodes' checksums of the whole map differ. */
+/**
+ * Sent when two nodes' copies of the gossiped last-writer-wins map differ. The map's keys are hashed into buckets, and
+ * this message has a checksum for each bucket, to find those that differ.
+ */
 export interface HintSums {
   type: 'hint-sums'
   sums: Uint32Array
@@ -81,8 +88,8 @@ export interface HintPush {
    */
   isGossip: boolean
   /**
-   * Two nodes repair their copies of a shared map by exchanging the hash buckets that differ. True if not all such
-   * buckets fit into this message, so the receiver should start another checksum comparison.
+   * True if the two nodes' copies of the gossiped last-writer-wins map differ in more hash buckets than fit into this
+   * message. The receiver should then start another checksum comparison, to repair the rest.
    */
   more: boolean
   /**

@@ -91,8 +91,8 @@ export interface Hello {
   type: 'hello'
   address: Address
   /**
-   * A node sends discovery messages in rounds. This is the number of the sender's current round, counted from the start
-   * of its process.
+   * The sequence number of this discovery message. The sender increments it for each round of discovery messages since
+   * its process started. The recipient returns it in `echo`.
    */
   seq: number
   /**
@@ -107,7 +107,10 @@ export interface Hello {
    * sender cannot be the founder.
    */
   expect: number
-  /** The number of nodes without a cluster that the sender sees, including itself. `digest` is a hash of their ids. */
+  /**
+   * How many nodes the sender has discovered that belong to no cluster yet, counting the sender itself. `digest` is a
+   * hash of those nodes' ids.
+   */
   sees: number
   digest: number
   /** When the sender's cluster formed, in ms since 1970. 0 if it has none. */
@@ -154,6 +157,6 @@ export interface Header {
 
 export interface Packet extends Header {
   messages: Message[]
-  /** Number of messages skipped because their type is unknown to this version. */
+  /** Number of messages in this SWIM packet that were skipped, because this release does not know their type. */
   unknown: number
 }

@@ -67,9 +67,9 @@ export function lagPenalty(lagMs: number, options: SwimOptions): number {
 }
 
 /**
- * Returns the time in which an update reaches all nodes, except with probability 10^-6. While few nodes have it, each
- * interval multiplies their number by `1 + gossipNodes * (1 - loss)`. Once most have it, each interval misses at most
- * `e^-gossipNodes` of the rest.
+ * Returns the time within which a gossiped update reaches all nodes, except with probability 10^-6. The spread has two
+ * phases. At first, each gossip interval multiplies the number of informed nodes by `1 + gossipNodes * (1 - loss)`.
+ * Once most are informed, each interval leaves at most the fraction `e^-gossipNodes` of the others uninformed.
  * Source: Demers et al., "Epidemic algorithms", 1987, 1.3 (push).
  */
 export function spreadMs(hosts: number, lossPercent: number, options: SwimOptions): number {
@@ -80,12 +80,14 @@ export function spreadMs(hosts: number, lossPercent: number, options: SwimOption
 }
 
 /**
- * Returns the convergence bound that the simulation checks: the time after which two running, connected nodes see each
- * other as alive, whatever their earlier views, except with probability 10^-6.
+ * Returns the time within which two running, connected nodes see each other as alive, even if each thought that the
+ * other was dead. The simulation checks this bound, which is exceeded with probability 10^-6.
  *
- * Each pings the other once per `deadProbeIntervalMs`. A ping and its reply both arrive with probability `(1 -
- * loss)^2`, so both directions fail in one interval with probability `(1 - (1 - loss)^2)^2`. The bound adds the time to
- * gossip the refutation, and one push/pull interval for nodes that gossip missed. Local health scales none of these.
+ * The bound is the sum of three times, none of which is scaled by Lifeguard's local health score:
+ * - The time until a ping succeeds. Each node pings the other once per `deadProbeIntervalMs`. A ping and its reply
+ *   both arrive with probability `(1 - loss)^2`, so both nodes' pings fail with probability `(1 - (1 - loss)^2)^2`.
+ * - The time to gossip the refutation of the death.
+ * - One push/pull interval, for nodes that gossip missed.
  */
 export function reunionBoundMs(hosts: number, lossPercent: number, options: SwimOptions): number {
   const answered = (1 - lossPercent / 100) ** 2

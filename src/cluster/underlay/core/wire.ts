@@ -193,9 +193,8 @@ function readState(body: BinaryReader): Message {
   const incarnation = readIncarnation(body)
   const ageSeconds = body.u32()
   const record = readRecord(body)
-  // The message gives a member's SWIM state (such as suspect) with its incarnation number, and also the member's record
-  // with an incarnation number of its own. A state cannot be older than the record that it comes with, so reject that
-  // as malformed.
+  // The message has two SWIM incarnation numbers for the member: one for its state (such as suspect) and one for its
+  // record (address and metadata). The state can never be older than the record, so such a message is malformed.
   if (incarnation < record.incarnation) body.bad = true
   return { type: 'state', state: state ?? 'alive', incarnation, ageSeconds, record }
 }

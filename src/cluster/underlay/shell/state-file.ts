@@ -91,8 +91,8 @@ export class StateFile {
     } finally {
       await handle.close()
     }
-    // Do not rename the temporary file over the state file if a synchronous write has stored a newer state while this
-    // background write was running.
+    // Discard this background write if a synchronous write has saved a newer membership state meanwhile. Renaming the
+    // temporary file would overwrite that newer state.
     if (version === this.#version) renameSync(file, this.#path)
   }
 }

@@ -23,8 +23,8 @@ import { Settings } from './settings.tsx'
 import { fullestOf, labelOf, type Quota, QuotaShare, QuotaUsage, Usage } from './usage.tsx'
 
 /**
- * The tenant list needs one quota request per tenant shown. Pages are therefore short, and quotas are polled
- * infrequently.
+ * The console's tenant list sends a separate request for the quotas of each tenant that it shows. To limit that load,
+ * its pages are short and it refreshes the quotas infrequently.
  */
 const PAGE_SIZE = 20
 const QUOTAS_POLL_MS = 10_000

@@ -62,7 +62,10 @@ export function indentJson(text: string | undefined): string | null {
 
 const numbers = new WeakMap<Message, ReadonlyMap<string, number>>()
 
-/** Returns the numbers in a payload by their JSON path. A payload that is only a number has the path `value`. */
+/**
+ * Extracts the numeric fields of a message's JSON payload, keyed by their dotted path. If the whole payload is a single
+ * number, its key is `value`.
+ */
 export function numbersOf(message: Message): ReadonlyMap<string, number> {
   const known = numbers.get(message)
   if (known !== undefined) return known

@@ -1,9 +1,9 @@
 /**
- * Binary search among packed keys. `slots[i * stride]` is the offset of key i in `bytes`, and the next number is its
- * length.
+ * Binary search among sorted keys that are packed into one byte array, `bytes`. `slots[i * stride]` is the offset of
+ * key i, and `slots[i * stride + 1]` is its length.
  *
- * Hot path: each read does three or four searches. Neighbouring keys share long prefixes (tenant, topic), so the bytes
- * that `key` is known to share with both ends of the interval are not compared again.
+ * Hot path: each read does three or four searches. Neighbouring keys share long prefixes (tenant, topic). The search
+ * therefore skips the prefix that `key` is known to share with the keys at both ends of the remaining interval.
  * Source: Manber and Myers, "Suffix arrays", 1993, 2.1 (binary search with the lesser of two common prefixes).
  *
  * @returns `~index` if `key` is found. Otherwise the index of the first greater key, or `count` if there is none.

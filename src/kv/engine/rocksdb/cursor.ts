@@ -116,8 +116,9 @@ export class RocksCursor implements Cursor {
       for (;;) {
         const { rows, finished } = binding.iterator_nextv_sync(backward, 1)
         const hint = rows[0]
-        // `hint` comes from a temporary reverse iterator, which sees newer data than this cursor's snapshot. So use it
-        // only as a starting point, and scan the snapshot forward from there.
+        // `hint` is the preceding key as found by a temporary reverse iterator. That iterator sees newer data than this
+        // cursor's snapshot, so the key may be wrong. Use it only as the starting point of a forward scan of the
+        // snapshot.
         const from = hint ?? this.#bounds.start ?? NOTHING
         if (this.#seek(from) && compareBytes(this.key, key) < 0) return this.#walkTo(key)
         if (hint === undefined || finished) return this.#invalidate()

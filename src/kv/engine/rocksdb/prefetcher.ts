@@ -11,10 +11,10 @@ const WAITING_MAX = 4_096
 
 /**
  * Warms RocksDB's block cache on a worker thread, so that the event loop does not block on disk reads. The thread
- * starts with the first scan.
+ * starts with the first scan. If the thread fails, reads continue without prefetching.
  *
- * Without it, sessions resuming 10 GB of queued messages blocked the event loop two thirds of the time (benchmark:
- * `long`). If it fails, reads continue without it.
+ * Without prefetching, sessions that resumed with 10 GB of queued messages blocked the event loop two thirds of the
+ * time (benchmark: `long`).
  */
 export class Prefetcher {
   readonly #handle: bigint

@@ -45,8 +45,9 @@ export interface InitialRanges {
   /** The keys at which the service's key space is initially split into ranges. */
   splits: readonly Uint8Array[]
   /**
-   * The stores that each get a voter of the initial ranges. All of these stores must be given the same list. If the
-   * list is empty, this store creates no ranges and receives its replicas from other stores.
+   * The stores on which a new cluster's initial ranges are created, each with a voting replica. All of these stores
+   * must be given the same list. If the list is empty, this store creates no ranges and receives its replicas from
+   * other stores.
    */
   stores: readonly string[]
 }
@@ -149,7 +150,7 @@ export function storedMerge(engine: Engine, { service, id }: RangeDescriptor): M
   return stored === undefined ? NO_MERGE : decodeMergeState(stored)
 }
 
-/** Loads the group's Raft configuration and the lowest unused replica id. */
+/** Loads a range's Raft configuration (its voters and learners) and the id to give to its next new replica. */
 export function storedConfig(engine: Engine, descriptor: RangeDescriptor): { config: ConfState; next: number } {
   const { service, id, replicas } = descriptor
   const stored = engine.get('meta', configKey(service, id))

@@ -3,9 +3,9 @@ import type { Bounds } from '../../engine/engine.ts'
 import { cutAt } from '../../range/boundary.ts'
 
 /**
- * The number of recent command keys that are kept to choose where to split a busy range. One key is sampled per
- * `COMMANDS_PER_KEY` commands, so the sample covers the last 8,192 commands. A split at the median key gives each side
- * 50 % of the load, with a standard error of 3 percentage points.
+ * A busy range is split at the median of a sample of the keys that recent commands used. This is the size of that
+ * sample. One command in `COMMANDS_PER_KEY` is sampled, so it covers the last 8,192 commands. With this size, each half
+ * gets 50 % of the load, with a standard error of 3 percentage points.
  */
 const KEYS_KEPT = 256
 const COMMANDS_PER_KEY = 32
@@ -22,7 +22,10 @@ export class LoadStats {
   readonly #keys: Uint8Array[] = []
   #at = 0
   #until = COMMANDS_PER_KEY
-  /** The cached split key that {@link middle} last computed. It is valid until another command's key is sampled. */
+  /**
+   * Caches the key at which to split the range, as last computed by {@link middle}. It is valid until the key of
+   * another command is added to the sample.
+   */
   #cached: { bounds: Bounds; middle: Uint8Array | null } | null = null
 
   /**
@@ -40,8 +43,9 @@ export class LoadStats {
   }
 
   /**
-   * Returns a split key with about half of the sampled commands on each side. Returns null if there are too few samples
-   * or one key dominates. All data stored under one command's key stays on the same side of the split.
+   * Returns a key at which to split the range, with about half of the sampled commands on each side. Returns null if
+   * there are too few samples, or if one key gets most of the commands. The split never separates data that is stored
+   * under the same command key, such as one session's records.
    */
   middle(bounds: Bounds): Uint8Array | null {
     if (this.#cached?.bounds !== bounds) this.#cached = { bounds, middle: this.#median(bounds) }
@@ -54,8 +58,8 @@ export class LoadStats {
     const keys = this.#keys.filter(inside).sort(compareBytes)
     if (keys.length < KEYS_MIN) return null
     const middle = keys[keys.length >>> 1]!
-    // If the median key equals the smallest key, at least half of the sampled commands use that one key. A split there
-    // would leave no load on the left side, so suggest none.
+    // The median of the sampled keys is where a busy range is split. If it equals the smallest key, at least half of
+    // the commands use that one key. The left half would then get no load, so suggest no split.
     return compareBytes(middle, keys[0]!) <= 0 ? null : middle
   }
 }

@@ -3,8 +3,9 @@ import type { ErasedRange } from '../erased-types.ts'
 import type { RaftGroup } from './raft-group.ts'
 
 /**
- * Minimum interval between polls for a range's next deadline, and so the maximum delay added to a deadline. A poll
- * reads the disk, which is too costly to do after every log entry.
+ * Minimum interval between checks of when a range's next time-triggered command (such as an expiry) is due. A command
+ * can therefore run this much late. Checking after every log entry would be too costly, because each check reads the
+ * disk.
  */
 const POLL_MS = 20
 /** Delay before time-triggered commands are proposed again after a rejection. */
@@ -17,19 +18,19 @@ export class ScheduledCommands {
   readonly #range: ErasedRange
   readonly #group: RaftGroup
   /**
-   * True if the state machine reported an overdue deadline, but then returned no commands to run. The next check is
-   * then delayed, to avoid a busy loop.
+   * True if the state machine said that a time-triggered command (such as an expiry) was due, but then returned none.
+   * It is then asked again only after a delay, to avoid a busy loop.
    */
   #idle = false
   #polledMs = Number.NEGATIVE_INFINITY
   /**
-   * Says what happens at `dueMs`. If true, the state machine is only polled for its next deadline. If false, a
-   * time-triggered command, such as an expiry, is known to be due.
+   * True if `dueMs` is only the time at which to ask the state machine again when its next command is due. False if a
+   * time-triggered command, such as an expiry, is known to be due at `dueMs`.
    */
   #pollPending = false
   /**
-   * True if time-triggered commands, such as expiries, have just been proposed. Since more may already be due, the next
-   * applied log entry triggers an immediate check for the next deadline.
+   * True if time-triggered commands, such as expiries, have just been proposed. More of them may already be due. So
+   * when the next log entry is applied, check for them immediately.
    */
   #inFlight = false
   #takenMs = 0
@@ -40,8 +41,8 @@ export class ScheduledCommands {
   }
 
   /**
-   * Whether time-triggered commands may be due. Also true if the clock was set back since the last poll, which makes
-   * the cached deadline unreliable.
+   * Whether time-triggered commands, such as expiries, may be due. Also true if the clock was set back since their due
+   * time was last read, because that cached time is then unreliable.
    */
   isDue(nowMs: number): boolean {
     return this.dueMs <= nowMs || nowMs < this.#polledMs
@@ -53,7 +54,8 @@ export class ScheduledCommands {
     this.#pollPending = false
     const dueMs = this.#group.leads ? this.#range.nextDueMs() : null
     this.dueMs = dueMs ?? Number.POSITIVE_INFINITY
-    // Avoid a busy loop if the service reports a deadline in the past but has no commands to run.
+    // The state machine may say that a time-triggered command is overdue, yet return none to run. Wait a second before
+    // asking again, to avoid a busy loop.
     if (this.#idle && this.dueMs <= nowMs) this.dueMs = nowMs + 1_000
     this.#idle = false
   }
@@ -105,8 +107,8 @@ export class ScheduledCommands {
     this.#inFlight = true
     this.#takenMs = nowMs
     const run = { stream: '', previous: 0, first: 0, count: commands.length, answered: 0 }
-    // Tag the proposal with the range's most recently applied epoch (the version of its key boundaries), because the
-    // commands were computed from the state at that epoch.
+    // The time-triggered commands were computed from the range's latest applied state. So tag their proposal with the
+    // version of the key boundaries (the epoch) in that state.
     const { id, epoch } = this.#range.latest
     return { range: id, epochVersion: epoch.version, run, keys: [], commands, bytes: 0, early: false }
   }

@@ -92,9 +92,9 @@ export class RaftRouter implements ReplicaOpenListener {
   }
 
   /**
-   * Handles a replica's report that it is damaged: the leader removes that replica from the range. A leader that has
-   * itself halted (stopped applying its log) ignores the report, because all replicas may have halted for the same
-   * reason.
+   * Handles a replica's report that it is damaged: the leader removes that replica from the range. The leader ignores
+   * the report if an error has also stopped the leader from applying its log. All replicas may then have hit the same
+   * error.
    */
   #onDamaged(from: string, range: string, replica: ReplicaId): void {
     const localReplica = this.#registry.initializedReplica(range)

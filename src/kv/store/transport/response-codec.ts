@@ -148,6 +148,7 @@ function read(reader: BinaryReader): unknown {
 }
 
 function readFields(reader: BinaryReader): Record<string, unknown> {
-  // Unlike an assignment, `fromEntries` treats a `__proto__` key as an ordinary property.
+  // Build the decoded object with `fromEntries`. Assigning to a key named `__proto__` would change the object's
+  // prototype instead of creating a property.
   return Object.fromEntries(reader.list(() => [reader.strictText(), read(reader)]))
 }

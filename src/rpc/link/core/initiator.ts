@@ -35,7 +35,8 @@ export type InitiatorInput =
   | { type: 'packet'; connection: number; bytes: Buffer }
   | { type: 'closed'; connection: number }
   /**
-   * The driver has processed this many bytes of received frame bodies, so the peer can be granted as much new credit.
+   * Flow control: the driver has processed this many bytes of received frame bodies, so the peer may send that many
+   * more.
    */
   | { type: 'consumed'; bytes: number }
   | { type: 'tick' }
@@ -45,13 +46,14 @@ export type InitiatorInput =
    */
   | { type: 'hint' }
   /**
-   * Reports that the peer's process has restarted. `lastIncarnation` is an upper bound on the incarnation numbers that
-   * the old process used.
+   * Reports that the peer's process has restarted. The old process had an incarnation number of at most
+   * `lastIncarnation`, so a link to a higher incarnation is not affected.
    */
   | { type: 'restarted'; lastIncarnation: number }
   /**
-   * Reports that a caller has abandoned an RPC request. If the link to the peer is stalled, it reconnects and resends
-   * its unacknowledged frames. Resent frames carry the `late` flag, so that the peer can drop abandoned requests.
+   * Reports that a caller has abandoned an RPC request. If the link to the peer is stalled, the link reconnects and
+   * resends its unacknowledged frames. They are flagged as `late`, so that the peer can drop requests whose caller is
+   * no longer waiting.
    */
   | { type: 'resetIfStalled' }
   /** Ends the link, because the peer was removed or this node is closing. */
@@ -62,7 +64,10 @@ export type InitiatorInput =
  * order of these fields.
  */
 export interface InitiatorReady {
-  /** The number of a connection that the driver must close, or null. Later inputs for that connection are ignored. */
+  /**
+   * If not null, the driver must close the connection that has this number (see {@link dial}). Later inputs from that
+   * connection are ignored.
+   */
   hangUp: number | null
   /**
    * If not null, the driver must open a new connection to the peer, and label that connection's later inputs with this
@@ -77,8 +82,8 @@ export interface InitiatorReady {
    */
   bodies: Buffer[]
   /**
-   * Set if the RPC link's session, which tracks frames across reconnects, was lost. Holds the unacknowledged frames,
-   * which may or may not have reached the peer. Later frames use a new session.
+   * Set if the link has lost the state that lets it resend frames after a reconnect (its session). `frames` are the
+   * unacknowledged frames, which may or may not have reached the peer. Later frames start a new session.
    */
   lost: { reason: DiscardReason; frames: readonly OutFrame[] } | null
   /** The result of comparing the peer's clock with the local one, or null if this step made no comparison. */
@@ -97,18 +102,19 @@ interface Session {
 }
 
 /**
- * The state machine for the dialling side of a link to one peer. It keeps its session across reconnects, and discards
- * it only if the peer has restarted or lost it.
+ * The state machine for the dialling side of an RPC link to one peer. The link's session tracks unacknowledged frames,
+ * so that they can be resent after a reconnect. The session is discarded only if the peer has restarted or has lost its
+ * side of it.
  *
- * It does no I/O and takes time as an argument, so a run can be replayed from its inputs.
+ * The state machine does no I/O and takes time as an argument, so a run can be replayed from its inputs.
  */
 export class Initiator {
   #state: LinkState = 'idle'
   readonly #options: InitiatorOptions
   #session: Session
   /**
-   * The link session that this node proposes to the peer in the current handshake. A link session tracks frames across
-   * reconnects. The existing session is proposed unless the peer has restarted.
+   * The session (the state that lets frames be resent after a reconnect) that this node offers to the peer in the
+   * current handshake. It is the existing session, or a new one if the peer has restarted.
    */
   #offer: Session
   #peerIncarnation: number | null = null
@@ -261,9 +267,9 @@ export class Initiator {
   }
 
   /**
-   * Replies to the peer's handshake challenge with this node's proof of identity. The challenge could be forged,
-   * because the peer is not authenticated yet. So this method only chooses the link session to propose, and must not
-   * discard any state.
+   * Replies to the peer's handshake challenge with this node's proof of identity, and offers to resume the link's
+   * session or to start a new one. This method must not discard any state. The peer is not authenticated yet, so the
+   * challenge could be forged.
    */
   #onChallenge(challenge: ChallengePacket, bytes: Buffer, nowMs: number): void {
     const known = this.#peerIncarnation
@@ -326,8 +332,8 @@ export class Initiator {
   }
 
   /**
-   * Handles a peer whose clock differs too much from the local one. Callers see the peer as unreachable, not as having
-   * refused the handshake.
+   * Closes the connection to a peer whose clock differs too much from the local one. RPC callers then get the error for
+   * an unreachable peer, not the one for a refused handshake.
    */
   #onClockSkew(nowMs: number): void {
     this.#options.meters.refusals++
@@ -386,8 +392,9 @@ export class Initiator {
   }
 
   /**
-   * Starts a new link session as soon as the peer is known to have restarted. Frames queued from now on are meant for
-   * the peer's new process. They would be lost if the old session were discarded only at the next handshake.
+   * As soon as the peer is known to have restarted, discards the link's session (its record of unacknowledged frames)
+   * and starts a new one. This cannot wait for the next handshake. Frames queued until then are meant for the peer's
+   * new process, and would be discarded with the old session.
    */
   #restarted(lastIncarnation: number, nowMs: number): void {
     if (this.#peerIncarnation === null || this.#peerIncarnation > lastIncarnation) return
