@@ -60,8 +60,8 @@ export class FileAuth implements AuthPlugin, MetricSource {
   #reloading: Promise<void> | null = null
   #lastRead = ''
   /**
-   * The last fingerprint (inode, size and timestamps) of the users and ACL files while they are being modified in
-   * place, and since when it has been unchanged.
+   * Used to wait until an edit of the users or ACL file has finished. `found` is the files' latest fingerprint (inode,
+   * size and timestamps), and `sinceMs` is when it last changed.
    */
   #changing = { found: '', sinceMs: 0 }
   #cancelCheck: () => void = () => {}

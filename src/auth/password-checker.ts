@@ -34,8 +34,8 @@ const HASHES_MAX = 2
  */
 const HASHES_WAITING_MAX = 256
 /**
- * Maximum time in ms that a password check may wait for its hash computation to start. It is shorter than the default
- * timeout for plugin calls; see `node/plugins.ts`.
+ * Maximum time in ms that a password check may be queued before its hashing starts. The check runs inside a call to the
+ * auth plugin, so this is shorter than the default timeout of such calls; see `node/plugins.ts`.
  */
 const HASH_WAIT_MS_MAX = 4_000
 const CACHE_OPTIONS = { entriesMax: 100_000, acceptedMs: 24 * 3600_000, refusedMs: 5_000 }
@@ -89,7 +89,10 @@ export class PasswordChecker {
     })
   }
 
-  /** @param users the number of users that the auth plugin has, or null if it is not known yet */
+  /**
+   * Writes the metrics on password checks to `sink`.
+   * @param users the number of users that the auth plugin has, or null if it is not known yet
+   */
   collect(sink: MetricSink, users: number | null): void {
     const { pool } = this
     sink.gauge('flockmq_auth_hashes_running', 'Password hashes being computed.', pool.running)

@@ -40,8 +40,8 @@ async function derive(stored: StoredPassword, password: Uint8Array): Promise<Uin
     case 'argon2id': {
       const { hashOnThread } = await import('./hash-threads/threads.ts')
       const { text: _text, hash: _hash, ...parameters } = stored
-      // Copy the password and salt into their own buffers. Sending a view to a worker thread would copy its whole
-      // underlying ArrayBuffer.
+      // Copy the password and salt into their own buffers before sending them to the worker thread. They may be views
+      // into a much larger ArrayBuffer, and sending a view copies that whole buffer.
       const bytes = { password: new Uint8Array(password), salt: new Uint8Array(salt) }
       return hashOnThread({ ...parameters, ...bytes, hashBytes: hash.length })
     }

@@ -46,7 +46,7 @@ export function queuesTopic(inbox: string, topic: string): boolean {
   return partitionOf(topic, partitions) === partition
 }
 
-/** Returns the name that stands for a connector where a client id is shown, as in events. */
+/** A connector has no client id. Returns the substitute that is shown for it, for example in events. */
 export function connectorClientId(name: string): string {
   return `$connector/${name}`
 }

@@ -32,8 +32,9 @@ export class TokenBucket {
   }
 
   /**
-   * Takes one token from the bucket, or returns false. Unlike {@link tryTake}, this refills the bucket only when it is
-   * empty. After an idle period, a burst can therefore use the leftover tokens plus one full bucket.
+   * Takes one token, or returns false if none is available. Unlike {@link tryTake}, it adds the tokens for the elapsed
+   * time only once the bucket is empty. After an idle period, a burst can therefore exceed the bucket's size: it gets
+   * the leftover tokens and then a full refill.
    */
   tryTakeLazily(nowMs: number): boolean {
     if (this.#tokens < 1) return this.tryTake(nowMs)

@@ -71,7 +71,10 @@ export interface TenantFlags extends ShowFlags {
   tenant: string
 }
 
-/** Adds `--tenant` and `--json`. @param description help text of `--tenant` */
+/**
+ * Adds the options `--tenant` and `--json` to a CLI command, along with those that select the node.
+ * @param description help text of `--tenant`
+ */
 export function withTenant(command: Command, description: string): Command {
   return withNode(command).option('--tenant <tenant>', description, DEFAULT_TENANT).option('--json', 'print JSON')
 }

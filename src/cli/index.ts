@@ -13,7 +13,8 @@ export async function run(args: readonly string[]): Promise<number> {
     }).parseAsync(args, { from: 'user' })
     return exitCode
   } catch (error) {
-    // Commander has already printed its message. It also throws after --help and --version.
+    // The argument parser (Commander) has already printed its own message. It throws for usage errors, but also after a
+    // successful --help or --version.
     if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT.ok : EXIT.usage
     const failure = describeFailure(error)
     printFailure(failure.message)

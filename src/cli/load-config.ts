@@ -59,7 +59,7 @@ export function inspectFlags(flags: ConfigFlags): ReturnType<typeof inspectConfi
   return inspectConfig(requestOf(flags))
 }
 
-/** Loads the configuration for a node, which can load it again from the same sources. */
+/** Loads a node's configuration. Also returns a function that reloads it with the same command-line flags. */
 export function configSourceOf(flags: ConfigFlags): ConfigSource {
   return { initial: loadFlags(flags), load: () => loadConfig(requestOf(flags)) }
 }

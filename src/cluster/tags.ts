@@ -8,7 +8,9 @@ export function isTag(text: string): boolean {
   return TAG.test(text)
 }
 
-/** True if the text is valid as a tag in a traffic rule, which may also be `zone=NAME`. */
+/**
+ * A traffic rule selects nodes by tag. Returns true if the text is a valid selector: either a plain tag or `zone=NAME`.
+ */
 export function isRuleTag(text: string): boolean {
   return isTag(text.startsWith(ZONE) ? text.slice(ZONE.length) : text)
 }

@@ -20,8 +20,8 @@ export type { RouteChanged, RouteRanges } from './store-client.ts'
 
 export interface DistOptions extends RouteTableOptions {
   /**
-   * Opens the ranges that hold the subscription routes in this node's store. It must report the opened ranges to
-   * `observer` before it returns.
+   * Opens this node's replicas of the ranges that store subscription routes. Before it returns, it must notify
+   * `observer` of each one, so that the routes can be loaded into memory.
    */
   serve: (
     coprocessor: RouteCoprocessor,
@@ -29,7 +29,8 @@ export interface DistOptions extends RouteTableOptions {
     options: ServeOptions<RouteCommand>,
   ) => RouteRanges
   /**
-   * The leases that confirm that the local route table is up to date. Absent on a standalone node, which needs none.
+   * Provides leases: time-limited guarantees from a range's leader that this node's copy of the subscription routes is
+   * up to date. Absent on a standalone node, which needs none.
    */
   leased?: { leases: RouteLeases; clock: Clock }
   changed?: RouteChanged
@@ -42,7 +43,10 @@ export interface DistService extends Dist {
    * topic may miss subscribers.
    */
   ready(): boolean
-  /** Starts collecting the changes to a tenant's routes. Throws UNAVAILABLE unless {@link ready} is true. */
+  /**
+   * Starts recording which subscription routes of a tenant change. Throws UNAVAILABLE if the routes are not loaded yet:
+   * see {@link ready}.
+   */
   watch(tenant: TenantId): RouteWatch
   /**
    * Removes the subscription routes that `node` created before `incarnation`, such as before a restart. Resolves with
@@ -61,9 +65,9 @@ export interface DistService extends Dist {
  */
 const COMMAND_BYTES = 300
 /**
- * Timeout of one attempt to add or remove a subscription route. A newly elected leader may delay its response by 1.5 s,
- * until the routing leases that the previous leader granted have expired. A shorter timeout would only cause useless
- * retries.
+ * Timeout of one attempt to add or remove a subscription route. After an election, the new leader can hold back its
+ * response for 1.5 s. It waits until no node may still route publishes under the previous leader's permission (lease).
+ * A shorter timeout would only cause useless retries.
  */
 const ATTEMPT_MS = 2_000
 

@@ -41,8 +41,8 @@ export interface Inbox {
   /** Deletes a session without publishing its will. Resolves to false if there was none. */
   remove(key: InboxKey, incarnation?: number): Promise<boolean>
   /**
-   * Expires a session early if it has been offline since `sinceMs`. Resolves to false if a client has connected since
-   * then.
+   * Ends an offline session before its expiry interval has passed, provided that it has stayed offline since the time
+   * `sinceMs`. Otherwise resolves to false.
    */
   expire(key: InboxKey, incarnation: number, sinceMs: number): Promise<boolean>
 
@@ -67,14 +67,14 @@ export interface Inbox {
   insert(tenant: TenantId, insert: Insert, done: (error: Error | null, results: InsertResult[] | null) => void): void
 
   /**
-   * Calls `done` when all QoS 0 messages passed earlier to {@link insert} have been delivered locally, queued, sent to
-   * another node or dropped.
+   * Waits for the QoS 0 messages of earlier {@link insert} calls. Calls `done` once each of them has been delivered
+   * locally, queued, sent to another node or dropped.
    */
   whenSent(done: () => void): void
 
   /**
-   * Starts pushing the session's queue to its owner, from the oldest unacknowledged entry. At most `credit` entries are
-   * in flight (pushed but not acknowledged).
+   * Starts delivering a session's queued messages to the connection that owns it, beginning with the oldest
+   * unacknowledged one. At most `options.credit` messages are delivered but unacknowledged at a time.
    */
   open(owner: SessionHandle, options: FeedOptions, sink: FeedSink): Feed
 
@@ -85,9 +85,9 @@ export interface Inbox {
    */
   receive(owner: SessionHandle, packetId: number, digest?: number | null): Promise<PublishNumber>
   /**
-   * Records that the broker rejected a QoS 2 publish that some subscribers may already have received. The client may
-   * miss the rejection and resend the message. The resent message then keeps its deduplication number, so no subscriber
-   * gets it twice. Any other message counts as a new publish.
+   * Records that the broker rejected a QoS 2 publish that some subscribers may already have received. If the client
+   * misses the rejection and resends the message, it is recognized by `digest`, so no subscriber gets it twice. A
+   * different message with the same packet id counts as a new publish.
    */
   refuse(owner: SessionHandle, packetId: number, digest: number): Promise<void>
   /**
@@ -123,7 +123,8 @@ export interface Inbox {
    */
   openTransient(group: GroupKey, id: string, options: FeedOptions, sink: FeedSink): Feed
   /**
-   * True once every node supports clean-session clients as consumers of a shared group's queue ({@link openTransient}).
+   * True once all nodes run a release in which clean-session clients can read from a shared subscription's stored queue
+   * ({@link openTransient}).
    */
   readonly acceptsTransientMembers: boolean
 
@@ -153,14 +154,14 @@ export interface Inbox {
   /** Starts the timers for session expiry and wills. Wills that are due are passed to `publisher`. */
   start(publisher: WillPublisher): void
   /**
-   * The state of this node's leases, which give it the right to serve sessions. A connection that owns a session must
-   * check it before processing input.
+   * Tells whether this node still holds its leases, the time-limited rights to serve sessions. A client connection with
+   * a stored session must check this before it processes input.
    */
   readonly lease: LeaseWatch
   /**
-   * Releases this node's leases at shutdown. A lease is the time-limited right to serve a range's sessions, and the
-   * range's leader would otherwise wait for it to expire. Call this after detaching all sessions and before {@link
-   * close}.
+   * At shutdown, gives up this node's leases (time-limited rights to serve sessions), so that the range leaders need
+   * not wait for them to expire. Call this after detaching all sessions and before {@link close}.
+   *
    * Resolves when the will messages in flight are published, or after `msMax`. Unfinished wills are retried later.
    */
   leave(msMax: number): Promise<void>
@@ -189,14 +190,20 @@ export interface ConnectorInboxes {
    * Resolves to the queue's state, or to null if the queue was permanently deleted.
    */
   configure(key: InboxKey, setup: ConnectorInboxSetup): Promise<ConnectorInboxState | null>
-  /** Deletes a queue permanently. Resolves to its last state, or to null if there was no queue. */
+  /**
+   * Deletes a connector's queue permanently. Resolves to the state that the queue had before, or to null if it did not
+   * exist.
+   */
   retire(key: InboxKey): Promise<ConnectorInboxState | null>
   /**
    * Makes the caller the only owner of a connector's message queue. Fails with NOT_FOUND if the queue does not exist.
    */
   attach(request: ConnectorOwnerRequest): Promise<SessionHandle>
   backlog(key: InboxKey): Promise<ConnectorBacklog | null>
-  /** Records that an insert returned `full`. {@link isFull} is then true until the queue accepts messages again. */
+  /**
+   * Records that a connector's queue refused a message because it was full. {@link isFull} is then true until the queue
+   * accepts messages again.
+   */
   markFull(key: InboxKey): void
   isFull(key: InboxKey): boolean
 }
@@ -211,7 +218,7 @@ export interface ConnectorInboxSetup {
   limits: InboxLimits
   /** The subscriptions that the connector should have. Each topic filter occurs at most once. */
   subscriptions: readonly InboxSubscription[]
-  /** True if the routing table has already been updated to match `subscriptions`. */
+  /** True if the cluster's routing table already holds the routes for the connector's `subscriptions`. */
   routed: boolean
 }
 
@@ -256,13 +263,13 @@ export interface InboxPage {
 export interface SessionHandle extends InboxKey {
   incarnation: number
   /**
-   * A connection id that is never reused. It consists of a number that identifies this run of the node (its
-   * incarnation), and a counter. To edit an offline session's subscriptions, pass {@link NO_CONNECTION}.
+   * The connection's id, which is never reused. It combines a number that identifies this run of the node with a
+   * counter. To edit the subscriptions of a session that has no connection, pass {@link NO_CONNECTION}.
    */
   connection: string
   /**
-   * How many times a connection has attached to the session. Shared groups compare this counter to reject commands from
-   * an older connection.
+   * How many times a connection has attached to the session, so a newer connection has a higher number. A shared
+   * subscription's queue uses it to reject commands from the session's older connections.
    */
   attachment?: number
   /**
@@ -285,13 +292,13 @@ export interface AttachRequest extends InboxKey {
   client: { user: string; address: string; protocol: 3 | 4 | 5 }
   limits: InboxLimits
   /**
-   * Called when this node has lost its lease on the session, so that another node may take the session over. The
-   * connection must be closed immediately.
+   * Called when this node's lease, its time-limited right to serve the session, has ended. Another node can now take
+   * the session over, so the client's connection must be closed immediately.
    */
   lost?: () => void
   /**
-   * Pauses (true) or resumes (false) the client's connection. It is paused while this node is late in renewing its
-   * lease on the session, and must not read or write its socket during that time.
+   * Pauses (true) or resumes (false) the client's connection. This node needs a lease, a time-limited right, to serve
+   * the session. While the lease's renewal is overdue, the connection is paused and must not read or write its socket.
    */
   suspend?: (isSuspended: boolean) => void
   /**
@@ -335,7 +342,10 @@ export interface Attached {
   groups: GroupKey[]
   /** The packet ids of this client's QoS 2 publishes that still await PUBREL. */
   received: { packetId: number; number: number }[]
-  /** The previous session, if it had expired or Clean Start ended it. The caller removes its routes. */
+  /**
+   * The client's previous session, if it had expired or Clean Start ended it. The caller must remove that session's
+   * subscriptions from the routing table.
+   */
   ended: { incarnation: number; subscriptions: InboxSubscription[]; groups: GroupKey[] } | null
   /**
    * The connection that previously owned the session, if it was still attached. It must be disconnected with reason
@@ -410,8 +420,9 @@ export interface Dedup {
   publisher: InboxId
   number: number
   /**
-   * The lowest deduplication number that the publisher may still resend, so records of lower numbers can be deleted. If
-   * absent, the last 1,024 numbers of each publisher are kept.
+   * A queue remembers the numbers of each publisher's messages, to detect duplicates. The publisher will never resend a
+   * number below this one, so lower numbers can be forgotten. If absent, the last 1,024 numbers of each publisher are
+   * kept.
    */
   floor?: number
 }
@@ -441,28 +452,28 @@ export interface FeedOptions {
   /** Maximum bytes of unacknowledged messages. The last message pushed may exceed the limit. */
   bytesMax: number
   /**
-   * Allocates packet ids above 32,767 for the messages of shared subscriptions. The id of a QoS 2 message is committed
-   * before the message is sent. After a reconnect, the delivery therefore completes with the same id [MQTT-4.8.2-4] and
-   * never moves to another member [MQTT-4.8.2-5].
-   *
-   * Messages resent after a reconnect already have ids, which the MQTT layer must reserve. An id stays in use until
+   * Allocates packet ids for the messages of shared subscriptions, from the ids above 32,767. An id stays in use until
    * `free` is called; an acknowledgement alone does not free it.
+   *
+   * The id of a QoS 2 message is stored before the message is sent. After a reconnect, the delivery therefore completes
+   * with the same id [MQTT-4.8.2-4] and never moves to another group member [MQTT-4.8.2-5]. The MQTT layer must reserve
+   * the ids of such resent messages itself.
    */
   packetIds?: { take(): number; free(packetId: number): void }
   /**
-   * How long in ms a shared group member may go without acknowledging any message in flight. After that, its messages
-   * go to other members until it acknowledges one. 0 or absent means no limit. The value may change during delivery,
-   * and does not apply to a session's own queue.
+   * If a member of a shared subscription has messages in flight and acknowledges none for this many ms, its messages go
+   * to other members until it acknowledges one. 0 or absent means no limit. The value can change during delivery. It
+   * does not apply to a session's own queue.
    */
   readonly silenceMs?: number
   /**
-   * Called if the session is not a member of the shared subscription group whose queue it reads, or if that queue was
-   * deleted. No more entries follow. Never called for a session's own queue.
+   * Called when delivery from a shared subscription's queue ends because the session is not a member of the group, or
+   * because the queue was deleted. Never called for a session's own queue.
    */
   absent?: () => void
   /**
-   * Returns the subscription options to apply to each delivered message. Used only for a shared group member with a
-   * clean session.
+   * Returns the subscription options to apply to each delivered message. It is used only when a client with a clean
+   * session reads from a shared subscription's queue.
    */
   subscription?: () => SubscriptionOptions
 }
@@ -481,8 +492,8 @@ export interface FeedEntry {
   /** The DUP flag: true if the queued message may have been sent to the client before. */
   dup: boolean
   /**
-   * True if the client has already sent PUBREC for this QoS 2 delivery. `message` is then null, and PUBREL must be
-   * sent.
+   * True if the client has already sent PUBREC for this QoS 2 message. The broker must then send PUBREL instead of the
+   * PUBLISH, so `message` is null.
    */
   released: boolean
   message: Message | null
@@ -498,7 +509,7 @@ export interface FeedEntry {
  */
 export interface FeedSink {
   entries(entries: readonly FeedEntry[]): void
-  /** Called when the session was taken over or has ended. No more entries follow. */
+  /** Called when the session was taken over or has ended. No more queued messages are delivered after that. */
   lost(reason: 'taken-over' | 'expired' | 'removed' | 'closed'): void
 }
 
@@ -515,8 +526,8 @@ export interface Feed {
    */
   received(sequence: number, packetId: number, done: (error: Error | null) => void): void
   /**
-   * Calls back when a shared group's queue has registered this member as connected, or when delivery to the member has
-   * been closed.
+   * For a shared subscription: calls `done` once the group's queue has recorded that this client is connected. Also
+   * calls it if delivery is closed before that.
    */
   whenOpen?(done: () => void): void
   /**
@@ -532,8 +543,9 @@ export interface PublishNumber {
   /** True if the packet id was already known, which makes the PUBLISH a retransmission. */
   repeated: boolean
   /**
-   * QoS 2 publishes are numbered so that subscribers' queues can detect duplicates. This is the lowest number that the
-   * client may still resend, so the queues may forget lower ones ({@link Dedup.floor}).
+   * The broker numbers a client's QoS 2 publishes, and subscribers' queues remember the numbers to detect duplicates.
+   * This is the number of the oldest publish that the client might still resend. The queues can forget lower numbers
+   * ({@link Dedup.floor}).
    */
   floor: number
 }
@@ -601,9 +613,8 @@ export interface InboxHead extends InboxKey {
 /** Identifies the client that set a will message. */
 export interface WillOwner extends InboxKey {
   /**
-   * The user whose permission to publish the will must be checked. It is null if no check is needed: either the
-   * permission was just checked when the client disconnected, or this is a retry of an earlier attempt to publish the
-   * will.
+   * The user whose permission must be checked before the will is published. Null if no check is needed, either because
+   * it was just made when the client disconnected, or because this is a retry of publishing the will.
    */
   user: string | null
 }
@@ -646,9 +657,9 @@ export interface WillPublisher {
    */
   renewed(incarnation: number): Promise<void>
   /**
-   * Reports messages dropped for a session, as an event and a metric. The reason `full-newest` means that a full queue
-   * rejected new messages; the publisher's node is notified too. `offline` means that QoS 0 messages could not be
-   * forwarded to the session's node.
+   * Emits an event and updates a metric for messages that were dropped instead of delivered to a session.
+   * - `full-newest`: the session's queue was full and rejected new messages. The publisher's node is notified too.
+   * - `offline`: QoS 0 messages could not be forwarded to the node that the client is connected to.
    */
   dropped(key: InboxKey, reason: DropCause, count: number): void
 }
@@ -660,8 +671,8 @@ export interface InboxUsageByTenant {
   /** Returns the tenants whose session storage usage in the given ranges has changed since the last call. */
   changes(ranges: Iterable<string>): Iterable<TenantId>
   /**
-   * Returns a tenant's sessions, queued messages and subscriptions, counted over the ranges that were last passed to
-   * {@link changes}.
+   * Returns how many sessions, queued messages and subscriptions a tenant has stored. Only the ranges given in the
+   * latest call of {@link changes} are counted.
    */
   of(tenant: TenantId): InboxUsage
   /**
@@ -691,8 +702,9 @@ export interface InboxStats {
   drops: number
   willsFired: number
   /**
-   * A session's queue may be stored on a different node than the one its client is connected to. `watching` counts the
-   * remote queues of this node's clients. `watched` counts the local queues of other nodes' clients.
+   * A client can be connected to one node while its session's queue is stored on another. `watching` counts the queues
+   * on other nodes that this node's clients read. `watched` counts the queues on this node that other nodes' clients
+   * read.
    */
   watching: number
   watched: number
@@ -700,18 +712,22 @@ export interface InboxStats {
   pushed: number
   /** Number of RPC messages with session queue updates from other nodes that could not be decoded. */
   malformed: number
-  /** Number of session store ranges in which this node holds a lease, the right to serve the range's sessions. */
+  /**
+   * Number of ranges whose stored sessions this node is currently allowed to serve. It holds a time-limited lease from
+   * each of them.
+   */
   leasesHeld: number
   /**
-   * Number of client connections that this node closed because its lease on their sessions expired or was revoked
-   * (fenced).
+   * Number of client connections that this node closed because it lost its lease, the time-limited right to serve their
+   * sessions. A lease is lost when it expires or is revoked.
    */
   leaseClosed: number
-  /** Number of times that this node learned that it had been fenced, that is, had lost its lease on its sessions. */
+  /** How often this node learned that the cluster had revoked its lease, the time-limited right to serve sessions. */
   selfFenced: number
   /**
-   * `fences` counts how often a node lost its lease on the sessions of a range that this node led. `fencedSessions`
-   * counts the sessions that were marked offline as a result.
+   * A range's leader fences a node when the node's lease, its time-limited right to serve the range's sessions, is
+   * lost. `fences` counts how often this node did so as leader. `fencedSessions` counts the sessions that were marked
+   * offline as a result.
    */
   fences: number
   fencedSessions: number

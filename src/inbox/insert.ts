@@ -12,8 +12,8 @@ import { inboxStart } from './store/schema.ts'
 export type InsertDone = (error: Error | null, results: InsertResult[] | null) => void
 
 /**
- * Delivers a QoS 0 message to one session without writing it to the Raft log. Returns the result if it is known
- * immediately. Otherwise returns null and passes the result to the callback `later`.
+ * Delivers a QoS 0 message to one session without writing it to the Raft log. Returns the outcome if it is known
+ * synchronously. Otherwise returns null, and calls `later` with the outcome.
  */
 export type DeliverQos0 = (
   target: InsertTarget,
@@ -69,8 +69,8 @@ export function insertAll(
 }
 
 /**
- * One message can be appended to several session queues, each through a Raft proposal. Returns options for those
- * proposals that call `received` once, when every QoS 1 and 2 append has reached a quorum.
+ * One message can be appended to several session queues, each through a Raft proposal. Returns the options to pass with
+ * those proposals. With them, `received` is called once, when a quorum has received every QoS 1 and 2 append.
  */
 function whenAllReceived(targets: readonly InsertTarget[], received: () => void): MutateOptions {
   let open = 1
@@ -118,10 +118,11 @@ export function toCommand(tenant: TenantId, { message, dedup }: Insert, target: 
 }
 
 /**
- * Collects the results of appending one message to several session queues. It reports the first error immediately, so
- * that the client's later publishes can be stopped before they overtake the failed one.
+ * Collects the results of appending one message to several session queues. It reports the first error without waiting
+ * for the other results, so that the client's later publishes can be stopped before they overtake the failed one.
  *
- * The count of pending appends is kept one too high until all have started, so that it cannot reach zero early.
+ * Its counter of pending appends holds one extra until all appends have started, so that it cannot reach zero too
+ * early.
  */
 class PendingInsert {
   readonly #results: InsertResult[]

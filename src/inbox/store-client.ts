@@ -85,15 +85,15 @@ export interface InboxStoreClientOptions {
    */
   leases?: NodeLeases
   /**
-   * Returns whether a feature gate is open, which means that all nodes support the feature. By default every gate is
-   * closed.
+   * Returns whether all nodes of the cluster support the named feature, so that it can be used. If this function is not
+   * given, no such feature is used.
    */
   isOpen?: ((gate: string) => boolean) | undefined
 }
 
 /**
- * Access to the other nodes. It is used to receive messages from queues whose range leader is another node, and to
- * forward QoS 0 messages.
+ * The session store's access to the other nodes of the cluster. Through it, this node receives the messages of queues
+ * whose Raft leader is elsewhere, and forwards QoS 0 messages.
  */
 export interface OtherInboxes {
   peers: Peers
@@ -129,8 +129,8 @@ export class InboxStoreClient implements Inbox {
   readonly #watchServer: FeedWatchServer | null = null
   readonly #isOpen: (gate: string) => boolean
   /**
-   * The objects that deliver queued messages to connected clients, by tenant and client id. They are also indexed by
-   * storage key, but this index saves building that key for a lookup.
+   * The readers that deliver queued messages to connected clients, by tenant and client id. A second index has the same
+   * readers by storage key, but a lookup here does not need to build that key.
    */
   readonly #feeds = new Map<TenantId, Map<InboxId, SessionFeed>>()
   #publisher: WillPublisher | null = null
@@ -414,9 +414,9 @@ export class InboxStoreClient implements Inbox {
   openTransient(group: GroupKey, id: string, options: FeedOptions, sink: FeedSink): Feed {
     const owner: SessionHandle = { tenant: group.tenant, inbox: transientMember(id), incarnation: 0, connection: id }
     const key = inboxStart(group.tenant, groupInbox(group))
-    // A {@link PacketIdBarrier} delays delivery until all shared subscriptions of a persistent session have reserved
-    // the packet ids of their unacknowledged messages. A clean session has no such messages to resume. So this
-    // subscription gets a barrier of its own, and does not wait for the others.
+    // A persistent session's shared subscriptions share one {@link PacketIdBarrier}, which delays delivery until each
+    // has reserved the packet ids of the messages that it must resend. This is a clean session, which has nothing to
+    // resend. So the subscription gets its own barrier and does not wait for the others.
     return this.#openMember(key, { owner, options, sink, gate: new PacketIdBarrier(owner) })
   }
 
@@ -485,17 +485,17 @@ export class InboxStoreClient implements Inbox {
   }
 
   /**
-   * Removes the subscription routes of a node that has lost its right to serve sessions because its lease expired. This
-   * covers all runs of that node up to the one numbered `incarnation`.
+   * Removes the subscription routes of a node whose lease (its time-limited right to serve sessions) has expired. Each
+   * start of a node has a higher incarnation number. Only routes with a number up to `incarnation` are removed.
    */
   async nodeGone(node: string, incarnation: number): Promise<void> {
     await this.#publisher?.nodeGone(node, incarnation)
   }
 
   async renewed(incarnation: number): Promise<void> {
-    // When this node's lease (its time-limited right to serve sessions) expired, the cluster removed the node's clean
-    // sessions from their shared subscriptions. The clients themselves stayed connected, so notify their connections of
-    // the removal.
+    // This node temporarily lost its lease, the right to serve sessions. The cluster then removed the node's
+    // clean-session clients from their shared subscriptions. Those clients are still connected, so notify their
+    // connections of the removal.
     for (const feed of [...this.#observer.groups.values()].flat()) if (isTransientMember(feed)) feed.lost('removed')
     await this.#publisher?.renewed(incarnation)
   }
@@ -542,8 +542,8 @@ export class InboxStoreClient implements Inbox {
   #confirm(owner: SessionHandle, filters: readonly string[]): void {
     const fence = fenceOf(owner)
     this.#ranges.mutateWith(fence.key, { type: 'confirm', ...fence, filters }, (error) => {
-      // New subscriptions are first stored as pending, and this command was to mark them as active. Its failure is
-      // safe: pending subscriptions are added to the routing table again when the client next connects.
+      // New subscriptions are stored as pending, and marked as active once their routes exist. If that marking fails,
+      // nothing is lost: pending subscriptions are added to the routing table again when the client next connects.
       if (error !== null)
         this.#log.warn(
           { err: error, inbox: owner.inbox },

@@ -1,9 +1,10 @@
 /**
- * One MQTT client connection of the load generator, on a raw socket or, for other transports, on a stream.
+ * One MQTT client connection of the load generator. It runs on a raw socket, or on a stream for other transports.
  *
- * Hot path. All sockets read into one static buffer. A packet that is split across chunks is saved by its connection
- * and copied in front of the next chunk. All connections also share one output slab, which is written once per turn and
- * can be reused as soon as the socket has taken it, nearly always within the write call.
+ * Hot path. All connections share one input buffer. If a read ends in the middle of a packet, the connection saves that
+ * part and copies it in front of its next read. All connections also share one output buffer, which is written to a
+ * socket once per event loop turn. It can be reused as soon as the socket has taken the bytes, nearly always within the
+ * write call.
  */
 
 import { connect, type Socket, type TcpNetConnectOpts } from 'node:net'
@@ -47,7 +48,10 @@ export interface LinkOptions extends Omit<ConnectOptions, 'clean' | 'will'> {
   port: number
   clean?: boolean
   will?: boolean
-  /** The source address. Varying it allows more than 28,000 connections on loopback. */
+  /**
+   * The local IP address to connect from. One address has only about 28,000 ephemeral ports, so more connections to a
+   * local broker need several addresses.
+   */
   localAddress?: string
   /** Connect with TLS, without verifying the certificate. Default false. */
   tls?: boolean
@@ -62,7 +66,10 @@ export interface LinkOptions extends Omit<ConnectOptions, 'clean' | 'will'> {
 }
 
 export interface LinkSupervisor {
-  /** Resolves when this benchmark client may connect to the broker, and rejects if it may not. */
+  /**
+   * Call this before a benchmark client connects to the broker. Resolves when the client is allowed to connect, and
+   * rejects if it is refused.
+   */
   admit(link: Link): Promise<void>
   /** Called when a benchmark client that was allowed to connect has lost or closed its connection. */
   release(link: Link): void
@@ -78,7 +85,10 @@ export function setOnLost(handler: (error: Error) => void): void {
 
 let secureContext: SecureContext | undefined
 
-/** Connects with TLS, offering X25519 first as most clients do, regardless of the system's preference. */
+/**
+ * Connects with TLS. It offers the X25519 key exchange first, as most MQTT clients do, whatever this system would
+ * prefer.
+ */
 function connectSecure(options: TcpNetConnectOpts): Socket {
   secureContext ??= createSecureContext({ ecdhCurve: 'X25519:P-256' })
   return connectTls({ ...options, secureContext, rejectUnauthorized: false }).setNoDelay()
@@ -95,7 +105,10 @@ export class Link implements Received {
   /** The broker's Receive Maximum from CONNACK. */
   receiveMaximum = 65535
   sessionPresent = false
-  /** The time at which the latest call of `open` began to connect, in microseconds of the load generator's clock. */
+  /**
+   * The time at which this benchmark client last began to connect to the broker, in microseconds of the load
+   * generator's clock.
+   */
   openedAt = 0
   /** The buffer of received bytes. The offsets that are passed to `onPublish` refer to it. */
   protected bytes: Buffer = input
@@ -218,7 +231,10 @@ export class Link implements Received {
     else waiting.resolve()
   }
 
-  /** Called after all packets of a chunk have been reported. Subclasses flush their acks here. */
+  /**
+   * Called after all packets from one socket read have been handled. Subclasses send their buffered acknowledgements
+   * here.
+   */
   protected onChunkEnd(): void {}
 
   protected append(from: Buffer, start: number, end: number): void {

@@ -29,8 +29,9 @@ export const scenarioNames = [
 export const brokerNames = ['flockmq', 'mosquitto', 'aedes', 'external', 'ceiling'] as const
 
 /**
- * The benchmark scenarios in which the broker may also use the load generator's CPU core, because it does disk and CPU
- * work in parallel. In these scenarios the generator sleeps when it is idle.
+ * The benchmark scenarios in which the broker is also allowed to run on the load generator's CPU core, because the
+ * broker does disk and CPU work in parallel. In these scenarios the generator sleeps when it is idle, to leave the core
+ * free.
  */
 export const sharingScenarios: readonly (typeof scenarioNames)[number][] = [
   'offline-acks',
@@ -39,7 +40,7 @@ export const sharingScenarios: readonly (typeof scenarioNames)[number][] = [
   'queue-fill',
 ]
 
-/** The scenarios whose subscribers have persistent sessions and stay connected. */
+/** The benchmark scenarios whose subscribers use persistent sessions and stay connected throughout the run. */
 export const onlineSessionScenarios: readonly ScenarioName[] = ['persistent-online', 'persistent-shared']
 
 export type TrafficScenario = (typeof trafficScenarios)[number]
@@ -53,7 +54,10 @@ export interface Spec {
   scenario: ScenarioName
   version: Version
   qos: Qos
-  /** Bytes of application payload, at least 16: every message carries publisher, sequence and time. */
+  /**
+   * Payload size in bytes. The minimum is 16, because each benchmark message carries its publisher, sequence number and
+   * send time.
+   */
   payload: number
   /**
    * A connection count whose meaning depends on the benchmark scenario:
@@ -96,7 +100,10 @@ export interface Spec {
    * The number of offline persistent sessions in the scenarios `offline-acks`, `offline-fan-out`, `long` and `restart`.
    */
   sessions: number
-  /** In `long` and `queue-fill`, the offline sessions reconnect once this many payload bytes are queued. */
+  /**
+   * In the benchmark scenarios `long` and `queue-fill`, the offline subscribers reconnect once this many payload bytes
+   * are queued for them.
+   */
   queueBytes: number
   /** Whether clients send a will in CONNECT. Used by the scenarios `connect` and `idle`. */
   will: boolean
@@ -107,8 +114,8 @@ export interface Spec {
   /** The FlockMQ tenant of the clients. Empty means the default tenant. */
   tenant: string
   /**
-   * The prefix of the benchmark's topics. The id of the benchmark run follows it. The `wildcard` scenario does not use
-   * this prefix.
+   * The benchmark's topic names start with this prefix, followed by the id of the benchmark run. The `wildcard`
+   * scenario is an exception and ignores the prefix.
    */
   topicPrefix: string
   /** The prefix of the benchmark's client ids. The id of the benchmark run follows it. */
@@ -116,9 +123,11 @@ export interface Spec {
 }
 
 /**
- * How clients are placed on nodes. `one`: all on the first. `across`: publishers on the first and subscribers on the
- * second. `spread`: on all, with each publisher and its subscriber on different nodes. `survivors`: on all but the
- * last.
+ * Which nodes of a cluster the benchmark's clients connect to:
+ * - `one`: all clients use the first node.
+ * - `across`: publishers use the first node, and subscribers the second.
+ * - `spread`: all nodes are used, and each publisher is on a different node than its subscriber.
+ * - `survivors`: all nodes except the last are used.
  */
 export type Placing = 'one' | 'across' | 'spread' | 'survivors'
 
@@ -173,7 +182,10 @@ export interface Measured {
   lost: number
   duplicated: number
   outOfOrder: number
-  /** Broker CPU time (user and system) per received message inside the window; null when no pid is known. */
+  /**
+   * The broker's CPU time (user and system) during the measurement period, divided by the number of messages received.
+   * Null if the broker's process id is unknown.
+   */
   cpuMicrosPerMessage: number | null
   /**
    * CPU use of the broker and of the load generator during the measurement, in percent of one core. If the generator's
@@ -242,7 +254,7 @@ const special: Partial<Record<ScenarioName, Partial<Spec>>> = {
     connections: 64,
     inFlight: 16,
     payload: 1024,
-    // Messages per second. The benchmark runs at half of the highest rate that the broker can sustain with this payload
+    // The publish rate in messages per second. It is half of the most that the broker can sustain with this payload
     // size.
     rate: 14_000,
     seconds: 600,
@@ -258,16 +270,16 @@ const special: Partial<Record<ScenarioName, Partial<Spec>>> = {
 }
 
 /**
- * Returns the benchmark defaults for runs that send each message in its own TCP segment. Each publisher then has only
- * one message in flight. The scenario named `pairs` also gets `connections: 500`.
+ * Returns the benchmark's default settings for runs that send each message in its own TCP segment. Each publisher has
+ * only one message in flight. The `pairs` scenario also uses 500 pairs of a publisher and a subscriber.
  */
 function unbatched(scenario: ScenarioName): Partial<Spec> {
   return scenario === 'pairs' ? { connections: 500, inFlight: 1 } : { inFlight: 1 }
 }
 
 /**
- * Returns the full specification of a benchmark run. The `given` values override the defaults for `onePerSegment` (if
- * that is set), which override the scenario's defaults.
+ * Returns the full settings of a benchmark run, by filling in defaults for the values that are not `given`. If
+ * `onePerSegment` is set, the defaults for that mode take precedence over the scenario's defaults.
  */
 export function completeSpec(scenario: ScenarioName, given: Partial<Spec> = {}): Spec {
   return { ...common, ...special[scenario], ...(given.onePerSegment ? unbatched(scenario) : {}), ...given, scenario }

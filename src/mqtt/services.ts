@@ -21,9 +21,8 @@ import type { Refusal } from './session/effects.ts'
 import type { SessionRoutes } from './subscriptions/session-routes.ts'
 
 /**
- * The subset of {@link MqttServices} that one component of the MQTT server uses, selected by name. The type keeps the
- * component from reaching any other service. At run time all components share one object, so a connection holds a
- * single reference.
+ * Narrows {@link MqttServices} to the named services, so that a component of the MQTT server can use only those. This
+ * is only a type. At run time all components share one object, so a connection needs just one reference.
  */
 export type Services<Name extends keyof MqttServices> = Readonly<Pick<MqttServices, Name>>
 
@@ -35,7 +34,7 @@ export interface MqttServices {
   inbox: Inbox
   retain: Retain
   routes: SessionRoutes
-  /** The cluster-wide registry of which node each client is connected to. Absent on a single node. */
+  /** The registry that records which node of the cluster each client is connected to. Absent on a standalone node. */
   clients?: ClusterClients
   auth: GuardedAuth
   balancer: BalancerPlugin
@@ -69,7 +68,7 @@ export interface MqttServices {
 }
 
 export interface ConnectionLimits {
-  /** Maximum packet size in bytes for a connection whose tenant is not known yet. */
+  /** Maximum packet size in bytes until the client's tenant is known. After that, the tenant's own limit applies. */
   packetBytesMax: number
   connectTimeoutMs: number
   /** Maximum bytes of unsent output per client. */

@@ -8,9 +8,9 @@ const RETRY_MS = 1_000
 const SWEEP_MS = 20_000
 
 /**
- * Maintains the entries of the cluster's routing table that point to nodes. It removes the entries that dead node
- * processes left behind. It also recreates this node's own entries after its lease has expired, because the cluster
- * then removes them as if the node had died.
+ * Cleans up the subscription routes that point to nodes in the cluster's routing table. It removes the routes that dead
+ * node processes left behind. The cluster also removes a live node's routes if its lease (its time-limited right to
+ * serve sessions) expires. When that happens to this node, this class adds them again.
  */
 export class NodeRouteGc {
   readonly #parts: { dist: DistService; table: LocalTable; clock: Clock; log: Logger }
@@ -22,8 +22,8 @@ export class NodeRouteGc {
   }
 
   /**
-   * Periodically removes subscription routes left by an earlier process of this node. A route that was in flight when
-   * that process died can be applied long after the other nodes cleaned up, if its range had no leader.
+   * Periodically removes the subscription routes that this node added before it restarted. The other nodes remove them
+   * too, but can miss one: if a route's range had no leader, the route may be added long after their cleanup.
    */
   sweep(node: string): void {
     const { dist, table, clock, log } = this.#parts
@@ -45,7 +45,10 @@ export class NodeRouteGc {
     this.#stopTimer()
   }
 
-  /** Removes the subscription routes that `node` created up to and including its incarnation number `incarnation`. */
+  /**
+   * Removes the subscription routes that a node left behind. Each run of a node has a higher incarnation number, and
+   * only routes from runs up to and including `incarnation` are removed.
+   */
   async removeRoutesOf(node: string, incarnation: number): Promise<void> {
     const { dist, log } = this.#parts
     if (!dist.ready())
@@ -62,9 +65,9 @@ export class NodeRouteGc {
   }
 
   /**
-   * Adds all of this node's subscriptions to the cluster's routing table again, tagged with the node's new incarnation
-   * number. QoS 1 and 2 publishes are not routed until that is done, so that local subscribers miss no acknowledged
-   * publish.
+   * Adds this node's subscriptions to the cluster's routing table again, after the cluster has removed them. They are
+   * tagged with `incarnation`, the new number of this run of the node. Until that is done, this node routes no QoS 1 or
+   * 2 publishes, so that its own subscribers miss no acknowledged message.
    */
   async renew(incarnation: number): Promise<void> {
     const { dist, table, clock, log } = this.#parts

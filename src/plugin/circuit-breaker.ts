@@ -1,10 +1,10 @@
 /**
- * A circuit breaker, as a pure state machine. After repeated failures it rejects calls for a while, then lets one probe
- * through, and closes again if that succeeds.
+ * A circuit breaker, as a pure state machine. After repeated failures the circuit opens and rejects calls for a while.
+ * It then lets one trial call through, and closes again if that succeeds.
  *
- * Calls have a subject, such as a user. A run of failures may be caused by one subject's requests, so the open circuit
- * rejects only the subjects that failed. It rejects all once `failuresMax` different subjects have failed with no
- * success in between.
+ * Each call is made for a subject, such as a user. One subject's requests can be the cause of all the failures, so an
+ * open circuit at first rejects only the subjects whose calls failed. It rejects every call once `failuresMax`
+ * different subjects have failed with no success in between.
  *
  * Source: Nygard, "Release It!", chapter 5 (Circuit Breaker).
  */
@@ -14,7 +14,10 @@ export class CircuitBreaker {
   rejectedTotal = 0
   readonly #failuresMax: number
   readonly #openMs: number
-  /** The distinct subjects, such as users, whose calls have failed since the last success; at most `failuresMax`. */
+  /**
+   * Each call is made for a subject, such as a user. This set holds the subjects whose calls have failed since the last
+   * successful call, up to `failuresMax` of them.
+   */
   readonly #failing = new Set<string>()
   #failuresInARow = 0
   #openUntilMs = 0

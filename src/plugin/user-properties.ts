@@ -4,8 +4,8 @@ import type { PluginGuard } from './guard.ts'
 type Pairs = readonly (readonly [string, string])[]
 
 /**
- * Limit on the total length of a message's property names and values, because subscribers may accept only small
- * packets.
+ * Maximum total characters in the user properties (names and values) that the plugin returns for one message. Larger
+ * properties could make the packet too large for subscribers.
  */
 const CHARACTERS_MAX = 16_384
 

@@ -25,8 +25,8 @@ export type { RetainedLevels, RetainedTree } from './tree.ts'
 
 export interface RetainOptions {
   /**
-   * Opens the ranges that store retained messages on this node. `commandBytes` limits the size of their command queues
-   * and batches.
+   * Opens this node's replicas of the ranges that store retained messages. `commandBytes` returns a command's size,
+   * which is used to limit queues and batches of commands.
    */
   serve: (
     coprocessor: RetainCoprocessor,

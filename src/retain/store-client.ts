@@ -136,8 +136,8 @@ export class RetainStoreClient implements Retain {
     const { payload, timestamp } = message
     // Encode now, because the payload may be a view into a buffer that is reused after this call.
     const slot = payload.length === 0 ? null : messageSlot(message)
-    // Clearing a retained message also waits for the quota lookup, so that it cannot overtake an earlier write to the
-    // same topic that is still waiting.
+    // Storing a retained message must first wait for the tenant's quota to be looked up. Clearing one needs no quota
+    // but waits too, so that it cannot overtake an earlier write to the same topic.
     const rest = this.#quota.limitsFor(tenant, key, options)
     const { topicsMax, bytesMax } = rest instanceof Promise ? await rest : rest
     if (slot === null) return this.#change(tenant, key, { type: 'clear', key, timestamp }, options)

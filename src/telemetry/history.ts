@@ -20,8 +20,8 @@ const RATES = ['connects', 'received', 'sent', 'bytesReceived', 'bytesSent'] as 
 export const SAMPLE_FIELDS = [...GAUGES, ...RATES] as const
 export type SampleField = (typeof SAMPLE_FIELDS)[number]
 
-// The column offsets within one traffic sample (a row). A row holds the gauges, the plain counters, the latency buckets
-// and the drop counters, in this order.
+// A traffic sample is one row of numbers, and these constants are the offsets of its columns. The row holds the gauges,
+// the general counters, the latency histogram and one counter per drop reason, in this order.
 const AT = Object.fromEntries(SAMPLE_FIELDS.map((name, i) => [name, i])) as Record<SampleField, number>
 const LATENCY_AT = SAMPLE_FIELDS.length
 const DROPS_AT = LATENCY_AT + ACK_LATENCY_BOUNDS.length + 1
@@ -93,8 +93,8 @@ export class History {
   #schedule(): void {
     const { clock } = this.#sources
     const leftMs = SLOT_MS - (clock.now() % SLOT_MS)
-    // A timer can fire slightly early, so the time of the sample just taken may still be a moment away. In that case
-    // wait for the following sampling time, so that the same interval is not sampled twice.
+    // If the next sampling time is only a moment away, the timer fired slightly early and that sample has just been
+    // taken. Then wait one more interval, so that it is not taken twice.
     this.#cancel = clock.after(leftMs < SLOT_MS / 10 ? leftMs + SLOT_MS : leftMs, () => {
       this.#sample()
       this.#schedule()
@@ -128,7 +128,10 @@ export class History {
     return true
   }
 
-  /** Reads the current gauges and counters, in total and for the wanted tenants. */
+  /**
+   * Reads the current values of the traffic gauges and counters. Returns the total, and one row for each tenant that
+   * `isWanted` accepts.
+   */
   #collect(isWanted: (tenant: string) => boolean): { total: Float64Array; rows: Map<string, Float64Array> } {
     const { traffic, drops, storedByTenant } = this.#sources
     const total = new Float64Array(WIDTH)
@@ -182,7 +185,7 @@ class Series {
   #length = 0
   #previous: Float64Array
 
-  /** @param initial the counters from which the first rates are computed */
+  /** @param initial the counter values at the start, from which the first sample's rates per second are computed */
   constructor(initial: Float64Array) {
     this.#previous = initial
   }

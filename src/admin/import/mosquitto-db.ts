@@ -145,9 +145,9 @@ class Converter {
   }
 
   /**
-   * Converts a queued message into a backup record, or returns null if there is nothing to deliver. The record gets a
-   * sequence number above `previous`. FlockMQ derives packet ids from sequence numbers. For a message in flight, the
-   * number is therefore chosen to give the packet id that the message already has.
+   * Converts a message in a mosquitto queue into a backup record, or returns null if there is nothing to deliver. The
+   * record gets a sequence number above `previous`. A message in flight must keep its packet id, and FlockMQ derives
+   * packet ids from sequence numbers. Such a message therefore gets a number that yields its existing id.
    */
   #queuedRecord(entry: DbEntry, previous: number): QueuedRecord | null {
     const { stage, qos, retain, subscriptionIds } = entry

@@ -53,7 +53,10 @@ export class LocalTraces {
     this.#options = options
   }
 
-  /** Starts recording events for a trace. Returns false if this node already has a trace with that id. */
+  /**
+   * Starts a trace, which records the events of selected clients for debugging. Returns false if this node already has
+   * a trace with that id.
+   */
   begin(owner: TenantId, info: TraceInfo): boolean {
     const { sessions, events, clock } = this.#options
     const { id, client, topic, address, until } = info

@@ -29,7 +29,10 @@ export interface QuotaExchangeOptions {
   others: () => Iterable<string>
 }
 
-/** Sends this node's tenant usage to the nodes with the `mqtt` role, and receives the usage of other nodes. */
+/**
+ * Sets up the exchange of each tenant's quota usage between nodes. This node sends its usage to all nodes that serve
+ * MQTT clients, and receives that of the other nodes.
+ */
 export function joinQuotas({ quotas, peers, stored, led, others }: QuotaExchangeOptions): void {
   peers.handleMessages(QUOTAS, {
     received: (from, bytes) => {
@@ -60,12 +63,18 @@ export function joinQuotas({ quotas, peers, stored, led, others }: QuotaExchange
 }
 
 interface UsageMessage {
-  /** True if this message starts a full usage report: tenants that the report omits have no relevant usage. */
+  /**
+   * True if this message replaces the sender's previous usage report. If false, it only updates the tenants that it
+   * lists.
+   */
   whole: boolean
   report: QuotaReport
 }
 
-/** Splits a tenant usage report into one or more messages. Each message after the first adds to the earlier ones. */
+/**
+ * Encodes a report of the tenants' quota usage, split into several messages if it lists many tenants. The receiver
+ * merges each later message into the first.
+ */
 export function encodeUsageMessages(report: QuotaReport, whole: boolean): Uint8Array[] {
   const tenants = Object.entries(report)
   const messages: Uint8Array[] = []

@@ -20,8 +20,8 @@ export interface UserList {
   next: string | null
   total: number
   /**
-   * True if the responding node authenticates MQTT clients against these users, that is, it runs with `plugins.auth:
-   * builtin`.
+   * True if the responding node actually uses the listed users for MQTT logins. That requires the setting
+   * `plugins.auth: builtin`.
    */
   active: boolean
 }
@@ -44,14 +44,16 @@ export interface UserAdminOptions {
   active: boolean
 }
 
-/** Maximum plaintext passwords in one request, because each takes about 100 ms to hash. */
+/**
+ * Maximum number of plaintext passwords in one API request that writes users, because each takes about 100 ms to hash.
+ */
 const PASSWORDS_MAX = 100
 /** Maximum attempts to write a user. A write is retried if another request changed the same user at the same time. */
 const ATTEMPTS_MAX = 5
 const EXPORT_PAGE = 500
 /**
- * User records are written in batches, and no record is added to a batch that has reached this size. The size is below
- * the record store's batch limit, so that the record which crosses it still fits.
+ * Users are written in batches, and a batch is closed once it reaches this many bytes. The last user added can take it
+ * over this size, so the size leaves a margin below the storage limit for a batch.
  */
 const BATCH_BYTES = RECORD_LIMITS.batchBytesMax - 2 * RECORD_LIMITS.valueBytesMax
 
@@ -60,7 +62,10 @@ export class UserAdmin {
   readonly #records: RecordStore
   readonly #clock: Clock
   readonly #active: boolean
-  /** Hashes one password at a time, to leave the other threads of libuv's pool to logins. */
+  /**
+   * Hashes the passwords of new or changed users. It runs one hash at a time, so that the other threads of libuv's pool
+   * stay free for logins.
+   */
   readonly #hashes: HashPool
 
   constructor({ records, clock, active }: UserAdminOptions) {
@@ -180,7 +185,10 @@ export class UserAdmin {
     return conflicting
   }
 
-  /** Validates users against the current roles, so that a misspelled role is an error and not a user without access. */
+  /**
+   * Validates users before they are written, and checks that their roles exist. Without that check, a misspelled role
+   * would silently create a user with no access.
+   */
   async #validate(tenant: string, inputs: readonly UserInput[]): Promise<void> {
     const names = new Set<string>()
     const roles = new Set([DEFAULT_ROLE])

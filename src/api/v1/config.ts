@@ -19,7 +19,10 @@ export interface RunningConfig {
 /** The configuration of the node that serves the request. */
 export interface NodeConfiguration {
   describe(): RunningConfig
-  /** Rejects with CONFIG_INVALID, and changes nothing, if the configuration or a file that it names is invalid. */
+  /**
+   * Reloads the node's configuration. If the configuration or a file that it names is invalid, rejects with
+   * CONFIG_INVALID and changes nothing.
+   */
   reload(): Promise<ReloadResult>
 }
 

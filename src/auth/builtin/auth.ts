@@ -45,8 +45,8 @@ export class BuiltinAuth implements AuthPlugin, MetricSource {
   }
 
   /**
-   * Gives the plugin access to the stored users and roles. Their storage opens after the plugins have started. Until
-   * this call, logins are refused with 0x88 (server unavailable).
+   * Gives this auth plugin access to the stored users and roles. It is a separate step because storage is opened only
+   * after the plugins have started. Until then, logins are refused with 0x88 (server unavailable).
    */
   attach(records: RecordReader): void {
     this.#accounts = new Accounts(records)

@@ -105,8 +105,8 @@ function describeMisread({ type, value, source = '', anchor }: Scalar): string |
 }
 
 /**
- * Makes an unknown key safe to show. In `{ token:abc }` the missing space makes the value a part of the key, so the key is
- * cut at the first separator.
+ * Shortens an unknown YAML key for an error message, so that no secret is shown. If the space is missing, as in `{
+ * token:abc }`, the value is parsed as part of the key. So everything after the first separator is cut off.
  */
 export function withoutValue(key: string): string {
   return key.replace(/([:=\s])[\s\S]+/, '$1...')

@@ -77,8 +77,8 @@ function parseNodes(lists: readonly string[] | undefined): { host: string; port:
     if (endpoint === null) throw usage(`--cluster: "${text}" is not allowed; must be host, host:port or [ip6]:port`)
     const node = { host: checkedHost('--cluster', endpoint.host), port: endpoint.port }
     const address = addressOf(node.host, node.port)
-    // A new cluster forms only when as many nodes have started as are listed here. A duplicate address would make it
-    // wait forever, so reject it.
+    // A new cluster forms only when as many nodes have started as `--cluster` lists. With a duplicate address it would
+    // wait forever, so reject that.
     if (nodes.has(address)) throw usage(`--cluster: "${text}" is listed twice`)
     nodes.set(address, node)
   }
@@ -112,7 +112,10 @@ function ownHosts(): string[] {
   )
 }
 
-/** Creates the files and returns their paths. All files except the TLS certificate are readable only by their owner. */
+/**
+ * Writes the files that `flockmq init` generated, and returns their paths. All except the TLS certificate are readable
+ * only by their owner.
+ */
 function createFiles(directory: string, files: ReadonlyMap<string, string>): string[] {
   const created: string[] = []
   let path = directory

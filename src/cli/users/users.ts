@@ -162,8 +162,8 @@ function accessOf({ role, clientId }: UserFlags): Partial<UserInput> {
 }
 
 /**
- * Splits a login of the form TENANT/NAME. If `--tenant` names a tenant other than the default, the whole login is the
- * user name, even if it contains `/`.
+ * Splits a login such as `acme/alice` into tenant and user name. If `--tenant` already names a tenant other than the
+ * default, nothing is split: the whole login is the user name, even if it contains `/`.
  */
 function nameOf(login: string, { tenant }: TenantFlags): { tenant: string; user: string } {
   const name = tenant === DEFAULT_TENANT ? splitUserName(login) : { tenant, user: login }

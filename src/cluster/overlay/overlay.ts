@@ -20,8 +20,8 @@ import { PrefixWatchers } from './watchers.ts'
 
 export interface OverlaySetup {
   /**
-   * The SWIM membership layer that carries the messages of gossip state replication. It must already be started, and no
-   * other component may receive its payloads.
+   * The SWIM membership layer, through which the gossiped application state is sent. It must already be started. No
+   * other component may receive application messages from it.
    */
   underlay: UnderlayPort
   clock: Clock
@@ -38,9 +38,12 @@ const REFUSALS: Readonly<Record<Refusal, [ErrorCode, string]>> = {
 }
 
 /**
- * Replicates application state by gossip (the overlay) on top of SWIM membership (the underlay). It offers service
- * discovery groups (agents), per-node keys and expiring values (hints). A write is visible locally right away, and on
- * other nodes after a short delay. Watchers receive events in order, even if a watcher causes further events.
+ * The overlay: it replicates application state to all nodes by gossip, on top of SWIM membership (the underlay). It
+ * offers three kinds of state: groups for service discovery (agents), keys that belong to one node, and values that
+ * expire (hints).
+ *
+ * A write is visible locally right away, and on other nodes after a short delay. Watchers receive events in order, even
+ * if a watcher causes further events.
  */
 export class Overlay implements MetricSource {
   readonly keys: Keys

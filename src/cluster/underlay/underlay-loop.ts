@@ -25,7 +25,10 @@ import { LagMeter } from './shell/lag-meter.ts'
 import type { SavedState, StateFile } from './shell/state-file.ts'
 import { DATAGRAM_BYTES_MAX, type Transport, type TransportHandlers } from './shell/transport.ts'
 
-/** Extra time that a stopping node waits for its departure to be announced to the cluster, beyond `leaveMs`. */
+/**
+ * A stopping node gossips for `leaveMs` that it is leaving. It waits at most this many ms longer for that announcement
+ * to complete.
+ */
 const DEPARTURE_GRACE_MS = 500
 
 export type UnderlayLoopOptions = Pick<
@@ -96,13 +99,16 @@ export class UnderlayLoop implements UnderlayPort {
 
   constructor(options: UnderlayLoopOptions, state: StateStore) {
     this.#options = options
-    // Gossip packets must leave space in a datagram for the encryption overhead.
+    // Encryption adds bytes to each gossip packet, so limit packets to less than the maximum datagram size.
     this.#swim = { ...LAN, ...options.swim, packetBytesMax: DATAGRAM_BYTES_MAX - SEAL_BYTES }
     this.#membershipLog = new MembershipLog(options.log, options.clock, options.clusterName, options.seeds)
     this.#state = state
   }
 
-  /** Durably increments the node's incarnation number and returns it. Must be called before `run`. */
+  /**
+   * Increments the node's SWIM incarnation number, saves it to disk and returns it. Must be called before `run` starts
+   * the membership protocol.
+   */
   nextIncarnation(saved: SavedState): number {
     const incarnation = saved.incarnation + 1
     this.#save({ ...saved, incarnation }, true)
@@ -110,8 +116,9 @@ export class UnderlayLoop implements UnderlayPort {
   }
 
   /**
-   * Starts the membership protocol.
-   * @param listening called once the node has its member record, before it sends its first packet
+   * Starts the SWIM membership protocol.
+   * @param listening called after this node's own membership record has been created, and before the first packet is
+   * sent
    */
   run(run: UnderlayRun, listening?: () => void): void {
     const core = this.#makeCore(run)
@@ -131,8 +138,9 @@ export class UnderlayLoop implements UnderlayPort {
   }
 
   /**
-   * Announces the shutdown, closes the sockets and flushes the state file. After `pause`, the other nodes expect this
-   * one back. After `leave`, it is removed permanently and its data directory cannot be started again.
+   * Announces the shutdown to the cluster, closes the sockets and flushes the state file.
+   * @param how `pause`: the other nodes expect this node to return. `leave`: the node is removed from the cluster
+   * permanently, and can never start from its data directory again.
    */
   async stop(how: 'pause' | 'leave' = 'pause'): Promise<void> {
     if (this.#running !== null) {
@@ -189,7 +197,10 @@ export class UnderlayLoop implements UnderlayPort {
     this.step({ type: 'probe-next', host })
   }
 
-  /** Reports whether the node holds user data. A node with user data never abandons its cluster for another. */
+  /**
+   * Tells the membership protocol whether this node stores user data. If it does, the node never leaves its cluster to
+   * join another one that it discovers.
+   */
   setUserData(present: boolean): void {
     this.step({ type: 'user-data', present })
   }

@@ -24,21 +24,21 @@ import type { ConsumedRecord } from './placeholders.ts'
 import { acceptFramedSnappy } from './snappy.ts'
 
 /**
- * The Kafka consumer session timeout. Kafka reassigns a dead node's partitions after this time, so it must be less than
- * the 15 s that a failover may take.
+ * The session timeout in the Kafka consumer group. If a FlockMQ node dies, Kafka gives its partitions to other
+ * consumers after this time. It must therefore be below 15 s, the longest that a FlockMQ failover is allowed to take.
  */
 const SESSION_TIMEOUT_MS = 10_000
 const HEARTBEAT_INTERVAL_MS = 1000
 /**
- * How often to retry finding the consumer group's coordinator. A new Kafka cluster elects one only on first use, which
- * takes a moment.
+ * How many times to retry finding the coordinator of the Kafka consumer group. A new Kafka cluster elects one only on
+ * first use, which takes a moment.
  */
 const COORDINATOR_RETRIES = 10
 const COORDINATOR_RETRY_MS = 200
 const LEAVE_TIMEOUT_MS = 1000
 const METADATA_INTERVAL_MS = 60_000
 const FETCH_WAIT_MS = 500
-/** Maximum size of a response. Kafka exceeds it only for a single larger batch. */
+/** Maximum size of Kafka's response to a fetch request. Kafka exceeds it only if a single record batch is larger. */
 const FETCH_BYTES_MAX = 1 << 20
 const PARTITION_BYTES_MAX = 256 << 10
 /** Maximum number of records from one Kafka broker that may wait for FlockMQ's acknowledgement. */
@@ -222,7 +222,8 @@ export class KafkaConsumer {
         partitions: [{ partition, fetchOffset, partitionMaxBytes: PARTITION_BYTES_MAX, ...epochs }],
       }
     })
-    // Kafka's incremental fetch sessions are not used. Session id 0 with epoch -1 requests a plain fetch.
+    // Request a full fetch by passing session id 0 and epoch -1. This consumer does not use Kafka's incremental fetch
+    // sessions.
     const { errorCode, responses } = await this.#fetcher.request<typeof fetchV17>(
       'Fetch',
       leader,

@@ -1,4 +1,7 @@
-/** The template placeholders that only the Kafka connector has. Those of outbound messages are in ../template.ts. */
+/**
+ * Defines the placeholders for templates that apply to records read from Kafka. The placeholders for outbound messages,
+ * which all connector types share, are in ../template.ts.
+ */
 import type { Placeholders } from '../template.ts'
 
 /** A record that was read from Kafka. */

@@ -21,32 +21,37 @@ export interface ManagerOptions {
   configured: ConfiguredConnectors
   queues: Pick<ConnectorQueues, 'setConnectors'>
   startRunner: StartRunner
-  /** Returns the nodes to which connector partitions can currently be assigned. */
+  /** Returns the nodes that are currently available to run connectors. */
   nodes(): readonly NodeId[]
   clock: Clock
   log: Logger
 }
 
 /**
- * How often this node checks which connector partitions are assigned to it. No checks run while the cluster has no
- * connectors.
+ * A connector's work is divided into partitions, which are assigned to nodes. This is the interval at which a node
+ * checks which ones it must run. No checks run while the cluster has no connectors.
  */
 const CHECK_MS = 500
 /**
- * How long this node waits before it starts a connector partition that it takes over from another node. In that time
- * the previous owner can notice the change and persist which messages were acknowledged. Without the wait, those writes
- * would be rejected and the messages would be sent twice.
+ * How long this node waits before it takes over a partition (parallel sender) of a connector from another node. The
+ * wait lets the previous node notice the change and store which messages were acknowledged. After the takeover it could
+ * no longer store that, and those messages would be sent twice.
  */
 const HANDOVER_MS = 1_000
 /**
- * After a connector's definition changes, its queues must be updated. The node that made the change normally does that.
- * If it has not after this time, the node assigned to the connector's first partition does.
+ * The node that changes a connector's definition normally also updates the connector's queues. If that has not happened
+ * after this many ms, another node steps in: the one assigned to the connector's first partition.
  */
 const APPLY_GRACE_MS = 2_000
 const RETRY_MS = 1_000
-/** The minimum interval between warnings about one failing task. The first is also delayed, because failures during start-up are normal. */
+/**
+ * Minimum interval between warnings about a background job that keeps failing. The first warning also waits this long,
+ * because failures are normal during start-up.
+ */
 const WARN_MS = 15_000
-/** How long a shutdown waits for the running connector partitions to persist which messages were acknowledged. */
+/**
+ * How long a shutdown waits for this node's connectors to store which messages the remote systems have acknowledged.
+ */
 const STOP_MS_MAX = 2_000
 
 interface Running {
@@ -56,8 +61,8 @@ interface Running {
 }
 
 /**
- * A background job that updates the cluster's connector state, such as storing a definition. It is repeated until it is
- * no longer needed.
+ * A background job that changes what the cluster stores about a connector, such as its definition. It is retried until
+ * the change has been made or is no longer needed.
  */
 interface Task {
   dueMs: number
@@ -71,18 +76,23 @@ interface WantedTask {
 }
 
 /**
- * Keeps this node in line with the connectors stored in the cluster. It runs the connector partitions assigned to this
- * node, and stores the connectors from this node's configuration. It also finishes changes that other nodes left
- * incomplete. No timer runs while there are no connectors.
+ * Runs this node's share of the cluster's connectors. Each connector's work is divided into partitions, and the manager
+ * starts and stops those assigned to this node. It also saves the connectors from this node's configuration to the
+ * cluster, and finishes connector changes that other nodes left incomplete. No timer runs while there are no
+ * connectors.
  */
 export class ConnectorManager {
   readonly #options: ManagerOptions
   readonly #timer: DeadlineTimer
-  /** The connector partitions that are running on this node, keyed by `<connector id>/<partition>`. */
+  /**
+   * A connector's work is divided into numbered partitions. These are the ones running on this node, keyed by
+   * `<connector id>/<partition>`.
+   */
   readonly #running = new Map<string, Running>()
   /**
-   * The earliest time at which this node may start each partition that it takes over from another node, by `<connector
-   * id>/<partition>`. Infinity while the partition is still assigned to the other node.
+   * Before this node takes over a connector partition, it gives the previous node time to stop it. This maps
+   * `<connector id>/<partition>` to the earliest allowed start time. The time is Infinity while the partition is still
+   * assigned elsewhere.
    */
   #handovers = new Map<string, number>()
   readonly #tasks = new Map<string, Task>()
@@ -109,12 +119,13 @@ export class ConnectorManager {
   }
 
   /**
-   * Starts running this node's connector partitions, and the background jobs that store and apply connector changes.
+   * Starts this node's share of the connectors' work. Also starts the background jobs that store and apply changes to
+   * connector definitions.
    */
   start(): void {
     this.#state = 'running'
-    // Other nodes ran this node's connector partitions while it was down. Delay the start of every partition, so that
-    // those nodes have time to stop it.
+    // A connector's work is divided into partitions, each run by one node. While this node was down, other nodes ran
+    // its partitions. So delay starting them here, to give those nodes time to stop.
     for (const { id, definition } of this.#options.catalog.records.values()) {
       if (this.#options.nodes().length < 2) break
       for (let partition = 0; partition < definition.partitions; partition++)
@@ -123,7 +134,10 @@ export class ConnectorManager {
     this.#reconcile()
   }
 
-  /** Resolves when the connectors of this node's configuration are in effect, or after `waitMsMax`. */
+  /**
+   * Waits until the connectors defined in this node's configuration file have taken effect in the cluster, but at most
+   * for `waitMsMax`.
+   */
   async configured(waitMsMax: number): Promise<void> {
     if (this.#state === 'stopped' || this.#options.configured.pending().length === 0) return
     await this.#within(waitMsMax, new Promise<void>((resolve) => this.#onConfigured.push(resolve)))
@@ -209,8 +223,9 @@ export class ConnectorManager {
   }
 
   /**
-   * Stops one partition of a connector on this node. Its entry stays in `#running` until the stop completes. That
-   * prevents an early restart, which would take the partition's queue away from the instance that is still stopping.
+   * Stops one partition (parallel sender) of a connector on this node. It stays in `#running` until it has fully
+   * stopped, so that it is not restarted too early. A new instance would take the message queue away from the one that
+   * is still stopping.
    */
   #stopRunner(key: string): Promise<void> {
     const running = this.#running.get(key)!
@@ -222,14 +237,15 @@ export class ConnectorManager {
   }
 
   /**
-   * Returns the background jobs that this node should run to finish connector changes. Each key is the job's name in
-   * the log.
+   * Returns the background jobs that this node should run to complete pending changes to connectors. The map is keyed
+   * by job name, which also appears in log messages.
    */
   #wantedTasks(pending: readonly string[], nodes: readonly NodeId[]): Map<string, WantedTask> {
     const { catalog, configured, self } = this.#options
     const wanted = new Map<string, WantedTask>()
-    // Returns whether this node must finish a connector's incomplete changes. That is the job of the node assigned to
-    // the connector's first partition, even while the connector is paused.
+    // Updating or deleting a connector takes several steps, and the node that began them may fail. Returns whether this
+    // node must finish them. That job belongs to the node assigned to the connector's first partition, even while the
+    // connector is paused.
     const isResponsible = (record: ConnectorRecord) => (this.#ownersOf(record, nodes)[0] ?? self) === self
     for (const key of pending) wanted.set(`store ${key}`, { delayMs: 0, run: () => configured.store(key) })
     for (const record of catalog.records.values()) {
@@ -278,8 +294,8 @@ export class ConnectorManager {
   }
 
   /**
-   * Returns the node assigned to each of a connector's partitions. The result is cached, because it is needed twice a
-   * second and rarely changes.
+   * A connector's work is divided into partitions. Returns the node that runs each one. The result is cached, because
+   * it is needed twice a second and rarely changes.
    */
   #ownersOf(record: ConnectorRecord, nodes: readonly NodeId[]): (NodeId | null)[] {
     const cached = this.#assignments.get(record)

@@ -33,14 +33,17 @@ export interface RunnerOptions {
 }
 
 /**
- * One period during which this node is the only consumer of a connector partition's queue. Each period gets a new
- * object, so that late callbacks from an earlier period can be recognized and ignored.
+ * Represents one period during which this node is the only reader of one of a connector's queues. Each period gets a
+ * new object, so that late callbacks from an earlier period can be recognized and ignored.
  */
 interface Ownership {
   opened: { queue: PartitionQueue; sender: Sender } | null
 }
 
-/** One attempt to connect, and the connection that results. Callbacks from an earlier one are ignored. */
+/**
+ * One attempt to connect to the connector's remote system, and the resulting connection. Callbacks that belong to an
+ * earlier attempt are ignored.
+ */
 interface Attempt {
   readonly abort: AbortController
   connection: RemoteConnection | null
@@ -64,9 +67,9 @@ class Runner implements PartitionRunner {
   #ownership: Ownership | null = null
   #attempt: Attempt | null = null
   /**
-   * The connection on which the connector receives messages from the remote system. It stays set while that connection
-   * closes, so that a final status message can be published. It is cleared when this node stops consuming the
-   * connector's queue.
+   * The connection on which the connector receives messages from the remote system. The field stays set while the
+   * connection closes, so that a final status message can still be published. It is cleared when this node stops
+   * running this part of the connector.
    */
   #receiver: Attempt | null = null
   /**

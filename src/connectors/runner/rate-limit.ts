@@ -6,8 +6,8 @@ import { TokenBucket } from '../../base/token-bucket.ts'
  */
 export class RateLimit {
   /**
-   * How many messages or bytes a connector should send in one batch: a tenth of the limit per second. A single message
-   * above this size is still sent, and the next batch is delayed to make up for it.
+   * The batch size, in messages or bytes, for a rate-limited connector: a tenth of what the limit allows per second. A
+   * single larger message is still sent, and the next batch is delayed to make up for it.
    */
   readonly burst: number
   readonly #bucket: TokenBucket | null

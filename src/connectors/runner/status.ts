@@ -6,8 +6,8 @@ import { maskSecrets } from '../definition.ts'
 
 const ERROR_LENGTH_MAX = 1_000
 /**
- * The log rate limit of a connector partition: each distinct message is logged up to 3 times in a burst, and then once
- * a minute.
+ * Limits the logging of each partition (parallel sender) of a connector. The same message is logged at most 3 times in
+ * a burst, and then once a minute.
  */
 const LOG_BURST = 3
 const LOGS_PER_SECOND = 1 / 60

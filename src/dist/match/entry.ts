@@ -41,7 +41,7 @@ export class CachedTopic implements TopicEntry {
   used = false
   /** The entry's index in the circular list that cache eviction scans, or -1 if the entry is not cached. */
   slot = -1
-  /** The trie node at which this cache entry's topic ends, in the trie of cached topics. */
+  /** Cached topics are indexed in a trie. This is the number of the trie node for this topic's last level. */
   end = 0
   /** Approximate memory that this cached topic uses, in bytes, including the cache's bookkeeping. */
   bytes: number
@@ -53,8 +53,8 @@ export class CachedTopic implements TopicEntry {
   }
 
   /**
-   * Clears the receiver lists of a stale cache entry. A connection may still reference the entry, and would otherwise
-   * keep those lists in memory.
+   * Frees the subscriber lists of this cached topic once they are out of date. A connection may still reference this
+   * object, which would otherwise keep the lists in memory.
    */
   empty(): void {
     this.nodes = NO_NODES
@@ -122,8 +122,8 @@ class RouteMerger {
       for (const inbox of this.inboxes) this.#byInbox.set(inbox.inbox, inbox)
     }
     /**
-     * Maps the numeric key of each shared subscription group to the group's element in the subscriber list that is
-     * being built.
+     * The shared subscription groups found so far for this filter, by the group's numeric key. It is used to add
+     * further members to the same group.
      */
     let byGroup: Map<number, MergedGroup> | null = null
     this.bytes += filter.length + FILTER_BYTES
@@ -171,8 +171,8 @@ class RouteMerger {
 
   #addInbox(id: number, filter: string): void {
     const inbox = this.#routes.name(id) as InboxId
-    // A connector has one queue per partition, and every queue subscribes to all of the connector's filters. Each topic
-    // belongs to only one partition, so skip the queues of the others.
+    // A connector spreads its topics over several queues, but all of them subscribe to the same filters. Skip this
+    // queue unless it is the one responsible for the topic.
     if (isConnectorInbox(inbox) && !queuesTopic(inbox, this.#topic)) return
     this.bytes += INBOX_BYTES
     const incarnation = this.#routes.incarnation(id)
@@ -181,8 +181,8 @@ class RouteMerger {
     const known = this.#byInbox?.get(inbox)
     if (known === undefined) this.inboxes.push(newInbox(inbox, incarnation, subscription))
     else if (known.incarnation === incarnation) mergeInto(known, subscription)
-    // This subscription belongs to a newer persistent session of the same client than those collected so far. Only the
-    // newest session counts, so discard the collected ones.
+    // The client's session was replaced, and subscriptions of both the old and the new session matched. This one
+    // belongs to the newer session, so discard those collected for the old one.
     else if (known.incarnation < incarnation) Object.assign(known, newInbox(inbox, incarnation, subscription))
   }
 

@@ -3,7 +3,10 @@ import type { Command, InboxQueryResult, Query, Response } from '../store/comman
 
 export type InboxRanges = RangeClient<Command, Response, Query, InboxQueryResult>
 
-/** A component that delays its writes to stored message queues, so that it can propose them to Raft in batches. */
+/**
+ * A component that holds back its writes to stored message queues for a short time, so that several can share one Raft
+ * proposal.
+ */
 export interface DelayedWriter {
   /** Proposes to Raft the queue writes that were delayed for batching. Called by the delivery scheduler's timer. */
   tick(): void

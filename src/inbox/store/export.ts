@@ -42,11 +42,11 @@ import {
 } from './schema.ts'
 import { createRecordReader } from './wire.ts'
 
-/** Maximum size of a page. A single larger entry gets a page of its own. */
+/** Maximum bytes in one page of a backup export. An entry that is larger than this gets a page of its own. */
 const PAGE_BYTES_MAX = 2 ** 20
 /**
- * Limits the work of one export query, because the query blocks the event loop. The unit is one key read, which takes
- * about 3 us on RocksDB.
+ * Maximum work for reading one page of a backup, which blocks the event loop. Work is counted in key reads, each of
+ * which takes about 3 us on RocksDB.
  */
 const PAGE_COST_MAX = 4_000
 const SEEK_COST = 12
@@ -103,8 +103,9 @@ class PageReader {
       if (this.#cost >= PAGE_COST_MAX || this.#bytes >= PAGE_BYTES_MAX) return { from: key, inside: null }
       const isShared = isGroupStart(key) || isConnectorStart(key)
       if (isShared !== (kind === 'shared')) {
-        // An export covers either sessions or shared subscription queues, and this key is of the other kind, so skip
-        // ahead. Within a tenant, the keys of shared subscription queues sort before those of sessions.
+        // An export reads either sessions or shared subscription queues. This key is of the kind that is not wanted, so
+        // seek past all the tenant's keys of that kind. Within a tenant, shared subscription queues sort before
+        // sessions.
         const tenant = key.subarray(0, key.indexOf(0) + 1)
         found = this.#seek(isShared ? withKind(tenant, 2) : after(tenant))
         continue
@@ -117,8 +118,8 @@ class PageReader {
   }
 
   /**
-   * Adds one inbox to the backup page. If the page fills up first, returns the position in the inbox at which to
-   * continue. Otherwise returns null.
+   * Adds one stored session or shared queue, with its subscriptions and messages, to the current page of a backup. If
+   * the page fills up first, returns the position at which the next page must continue. Otherwise returns null.
    */
   #readInbox(key: Buffer, resumed: InboxPosition | null): InboxPosition | null {
     const session = this.#record(key, KIND_SESSION, decodeSession)
@@ -133,8 +134,8 @@ class PageReader {
   }
 
   /**
-   * Reads an inbox's session record or queue state record. Uses the cursor if it is already at that record, which is
-   * faster than a lookup by key.
+   * Reads the session record or the queue state record stored under `key`. If the export's cursor already points at
+   * that record, the value is taken from the cursor, which is faster than a lookup by key.
    */
   #record<Value>(key: Buffer, kind: number, decode: (bytes: Uint8Array) => Value): Value | null {
     const cursor = this.#cursor
@@ -166,8 +167,8 @@ class PageReader {
   }
 
   /**
-   * Adds an inbox's subscriptions to the backup page, and advances `position` past them. Returns false if the page
-   * became full.
+   * Adds a stored session's subscriptions to the current page of a backup, and advances `position` past them. Returns
+   * false if the page became full.
    */
   #readFilters({ key, subscriptions }: InboxPart, position: InboxPosition): boolean {
     if (position.filter === null) return true
@@ -185,8 +186,8 @@ class PageReader {
   }
 
   /**
-   * Adds an inbox's queued messages to the backup page, and advances `position` past them. Returns false if the page
-   * became full.
+   * Adds the messages of a stored queue to the current page of a backup, and advances `position` past them. Returns
+   * false if the page became full.
    */
   #readEntries({ key, entries }: InboxPart, position: InboxPosition, queue: QueueState): boolean {
     if (queue.messages === 0) return true
@@ -203,8 +204,8 @@ class PageReader {
       const member = binding?.member ?? ''
       if (!this.#reserve(value.length + member.length * 3)) return false
       const packetId = isSent && bindings === null ? packetIdOf(sequence) : (binding?.packetId ?? 0)
-      // Skip a message that has been delivered since the export of this queue began, because its content is no longer
-      // stored.
+      // Skip a message that the client received while this queue was being exported. Its entry remains, but no longer
+      // has the message's content.
       if (packetId !== 0 || !isReleased(value)) entries.push([sequence, packetId, member, Buffer.from(value)])
     }
     return true

@@ -2,8 +2,8 @@
  * Operations on a persistent session's message queue: appending messages (insert), deleting acknowledged ones (trim),
  * and dropping entries when the queue is full.
  *
- * Hot path: inserts read and write the queue state once per batch and put one entry each. A trim reads no entries and
- * uses point deletes (bench: `persistent`).
+ * Hot path (benchmark: `persistent`). Each insert writes one entry, and a whole batch of inserts reads and writes the
+ * queue's state only once. A trim deletes entries by key, without reading them.
  */
 
 import type { Command, InsertCommand, Response, TrimCommand } from './command.ts'
@@ -16,23 +16,24 @@ import { type QueueState, refusesMessages } from './records.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
 /**
- * Maximum number of entries dropped from a full queue to make space for one new message, which bounds the work per Raft
- * log entry. More are dropped only if that is needed to free as many bytes as the new message takes.
+ * Maximum number of entries that one new message evicts from a full queue. It bounds the work per Raft log entry. The
+ * limit is exceeded only if the evicted entries together are smaller than the new message.
  */
 const DROPS_MAX = 1_024
 
 /**
- * After a connector's queue refuses a message, it refuses all messages for this many ms, even if it has space again.
- * Otherwise later messages from the same publisher could overtake the refused one. A short time is enough, because it
- * only has to cover messages already in flight: the publisher's node sends no more after the refusal.
+ * After a connector's full queue refuses a message, it keeps refusing for this many ms, even if it has space again.
+ * Otherwise later messages from the same publisher could overtake the refused one. A short time is enough, because the
+ * publisher's node stops sending when it sees the refusal.
  */
 const REFUSING_MS = 250
 
 export function insert(txn: InboxTxn, command: InsertCommand): Response {
   const inbox = txn.inbox(command.key)
   const queue = inbox.queue.get()
-  // A queue can be deleted and created again under the same name, with a new incarnation number. Reject a message that
-  // was addressed to the old queue. Connector queues need no such check, because their names are never reused.
+  // A queue can be deleted and created again under the same name, and its `incarnation` number tells the two apart.
+  // Reject a message that was addressed to the old queue. Connector queues need no such check, because their names are
+  // never reused.
   if (queue === null || (queue.incarnation !== command.incarnation && !inbox.isConnector)) return 'absent'
   const { message, qos, retain, standing, subscriptionIds } = command
   if (qos === 0 && !queue.limits.queueQos0) return 'dropped'
@@ -83,8 +84,9 @@ function makeSpace(txn: InboxTxn, inbox: InboxState, bytes: number, publisher: s
   let dropped = 0
   let fits = bytes <= bytesMax
   while (fits && (queue.messages >= messagesMax || queue.bytes + bytes > bytesMax)) {
-    // Bound the work for one new message. Stop when DROPS_MAX entries were dropped and enough bytes were freed for the
-    // message. If the queue's limit was just lowered, the queue therefore shrinks gradually, over several inserts.
+    // Limit how many entries one new message evicts from a full queue: stop after DROPS_MAX, provided that they freed
+    // as many bytes as the message needs. A queue whose size limit was just lowered therefore shrinks gradually, over
+    // several inserts.
     if (dropped >= DROPS_MAX && queue.bytes + bytes <= bytesBefore) break
     const gone = dropOne(txn, inbox, queue, publisher)
     if (gone === null) fits = false
@@ -103,22 +105,24 @@ function makeSpace(txn: InboxTxn, inbox: InboxState, bytes: number, publisher: s
 }
 
 /**
- * Drops one entry from a full message queue. Returns true on success, null if no entry may be dropped, and false if the
- * chosen entry was already deleted.
+ * Picks one entry of a full message queue and drops it. Returns:
+ * - true if an entry was dropped
+ * - false if the picked entry no longer existed, so that the caller should try again
+ * - null if the queue has no entry that is allowed to be dropped
  */
 function dropOne(txn: InboxTxn, inbox: InboxState, queue: QueueState, publisher: string): boolean | null {
   const group = inbox.isGroup ? inbox.group.get() : null
   const opened = group === null ? null : { inbox, queue, group }
   if (queue.limits.dropNewest) return (opened !== null && dropNewestFromBacklog(txn, opened, publisher)) || null
   if (opened !== null && dropReturned(txn, opened)) return true
-  // Entries up to the sequence number `window` may already be in flight to the client, so they are never dropped. Drop
-  // the oldest entry after them.
+  // Drop the oldest entry that cannot be in flight. Entries with a sequence number up to `queue.window` may already
+  // have been sent to the client, so they are never dropped.
   const oldest = Math.max(queue.window, queue.droppedTo) + 1
   if (oldest <= queue.tail) return dropEntry(txn, inbox, queue, oldest)
   return (opened !== null && dropOldestFromBacklog(txn, opened)) || null
 }
 
-/** Drops one entry from a full queue. Returns false if the entry was already deleted. */
+/** Drops the entry numbered `sequence` to make space in a full queue. Returns false if that entry no longer exists. */
 function dropEntry(txn: InboxTxn, inbox: InboxState, queue: QueueState, sequence: number): boolean {
   queue.droppedTo = sequence
   return txn.removeEntry(inbox, queue, sequence)

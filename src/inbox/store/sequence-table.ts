@@ -1,6 +1,7 @@
 /**
- * This file is on the hot path (bench: `persistent-shared`). Looking up a row that the current batch has already read
- * or written allocates nothing. {@link SequenceTable.load} reads many rows with one call to the storage engine.
+ * This file is on the hot path (benchmark: `persistent-shared`). A row is cached once the current batch of commands has
+ * read or written it, so another lookup allocates nothing. {@link SequenceTable.load} reads many rows with one call to
+ * the storage engine.
  */
 import type { Write } from '../../kv/engine/engine.ts'
 import { getMany } from '../../kv/range/boundary.ts'
@@ -16,7 +17,10 @@ export class SequenceTable {
   readonly #reader: Reader
   readonly #writes: Write[]
   readonly #prefix: Buffer
-  /** The values that this batch has written or loaded. Null means that the key does not exist. */
+  /**
+   * The rows that the current batch of commands has written or loaded, by sequence number. Null means that the row does
+   * not exist.
+   */
   readonly #known = new Map<number, Uint8Array | null>()
 
   /** @param writes the batch's list of writes, which this table appends to */
@@ -52,7 +56,7 @@ export class SequenceTable {
     this.#known.set(sequence, null)
   }
 
-  /** Returns all rows in sequence order. Use it only for small tables. */
+  /** Returns all rows, ordered by sequence number. It loads them all into memory, so use it only for small tables. */
   all(): { sequence: number; value: Uint8Array }[] {
     const rows: { sequence: number; value: Uint8Array }[] = []
     for (const [sequence, value] of this.#known) if (value !== null) rows.push({ sequence, value })

@@ -9,14 +9,19 @@ export interface DecommissionPlan {
   store: string
   /** The reasons why the store cannot be decommissioned, one sentence each. Empty if it can. */
   refused: readonly string[]
-  /** Dead stores that must be restarted before the decommission is allowed. Without them, some range has no quorum. */
+  /**
+   * Dead stores that must be restarted before this store can be decommissioned, because some range has no quorum
+   * without them.
+   */
   restart: readonly string[]
   /** Warnings about how fault tolerance will be lower after the store is decommissioned. */
   warnings: readonly string[]
   /** The number of replicas still on the store, and how many of them are leaders. */
   replicas: number
   leaders: number
-  /** True once the store has no replicas left, so that the node can be removed. */
+  /**
+   * True once all replicas have been moved off the store that is being decommissioned. Its node can then be removed.
+   */
   done: boolean
   /** The replicas still on the store, each with the reason why it has not moved yet. */
   remaining: readonly { range: string; role: 'voter' | 'learner'; leads: boolean; waits: string }[]

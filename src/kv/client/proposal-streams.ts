@@ -3,19 +3,19 @@ import type { Call, ProposalStream } from './proposal-stream.ts'
 import type { RangeCache } from './range-cache.ts'
 
 /**
- * The numbered streams of commands that a range client proposes. Each range has one open stream, which takes new
- * commands. After a split or merge it may also have draining streams, which only finish sending the commands that were
- * pending then.
+ * The queues (streams) through which a client proposes its numbered commands to ranges. Each range has one open stream,
+ * which takes new commands. After a split or merge it may also have draining streams, which only finish sending the
+ * commands that were pending then.
  *
- * A range's draining streams send first, oldest first, and its open stream last. This keeps each key's commands in
- * order.
+ * To keep each key's commands in order, the streams of a range send one after another: the draining ones from oldest to
+ * newest, and then the open one.
  */
 export class ProposalStreams<Command, Response> {
   /** For each range id, the ordered stream through which this client proposes new commands to that range. */
   readonly #open = new Map<string, ProposalStream<Command, Response>>()
   /**
-   * The command queues left over from a range split or merge, oldest first. They send the commands that were pending at
-   * that time, and accept no new ones.
+   * The queues of commands that were pending when a range split or merged, oldest first. They finish sending those
+   * commands, and accept no new ones.
    */
   #draining: ProposalStream<Command, Response>[] = []
   #ages = 0
@@ -37,7 +37,8 @@ export class ProposalStreams<Command, Response> {
   }
 
   /**
-   * Whether a command stream must not send yet, because an older stream of the same range still has commands pending.
+   * Returns true if this queue of commands must not send yet, because an older queue for the same range still has
+   * commands pending.
    */
   isHeld(stream: ProposalStream<Command, Response>): boolean {
     const { id } = stream.descriptor
@@ -49,9 +50,8 @@ export class ProposalStreams<Command, Response> {
   }
 
   /**
-   * After a split or merge, this client can have several queues of commands for one range. To keep the commands in
-   * order, a queue must not send until all older ones are empty. Returns the queues that are newer than `stream`, and
-   * so must wait for it.
+   * Returns the command queues that must wait until `stream` is empty. After a split or merge, a client can have
+   * several queues for one range. To keep commands in order, each waits for all older ones.
    */
   behind(stream: ProposalStream<Command, Response>): ProposalStream<Command, Response>[] {
     if (stream.age === 0) return []
@@ -90,9 +90,9 @@ export class ProposalStreams<Command, Response> {
       arrived.push(...this.#moved(stream, rangeCache, age))
       if (own === undefined && stream.length === 0 && stream.age === 0) this.#close(stream)
     }
-    // A split or merge has moved pending commands to other ranges, and newer commands must not overtake them. So close
-    // the current command queue of each range that they moved to. Newer commands then go into a new queue, which is
-    // sent after the moved commands.
+    // A split or merge has redirected pending commands to other ranges, and newer commands must not overtake them
+    // there. So stop adding to the current queue of each such range. Newer commands go into a new queue, which is sent
+    // after the redirected commands.
     for (const { descriptor } of arrived) {
       const taking = this.#open.get(descriptor.id)
       if (taking === undefined || taking.length === 0) continue

@@ -41,9 +41,9 @@ const ELECTION_MS = 3_000
 const ADVERTISED_MAX = 256
 
 /**
- * Tracks the ranges that have no leader. Only leaders advertise their ranges by gossip, so a range that loses its
- * quorum leaves a gap in the advertised key space. The catalog identifies the missing range from three sources: its
- * last advertisement, the local replicas, and the reports of surviving replicas on other nodes.
+ * Finds out which ranges have no leader. Only a leader advertises its range by gossip, so a leaderless range shows up
+ * just as keys that no range covers. This class identifies the missing range from its last advertisement, from this
+ * node's replicas, and from what replicas on other nodes report.
  */
 export class RangeCatalog {
   readonly #options: CatalogOptions
@@ -88,8 +88,8 @@ export class RangeCatalog {
   }
 
   /**
-   * True if some of the service's keys belong to no gossiped range, and all those keys were recently split off. This is
-   * not a fault: the new range of a split is gossiped only after its first election.
+   * Returns true if the only gaps in a service's key space, as seen in gossip, come from recent range splits. Such a
+   * gap is not a fault: a range that a split created is gossiped only after its first election.
    */
   isSplitting(service: ServiceName): boolean {
     const { holes, splitOff } = this.#coverage(service)
@@ -149,8 +149,9 @@ export class RangeCatalog {
       try {
         return [decodeDescriptor(value)]
       } catch {
-        // A node of a later release may gossip a report on a leaderless range that this release cannot decode. Ignore
-        // that report. The range's keys then count as belonging to no known range.
+        // Another node gossiped that a range has no leader, but the report cannot be decoded, perhaps because that node
+        // runs a newer release. Ignore the report. This node then treats the range's keys as belonging to no known
+        // range.
         return []
       }
     })
@@ -162,8 +163,8 @@ interface Coverage {
   /** The parts of the key space that are not covered by any range that a leader advertises by gossip. */
   holes: Bounds[]
   /**
-   * The range descriptors seen in gossip since the key space was last fully covered. When a range loses its leader and
-   * vanishes from gossip, they show which range is missing.
+   * The range descriptors seen in gossip since the last time that every key belonged to a gossiped range. A range that
+   * loses its leader vanishes from gossip, and these descriptors then identify it.
    */
   lastSeen: Map<string, RangeDescriptor>
   /**

@@ -1,6 +1,9 @@
 /** What a node gossips about its own faults. A node without faults, or of an older release, publishes no report. */
 export interface NodeReport {
-  /** True if the reporting node cannot accept clients at all, regardless of the state of other nodes. */
+  /**
+   * True if a fault on the reporting node itself, rather than elsewhere in the cluster, keeps it from accepting any
+   * clients.
+   */
   blocked: boolean
   /** The nodes that are alive in gossip but that this node cannot connect to. */
   failedLinks: readonly string[]

@@ -74,9 +74,9 @@ export class MetaRecordStore implements RecordStore {
 
   async sync(): Promise<void> {
     const { meta, local } = this.#options
-    // The `records-revision` query below may be sent only once the feature gate `users` is enabled, because older
-    // releases do not support it. This node's view of the gate may be stale. So if the gate looks disabled, catch up
-    // with the leader using a query that all releases support, and check again.
+    // Older releases do not support the `records-revision` query below, so it is sent only once all nodes do (feature
+    // gate `users`). If the gate looks disabled, this node's replica may just be behind. So first catch up with the
+    // leader, using a query that all releases support, and then check the gate again.
     if (!this.writable) {
       const { revision } = await meta.query(ANY_KEY, { type: 'setting', section: USERS_GATE, name: USERS_GATE })
       if (!(await this.#until(() => this.loaded && local.state.revision >= revision))) throw lagging()
@@ -96,8 +96,9 @@ export class MetaRecordStore implements RecordStore {
 
   async #run(command: RecordCommand): Promise<RecordWriteResult> {
     checkRecordCommand(command)
-    // Wait for the feature gate `users` before proposing the command, because a replica of an older release would halt
-    // on it. In a new cluster, that gate opens shortly after startup, when the first node registers.
+    // Propose the command only once all nodes support it (feature gate `users`), because a replica of an older release
+    // would halt on it. A new cluster enables the feature shortly after startup, when its first node registers, so wait
+    // for that.
     if (!this.writable) await this.#until(() => this.writable || this.#options.isRegistered())
     if (!this.writable) throw gateClosed()
     const response = await this.#options.meta.mutate(ANY_KEY, command)

@@ -1,22 +1,27 @@
 /**
- * A request from a node or replica to a range's leader to grant or renew a lease. Like all lease messages, it may be
- * lost, delayed, duplicated or reordered.
+ * A request to a range's leader to grant or renew a lease, which is a time-limited right to serve sessions or to route
+ * publishes. Like all lease messages, the request can be lost, delayed, duplicated or reordered.
  */
 export interface LeaseRequest {
   /** The node or replica that requests the lease. */
   holder: string
-  /** The incarnation of the node that requests the lease. It changes with every start of the node's process. */
+  /**
+   * A number that identifies the current run of the requesting node. It changes with every start of the node's process.
+   */
   incarnation: number
-  /** The sequence number of this lease request. Numbering restarts when the requesting process restarts. */
+  /**
+   * A node numbers its lease requests, and this is the number of this one. Numbering restarts when the node's process
+   * restarts.
+   */
   sequence: number
   /**
-   * In a request for a match lease (the right to match publishes against the local subscriptions): the last log index
-   * that the requesting replica has applied. Otherwise 0.
+   * The last log index that the requesting replica has applied. It is set only when the replica requests the right to
+   * route publishes with its local copy of the subscriptions (a match lease), and is 0 otherwise.
    */
   applied: number
   /**
-   * The version of the range's key boundaries, as the requester knows them. It is set only when a node requests the
-   * lease that lets it serve sessions, and is 0 otherwise.
+   * The version of the range's key boundaries, as the requester knows them. It is set only in a request for the right
+   * to serve the range's sessions, and is 0 in other requests.
    */
   version: number
 }
@@ -26,9 +31,12 @@ export interface LeaseGranted {
   holder: string
   incarnation: number
   sequence: number
-  /** The Raft log index that the requester must have applied before the granted lease becomes valid. */
+  /** The requester must apply the Raft log up to this index before it uses the lease that it was granted. */
   index: number
-  /** The lease's duration, counted on the requester's clock from when it sent the request. */
+  /**
+   * How long the granted lease is valid. The requester measures this on its own clock, starting from when it sent the
+   * request.
+   */
   forMs: number
 }
 
@@ -38,10 +46,11 @@ export interface LeaseRefused {
   incarnation: number
   sequence: number
   /**
-   * Why the leader refused the lease:
-   * - `not-ready`: retry, possibly with another leader.
+   * Why the range's leader refused to grant the requested lease:
+   * - `not-ready`: it cannot grant one yet. Retry, possibly with another leader.
    * - `version`: the range's boundaries have changed, so look the range up again.
-   * - `fenced`: this incarnation of the node is barred and must never serve sessions in this cluster again.
+   * - `fenced`: the cluster has revoked the rights of this incarnation (run) of the node. It must never serve sessions
+   * in this cluster again.
    */
   reason: 'not-ready' | 'version' | 'fenced'
 }
@@ -49,8 +58,9 @@ export interface LeaseRefused {
 export type LeaseResponse = LeaseGranted | LeaseRefused
 
 /**
- * Reports a replica's new applied index to its leader. It is sent by replicas that hold a match lease, which is the
- * right to match publishes against the local copy of the subscriptions.
+ * Tells a range's leader how far a replica has applied the log. It is sent by replicas that route publishes with their
+ * local copy of the subscriptions (holders of a match lease). The leader waits for it before acknowledging a
+ * subscription change.
  */
 export interface AppliedReport {
   holder: string

@@ -6,8 +6,8 @@ import { MatchLeader } from './match-leader.ts'
 import { type LeaseOptions, MATCH_LEASE } from './options.ts'
 
 /**
- * A message between replicas of one range about leases, which are time-limited rights to use the local route table. It
- * may be lost, delayed, duplicated or reordered.
+ * A message with which the replicas of a range request, grant or maintain leases. A lease is the time-limited right to
+ * route publishes with the local copy of the subscriptions. Messages can be lost, delayed, duplicated or reordered.
  */
 export type MatchMessage =
   | { type: 'request'; request: LeaseRequest }
@@ -22,8 +22,9 @@ export interface MatchReplicaOptions {
   /** The last Raft log index that has been applied to the local route table. */
   applied: number
   /**
-   * Maximum number of route changes whose acknowledgement the leader withholds at a time. Further changes are reported
-   * in {@link MatchReady.abandoned}, and their clients must retry.
+   * The leader delays acknowledging a subscription change until the other replicas have applied it. This is the maximum
+   * number of changes that can wait at a time. Further ones are reported in {@link MatchReady.abandoned}, and must be
+   * retried.
    */
   heldMax: number
   lease?: LeaseOptions
@@ -36,32 +37,36 @@ export interface MatchReplicaOptions {
 export interface MatchReady<Held> {
   messages: { to: string; message: MatchMessage }[]
   /**
-   * Subscription route changes that may now be acknowledged, because every node that may route publishes has applied
-   * them.
+   * Subscription changes that can now be acknowledged, because every node that is allowed to route publishes has
+   * applied them.
    */
   released: Held[]
   /**
-   * Committed subscription route changes that this replica will never acknowledge. Either it has lost leadership, or
-   * too many acknowledgements are already waiting. The callers must retry these changes with the current leader.
+   * Subscription changes that are committed, but that this replica will never acknowledge. Either it is no longer the
+   * leader, or its limit of delayed acknowledgements was reached. Whoever requested these changes must retry them with
+   * the current leader.
    */
   abandoned: Held[]
 }
 
 /**
- * One replica's role in its range's match leases, which are time-limited rights to look up subscribers in the local
- * route table. Every replica holds one. The leader also grants them, and does not acknowledge a route change until
- * every replica with a lease has applied it. After a SUBACK, QoS 1 and 2 publishes on any node therefore see the
- * subscription.
+ * Ensures that after a SUBACK, QoS 1 and 2 publishes on any node see the subscription. A replica routes such publishes
+ * with its local copy of the subscriptions only while it holds a time-limited lease (a match lease) from the leader.
+ * The leader acknowledges a subscription change only after every lease holder has applied it. This class is one
+ * replica's part: it holds a lease and, as leader, also grants them.
  *
- * The driver forwards Raft's state changes (see the README) and lease messages. It calls {@link holds} for each lookup,
- * with a time that was read after the message arrived.
+ * The caller passes in Raft's state changes (see the README) and the lease messages. It calls {@link holds} before
+ * routing each publish, with a time that was read after the publish arrived.
  */
 export class MatchReplica<Held> {
   readonly #options: MatchReplicaOptions
   readonly #lease: LeaseOptions
   readonly #holder: MatchHolder
   #leader: MatchLeader | null = null
-  /** The acknowledgements of route changes that the leader is withholding, in log index order. */
+  /**
+   * Subscription changes that the leader does not acknowledge yet, because some replica may still route publishes
+   * without them. In log index order.
+   */
   readonly #held = new Fifo<{ index: number; held: Held }>()
   #ready: MatchReady<Held> = { messages: [], released: [], abandoned: [] }
   /** The current leader, if known. */
@@ -78,16 +83,16 @@ export class MatchReplica<Held> {
   }
 
   /**
-   * True if this replica has a valid lease, which allows it to look up the subscribers of QoS 1 and 2 messages in the
-   * local route table now.
+   * Returns true if this replica currently has a lease: the leader's time-limited permission to route QoS 1 and 2
+   * publishes with the local copy of the subscriptions.
    */
   holds(nowMs: number): boolean {
     return this.#holder.holds(nowMs)
   }
 
   /**
-   * The time at which this replica's lease, its right to use the local route table, expires unless it is renewed. The
-   * time is in the past if there is no valid lease.
+   * When this replica's lease expires unless it is renewed. The lease is its right to route publishes with the local
+   * copy of the subscriptions. Without a valid lease, this time is in the past.
    */
   get untilMs(): number {
     return this.#holder.untilMs
@@ -98,18 +103,20 @@ export class MatchReplica<Held> {
   }
 
   /**
-   * As leader, this replica grants leases, which let replicas use their local route tables. Returns true while any of
-   * them may still be valid. During that time, Raft must not pause its idle heartbeats (quiesce).
+   * Returns true while a lease that this replica granted as leader may still be valid. A lease lets a replica route
+   * publishes with its local copy of the subscriptions. While this is true, the Raft group must keep sending heartbeats
+   * even if it is idle.
    */
   leasesOut(nowMs: number): boolean {
     return this.#leader?.held(nowMs) ?? false
   }
 
   /**
-   * Call this when this replica becomes the Raft leader in a new term.
-   * @param electedMs the current time. A new leader must allow for leases (rights to use a local route table) that
-   * earlier leaders granted. Pass -Infinity if the range has never had another replica, because no such lease can then
-   * exist.
+   * Call this when this replica becomes the Raft leader in a new term. Earlier leaders may have granted leases
+   * (time-limited rights to route with a local copy of the subscriptions) that are still valid, and the new leader must
+   * respect them.
+   * @param electedMs the current time, or -Infinity if the range has never had another replica, so that no such lease
+   * can exist
    */
   led(electedMs: number): void {
     this.#abandonHeld()
@@ -136,15 +143,18 @@ export class MatchReplica<Held> {
     this.#leader?.confirmed(sentMs)
   }
 
-  /** Records that this replica, as Raft leader, has applied the first log entry of its own term. */
+  /**
+   * Call this when this replica, as a new Raft leader, has applied the first log entry of its own term. It has then
+   * also applied everything that earlier leaders committed.
+   */
   established(): void {
     this.#leader?.ready()
   }
 
   /**
-   * Call this after this range has absorbed its right neighbour in a merge. Nodes may still be routing publishes under
-   * leases that the neighbour granted. The leader therefore delays acknowledging subscription changes, as it does after
-   * an election.
+   * Call this after this range has absorbed its right neighbour in a merge. The neighbour had granted leases, which let
+   * nodes route publishes with their local copy of the subscriptions, and some may still be valid. The leader therefore
+   * delays acknowledging subscription changes, as it does after an election.
    *
    * Once the merge has begun, a replica may use the neighbour's subscriptions only if it also has a valid lease on this
    * range.
@@ -177,8 +187,8 @@ export class MatchReplica<Held> {
   }
 
   /**
-   * Withholds the acknowledgement of a subscription route change, committed at `index` in this term, until every node
-   * that may route publishes has applied it.
+   * Delays the acknowledgement of a subscription change until every node that is allowed to route publishes has applied
+   * the change. `index` is the log index at which it was committed, in the current term.
    */
   hold(index: number, held: Held, nowMs: number): void {
     if (this.#leader === null || this.#held.length >= this.#options.heldMax) {
@@ -197,8 +207,8 @@ export class MatchReplica<Held> {
   }
 
   /**
-   * Renews this replica's lease when due. On the leader, the acknowledgement of a route change may be waiting for
-   * another replica's lease to expire. If that lease has now expired, the acknowledgement is released.
+   * Renews this replica's lease (its time-limited right to route publishes) when that is due. On the leader, it also
+   * acknowledges the subscription changes that were waiting only for another replica's lease to expire.
    */
   tick(nowMs: number): void {
     if (this.#leaderName !== null) {
@@ -216,8 +226,8 @@ export class MatchReplica<Held> {
   }
 
   /**
-   * Handles a possible stall of the monotonic clock, as after a machine suspend. This replica's leases may have expired
-   * unnoticed, so they are dropped. After a stall, call this before any other method.
+   * Call this before any other method if the monotonic clock may have stopped, as during a machine suspend. Leases are
+   * time-limited, so this replica's may have expired unnoticed. They are therefore dropped.
    */
   clockStalled(nowMs: number): void {
     this.#holder.clockStalled()
@@ -241,7 +251,8 @@ export class MatchReplica<Held> {
   }
 
   /**
-   * Queues a lease message for another replica. A message that this replica addresses to itself is handled immediately.
+   * Queues a message for sending to the replica `to`. If that is this replica, as when the leader requests a lease from
+   * itself, the message is handled immediately.
    */
   #send(to: string, message: MatchMessage, nowMs: number): void {
     if (to === this.#options.name) this.#handle(to, message, nowMs)

@@ -32,7 +32,7 @@ export class Membership {
     return this.#voters.has(id)
   }
 
-  /** Whether `id` is still a voter after the joint configuration, if any, has been left. */
+  /** Whether `id` is a voter in the target configuration. In a joint configuration, only the new voter set counts. */
   staysVoter(id: ReplicaId): boolean {
     return this.state.voters.includes(id)
   }

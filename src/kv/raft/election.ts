@@ -112,7 +112,10 @@ function answer(replica: RaftState, { from: to, term, pre }: VoteRequest, grante
   else out.sendAfterPersist(answer)
 }
 
-/** Adopts another replica's commit index if the logs match at that index. Returns true if the commit index advanced. */
+/**
+ * Advances this replica's commit index to one that another replica reported, for example in a vote request. That is
+ * safe only if both logs have the same term at that index. Returns true if the commit index advanced.
+ */
 export function learnCommit(
   { log }: RaftState,
   { commit, commitTerm }: Pick<VoteRequest, 'commit' | 'commitTerm'>,
@@ -124,10 +127,11 @@ export function learnCommit(
 
 /**
  * Tells the leader the highest log position that this replica knows to be committed. That includes the position of a
- * snapshot that the replica began to install but did not finish.
+ * snapshot whose install was interrupted.
  *
- * This prevents a deadlock. The replica rejects any snapshot that is older than the unfinished one. But to make a newer
- * snapshot, the leader must commit further entries, which may need this replica's acknowledgement.
+ * Without this report, the two could deadlock. The replica rejects any snapshot older than the interrupted one. The
+ * leader can make a newer snapshot only after it commits further entries, and that may need this replica's
+ * acknowledgement.
  */
 export function reportFloor(replica: RaftState, to: ReplicaId): void {
   const { id: from, out, term } = replica

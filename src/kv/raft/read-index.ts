@@ -10,7 +10,10 @@ import { Fifo } from '../../base/fifo.ts'
 export class ReadIndex {
   /** The number of the last heartbeat round that was started to confirm leadership for reads. */
   round = 0
-  /** Linearizable reads that are waiting for the next heartbeat round. */
+  /**
+   * The ids of the linearizable reads that wait for the next round of heartbeats, which will confirm that this replica
+   * is still the leader.
+   */
   #queued: number[] = []
   readonly #rounds = new Fifo<{ round: number; index: number; contexts: readonly number[] }>()
   #count = 0

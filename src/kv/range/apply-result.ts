@@ -9,13 +9,15 @@ import type { AppliedState } from './schema.ts'
 export interface RunResult<Response> {
   error: BrokerError | null
   /**
-   * The responses to the batch's commands, in order. `LOST` marks a duplicate command whose original response is no
-   * longer cached.
+   * The responses to a client's batch of commands, in order. A retried command is not applied again, and gets its
+   * cached response. If that is no longer cached, the value is `LOST`.
    */
   responses: readonly (Response | typeof LOST)[]
 }
 
-/** The result of applying one Raft log entry. The replica processes these fields in declaration order. */
+/**
+ * The result of applying one Raft log entry. The replica acts on the fields in the order in which they are listed here.
+ */
 export interface ApplyResult<Response, Effect> {
   index: number
   nowMs: number
@@ -24,7 +26,10 @@ export interface ApplyResult<Response, Effect> {
    * time observers are notified.
    */
   descriptor: RangeDescriptor
-  /** Writes to the service's column family. They go in the same engine batch as `metaWrites`. */
+  /**
+   * The log entry's writes to the service's data. They are stored atomically with `metaWrites`, which update the
+   * range's own metadata.
+   */
   writes: readonly Write[]
   metaWrites: Write[]
   /**
@@ -32,18 +37,15 @@ export interface ApplyResult<Response, Effect> {
    */
   effects: readonly Effect[]
   /**
-   * The results of the log entry's commands, in order, with one element per client batch. They are sent to the clients
-   * only after the service's observer has been notified of the entry.
+   * A log entry combines batches of commands from several clients, and this holds one result per batch, in order. The
+   * results are sent to the clients only after the entry's side effects have been passed to the service.
    */
   runs: RunResult<Response>[]
   /** Why a log entry that splits or merges ranges was rejected; null if it took effect. */
   error: BrokerError | null
   /** The new range, if the log entry split this range. */
   child: RangeChild | null
-  /**
-   * Merging two adjacent ranges takes several steps. If the log entry changed this range's progress through them, this
-   * is the new state.
-   */
+  /** The range's new state in a merge with its neighbour, if this log entry changed that state. */
   merge: MergeState | null
   /** If the entry committed a merge, the descriptor of the right-hand range that was absorbed. */
   merged: RangeDescriptor | null

@@ -1,8 +1,8 @@
 import type { Bounds, Cursor, Scan, Write } from '../engine/engine.ts'
 
 /**
- * The services that store data in ranges, each in its own column family. `cluster` owns the `meta` range. The order is
- * part of the wire format.
+ * The services that store data in ranges, each in its own column family. The service `cluster` stores the cluster
+ * metadata, in the range named `meta`. Do not reorder this list: the wire format depends on the positions.
  */
 export const SERVICE_NAMES = ['dist', 'inbox', 'retain', 'cluster'] as const
 export type ServiceName = (typeof SERVICE_NAMES)[number]
@@ -33,9 +33,9 @@ export interface Coprocessor<Command, Response, Query, QueryResult, Effect> {
    */
   cutNear?(key: Uint8Array): Uint8Array | null
   /**
-   * Caps the commands' timestamps, because the node that sent them may have a fast clock. `nowMs` is the timestamp of
-   * their log entry. The leader calls this before proposing, so all replicas get the same values. If omitted, commands
-   * are proposed unchanged.
+   * Lowers timestamps in the commands that lie too far in the future, because the node that sent them may have a fast
+   * clock. `nowMs` is the timestamp of their log entry. The leader calls this before proposing, so all replicas get the
+   * same values. If a service does not define this method, its commands are proposed unchanged.
    */
   clampTimestamps?(commands: readonly Command[], nowMs: number): readonly Command[]
   mutate(commands: readonly Command[], reader: Reader, context: MutateContext): Mutation<Response, Effect>
@@ -46,9 +46,9 @@ export interface Coprocessor<Command, Response, Query, QueryResult, Effect> {
   /** Returns the keys that a query will scan, so that cold data can be prefetched from disk. Null means no prefetch. */
   scanOf?(query: Query): Scan | null
   /**
-   * Returns up to `limit` scheduled commands (expiry, wills) that are due according to the time index. The leader
-   * proposes them like any other batch. A command may be proposed again before it is applied, or by the next leader.
-   * {@link mutate} must therefore check that the command is still due.
+   * Returns up to `limit` timed commands, such as session expiries or delayed wills, whose time has come. The leader
+   * proposes them like any other commands. The same command can be proposed twice: before it has been applied, or by
+   * the next leader. {@link mutate} must therefore check that it is still due.
    */
   due(reader: Reader, nowMs: number, limit: number, boundary: Bounds): Command[]
   /**
@@ -58,14 +58,15 @@ export interface Coprocessor<Command, Response, Query, QueryResult, Effect> {
    */
   merge?(reader: Reader, boundary: Bounds, right: Bounds): Write[]
   /**
-   * Returns when the next scheduled command may become due, in ms since 1970. Null if nothing can be due before the
-   * next write.
+   * Returns the earliest time at which a timed command, such as a session expiry, may be due, in ms since 1970. Returns
+   * null if no such command can become due before the range's next write.
    */
   nextDueMs(reader: Reader, boundary: Bounds): number | null
 }
 
 /**
- * Reads the keys inside the range's boundary. It sees the writes of all earlier entries, even those not yet on disk.
+ * Gives a state machine read access to the keys of its range. Reads see the writes of all earlier log entries, even
+ * those not yet on disk.
  */
 export interface Reader {
   get(key: Uint8Array): Uint8Array | undefined
@@ -87,8 +88,8 @@ export interface MutateContext {
   index: number
   boundary: Bounds
   /**
-   * The version of the state machine logic that the log entry requires. It is at most {@link Coprocessor.version},
-   * which is also the default.
+   * The version of the state machine's logic with which the log entry must be applied. It is never above this node's
+   * own version, {@link Coprocessor.version}, and defaults to that.
    */
   logic?: number
 }
@@ -107,9 +108,9 @@ export interface Mutation<Response, Effect> {
 }
 
 /**
- * The node-local side of a replicated service. It keeps derived state in memory (the subscription trie, the clients
- * waiting on each session queue) and performs side effects. It is called in log order, after the writes are readable
- * and before the client gets its response.
+ * Lets a service react on this node to the changes in its ranges. An observer performs side effects and maintains
+ * in-memory state, such as the subscription trie or the clients waiting on each session queue. It is called for each
+ * log entry in order, after the entry's writes are readable and before the client gets its response.
  */
 export interface RangeObserver<Effect> {
   /**
@@ -119,13 +120,15 @@ export interface RangeObserver<Effect> {
   opened(range: RangeDescriptor, reader: Reader): void
   applied(range: RangeDescriptor, applied: Applied<Effect>): void
   /**
-   * Called when `parent` was split at `child.start`, with both new descriptors. The observer can keep its in-memory
-   * state. If omitted, `opened(child)` is called instead.
+   * Called when the range `parent` was split at the key `child.start`. Both descriptors show the state after the split.
+   * It lets an observer keep its in-memory state instead of rebuilding it. If this method is not defined,
+   * `opened(child)` is called.
    */
   split?(parent: RangeDescriptor, child: RangeDescriptor, reader: Reader): void
   /**
-   * Called when `right` was merged into `left`; `reader` reads the merged range. The observer can keep its in-memory
-   * state. If omitted, `closed(right)` and then `opened(left)` are called instead.
+   * Called when the range `right` was merged into the range `left`; `reader` reads the merged range. It lets an
+   * observer keep its in-memory state instead of rebuilding it. If this method is not defined, `closed(right)` and then
+   * `opened(left)` are called.
    */
   merged?(left: RangeDescriptor, right: RangeDescriptor, reader: Reader): void
   /** Called when the local replica of the range was closed or moved to another node. */

@@ -10,8 +10,9 @@ import { createEntryReader, createEntryWriter } from './wire.ts'
 export type Entry<Command> = CommandsEntry<Command> | SplitEntry | MergeEntry
 
 /**
- * The log entries with which two adjacent ranges merge: see {@link MergeState}. `freeze` and `thaw` are appended to the
- * right-hand range's log, and the others to the left-hand range's.
+ * The Raft log entries for the steps of merging two adjacent ranges: see {@link MergeState}. `freeze` and `thaw` go
+ * into the log of the range with the higher keys, which is absorbed. The others go into the log of the range that
+ * absorbs it.
  */
 export type MergeEntry = MergeBeginEntry | MergeCommitEntry | MergeDecisionEntry | FreezeEntry | ThawEntry
 
@@ -21,8 +22,8 @@ interface EntryHead {
   /** Timestamp in ms since 1970: the later of the leader's clock and the previous entry's timestamp. */
   nowMs: number
   /**
-   * The version of the range's key boundaries when the entry was proposed. The entry is rejected if a split or merge
-   * has changed that version by the time it is applied.
+   * The version that the range's key boundaries had when this log entry was proposed. If a split or merge has changed
+   * the version by the time the entry is applied, the entry is rejected.
    */
   epochVersion: number
 }
@@ -73,8 +74,8 @@ export interface MergeDecisionEntry extends EntryHead {
 }
 
 /**
- * The log entry that freezes the right-hand range of a merge. The range applies no further commands, so that it can be
- * merged into its neighbour `left`.
+ * When two adjacent ranges merge, this log entry freezes the one with the higher keys. That range applies no further
+ * commands, so that its neighbour `left` can absorb it.
  */
 export interface FreezeEntry extends EntryHead {
   type: 'freeze'
@@ -91,16 +92,18 @@ export interface ThawEntry extends EntryHead {
 }
 
 /**
- * A batch of consecutive commands from one client command stream, numbered `first` to `first + count - 1`.
+ * A batch of commands from one client. A client numbers its commands, and this batch holds the numbers `first` to
+ * `first + count - 1`.
  *
  * To keep commands in order, the range accepts the batch only after it has applied the command numbered `previous`.
- * Normally `previous` is the client's preceding pending command. If there is none, it is the last acknowledged command.
- * Commands between `previous` and `first` were abandoned, or went to another range after a split.
+ * That is the client's preceding pending command or, if there is none, its last acknowledged one. Numbers between
+ * `previous` and `first` belong to commands that were abandoned, or that went to another range after a split.
  */
 export interface Run {
   /**
-   * The globally unique id of the client's command stream, made of the client's incarnation and a counter. It is empty
-   * for commands that the range schedules itself, such as expiry, which have no sequence numbers.
+   * The globally unique id of the sequence in which the client numbers its commands. It combines an id of the client's
+   * current run with a counter. It is empty for commands that the range schedules itself, such as expiries, because
+   * those are not numbered.
    */
   stream: string
   previous: number
@@ -112,8 +115,8 @@ export interface Run {
    */
   answered: number
   /**
-   * The sequence numbers that this batch skips because a split moved their commands to another range. They lie between
-   * `previous` and `first`. Those commands are still pending, and may yet arrive here if the two ranges merge again.
+   * The numbers of the client's commands between `previous` and `first` that a range split sent to another range. Those
+   * commands are still pending, and may yet arrive here if the two ranges merge again.
    */
   apart?: Intervals
 }
@@ -265,9 +268,9 @@ function decodeAdminEntry(
 }
 
 /**
- * After a range split, some of a client's commands go to the other range. Each batch of commands lists the sequence
- * numbers that it skips for this reason (`apart`). Such lists are rare, so this function writes them as an optional
- * trailer of the log entry.
+ * A range split moves some of a client's numbered commands to the other range, which leaves gaps in the numbers that
+ * this range sees. Each batch of commands lists these gaps in `apart`. They are rare, so this function writes them as
+ * an optional trailer of the log entry.
  */
 function encodeApart(writer: BinaryWriter, runs: readonly Run[]): void {
   runs.forEach(({ apart }, i) => {
@@ -290,8 +293,8 @@ function decodeApart(reader: BinaryReader, runs: Run[]): void {
 }
 
 /**
- * Returns the commands of a log entry that must be applied, leaving out duplicates and rejected commands. If none is
- * left out, returns the entry's own array without copying it.
+ * Returns the commands of a log entry that must be applied. It leaves out rejected commands, and retried commands that
+ * were already applied. If none is left out, the result is the entry's own array, not a copy.
  */
 export function freshCommands<Command>(
   entry: CommandsEntry<Command>,

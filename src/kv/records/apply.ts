@@ -7,7 +7,10 @@ import { countKey, numberValue, readNumber, recordKey, recordValue, revisionKey 
 
 const SEQUENCE_DIGITS = 16
 
-/** Applies one command to the records. It is deterministic, and returns the storage writes without performing them. */
+/**
+ * Applies one command to the store of records such as users and bans. It is deterministic, and returns the storage
+ * writes without performing them.
+ */
 export function applyRecordCommand(
   command: RecordCommand,
   reader: Reader,
@@ -62,15 +65,17 @@ function append(
 }
 
 /**
- * Collects the storage writes of one command. It also updates the stored record counts and revision number to match
- * those writes.
+ * Collects the storage writes of one command that changes records such as users or bans. It also updates the stored
+ * number of records and the store's revision number to match.
  */
 class RecordBatch {
   /** The record store's revision number before this command is applied. */
   readonly revision: number
   readonly #reader: Reader
   readonly #writes: Write[] = []
-  /** The number of records that this batch has added, minus those that it has deleted, by table and tenant. */
+  /**
+   * The net change that this command makes to the number of records (added minus deleted), by table and then by tenant.
+   */
   readonly #added = new Map<RecordTable, Map<string, number>>()
 
   constructor(reader: Reader) {

@@ -4,15 +4,16 @@ import { demand, type VerifyReport } from '../range/verify.ts'
 import { countKey, decodeRecord, decodeRecordKey, kindOfKey, readNumber, revisionKey } from './schema.ts'
 
 /**
- * Verifies the records, such as users, roles and bans. Every record must be decodable and must not be newer than the
- * store's revision number. The stored record counts must match the records found.
+ * Checks the integrity of the stored records, such as users, roles and bans. Each record must be decodable, and its
+ * revision must not be above the store's current revision. The stored counts of records must match the records found.
  */
 export class RecordVerifier {
   readonly #reader: Reader
   readonly #report: VerifyReport
   /**
-   * The store keeps counters of how many records it holds. For each counter, this map has its stored value minus the
-   * number of records found so far, which must end at 0. The map key is the counter's storage key as latin1 text.
+   * Checks the stored record counters against the records that exist. Each map value is a counter's stored value minus
+   * the number of records found so far, and must be 0 at the end. The map key is the counter's storage key as latin1
+   * text.
    */
   readonly #unmatched = new Map<string, number>()
   #revision: number | null = null

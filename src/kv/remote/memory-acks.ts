@@ -2,8 +2,8 @@ import type { NodeId } from '../../base/ids.ts'
 import { CHANNEL, type Codec, type MessageChannel, type Peers } from '../../rpc/index.ts'
 
 /**
- * Identifies a batch of commands that was sent to a range. Each sender numbers its batches: `number` is this batch's
- * number, and `stream` is a globally unique id for that sender's numbering.
+ * Identifies the batch of commands that an early acknowledgement refers to. `stream` is the globally unique id of the
+ * command stream that sent the batch. `number` is the number that the sending node gave the batch.
  */
 interface Receipt {
   stream: string
@@ -48,8 +48,9 @@ export class MemoryAcks {
   }
 
   /**
-   * Registers a batch of commands that awaits an early acknowledgement (a quorum has it in memory), and returns its
-   * number. The caller must call {@link forget} when the batch completes.
+   * Registers a batch of commands whose sender wants to know as soon as a quorum has it in memory. `received` is called
+   * at that point. Returns a number for the batch, which the caller must pass to {@link forget} when the batch
+   * completes.
    */
   expect(stream: string, received: () => void): number {
     this.#expected.set(++this.#last, { stream, received })
@@ -67,7 +68,8 @@ export class MemoryAcks {
 
   #take({ stream, number }: Receipt): void {
     const expected = this.#expected.get(number)
-    // Ignore an acknowledgement with a different stream id: it is for a batch that this node sent before it restarted.
+    // Batch numbers restart when this node restarts, so also compare the id of the command stream. If it differs, the
+    // acknowledgement is for a batch from before the restart, and is ignored.
     if (expected?.stream !== stream) return
     this.#expected.delete(number)
     expected.received()

@@ -3,8 +3,8 @@ import type { ReplicaId, SnapshotMeta } from '../raft/index.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 
 /**
- * Identifies a snapshot stream by the number that the sending store assigned. A stream is aborted if its messages
- * arrive out of order.
+ * The field that all messages of a snapshot transfer share: `stream` is the number that the sending store gave the
+ * transfer. A transfer is aborted if its messages arrive out of order.
  */
 interface InStream {
   stream: number
@@ -60,7 +60,10 @@ export interface SnapshotDone extends InStream {
   outcome: 'installed' | 'needless'
 }
 
-/** Aborts a snapshot transfer. Either side may send it, and the sender starts over later. */
+/**
+ * The message that aborts a snapshot transfer. Both the snapshot's sender and its receiver can send it. The transfer is
+ * restarted from the beginning later.
+ */
 export interface SnapshotCancel extends InStream {
   type: 'cancel'
   reason: string
@@ -75,8 +78,8 @@ export type SnapshotMessage =
   | SnapshotCancel
 
 /**
- * Extends a CRC-32 (initially 0) over `bytes`. The driver supplies it, because the native one is ten times faster than
- * JavaScript.
+ * Adds `bytes` to the running CRC-32 `before`, which starts at 0. The function is injected so that a native
+ * implementation can be used, which is ten times faster than JavaScript.
  */
 export type Checksum = (bytes: Uint8Array, before: number) => number
 
@@ -96,13 +99,16 @@ export interface SnapshotLimits {
   keyBytesMax: number
   /** Maximum size in bytes of one value in a snapshot. A value longer than a chunk is reassembled in memory. */
   valueBytesMax: number
-  /** Maximum total bytes of the range's metadata records, which the last message of a snapshot carries. */
+  /**
+   * The last message of a snapshot transfer carries the range's metadata records. This is their maximum total size in
+   * bytes.
+   */
   lastBytesMax: number
   /** A snapshot transfer is aborted after this long without a message from the other side. */
   silenceMsMax: number
   /**
-   * Timeout for the receiver's first response to a snapshot offer. It is shorter than the timeout for later messages,
-   * because a silent receiver is probably offline.
+   * How long a snapshot's sender waits for the receiver's first response. It is shorter than the timeout for later
+   * messages, because a receiver that does not respond at all is probably offline.
    */
   answerMsMax: number
 }

@@ -7,14 +7,16 @@ import type { RunQueue } from './run-queue.ts'
 import { emptyWriteBatch, hasWrites, mayWait, type WriteBatch } from './write-batch.ts'
 
 /**
- * How long, in ms, the writes of committed entries may wait to share a disk write with a more urgent batch. Readers
- * already see those writes from memory.
+ * The results of applying committed log entries need not reach the disk immediately, because readers already see them
+ * in memory. They can wait this many ms to share a disk write with more urgent data.
  */
 const LAZY_MS = 20
 
 /** Receives the result of each write batch. `StoreLoop` implements this interface. */
 export interface BatchListener {
-  /** Called when a batch is on disk. `callbacks` are the functions that were waiting for that batch. */
+  /**
+   * Called when a batch of storage writes is on disk. `callbacks` are the functions that were waiting for those writes.
+   */
   onBatchWritten(callbacks: readonly (() => void)[]): void
   onBatchFailed(error: Error): void
 }
@@ -63,8 +65,8 @@ export class BatchScheduler {
   }
 
   /**
-   * Called at the end of a store loop iteration. Writes the collected batch unless it can be deferred. Nothing is
-   * deferred while the store is closing.
+   * Called at the end of each iteration of the store's main loop. Sends the collected writes to the storage engine,
+   * unless all of them can wait for a later batch. While the store is closing, no write waits.
    */
   endIteration(closing: boolean): void {
     if (!hasWrites(this.writeBatch)) return
@@ -102,7 +104,7 @@ export class BatchScheduler {
   }
 
   /**
-   * Schedules the store loop iteration that starts the next write batch.
+   * Schedules the next run of the store's main loop, which starts the next batch of disk writes.
    * @param others true if some replicas still have writes to add to that batch
    */
   plan(others: boolean): void {

@@ -1,14 +1,14 @@
 /**
- * Time in ms that the link to a node must be down before other nodes take over its part of the client registry (the
- * record of where each client is connected). It allows three reconnect attempts, so a single connection reset reassigns
- * nothing.
+ * The client registry records where each client is connected, and each node manages a part of it. Other nodes take over
+ * a node's part once the RPC connection to it has been down for this many ms. That allows three reconnect attempts, so
+ * a single connection reset reassigns nothing.
  */
 const BROKEN_MS = 400
 
 /**
- * Tracks which cluster members this node can send client registry messages to. A failed node's RPC link breaks
- * immediately, while gossip takes seconds to declare the node dead. This class therefore watches the links too. Times
- * are monotonic milliseconds.
+ * Tracks which nodes can be reached for the client registry, the record of where each client is connected. Gossip takes
+ * seconds to declare a failed node dead, but the RPC connection to it breaks immediately. This class therefore watches
+ * both. Times are monotonic milliseconds.
  */
 export class ReachableMembers {
   #members: readonly string[] = []

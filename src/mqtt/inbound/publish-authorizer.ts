@@ -10,7 +10,7 @@ const TOPICS_MAX = 128
  */
 export class PublishAuthorizer {
   readonly #permissions: Permissions
-  /** The topics to which the client was allowed to publish, indexed by QoS. */
+  /** Cache of the topics on which this client has already been authorized to publish. There is one set per QoS. */
   readonly #granted = [new Set<string>(), new Set<string>(), new Set<string>()] as const
 
   constructor(permissions: Permissions) {

@@ -36,13 +36,14 @@ interface Refusal {
   /** The sequence number of the refused publish among all publishes of its connection. */
   readonly position: number
   /**
-   * True while this refused publish blocks its topic: later publishes on the topic fail too, until its negative
-   * acknowledgement is sent. A publish that failed only because of such a block never starts a block of its own.
+   * True if later publishes on this refused publish's topic must fail too, so that they cannot overtake it. It is
+   * cleared once the negative acknowledgement is sent. It is never set for a publish that failed only because of this
+   * rule.
    */
   blocksNew: boolean
   /**
-   * True if this refused publish's packet id may have been written to the persistent session. If so, the id must be
-   * deleted from the session when the publish no longer needs to be remembered.
+   * True once a write of this refused publish's packet id to the persistent session has started. The id must then be
+   * deleted from the session when the refusal is forgotten.
    */
   written: boolean
 }
@@ -50,7 +51,10 @@ interface Refusal {
 export class RefusedPublishes {
   readonly #store: RefusalStore | null
   readonly #receiveMaximum: number
-  /** All remembered refused publishes of the connection by packet id, oldest first. */
+  /**
+   * The publishes that the broker refused on this connection and has not yet forgotten. Keyed by packet id, oldest
+   * first.
+   */
   readonly #all = new Map<number, Refusal>()
   /**
    * The refused publishes that the client may still retransmit, by topic. Later publishes on the same topic must not
@@ -63,28 +67,31 @@ export class RefusedPublishes {
    */
   readonly #inherited = new Set<number>()
   /**
-   * Packet ids of publishes that were refused on an earlier connection and that the client has now retransmitted. They
-   * are refused again.
+   * Packet ids of publishes that the broker refused on an earlier connection and that the client has now retransmitted.
+   * They are refused again, because later publishes on their topic may already have been routed.
    */
   readonly #retransmitted = new Set<number>()
 
   /**
-   * @param store persists refused packet ids in the session; null if the client never retransmits after a negative
-   * acknowledgement
+   * @param store saves the packet ids of refused publishes in the client's persistent session. Null if the client never
+   * retransmits a refused publish, so that nothing needs saving.
    */
   constructor(store: RefusalStore | null, receiveMaximum: number) {
     this.#store = store
     this.#receiveMaximum = receiveMaximum
   }
 
-  /** Loads the packet ids of the publishes that were refused on earlier connections of a resumed session. */
+  /**
+   * Called when a client resumes its session. Loads the packet ids of the publishes that the broker refused on earlier
+   * connections, so that their retransmissions can be refused too.
+   */
   inherit(packetIds: readonly number[]): void {
     for (const packetId of packetIds) this.#inherited.add(packetId)
   }
 
   /**
-   * Called for each QoS 1 or 2 PUBLISH as it is read. Publishes that the broker refused earlier are remembered to keep
-   * the client's messages in order. This call forgets those that no longer affect the order.
+   * Call this for each incoming QoS 1 or 2 PUBLISH. It forgets those previously refused publishes that the client will
+   * no longer retransmit, because they cannot disturb the message order any more.
    */
   read(packetId: number, topic: string, dup: boolean, position: number): void {
     this.#forgetReceived(packetId, dup, position)
@@ -93,8 +100,9 @@ export class RefusedPublishes {
   }
 
   /**
-   * True if the broker refused an earlier publish with this packet id or topic. The new publish may then have to fail
-   * too, to keep messages in order. In that case, call {@link store} and {@link errorFor} before routing it.
+   * A new publish must sometimes fail because the broker refused an earlier one, so that messages stay in order.
+   * Returns true if such an earlier publish had this packet id or topic. The caller must then call {@link store} and
+   * {@link errorFor} before routing the new one.
    */
   affects(packetId: number, topic: string): boolean {
     return this.#retransmitted.has(packetId) || this.#blocking.has(topic)
@@ -114,12 +122,15 @@ export class RefusedPublishes {
       await store.add(refusal.packetId)
       this.#unblock(refusal)
     })
-    // More publishes on the topic may be refused while these packet ids are being written to the session. So repeat
-    // this call afterwards, to store their ids too.
+    // While these packet ids are being written to the session, the broker may refuse more publishes on the topic. So
+    // call `store` again afterwards, to save their ids too.
     return Promise.all(writes).then(() => this.store(topic) ?? undefined, ignore)
   }
 
-  /** Returns the error with which a publish must fail to preserve message order, or null if it may be routed now. */
+  /**
+   * Checks whether routing this publish would reorder the client's messages, because the broker refused an earlier one.
+   * If so, returns the error to refuse it with. Otherwise returns null.
+   */
   errorFor(packetId: number, topic: string, position: number): Error | null {
     if (this.#retransmitted.has(packetId)) {
       return new BrokerError('UNAVAILABLE', 'This publish was refused on an earlier connection; publish it again')
@@ -152,8 +163,9 @@ export class RefusedPublishes {
   }
 
   /**
-   * Called for each incoming PUBLISH. It may prove that the client has received the negative acknowledgements of
-   * earlier publishes. The client will not retransmit those, so they are forgotten.
+   * Forgets the refused publishes that the client will not retransmit. Called for each incoming PUBLISH, because a
+   * PUBLISH can prove that the client has received earlier negative acknowledgements, for example by reusing a packet
+   * id.
    */
   #forgetReceived(packetId: number, dup: boolean, position: number): void {
     if (dup && this.#inherited.delete(packetId)) this.#retransmitted.add(packetId)

@@ -22,22 +22,25 @@ export interface Credentials {
   /** The trusted CA certificates. An intermediate CA in this bundle is trusted even if its root CA is not included. */
   ca: Buffer | null
   /**
-   * The certificate revocation lists (CRLs). Absent if `tls.crl` is not set. Also absent in a TLS child process,
-   * because the node checks the CRLs itself.
+   * The certificate revocation lists (CRLs). Absent if `tls.crl` is not set. Also absent in the child processes that
+   * handle TLS for a node, because the node's own process checks the CRLs.
    */
   revocations?: Revocations | undefined
   /**
-   * TLS session ticket keys, generated per listener at each load. They are shared with the TLS processes, so any of
-   * them can resume a session.
+   * The keys that encrypt TLS session tickets. Each listener gets new ones whenever its certificates are loaded. All
+   * child processes that handle its TLS share the keys, so a client can resume its TLS session with any of them.
    */
   ticketKeys: Buffer
   /** Expiry of the certificate, in milliseconds since the Unix epoch. */
   expiresAtMs: number
-  /** The earliest expiry among the certificate and the intermediates sent with it. */
+  /**
+   * When the first certificate of the server's chain expires. The chain is the server's own certificate and the
+   * intermediate CA certificates sent with it.
+   */
   chainExpiresAtMs: number
   /** The earliest expiry among the trusted CA certificates, or null if none are configured. */
   caExpiresAtMs: number | null
-  /** A fingerprint of the files' metadata that changes when one of them does. */
+  /** A fingerprint of the PEM files' metadata. It changes whenever one of the files is modified. */
   stamp: string
 }
 

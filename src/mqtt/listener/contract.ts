@@ -32,8 +32,9 @@ export interface Transport {
   pause(): void
   resume(): void
   /**
-   * Sends the pending output and `buffer`, then closes. Further input is discarded unless {@link onData} is set again.
-   * The transport is destroyed after a timeout.
+   * Sends the pending output and `buffer`, and then closes the connection. If closing does not finish within a timeout,
+   * the connection is destroyed. Input that arrives meanwhile is discarded, unless the caller sets {@link onData}
+   * again.
    */
   end(buffer?: Buffer): void
   /** Closes immediately and drops pending output. */
@@ -129,8 +130,8 @@ export interface TlsOptions {
 }
 
 /**
- * The dependencies and limits of the PROXY, TLS and WebSocket handshakes, which run in the node or in a TLS child
- * process.
+ * The clock and limits for the PROXY, TLS and WebSocket handshakes of new connections. The handshakes run either in the
+ * node's own process or in a child process that handles TLS.
  */
 export interface StageContext {
   clock: Clock
@@ -160,8 +161,8 @@ export interface Listener {
   /** Changes the limits for new connections. Open connections stay open. */
   setLimits(connectionsMax: number | null, connectionRatePerSecond: number): void
   /**
-   * Serves a connection that was already accepted and checked against the connection limits. That check may have run in
-   * another process.
+   * Takes over a connection that was accepted elsewhere, possibly in another process, and serves it. The connection
+   * limits have already been checked.
    */
   adopt(handle: Handle): void
   /**

@@ -9,17 +9,16 @@ export interface AcceptedConnection {
   /** Serves the connection in this process. */
   serve(): void
   /**
-   * Removes the connection from the count of open connections. If the connection was passed to another process, call
-   * this method once, after the connection has closed there. Do not call it for a connection that this process handles
-   * through `serve`.
+   * Stops counting the connection towards the connection limits. Call it only if the connection was handed to another
+   * process: once, after it has closed there. Do not call it if this process handles the connection through `serve`.
    */
   release(): void
 }
 
 export type Handoff =
   /**
-   * Used in a node's main process. Its listeners bind the ports and apply the connection limits. `dispatch` then
-   * chooses the process that serves each connection.
+   * The mode of the listeners in a node's main process. They bind the ports, accept connections and apply the
+   * connection limits. `dispatch` then chooses the process that serves each connection.
    */
   | { role: 'accepts'; dispatch(connection: AcceptedConnection): void }
   /**

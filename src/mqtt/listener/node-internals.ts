@@ -17,7 +17,9 @@ const WAITING_MAX = 256
 export interface Handle {
   /** The socket's file descriptor. It is negative on Windows. */
   readonly fd: number
-  /** The callback for each read from the socket. It gets the read's result from {@link lastRead}. */
+  /**
+   * Called after each read from the socket. To get the number of bytes read, or the error, it calls {@link lastRead}.
+   */
   onread: (this: Handle) => undefined
   /** Makes all reads from the socket use the given buffer instead of allocating one each. */
   useUserBuffer(buffer: Buffer): void
@@ -98,12 +100,15 @@ export function peerOf(handle: Handle): { address?: string; port?: number } {
   return peer
 }
 
-/** Valid inside `onread`: the number of bytes read, or a negative libuv error, including end of stream. */
+/**
+ * Returns the result of the latest socket read: the number of bytes, or a negative libuv error code. End of stream
+ * counts as an error. Call it only inside the `onread` callback.
+ */
 export function lastRead(): number {
   return streams!.streamBaseState[streams!.kReadBytesOrError]!
 }
 
-/** Closes the write side of the connection. A failure shows up as a read error. */
+/** Half-closes the connection, so that no more data is sent. If that fails, the error is reported by a later read. */
 export function shutDown(handle: Handle): void {
   const request = new streams!.ShutdownWrap()
   request.oncomplete = nothing

@@ -31,8 +31,8 @@ export function readProxyHeader(handshake: Handshake, next: (handshake: Handshak
       if (rest.length > 0) socket.unshift(rest)
       next(handshake)
     } else {
-      // Start the next handshake stage first, and only then push back the bytes that followed the PROXY header. The
-      // socket is in flowing mode, so it delivers those bytes immediately.
+      // The bytes that followed the PROXY header belong to the next handshake stage. Start that stage before pushing
+      // them back into the socket, because a socket in flowing mode emits them immediately.
       next(handshake)
       if (rest.length > 0) socket.unshift(rest)
     }

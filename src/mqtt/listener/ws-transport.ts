@@ -5,8 +5,8 @@ import { LINGER_MS } from './socket-transport.ts'
 import { WsFrames } from './ws-frames.ts'
 
 /**
- * Above this many bytes of unsent output, pings get no pong, so a client that does not read cannot fill memory with
- * them.
+ * WebSocket pings are not answered while more than this many bytes of output are unsent. Otherwise a client that sends
+ * pings but never reads could fill memory with pongs.
  */
 const PONG_BACKLOG_BYTES_MAX = 64 * 1024
 
@@ -32,7 +32,7 @@ export class WsTransport implements Transport {
   #error: Error | null = null
   #linger: NodeJS.Timeout | null = null
   #paused = false
-  /** True once the WebSocket has closed. `onClose` is deferred while the transport is paused. */
+  /** True once the WebSocket has closed. If reading is paused at that moment, the `onClose` callback is postponed. */
   #wsClosed = false
 
   /** @param socket the underlying socket of the WebSocket */
@@ -48,7 +48,8 @@ export class WsTransport implements Transport {
     socket.on('data', (chunk) => this.#onChunk(chunk, pass))
     ws.on('ping', (data: Buffer) => this.#onPing(data))
     ws.on('error', (error) => {
-      // When the socket breaks, `ws` parses the leftover input from the middle of a frame. Ignore the resulting error.
+      // When the socket breaks, the `ws` library parses the unread input, which starts in the middle of a frame. That
+      // causes a meaningless parse error, so ignore it.
       if (socket.destroyed) return
       this.#error ??= error
       this.#awaitClose()
@@ -63,8 +64,9 @@ export class WsTransport implements Transport {
   write(buffer: Buffer): boolean {
     if (this.#ended || this.#wsClosed) return false
     this.#ws.send(buffer, BINARY)
-    // `bufferedAmount` alone would overstate the unsent output: it counts corked bytes until the next event loop turn,
-    // even if the kernel has already accepted them. So check `writableNeedDrain` too.
+    // Decide whether the caller can keep writing. `bufferedAmount` alone would overstate the unsent output: until the
+    // next event loop turn, it still counts corked writes that the kernel has already accepted. So check
+    // `writableNeedDrain` too.
     return !this.#socket.writableNeedDrain || this.#ws.bufferedAmount === 0
   }
 

@@ -178,14 +178,18 @@ export interface PublishedMessage {
 const REASON_BY_INITIATOR = { client: 'by-client', network: 'connection-lost' } as const
 
 /**
- * Corrects the disconnect reason of an event when the broker closed the connection. Reason code 0x80 is normally
- * reported as `connection-lost`. When the broker itself uses that code, it means `internal`.
+ * Returns the reason to show in a disconnect event when the broker closed the connection. Events normally show reason
+ * code 0x80 as `connection-lost`. If the broker itself chose that code, the cause was an internal error, so the event
+ * shows `internal`.
  */
 function brokerReason<Reason extends string>(reason: Reason): Reason | 'internal' {
   return reason === 'connection-lost' ? 'internal' : reason
 }
 
-/** Clients may send a JWT as their user name (`tokenFrom: username`). It is a credential and must not reach a log or a sink. */
+/**
+ * Hides a user name that looks like a JWT, which clients send if `tokenFrom: username` is configured. The token is a
+ * credential, so it must not appear in logs or events.
+ */
 function withoutToken(username: string): string {
   return /(?<![\w-])e[wy][\w-]{14,}\.[\w-]+\./.test(username) ? '[token]' : username
 }

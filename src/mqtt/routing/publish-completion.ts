@@ -25,7 +25,7 @@ export class PublishCompletion {
   matched = 0
   /** True if the publish is acknowledged only after its deliveries and storage writes have finished. */
   readonly waits: boolean
-  /** True if a write counts as finished once a quorum has received it, before it is on disk. */
+  /** True if the publish can be acknowledged once a Raft quorum has its writes in memory, before they are on disk. */
   readonly early: boolean
   /**
    * Keeps a connector from receiving its own messages. If a connector published this message, this is the name prefix
@@ -50,8 +50,9 @@ export class PublishCompletion {
   }
 
   /**
-   * Registers a storage write or delivery that must finish before the publish is acknowledged. Returns the callback to
-   * call when it finishes. That callback returns false if the publisher was not waiting for the result.
+   * Registers a storage write or delivery that must finish before the publish is acknowledged. Returns a callback,
+   * which must be called with the outcome. The callback returns false if the outcome is ignored because no
+   * acknowledgement is waiting for it.
    */
   expect(): (error: Error | null) => boolean {
     if (!this.waits || this.#open === 0) return ignore
@@ -70,9 +71,9 @@ export class PublishCompletion {
   }
 
   /**
-   * Counts a storage write caused by a publish, and applies backpressure to the publisher. This protects a range's
-   * proposal queue, which all tenants share. Socket reads slow down if the tenant has many pending writes, or if the
-   * publisher does not wait for acknowledgements.
+   * Counts a storage write caused by a publish, so that one publisher cannot fill the Raft proposal queue that all
+   * tenants share. Reads from the publisher's socket slow down if its tenant has many pending writes, or if it does not
+   * wait for acknowledgements.
    * @returns a function to call when the write has finished or failed
    */
   storing(backlog: TenantBackpressure, tenant: TenantId, commands: number, payloadBytes: number): () => void {

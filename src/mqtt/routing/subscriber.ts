@@ -10,7 +10,10 @@ export interface Subscriber {
   readonly version: ProtocolVersion
   readonly clientId: string
   readonly output: WriteBuffer
-  /** The traffic counters of the tenant, which are the same for all subscribers of a topic. */
+  /**
+   * The traffic counters of the subscriber's tenant. A topic belongs to one tenant, so all its subscribers share this
+   * object.
+   */
   readonly traffic: TrafficCounters
   /** The client's maximum packet size. */
   readonly clientPacketBytesMax: number

@@ -11,10 +11,11 @@ const NO_REASONS = new Int16Array(0)
 export type AckWriter = (type: number, packetId: number, reasonCode: number) => void
 
 /**
- * Sends acknowledgements in the order in which the publishes arrived [MQTT-4.6.0-2], although their commits finish in
- * any order.
+ * Sends acknowledgements in the order in which the publishes arrived [MQTT-4.6.0-2], although the publishes can finish
+ * in any order.
  *
- * An acknowledgement that is ready and has none before it is written without being stored.
+ * An acknowledgement is queued only if it has to wait. If it is ready and no earlier one is waiting, it is sent
+ * directly.
  */
 export class AckOrder {
   // The packet types of the waiting acknowledgements. Allocated lazily, because most connections never publish with QoS
@@ -36,8 +37,8 @@ export class AckOrder {
   }
 
   /**
-   * The sequence number (ticket) that the next reserved acknowledgement will get. Tickets rise in the order in which
-   * the publishes arrived.
+   * Each publish reserves a numbered place (a ticket) for its acknowledgement, in the order of arrival. This is the
+   * number that the next publish will get.
    */
   get nextTicket(): number {
     return this.#end

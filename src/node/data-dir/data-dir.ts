@@ -49,8 +49,9 @@ export function openDataDirectory(directory: string): DataDirectory {
 }
 
 /**
- * Opens and locks an existing data directory, for offline commands. If root runs the command, new files are handed to
- * the directory's owner on release, because the node could not read them otherwise.
+ * Opens and locks an existing data directory, for CLI commands that run while the node is stopped. If root runs the
+ * command, the node could not read the files that it creates. So when the lock is released, the directory's owner
+ * becomes the owner of those files.
  */
 export function openExistingDataDirectory(directory: string): DataDirectory {
   const path = resolve(directory)
@@ -127,7 +128,7 @@ export function readFormat(path: string): NodeId | null {
   try {
     content = JSON.parse(text)
   } catch {
-    // A file with invalid JSON is reported below as damaged, like any other unexpected content.
+    // Ignore the JSON parse error. The checks below then report the file as damaged.
   }
   if (typeof content?.format === 'number' && content.format > FORMAT) {
     throw new BrokerError(

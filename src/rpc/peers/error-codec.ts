@@ -44,14 +44,14 @@ function decode(text: string): BrokerError {
         : new BrokerError('UNAVAILABLE', `${message} (${code})`)
     }
   } catch {
-    // Ignore the parse error: malformed JSON is reported as the generic UNAVAILABLE error below.
+    // The peer's error response is not valid JSON. Fall through and return a generic UNAVAILABLE error.
   }
   return new BrokerError('UNAVAILABLE', 'An RPC to another node failed, and its error response cannot be decoded')
 }
 
 /**
- * Converts an error's retry data to JSON values. Byte arrays become `{ $bytes }`, and keys that start with `$` are
- * escaped with another `$`.
+ * Makes an error's hint (data for a retry, such as the current leader) encodable as JSON. A byte array becomes `{
+ * $bytes: <base64> }`. To avoid a clash with that, keys that start with `$` get a second `$`.
  */
 function pack(value: unknown): unknown {
   if (value instanceof Uint8Array) return { $bytes: Buffer.from(value).toString('base64') }

@@ -11,7 +11,10 @@ import { FrameSender } from './frame-sender.ts'
 import { LinkLog } from './link-log.ts'
 import { Assembler, BodyReader, TYPE } from './message.ts'
 
-/** Drives one outgoing link: the initiator state machine, its connection, and the calls waiting for responses. */
+/**
+ * The client side of an RPC link to another node. It owns the link's protocol state machine, its current connection,
+ * and the calls that wait for responses.
+ */
 export class OutgoingLink {
   readonly caller: ClientCalls
   readonly kind: LinkKind
@@ -144,8 +147,9 @@ export class OutgoingLink {
   }
 
   /**
-   * Closes the link's current TCP connection. Before a reconnect it uses a TCP reset, so that unsent frames cannot
-   * still arrive on the old connection. Those frames are resent on the new connection, marked as `late`.
+   * Closes the current TCP connection to the peer node. If a reconnect follows, it closes with a TCP reset, so that
+   * frames still in the kernel's buffer cannot arrive afterwards. Those frames are resent on the new connection, marked
+   * as delayed (`late`).
    */
   #hangUp(ends: boolean): void {
     if (ends) this.#wire?.close()
@@ -164,7 +168,10 @@ export class OutgoingLink {
     }
   }
 
-  /** Dispatches one message or fragment. Returns false if it is invalid. */
+  /**
+   * Handles one RPC message from the peer, or one fragment of a large message. Returns false if it violates the
+   * protocol.
+   */
   #message(reader: BodyReader): boolean {
     this.#context.meters[this.kind].messagesReceived++
     const message = reader.type === TYPE.part ? this.#assembler.addPart(reader) : reader
@@ -183,7 +190,8 @@ export class OutgoingLink {
   }
 
   /**
-   * Reports the discarded one-way messages to their observers. Discarded calls are reported through their callbacks
+   * Handles RPC frames that were discarded instead of delivered. For each message in them that expects no response, it
+   * notifies the observer registered for such losses. Requests that expect a response fail through their own callbacks
    * instead.
    */
   #discard(reason: DiscardReason, frames: readonly OutFrame[]): void {

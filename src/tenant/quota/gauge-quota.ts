@@ -7,30 +7,36 @@ export class GaugeQuota {
   limit = Number.POSITIVE_INFINITY
   /** True if this quota has refused a request since the periodic check for exceeded quotas last ran. */
   exceeded = false
-  /** The total amount of the limited resource that the tenant was refused because of this quota. */
+  /** The sum of the amounts that the tenant requested and that this quota refused. */
   refused = 0
   #own = 0
   /**
-   * How much of the quota's resource the tenant has stored in the ranges that this node leads. Usage by the tenant's
-   * connected clients is counted separately.
+   * How much of the quota is used by the tenant's stored data, in the ranges that this node leads. What the tenant's
+   * connected clients use is counted separately.
    */
   #stored = 0
   #others = 0
   /**
-   * The amount of quota that this node reserved in the current second, and in the previous one. Newly accepted data is
-   * not in the tenant's usage until the leader of its range has counted it. A reservation covers the data in the
-   * meantime.
+   * Newly accepted data appears in the tenant's usage only after the leader of its range has counted it. Until then,
+   * this node reserves quota for it. These two fields hold the amounts reserved in the current second and in the
+   * previous one.
    */
   #claimed = 0
   #claimedBefore = 0
-  /** This node's usage of the resource, as last reported to the other nodes. */
+  /** How much of the quota the tenant was using on this node when that was last reported to the other nodes. */
   #reported = 0
-  /** If this node's usage changes by this much since its last report, it is reported to the other nodes immediately. */
+  /**
+   * If the tenant's usage on this node differs by this much from the last report, a new report is sent to the other
+   * nodes immediately.
+   */
   #stepMax = Number.POSITIVE_INFINITY
   readonly #reportNow: () => void
   readonly #allows: () => boolean
 
-  /** @param allows asks the throttle plugin whether the tenant may use this resource */
+  /**
+   * @param reportNow sends the tenant's usage to the other nodes immediately
+   * @param allows returns whether the throttle plugin lets the tenant use the resource that this quota limits
+   */
   constructor(reportNow: () => void, allows: () => boolean) {
     this.#reportNow = reportNow
     this.#allows = allows
@@ -61,8 +67,8 @@ export class GaugeQuota {
   }
 
   /**
-   * Sets how much of the resource the tenant's clients on this node hold. The component that manages the resource calls
-   * this to keep the quota current.
+   * Updates how much of the quota is used by the tenant's clients on this node, such as their number of connections.
+   * The component that manages the limited resource calls this.
    */
   setOwn(own: number): void {
     this.#own = own
@@ -81,14 +87,17 @@ export class GaugeQuota {
   }
 
   /**
-   * Reserves quota for newly accepted data, which the leader of the range that stores it has not counted yet. A
+   * Reserves quota for newly accepted data, to cover the time until the data appears in the tenant's reported usage. A
    * reservation lasts at most two seconds. A negative amount cancels a reservation.
    */
   claim(amount: number): void {
     this.#claimed = Math.max(0, this.#claimed + amount)
   }
 
-  /** Sets the tenant's cluster-wide limit. Between usage reports, the nodes together can exceed it by 5 %. */
+  /**
+   * Sets the tenant's cluster-wide limit. Nodes learn each other's usage only from reports, so together they can
+   * briefly exceed the limit by 5 %.
+   */
   setLimit(limit: number, nodes: number): void {
     this.limit = limit
     this.#stepMax = nodes > 1 ? Math.max(1, limit / 20 / nodes) : Number.POSITIVE_INFINITY
@@ -105,9 +114,8 @@ export class GaugeQuota {
   }
 
   /**
-   * Called when the tenant's reported usage has grown by `grown`. Quota is reserved for newly accepted data until a
-   * usage report includes that data. So release `grown` of the reserved quota, oldest first, to avoid counting the data
-   * twice.
+   * New data is covered by a quota reservation until it appears in a usage report. The reported usage has now grown by
+   * `grown`, so release that much of the reservations, oldest first. Otherwise the data would be counted twice.
    */
   #settle(grown: number): void {
     if (grown <= 0) return

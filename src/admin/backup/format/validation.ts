@@ -33,8 +33,8 @@ const STRING_BYTES_MAX = 65_535
 const PACKET_ID_MAX = 65_535
 const SUBSCRIPTION_ID_MAX = 268_435_455
 /**
- * The number of packet ids that a session's queue cycles through. A queued message's packet id is 1 plus its sequence
- * number modulo this value.
+ * The number of packet ids that are available to the messages in a session's queue. A message's packet id is `1 +
+ * (sequence number % SESSION_PACKET_IDS)`.
  */
 export const SESSION_PACKET_IDS = 32_767
 /** The latest time that a JavaScript Date can represent. */
@@ -147,7 +147,10 @@ export class RecordSequence {
   readonly counts = noRecords()
   readonly #tenant: string | null
   #owner: QueueOwner | null = null
-  /** The sequence number of the last message read for the current session or queue, or 0 before its first message. */
+  /**
+   * The sequence number of the last queued message that was read from the backup for the current session or queue. It
+   * is 0 before the first one.
+   */
   #sequence = 0
 
   constructor({ id, createdAtMs, tenant }: BackupHeader) {

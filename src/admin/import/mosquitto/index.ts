@@ -25,8 +25,8 @@ const OF_BRIDGE =
 interface Sections {
   global: Section
   /**
-   * The directives of mosquitto's default listener: those listener directives that come before the first `listener`
-   * line.
+   * The settings of mosquitto's default listener. In `mosquitto.conf`, these are the listener settings that appear
+   * before the first `listener` line.
    */
   defaultListener: Section
   listeners: { start: Directive; section: Section }[]

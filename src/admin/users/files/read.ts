@@ -20,7 +20,10 @@ export interface UserRow {
   user: FileUser
 }
 
-/** Maximum lines above the header of a CSV file, such as a title or Excel's `sep=;`. */
+/**
+ * A CSV file can have lines before its header row, such as a title or Excel's `sep=;`. This is the maximum number of
+ * such lines.
+ */
 const TITLE_LINES_MAX = 20
 /** Maximum length of a line that holds one user. */
 const ROW_CHARS_MAX = 64 * 1024

@@ -5,13 +5,16 @@ import type { Address } from './member.ts'
 import type { Message } from './message.ts'
 import { encodeMessage, joinPacket } from './wire.ts'
 
-/** Collects outgoing packets and events for the driver. Spare space in each datagram is filled with gossip. */
+/**
+ * Collects the packets and events that the SWIM state machine produces, until its caller sends them. Spare space in
+ * each datagram is filled with gossip.
+ */
 export class Outbox {
   datagrams: Datagram[] = []
   exchanges: Exchange[] = []
   answers: ExchangeResponse[] = []
   events: SwimEvent[] = []
-  /** How many times each update is gossiped. Depends on the cluster size. */
+  /** How many times this node gossips each membership update. The number grows with the size of the cluster. */
   retransmits = 0
   readonly #header: Uint8Array
   readonly #bytesMax: number
@@ -61,8 +64,8 @@ export class Outbox {
 
   /** Starts a SWIM message exchange over TCP, such as a push/pull, and returns its id. */
   exchange(to: Address, timeoutMs: number, messages: readonly (Message | Uint8Array)[], answered = true): number {
-    // The id of this TCP exchange must stay unique even if the node joins another cluster, which creates a new SWIM
-    // instance. So take it from a counter that outlives the instance.
+    // Each TCP request to another member gets a unique id. When the node joins another cluster, its SWIM state machine
+    // is replaced, so take the id from a counter that survives the replacement.
     const exchange = ++this.#counters.exchangesOpened
     const bytes = this.#frame(messages)
     this.exchanges.push({ exchange, to, bytes, answered, timeoutMs })

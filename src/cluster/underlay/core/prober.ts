@@ -35,11 +35,11 @@ interface Relay {
 
 const RELAYS_MAX = 256
 /**
- * Fraction of the probe timeout after which an intermediary sends its nack, so that it arrives before the probe ends.
- * Lifeguard, IV-A.
+ * A member that probes a target on another's behalf sends a nack if the target does not respond. It does so after this
+ * fraction of the probe timeout, so that the nack arrives before the probe ends. Source: Lifeguard, IV-A.
  */
 const NACK_SHARE = 0.8
-/** How many members, on average, probe a suspect member themselves in order to confirm the suspicion. */
+/** When a member becomes suspect, about this many other members probe it to confirm the suspicion. */
 const CONFIRMERS = 8
 
 /**
@@ -109,7 +109,10 @@ export class Prober {
     if (this.#probe !== null && this.#probe.seq === seq && this.#probe.indirect) this.#probe.nacks++
   }
 
-  /** Handles the result of a TCP exchange. Returns false if the exchange was not this probe's fallback ping. */
+  /**
+   * A SWIM probe falls back to a ping over TCP. This handles the response to a TCP request, and returns false if that
+   * request was not the current probe's ping.
+   */
   onExchanged(exchange: number, ack: { seq: number; id: NodeId } | null, now: number): boolean {
     const probe = this.#probe
     if (probe === null || probe.exchange !== exchange) return false
@@ -154,7 +157,8 @@ export class Prober {
   }
 
   #advance(probe: Probe, now: number): void {
-    // Cancel the SWIM probe if gossip has reported its target dead, left, or alive at a higher incarnation.
+    // Cancel the SWIM probe if gossip has answered it in the meantime: the target is dead, has left, or has shown that
+    // it is alive by raising its incarnation number.
     if (!isAliveOrSuspect(probe.target) || probe.target.incarnation > probe.incarnation) this.#probe = null
     else if (!probe.indirect && now >= probe.directUntilMs) this.#probeIndirectly(probe, now)
     else if (probe.indirect && now >= probe.deadlineMs) this.#fail(probe, now)
@@ -214,8 +218,9 @@ export class Prober {
     this.#probe = null
     const { counters, health } = this.#context
     counters.probesFailed++
-    // The probe failed. If the members that were asked to probe indirectly did not even send a nack, or there were none
-    // to ask, the fault is probably this node's. So worsen its own health score (Lifeguard, IV-A).
+    // The probe failed. The members that were asked to probe indirectly should at least have sent a nack. If they did
+    // not, or if there were none to ask, this node itself is probably at fault, so worsen its local health score
+    // (Lifeguard, IV-A).
     const missed = probe.nacksExpected - Math.min(probe.nacks, probe.nacksExpected)
     health.add(probe.nacksExpected === 0 ? 1 : missed)
     this.#table.suspect(probe.target.id, probe.incarnation, this.#own.id, now)
@@ -266,7 +271,7 @@ export class Prober {
   }
 
   /**
-   * Returns the sequence number for the next ping. Numbers start at 1, because 0 marks pings whose ack is not awaited.
+   * Returns the sequence number for the next SWIM ping. It is never 0, which is reserved for pings that need no ack.
    */
   #nextSeq(): number {
     this.#seq = (this.#seq % (2 ** 32 - 1)) + 1

@@ -10,8 +10,8 @@ import { type ForwardedQos0, WatchRequestWriter } from './codec.ts'
 const BATCH_BYTES = 256 * 1024
 
 /**
- * Forwards QoS 0 messages to the nodes of their sessions, without retries. The messages for one node between two
- * flushes share a frame.
+ * Forwards QoS 0 messages to the nodes that their subscribers are connected to, without retries. Messages for the same
+ * node are buffered and sent together.
  */
 export class Qos0Forwarder {
   readonly #peers: Peers

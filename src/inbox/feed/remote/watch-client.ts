@@ -43,8 +43,8 @@ export interface FeedWatchClientOptions {
 interface Watch {
   feed: WatchingFeed
   /**
-   * The node that sends the watched session queue's updates, or null while the leader of the queue's range is being
-   * looked up.
+   * The node that sends this queue's updates, which is the leader of the range that stores the queue. Null while that
+   * leader is being looked up.
    */
   source: Source | null
   finding: boolean
@@ -107,7 +107,7 @@ export class FeedWatchClient {
     })
   }
 
-  /** Number of session queue readers on this node that get their queue updates from another node. */
+  /** The number of readers on this node whose session queue is on another node, from which they receive its updates. */
   get count(): number {
     return this.#watches.size
   }
@@ -217,8 +217,8 @@ export class FeedWatchClient {
   }
 
   /**
-   * Finds the range leader by sending the range a query, which as a side effect updates the range client's cached
-   * leader.
+   * Finds the leader of the range that stores the watched queue, by sending the range a query. The response is ignored:
+   * routing the query makes the range client learn and cache the leader.
    */
   #find(watch: Watch): void {
     const { key } = watch.feed

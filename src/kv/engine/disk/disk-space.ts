@@ -11,7 +11,10 @@ interface FileSystemStats {
 
 const DF_TIMEOUT_MS = 2_000
 
-/** Caches the block size (`frsize`) of each file system by its type and `bsize`, so that `df` runs once per thread. */
+/**
+ * Caches each file system's block size (`frsize`), so that a thread runs `df` only once to find it. The key is the file
+ * system's type and its `bsize` from `statfs`.
+ */
 const fragmentSizes = new Map<string, number>()
 
 /**
@@ -26,8 +29,8 @@ export function diskSpace(path: string, stats: FileSystemStats): { freeBytes: nu
 }
 
 /**
- * Finds the unit of the `statfs` block counts when Node.js does not report `frsize`. It can differ from `bsize` only on
- * Linux.
+ * Returns the block size in which `statfs` counts, for when Node.js does not report it as `frsize`. On Linux it is
+ * derived from the output of `df`. On other systems it always equals `bsize`.
  */
 function fragmentSize(path: string, { type, bsize, blocks }: FileSystemStats): number {
   if (process.platform !== 'linux') return bsize

@@ -15,8 +15,8 @@ export interface CrashOptions {
   /** How many of the unsynced write batches survive the simulated crash. Default 0. */
   survivors?: number
   /**
-   * How many of the last synced batches the simulated crash also loses, as with a damaged write-ahead log. Default 0,
-   * at most 8.
+   * Simulates a damaged write-ahead log: the crash also loses this many of the most recent write batches that were
+   * already synced. Default 0, at most 8.
    */
   tornDurable?: number
 }

@@ -80,7 +80,7 @@ export class Tree {
     })
   }
 
-  /** Returns an immutable snapshot, from which a new tree can be constructed. */
+  /** Returns an immutable snapshot of the B+tree's current contents. A new tree can be constructed from it. */
   snapshot(): Snapshot {
     this.#pins++
     return { root: this.#root, generation: this.#generation, count: this.#count, bytes: this.#bytes }
@@ -117,8 +117,8 @@ export class Tree {
     }
     this.#bytes += leaf.size() - sizeBefore
     if (!leaf.overfull) return null
-    // If the new key is the leaf's last, split off only that entry, so that ascending keys leave completely full
-    // leaves.
+    // A full B+tree leaf is normally split in half. If the new key is its last, move only that entry to the new leaf.
+    // Keys inserted in ascending order then fill each leaf completely.
     const at = found === leaf.count - 1 ? found : leaf.count >>> 1
     const right = Leaf.empty(this.#generation, 64)
     right.take(leaf, at, leaf.count)

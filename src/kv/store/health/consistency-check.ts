@@ -15,7 +15,8 @@ export class ConsistencyCheck {
   /** For each range, the last log index whose checksum was compared, so that an idle range is not compared again. */
   readonly #compared = new Map<string, number>()
   /**
-   * The replicas (as `range/id`) that seemed, in the previous check, to have lost log entries after acknowledging them.
+   * The replicas that appeared, in the previous periodic check, to have lost log entries that they had acknowledged.
+   * Each is named `<range id>/<replica id>`.
    */
   #suspected = new Set<string>()
   #rounds = 0
@@ -44,7 +45,8 @@ export class ConsistencyCheck {
     if (halted !== null) {
       const voters = others.filter(({ role }) => role === 'voter')
       if (group.leads && voters.length > 0) {
-        // Ignore a failed leadership transfer: the next consistency check tries another voter.
+        // This replica has halted, so it hands its leadership to another voter. Ignore a failed transfer: the next
+        // periodic check tries the next voter.
         this.#registry.transfer(id, voters[this.#rounds % voters.length]!.store).catch(() => {})
       } else if (group.leaderStore !== null) {
         this.#outbox.send(group.leaderStore, { type: 'damaged', range: id, replica: group.replica })
@@ -59,8 +61,9 @@ export class ConsistencyCheck {
   }
 
   /**
-   * Replaces a follower that has lost log entries which it had acknowledged. Two consecutive checks must find the loss.
-   * Such a follower may also have lost its recorded vote, and could then vote twice in one term.
+   * Replaces a follower that has lost log entries which it had acknowledged. Such a follower is unsafe: it may also
+   * have lost its recorded vote, and could vote twice in one term. It is replaced only if two consecutive checks find
+   * the loss.
    */
   #checkForLostEntries({ id, group }: Replica, suspectedBefore: ReadonlySet<string>): void {
     for (const peer of group.peers()) {

@@ -29,16 +29,25 @@ export interface SnapshotSourceReplica extends ReplicaHandle {
 /** An accepted incoming snapshot. */
 export interface SnapshotAdmission {
   receiver: SnapshotReceiver
-  /** Called when the snapshot is fully written, or when its install is aborted after the replica's data was cleared. */
+  /**
+   * Called when the install of a snapshot ends. The outcome is `installed` if the snapshot was fully written. It is
+   * `emptied` if the install was aborted after the replica's old data had been deleted.
+   */
   ended(outcome: 'installed' | 'emptied'): void
 }
 
 /** The response to a snapshot offer: accepted, not needed by the replica, or refused with a reason. */
 export type SnapshotDecision = SnapshotAdmission | 'needless' | { refused: string }
 
-/** The local replicas, as the destination of incoming snapshots. `ReplicaRegistry` implements this interface. */
+/**
+ * Decides whether a local replica accepts a Raft snapshot that its leader offers. `ReplicaRegistry` implements this
+ * interface.
+ */
 export interface SnapshotTarget {
-  /** Closes the replica so that the snapshot can be installed, or returns the reason for declining the snapshot. */
+  /**
+   * Handles the offer of a snapshot. To accept it, closes the local replica so that the snapshot can be installed.
+   * Otherwise returns the reason for declining.
+   */
   admit(offer: SnapshotOffer): SnapshotDecision
 }
 
@@ -61,20 +70,23 @@ const SENDERS_MAX = 2
 const RECEIVERS_MAX = 4
 const BURST_BYTES = 1 << 20
 /**
- * Maximum time in ms spent reading data for outgoing snapshots without a pause. Reading blocks the event loop and
- * delays writes. At least one chunk is always read, and the following pause lasts as long as the reading did (bench:
- * `ranges move`).
+ * Reading data for outgoing snapshots blocks the event loop and delays writes. So reading pauses after this many ms,
+ * but not before one chunk has been read. The pause lasts as long as the reading did. Measured with the benchmark
+ * `ranges move`.
  */
 const READ_MS = 2
 const REST_MS_MAX = 100
-/** During an election in the range, an incoming snapshot is aborted if its sender has been silent for this long. */
+/**
+ * A replica cannot vote while it receives a snapshot. So during an election, the snapshot is aborted if its sender has
+ * been silent for this long.
+ */
 const ELECTION_SILENCE_MS_MAX = 1_000
 
 interface Outgoing {
   source: SnapshotSourceReplica
   to: ReplicaId
   store: string
-  /** The snapshot's sender, or null while the snapshot is still queued. */
+  /** The state machine that sends the snapshot, or null while the transfer is waiting for its turn. */
   sender: SnapshotSender | null
   term: number
 }
@@ -124,8 +136,8 @@ export class Snapshots {
   }
 
   /**
-   * Called when a replica of the range starts an election. Aborts the range's incoming snapshot if its sender has gone
-   * silent.
+   * A replica cannot vote while it receives a snapshot. This is called when it gets a vote request, and aborts the
+   * snapshot if the sender has gone silent.
    */
   abortIfSenderSilent(range: string): void {
     const nowMs = this.#options.clock.monotonic()
@@ -168,8 +180,8 @@ export class Snapshots {
   }
 
   /**
-   * Starts sending queued snapshots. Call this only while no write batch is in flight. Otherwise the data that a
-   * snapshot reads might not match the log index that it reports.
+   * Starts sending the snapshots that are waiting for their turn. Call this only while no storage write is in flight.
+   * Otherwise a snapshot's data might not match the log index that the snapshot is labelled with.
    */
   begin(): void {
     let free = SENDERS_MAX
@@ -264,8 +276,8 @@ export class Snapshots {
     else if ('refused' in admission) answer({ type: 'cancel', stream, reason: admission.refused })
     if (admission === 'needless' || 'refused' in admission) return
     this.#incoming.set(name, { from, offer, admission })
-    // The snapshot replaces an existing replica. Start installing it in the current write batch, so that no other write
-    // comes between the old replica's last writes and the install.
+    // The snapshot overwrites an existing replica's data. Add the snapshot's first writes to the current write batch,
+    // so that they directly follow the old replica's last writes with nothing in between.
     this.#write(name, this.#incoming.get(name)!, this.#options.clock.monotonic(), writeBatch)
   }
 

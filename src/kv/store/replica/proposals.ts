@@ -23,13 +23,14 @@ type Queued = { type: 'commands'; batch: CommandBatch<unknown>; answer: BatchCal
 /** A step of a range split or merge that waits in the proposal queue. */
 interface AdminOperation {
   type: 'admin'
-  /** Builds the log entry for the split or merge step. Throws if the step cannot be proposed now. */
+  /** Builds the Raft log entry for this step of a range split or merge. Throws if the step cannot be proposed now. */
   make: (nowMs: number) => Entry<unknown>
   answer: (error: Error | null) => void
 }
 
 /**
- * A log entry with this many commands (or `FULL_BYTES` bytes) is large enough that batching more commands gains little.
+ * The batch for the next Raft log entry counts as full at this many commands or `FULL_BYTES` bytes. A larger batch
+ * would hardly be more efficient.
  */
 const FULL_COMMANDS = 256
 const FULL_BYTES = 256 * 1024
@@ -46,8 +47,8 @@ export class Proposals {
   #commands = 0
   #bytes = 0
   /**
-   * Totals for the proposal queue: commands, bytes, and batches that want an acknowledgement as soon as a quorum has
-   * them in memory.
+   * What is waiting to be proposed to Raft: the number of commands and their bytes. `early` counts the batches that
+   * want to be acknowledged as soon as a quorum has them in memory.
    */
   #waiting = { commands: 0, bytes: 0, early: 0 }
   /**
@@ -120,9 +121,9 @@ export class Proposals {
   }
 
   /**
-   * Sends the responses for an applied Raft proposal to its callers. Some services grant leases, which let other nodes
-   * rely on their own copy of the data for a time. The responses may then be held back until it is safe to acknowledge
-   * the write.
+   * Sends the responses for an applied Raft proposal to its callers. In some services, other nodes hold leases: the
+   * right to read their own copy of the data for a limited time. The responses are then delayed until no such node can
+   * still read the old data.
    */
   answer(proposal: Proposal, outcome: ErasedResult): void {
     const { watcher } = this.#group
@@ -151,8 +152,8 @@ export class Proposals {
   }
 
   /**
-   * Fails all queued Raft proposals because the replica is closing, and notifies the component that manages the range's
-   * leases, if there is one.
+   * Fails all queued Raft proposals because the replica is closing. If the range grants leases (time-limited rights) to
+   * other nodes, the component that manages them is notified of the close too.
    */
   close(error: BrokerError): void {
     this.failQueued(error)

@@ -44,9 +44,8 @@ const NO_WRITES: Write[] = []
 const SENDING_LOG_FACTOR = 4
 
 /**
- * The divisor for early compaction of the Raft log. Entries that all replicas have are deleted once their size exceeds
- * {@link StoreLimits.logBytesGroup} divided by this number (256 KiB by default), even if the log is below its size
- * limit.
+ * Raft log entries that all replicas have are deleted early, even while the log is below its size limit. That happens
+ * once their total size exceeds {@link StoreLimits.logBytesGroup} divided by this number. By default that is 256 KiB.
  */
 const SPARE_PART = 64
 
@@ -85,7 +84,10 @@ export class RaftGroup {
    */
   #replicatedIndex = 0
   #announcedIndex = 0
-  /** The reasons why this Raft group must keep sending heartbeats while it is idle. */
+  /**
+   * An idle Raft group normally stops its heartbeats. It keeps sending them while this set holds any reason to, such as
+   * a range merge.
+   */
   readonly #awake = new Set<string>()
 
   constructor(options: RaftGroupOptions) {
@@ -152,8 +154,8 @@ export class RaftGroup {
   }
 
   /**
-   * Records which store holds each replica. These records are never deleted, because a removed replica may still have
-   * to be notified of its removal.
+   * Records which store holds each replica, so that messages can be sent to it. A replica's store is remembered even
+   * after the replica leaves the group, because it may still have to be notified of its removal.
    */
   learnPlaces(places: readonly { replica: number; store: string }[]): void {
     for (const { replica, store } of places) {
@@ -165,7 +167,8 @@ export class RaftGroup {
   }
 
   /**
-   * Records that a Raft message arrived, and the store of its sender, which an uninitialized replica may not know yet.
+   * Records that a Raft message arrived from `replica`, and which store holds that replica. A replica that is not
+   * initialized yet may have no other way to learn where to send its response.
    */
   noteMessageFrom(replica: number, store: string): void {
     this.receivedMessage = true
@@ -220,9 +223,10 @@ export class RaftGroup {
   }
 
   /**
-   * Takes Raft's pending output (a Ready) and completes the proposals and reads that it resolves. New log entries and
-   * hard state are appended to `writes`. In a single-replica group, the caller gets those writes later from {@link
-   * write}. For `deferCommitBroadcast`, see {@link RaftNode.ready}.
+   * Takes Raft's pending output (a Ready), and completes the proposals and reads whose outcome it contains. Appends the
+   * storage writes for new log entries and hard state to `writes`. If the group has only one replica, the caller gets
+   * those writes later from {@link write} instead.
+   * @param deferCommitBroadcast see {@link RaftNode.ready}
    */
   take(writes: Write[], deferCommitBroadcast = false): Ready {
     const ready = this.#raft.ready(deferCommitBroadcast)
@@ -246,9 +250,9 @@ export class RaftGroup {
   }
 
   /**
-   * In a group with a single replica, {@link take} defers the Raft log writes. This method appends them to `writes`. If
-   * all deferred entries are already applied (index at most `applied`), they are left out of the log. That is safe,
-   * because no other replica needs them, and their results are in this write batch or an earlier one.
+   * Appends to `writes` the Raft log writes that {@link take} deferred, which it does if the group has only one
+   * replica. If all deferred entries are already applied (index at most `applied`), they are never written to the log.
+   * That is safe: no other replica needs them, and their results are in this write batch or an earlier one.
    */
   write(writes: Write[], applied: number): void {
     if (this.#unwritten === null) return
@@ -275,11 +279,12 @@ export class RaftGroup {
   }
 
   /**
-   * Returns the writes that compact the Raft log, or none if too little can be dropped. `persistedIndex` is the last
-   * entry whose results are in the storage engine.
+   * Returns the writes that compact the Raft log, or none if too few entries can be deleted. `persistedIndex` is the
+   * last entry whose results are in the storage engine.
    *
-   * Entries that all replicas have are deleted early, usually before the engine flushes them from memory to a file. If
-   * they were kept longer, they would make up a third of all bytes written (bench: `cluster offline-acks`).
+   * An entry is deleted soon after all replicas have it. The storage engine has then usually not yet flushed it from
+   * memory to a data file. Otherwise such flushes would make up a third of all bytes written (benchmark: `cluster
+   * offline-acks`).
    */
   compact(persistedIndex: number, limits: StoreLimits): Write[] {
     const { log } = this
@@ -345,9 +350,9 @@ export class RaftGroup {
   }
 
   /**
-   * An idle Raft group normally stops its heartbeats. With `held` true, it keeps sending them for the reason `why`;
-   * false withdraws that reason. A range merge needs heartbeats to detect a failed leader, and leases need them to be
-   * renewed.
+   * Keeps an idle Raft group sending heartbeats, which it would normally stop. `held` adds (true) or withdraws (false)
+   * the reason `why`. During a range merge, heartbeats are needed to detect a failed leader. They are also needed to
+   * renew the time-limited leases that the leader grants.
    */
   keepAwake(held: boolean, why: 'merge' | 'match leases' | 'node leases' = 'merge'): void {
     if (held === this.#awake.has(why)) return

@@ -1,12 +1,19 @@
 import type { LinkKind } from '../../contract.ts'
 
 export interface LinkOptions {
-  /** Maximum size of a frame's body. A frame is sent early when the next message would not fit into it. */
+  /**
+   * Maximum size of a frame's body. A frame carries several RPC messages, and is sent as soon as the next message would
+   * not fit into it.
+   */
   frameBytesMax: number
-  /** The receive window: how many bytes the peer may send beyond those consumed. At least two frames. */
+  /**
+   * The flow control window of an RPC link: how many bytes the peer is allowed to send ahead of what this node has
+   * processed. It must hold at least two frames.
+   */
   windowBytes: number
   /**
-   * Size of the send buffer, which holds frames until they are acknowledged. When it is full, messages are rejected.
+   * Size of an RPC link's send buffer, which holds frames until the peer acknowledges them. While it is full, new
+   * messages are rejected.
    */
   bufferBytesMax: number
   /**
@@ -14,11 +21,12 @@ export interface LinkOptions {
    */
   messageBytesMax: number
   /**
-   * How long an RPC acknowledgement waits for an outgoing frame to piggyback on, because sending it alone costs as much
-   * as a message. It is sent earlier once a quarter of the receive window has arrived.
+   * How long the acknowledgement of received RPC frames is delayed, so that it can be attached to an outgoing frame.
+   * Sending it alone would cost as much as a message. The delay ends early once a quarter of the receive window has
+   * arrived.
    */
   ackDelayMs: number
-  /** The dialling node sends a ping if it has received nothing for this long. */
+  /** The node that opened the RPC connection sends a ping if it has received nothing for this long. */
   keepaliveMs: number
   /**
    * The connection counts as broken if nothing is received for this long. Must be at least twice {@link keepaliveMs}.
@@ -46,8 +54,8 @@ const COMMON: LinkOptions = {
 }
 
 /**
- * Options by link kind. Raft links detect a broken connection and reconnect sooner, so that heartbeats do not queue
- * behind old appends.
+ * The options of the RPC connections between nodes, for each kind of traffic. Those for Raft detect a broken connection
+ * and reconnect sooner, so that heartbeats do not queue behind old appends.
  */
 export const LINK_OPTIONS: { readonly [Kind in LinkKind]: LinkOptions } = {
   raft: { ...COMMON, keepaliveMs: 1_000, silenceMsMax: 3_000, handshakeMsMax: 2_000, backoffMsMax: 1_000 },
