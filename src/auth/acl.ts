@@ -37,8 +37,12 @@ export interface AclRule {
 export interface AclMode {
   allowByDefault: boolean
   /**
-   * Which subscriptions are granted: those that are fully allowed, those that are at least partly allowed, or any.
-   * Except with `full`, deliveries must be filtered.
+   * How much of a topic filter the ACL must allow for a subscription to be granted.
+   * - `full`: every topic that the filter matches.
+   * - `partial`: at least one such topic.
+   * - `any`: none, unless it is a shared subscription, which needs at least one.
+   *
+   * With `partial` and `any`, each delivered message must be checked against the ACL.
    */
   subscriptions: 'full' | 'partial' | 'any'
   /** Whether a deny rule that starts with a wildcard also matches topics that start with `$`. */
@@ -163,7 +167,7 @@ export class ClientAcl {
  * (`bench/micro/permissions.ts`).
  */
 class Decisions {
-  /** For each topic filter without wildcards, the first ACL rule that names it. */
+  /** Maps each exact topic (one without wildcards) in the ACL to the first rule for that topic. */
   readonly #literals = new Map<string, AclEntry>()
   readonly #patterns: AclEntry[] = []
   readonly #inOrder: readonly AclEntry[]

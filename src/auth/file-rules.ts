@@ -40,8 +40,8 @@ export class FileRuleSet implements FileRules {
   }
 
   /**
-   * True if the client may connect. A certificate user needs no entry in the file, because the CA vouches for it. An
-   * entry without a password allows only certificate logins.
+   * True if the users file allows the client to connect. A client with a certificate need not be listed there, because
+   * the CA vouches for it. A user that is listed without a password can log in only with a certificate.
    */
   admits(subject: FileSubject): boolean {
     switch (subject.by) {

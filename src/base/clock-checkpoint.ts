@@ -18,20 +18,20 @@ export interface ClockCheckpoint extends ClockState, MachineTime {}
 /** Interval at which a running node saves the cluster time (the clock shared by all nodes) to disk. */
 export const CHECKPOINT_MS = 10_000
 /**
- * Maximum number of saved offsets between the cluster-wide clock and the wall clock, one per earlier boot of the
- * machine. They are used to display old timestamps as wall clock times.
+ * The difference between the cluster-wide clock and the wall clock can change when the machine reboots. Earlier
+ * differences are saved, so that old timestamps can be displayed as wall clock times. At most this many are kept.
  */
 const OFFSETS_MAX = 32
 
 /**
- * Returns the value at which a restarted node resumes the cluster-wide clock: the saved value plus the downtime. If the
+ * Returns the cluster-wide time at which a restarted node resumes: the saved time plus the node's downtime. If the
  * machine has not rebooted, its uptime gives the downtime exactly.
  *
- * After a reboot, the downtime comes from the wall clock. A wrong wall clock could expire every session, so the
- * downtime is capped at about the uptime. Time with the power off is therefore not counted.
- *
- * After a reboot, the downtime also counts as at least one checkpoint interval. The previous process may have issued
- * timestamps for that long after it last saved the clock.
+ * After a reboot, the downtime is estimated from the wall clock, within two bounds:
+ * - At most about the machine's uptime, because a wrong wall clock could otherwise expire every session. Time with the
+ *   power off is therefore not counted.
+ * - At least the interval at which the time is saved, because the previous process may have issued timestamps for that
+ *   long after its last save.
  */
 export function resumeClock(saved: ClockCheckpoint, machine: MachineTime): ClockState | null {
   const { rank, timeMs, offsets } = saved

@@ -1,6 +1,9 @@
 import type { OptionUnit } from './option.ts'
 
-/** Decimal prefixes are powers of 1000 and binary prefixes powers of 1024, as in Kubernetes. */
+/**
+ * The multiplier of each unit prefix. As in Kubernetes, `k`, `m` and so on are powers of 1000, while `ki`, `mi` and so
+ * on are powers of 1024.
+ */
 const PREFIXES = new Map([
   ['', 1],
   ['k', 1e3],
@@ -105,7 +108,10 @@ function toNumber(digits: string): number {
   return Number(digits.replaceAll('_', ''))
 }
 
-/** Removes floating-point error: 1.1 kB is 1100 bytes, not 1100.0000000000002. */
+/**
+ * Rounds a value that is almost an integer, to remove floating-point error. For example, 1.1 kB then gives 1100 bytes
+ * instead of 1100.0000000000002.
+ */
 function rounded(value: number): number {
   const nearest = Math.round(value)
   return Math.abs(value - nearest) < 1e-6 ? nearest : value

@@ -8,8 +8,8 @@ import { type NodeFlags, type Target, targetOf } from './target.ts'
 /** Timeout for requests that a node answers from its local state. */
 const HTTP_MS_MAX = 5_000
 /**
- * The default timeout of an API request. It is longer than the node's own timeout for a range, so that the user gets
- * the node's error, which says what is wrong with the range and whether the change was applied.
+ * The default timeout of the CLI's API requests. It is longer than the node's own timeout for a storage operation, so
+ * that the user sees the node's error. That error says which range failed and why, and whether the change was applied.
  */
 const RESPONSE_MS_MAX = 15_000
 

@@ -7,7 +7,10 @@ export const EXIT = {
   usage: 2,
   /** No running node was found. */
   notRunning: 3,
-  /** The node responded but is not fully healthy. `flockmq --help` gives the meaning for each command. */
+  /**
+   * The exit code for a node that responded but is not fully healthy. What that means depends on the command: see
+   * `flockmq --help`.
+   */
   notReady: 4,
 } as const
 

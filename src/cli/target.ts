@@ -10,8 +10,8 @@ import { apiTokenOfEnvironment, apiUrlOfEnvironment, type ConfigFlags, loadFlags
 /** The flags that select the target node. */
 export interface NodeFlags extends ConfigFlags {
   /**
-   * The URL of the node's HTTP API. `pub` and `sub` also accept `--api` without a URL (true), which uses the API of the
-   * local node.
+   * The value of `--api`: the URL of the node's HTTP API. The commands `pub` and `sub` also accept the flag without a
+   * URL. The value is then `true`, which selects the local node's API.
    */
   api?: string | true
   tokenFile?: string
@@ -32,8 +32,8 @@ export interface Target {
 const TOKEN_FILE_BYTES_MAX = 64 * 1024
 
 /**
- * Selects the node by URL, or else by data directory. A token from the configuration is never sent to a node selected
- * by URL.
+ * Determines which node a CLI command talks to: the one at the given API URL, or else the one that runs in the local
+ * data directory. The API token in the local configuration file is used only for the latter.
  */
 export function targetOf(flags: NodeFlags): Target {
   const given = flags.tokenFile === undefined ? null : readToken(flags.tokenFile)

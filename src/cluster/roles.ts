@@ -4,7 +4,10 @@ export const ROLES = ['mqtt', 'dist', 'inbox', 'retain', 'api'] as const
 /** The node roles that store data in Raft-replicated ranges. */
 export const STATEFUL_ROLES = ['dist', 'inbox', 'retain'] as const
 
-/** The roles that match published messages or wills against subscriptions, and so need a copy of all routes. */
+/**
+ * Nodes with these roles route messages: `mqtt` nodes route publishes, and `inbox` nodes route wills. They therefore
+ * need a copy of all subscriptions.
+ */
 const MATCHING_ROLES = ['mqtt', 'inbox'] as const
 export const MATCHING: string = MATCHING_ROLES.join()
 

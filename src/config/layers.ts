@@ -220,8 +220,8 @@ export class Layers {
   }
 
   /**
-   * Adds each item of a list in the configuration file under its index. A `--set` argument can then address one item,
-   * as in `out.0.filter`.
+   * Reads a list from the configuration file, and registers each item with its index as the key. A `--set` argument can
+   * then override a single item, as in `out.0.filter`.
    */
   #walkRecords(spec: RecordsOption, value: unknown, path: Path, file: ConfigFile): void {
     if (!Array.isArray(value) || value.length > spec.max) {
@@ -238,8 +238,8 @@ export class Layers {
   #walkEntry(spec: MapOption | RecordsOption, entry: unknown, path: Path, file: ConfigFile): void {
     let content = entry
     if (spec.type === 'map' && spec.variants !== undefined && isMapping(entry)) {
-      // Read the entry's `type` key first, because it decides which other keys are allowed. Without a valid type, skip
-      // the other keys.
+      // Read the `type` key of this configuration entry first, because it decides which other keys are allowed. If it
+      // is missing or invalid, the other keys cannot be checked, so skip them.
       const { type, ...rest } = entry
       this.#walkOption(spec.entries.type!, type, [...path, 'type'], file)
       if (this.#typeOf(path) === null) return

@@ -14,9 +14,9 @@ export interface ReloadPlan {
   /** The changed keys that keep their running value until a restart. */
   restartRequired: string[]
   /**
-   * The reasons to reject the reload. A reload applies only some of the changes, and the result can be invalid even if
-   * the new configuration is valid. Example: the new configuration removes the API tokens and moves the API to
-   * loopback. The move needs a restart, so the API would be unprotected on its old address.
+   * The reasons to reject the reload. Even a valid configuration can be rejected, because changes that need a restart
+   * are not applied, and the resulting mix may be invalid. For example, a reload may remove the API tokens and move the
+   * API to loopback. Only the removal would take effect, leaving the API unprotected on its old address.
    */
   problems: string[]
 }
@@ -90,7 +90,10 @@ class ConfigDiff {
   }
 }
 
-/** Builds an object with the keys of both arguments. A key for which `merge` returns undefined is left out. */
+/**
+ * Returns an object with every key that occurs in `before` or `after`. The callback `merge` supplies each key's value,
+ * or returns undefined to omit the key.
+ */
 function mergeKeys(before: Values, after: Values, merge: (name: string) => unknown): Values {
   const names = new Set([...Object.keys(before), ...Object.keys(after)])
   return Object.fromEntries([...names].map((name) => [name, merge(name)]).filter(([, value]) => value !== undefined))

@@ -60,13 +60,13 @@ export interface OutboundMessage {
 }
 
 /**
- * The result of sending one message to the remote system.
+ * The result of a connector's attempt to send one message to the remote system.
  * - null: the remote system has acknowledged it.
- * - `rejected`: the reason why the remote system will never accept it.
- * - `deferred`: the message is passed to the next `send`, without a delay.
+ * - `rejected`: the remote system will never accept it, for the given reason.
+ * - `deferred`: the caller must immediately offer it again, in the next call of `send`.
  *
- * A driver may defer only if `batchesMax` is 1. It must then defer all later messages of the same topic too. It must
- * not defer a message indefinitely.
+ * A connector may defer messages only if it sends one batch at a time (`batchesMax` is 1). To keep their order, it must
+ * also defer all later messages of the same topic. It must not defer a message indefinitely.
  */
 export type SendResult = null | { rejected: string } | 'deferred'
 
@@ -122,7 +122,10 @@ export interface SendLimits {
   messagesMax: number
   /** Maximum payload bytes in one batch. A larger message is sent alone. */
   bytesMax: number
-  /** Maximum concurrent `send` calls. If it is above 1, the driver must send the batches in the order of the calls. */
+  /**
+   * Maximum number of concurrent calls of the connector's `send`. If it is above 1, the batches must still be sent to
+   * the remote system in the order of the calls.
+   */
   batchesMax: number
 }
 
@@ -164,8 +167,8 @@ export interface Backlog {
  */
 export interface PartitionQueue {
   /**
-   * Returns the next messages after those already read, waiting until there is at least one. One call at a time.
-   * Rejects once the queue is closed or lost.
+   * Returns the next unread messages of the queue, waiting until there is at least one. Only one call may be pending at
+   * a time. Rejects once the queue is closed or another owner has taken it over.
    */
   read(messagesMax: number, bytesMax: number): Promise<OutboundMessage[]>
   /** Acknowledges the next `count` messages in the order in which they were read, which removes them from the queue. */
@@ -206,7 +209,7 @@ export interface ConnectorQueues {
   setConnectors(connectors: readonly Connector[]): void
 }
 
-// Runners: the loops that move messages between a connector's queues and the remote system
+// The following types describe runners. A runner moves messages from a connector's queue to the remote system.
 
 export interface PartitionStatus extends ConnectorPartition {
   tenant: TenantId
@@ -229,7 +232,7 @@ export interface PartitionRunner {
  */
 export type StartRunner = (connector: Connector, partition: number) => PartitionRunner
 
-// The manager: assigns connectors to nodes and serves the admin operations
+// The following types describe the connector manager. It assigns connectors to nodes and serves the admin operations.
 
 /** A connector as users see it. */
 export interface ConnectorView extends Omit<Connector, 'definition'> {

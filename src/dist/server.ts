@@ -20,8 +20,8 @@ export interface DistServerParts {
   /** The id of this node. */
   node: string
   /**
-   * A client for the Dist service on other nodes. A node without a route table forwards Match and WatchRoutes calls to
-   * it. Null if this node has a route table.
+   * Null if this node has its own copy of the routing table. Otherwise, the RPC client through which it forwards the
+   * calls that read that table (Match and WatchRoutes) to a node that has one.
    */
   forwardTo: Stub<proto.DistRpc> | null
 }

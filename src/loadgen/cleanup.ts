@@ -1,4 +1,4 @@
-/** Removes the persistent sessions and retained messages that a run created. */
+/** Cleans up after a benchmark run, by removing the persistent sessions and retained messages that it created. */
 import { disconnectPacket, encodePublish } from './codec.ts'
 import { type Context, forEachBounded, nodeOptions, untilDone } from './context.ts'
 import { Link, type LinkOptions } from './link.ts'
@@ -39,7 +39,10 @@ export async function cleanUp(context: Context): Promise<Remaining | null> {
   return { sessions: sessionsLeft, retained: cleared ? 0 : topics.length, error: nodes.firstError }
 }
 
-/** Runs tasks on the nodes that still work. A node that has failed is skipped, so a dead node costs one timeout. */
+/**
+ * Runs the clean-up tasks of a benchmark, each on any broker node that works. A node that has failed once is not tried
+ * again, so a dead node causes only one timeout.
+ */
 class Failover {
   firstError: unknown = null
   readonly #nodes: readonly LinkOptions[]

@@ -76,7 +76,10 @@ export interface PublishOptions {
   payload: Uint8Array
 }
 
-/** Encodes a PUBLISH. At QoS > 0 its packet id is 0, for `PublishRing.stamp` to fill in. */
+/**
+ * Encodes a PUBLISH. For QoS 1 and 2, the packet id is written as 0. `PublishRing.stamp` sets the real id just before
+ * the packet is sent.
+ */
 export function encodePublish(options: PublishOptions): Buffer {
   const { version, qos, retain, topic, payload } = options
   const middle = Buffer.from([...(qos > 0 ? [0, 0] : []), ...(version === 5 ? [0] : [])])
@@ -133,13 +136,16 @@ function pseudoRandomBytes(length: number): Buffer {
   return Buffer.from(words.buffer)
 }
 
-/** A ring of pre-encoded PUBLISH packets for one publisher. They are stamped in place and sent as byte ranges. */
+/**
+ * A ring buffer of pre-encoded PUBLISH packets for one benchmark publisher. Before packets are sent, their sequence
+ * numbers and send times are written into the buffer, so that they need no copying.
+ */
 export class PublishRing {
   readonly bytes: Buffer
   readonly slots: number
   /**
-   * The byte offset of each packet in the ring buffer. One extra element at the end holds the offset after the last
-   * packet.
+   * The byte offset at which each pre-encoded PUBLISH packet starts. An extra last element gives the offset at which
+   * the last packet ends.
    */
   readonly starts: Int32Array
   readonly #view: DataView

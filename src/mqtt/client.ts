@@ -36,7 +36,10 @@ interface Page {
 export class MqttServiceClient {
   readonly #client: ServiceClient<MqttRpc>
 
-  /** @param control the JSON request channel, used to call nodes whose older release lacks this gRPC service */
+  /**
+   * Creates a client that calls the `Mqtt` gRPC service on the cluster's nodes.
+   * @param control sends JSON requests instead, to nodes that run an older release without this gRPC service
+   */
   constructor(host: ServiceHost, control: Pick<LegacyControl, 'request'>) {
     this.#client = host.client(MQTT_SERVICE, legacyMqttAdapter(control))
   }
@@ -108,7 +111,10 @@ export class MqttServiceClient {
     return this.#client.all((stub) => stub.listLocalTenants(page))
   }
 
-  /** Samples the traffic of one tenant, or of all if `tenant` is null, on all nodes at the same time. */
+  /**
+   * Asks all nodes to measure their traffic at the same time, and returns the busiest clients and tenants of each.
+   * @param tenant the tenant to measure, or null for all tenants
+   */
   sample(tenant: TenantId | null, limit: number): Promise<BroadcastResult<Busy>> {
     const sample = async (stub: Stub<MqttRpc>) => fromSample(await stub.sampleLocalTraffic({ tenant, limit }))
     return this.#client.all(sample, { deadlineMs: SAMPLE_MS + 2_000 })

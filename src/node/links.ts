@@ -19,11 +19,17 @@ type RpcParts = Omit<RpcOptions, 'cluster' | 'host' | 'port' | 'secrets' | 'tls'
 
 /** The node's RPC server, together with the metrics of its TLS certificates. */
 export interface NodeRpc extends Rpc, MetricSource {
-  /** Switches to these certificate files, and loads them if they have changed. Resolves with true if it loaded them. */
+  /**
+   * Uses `files` as the RPC port's TLS certificates from now on, and loads them if they have changed. Resolves with
+   * true if they were loaded.
+   */
   refreshCertificates(files: Config['rpc']['tls']): Promise<boolean>
 }
 
-/** Opens the rpc port as the configuration says, and reloads `rpc.tls` when its files change. */
+/**
+ * Opens the configured port for RPC between nodes. Its TLS certificates (`rpc.tls`) are reloaded whenever their files
+ * change.
+ */
 export async function openRpc(config: Config, parts: RpcParts): Promise<NodeRpc> {
   const { host, port, tls: files } = config.rpc
   const { clock, log, certificateCheckMs: everyMs } = parts
@@ -37,8 +43,8 @@ export async function openRpc(config: Config, parts: RpcParts): Promise<NodeRpc>
     secrets: config.cluster.secret,
     tokens: apiTokens(config),
     validateTenant,
-    // An RPC request must be able to carry the largest body of an HTTP publish. That body is less than twice the
-    // maximum MQTT packet size.
+    // A message that is published over HTTP may be passed to another node by RPC, so it must fit in one RPC request.
+    // Its HTTP body is less than twice the maximum MQTT packet size.
     requestBytesMax: 2 * config.mqtt.limits.packetBytesMax + REQUEST_MARGIN_BYTES,
     tls: certificates && tlsOptionsOf(certificates.current),
     handshakeLog: rateLimitedLogger(log, clock),
@@ -74,7 +80,10 @@ export function syncPeersWithMembership(underlay: UnderlayPort, peers: Peers): (
   }
 }
 
-/** Fails the service calls to a node as soon as gossip reports it dead, gone or restarted. Returns a function that stops. */
+/**
+ * Watches gossip for nodes that have died, left or restarted, and immediately fails the pending gRPC calls to them.
+ * Returns a function that stops watching.
+ */
 export function disconnectLostMembers(underlay: UnderlayPort, rpc: Pick<Rpc, 'disconnect'>): () => void {
   return underlay.on((notice) => {
     switch (notice.type) {

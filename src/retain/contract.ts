@@ -4,21 +4,24 @@ import type { Message } from '../base/message.ts'
 /** The `retain` service stores the last retained message of each topic and finds messages by topic filter. */
 export interface Retain {
   /**
-   * Stores `message` as its topic's retained message, or clears it where the payload is empty. Resolves when committed.
-   * A message older (by timestamp) than the stored one changes nothing. Once this has resolved, every node issues later
-   * timestamps than the message's.
+   * Stores `message` as its topic's retained message. An empty payload deletes the retained message instead. Nothing
+   * changes if the stored message has a later timestamp.
+   *
+   * Resolves once the change is committed. From then on, a message published on any node gets a later timestamp than
+   * this one.
    * Errors: QUOTA_EXCEEDED (`RetainFull`), OVERLOADED, NO_QUORUM.
    */
   set(tenant: TenantId, message: Message, options: RetainSetOptions): Promise<RetainResult>
   /** Returns the retained message of one topic, or null if there is none or it has expired. */
   get(tenant: TenantId, topic: string): Promise<Message | null>
   /**
-   * Returns one page of the unexpired retained messages that match `filter`, in topic order. Pass `next` as `after` to
-   * continue. A page is limited by `messagesMax` and `bytesMax`, except that a single larger message is still returned.
-   * A leading wildcard does not match topics that begin with `$` [MQTT-4.7.2-1].
+   * Returns one page of the unexpired retained messages that match `filter`, in topic order. To continue, pass the
+   * result's `next` as the option `after`. A page is limited by `messagesMax` and `bytesMax`, except that a single
+   * larger message is still returned. A leading wildcard does not match topics that begin with `$` [MQTT-4.7.2-1].
    *
-   * The first page waits for every {@link set} in flight on any MQTT node. So a client that subscribed just after such
-   * a message was routed still receives it, as a retained message.
+   * Before it reads the first page, this waits for the retained messages that any node is still storing with {@link
+   * set}. Otherwise a client that subscribed just after such a message was published would receive it neither live nor
+   * as a retained message.
    */
   match(tenant: TenantId, filter: string, page: RetainPageRequest): Promise<RetainPage>
   /**
@@ -30,12 +33,12 @@ export interface Retain {
   usage(tenant: TenantId): Promise<RetainStats>
   /**
    * Returns the number and total size of the retained messages stored on this node.
-   * @param led the ranges to count; by default, all ranges on this node
+   * @param led the ids of the ranges whose messages are counted. If omitted, every range on this node is counted.
    */
   stats(led?: ReadonlySet<string>): RetainStats
   /**
    * Returns the number and size of retained messages per tenant. Tenants without retained messages are omitted.
-   * @param led the ranges to count; by default, all ranges on this node
+   * @param led the ids of the ranges whose messages are counted. If omitted, every range on this node is counted.
    */
   tenants(led?: ReadonlySet<string>): ReadonlyMap<TenantId, RetainStats>
 }

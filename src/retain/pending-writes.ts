@@ -3,9 +3,9 @@ import { Fifo } from '../base/fifo.ts'
 import type { TenantId } from '../base/ids.ts'
 
 /**
- * Maximum time that a read of retained messages waits for earlier writes; a healthy write takes less. It is short so
- * that a stuck write does not delay all subscribers: a retained message sent seconds late may be older than the live
- * messages that the client has received meanwhile.
+ * Maximum time that a read of retained messages waits for earlier writes to finish. Writes normally take less. The
+ * limit is short so that a stuck write does not delay all new subscribers. A retained message that is sent seconds late
+ * may be older than messages that the client has received meanwhile.
  */
 export const WAIT_MS = 1_000
 
@@ -18,8 +18,8 @@ interface Calls {
   /** Sequence numbers of the unfinished retained message writes, in ascending order. */
   readonly open: Set<number>
   /**
-   * The reads that wait for earlier writes of retained messages. Writes are numbered, and a read is notified once all
-   * writes with a number below its `before` have finished. Sorted by `before`.
+   * The reads of retained messages that wait for earlier writes, oldest first. `before` is the sequence number that the
+   * next write had when the read began. `notify` is called once all writes with a lower number have finished.
    */
   readonly waiting: Fifo<{ before: number; notify: () => void }>
 }
@@ -35,7 +35,10 @@ export class PendingWrites {
     this.#clock = clock
   }
 
-  /** Registers a retained message write as in flight. Call the returned function once, when the write has finished. */
+  /**
+   * Records that a write of a retained message has started, so that later reads wait for it. Call the returned function
+   * exactly once, when the write has finished.
+   */
   begin(tenant: TenantId): () => void {
     let calls = this.#tenants.get(tenant)
     if (calls === undefined) {

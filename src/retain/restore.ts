@@ -23,7 +23,10 @@ export class RetainRestorer {
     this.#ranges = ranges
   }
 
-  /** @param replace whether to overwrite a different message of the same topic, even a newer one */
+  /**
+   * Restores retained messages from a backup, and resolves with the outcome for each.
+   * @param replace whether to overwrite a topic's existing retained message if it differs, even if it is newer
+   */
   restore(messages: readonly Retained[], replace: boolean): Promise<RestoreOutcome[]> {
     return new Promise((resolve, reject) => {
       const outcomes = new Array<RestoreOutcome>(messages.length)
@@ -42,8 +45,8 @@ export class RetainRestorer {
   }
 
   /**
-   * For a dry run of a restore: returns the outcome that each retained message would have if existing messages are not
-   * replaced. The caller must not pass expired messages.
+   * Predicts what restoring each retained message would do, assuming that the restore does not overwrite existing
+   * messages. Used for a dry run. The caller must leave out expired messages.
    */
   async preview(messages: readonly Retained[]): Promise<RestoreOutcome[]> {
     const keys = messages.map(({ tenant, message }) => topicKey(tenant, message.topic))

@@ -20,8 +20,9 @@ export interface RpcOptions
   /** The RPC port to listen on. 0 picks a free port. */
   port: number
   /**
-   * The cluster secrets. The first signs, and all verify. If empty, peers are authenticated by certificate or not at
-   * all.
+   * The shared secrets with which nodes authenticate each other. This node signs with the first one, and accepts a
+   * peer's signature made with any of them. If the list is empty, peers are authenticated only by their TLS
+   * certificate, if at all.
    */
   secrets: readonly string[]
   tls: TlsOptions | null

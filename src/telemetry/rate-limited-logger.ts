@@ -17,11 +17,11 @@ interface Window {
 }
 
 /**
- * Rate limits warnings, which can occur for a hundred thousand clients at once. Warnings count as duplicates if their
- * text, tenant, listener and reason are equal. Only the first ten duplicates in a ten-second window are logged.
+ * Returns a logger that limits repeated warnings, because a hundred thousand clients can cause the same warning at
+ * once. Warnings with the same text, tenant, listener and reason are logged at most ten times in a ten-second window.
  *
- * The number of suppressed warnings is logged as `leftOut` when the window ends. If the clock has no timers, that
- * number is logged with the next duplicate instead.
+ * When the window ends, the number of suppressed warnings is logged in the field `leftOut`. If `clock` cannot set
+ * timers, that number is logged with the next such warning instead.
  */
 export function rateLimitedLogger(
   log: Logger,

@@ -23,7 +23,10 @@ export const AUDIT_LIMITS = {
 } as const
 
 const RETRY_MS = 1_000
-/** Minimum interval between audit entries for one paginated download. Its first page is always recorded. */
+/**
+ * A download can take many API requests, one per page. The audit log always records the first page. It records a later
+ * page only if this many ms have passed since the download's last entry.
+ */
 const CONTINUATION_MS = 60_000
 const DOWNLOADS_MAX = 1_000
 
@@ -52,7 +55,10 @@ export class AuditWriter {
   readonly #tenants: Queue = { kept: AUDIT_LIMITS.tenantKept, entries: [] }
   readonly #queues = [this.#operators, this.#others, this.#tenants]
   readonly #unauthenticated: TokenBucket
-  /** For each recent download, the monotonic time at which it was last written to the audit log. */
+  /**
+   * A download that takes many requests is not audited for every page. This holds the monotonic time of each recent
+   * download's last audit entry.
+   */
   readonly #downloads = new Map<string, number>()
   #flushing: Promise<void> | null = null
   #cancelRetry = () => {}

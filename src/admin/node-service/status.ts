@@ -13,6 +13,9 @@ export interface NodeStatus extends Omit<proto.NodeStatus, 'cluster' | 'health' 
 }
 
 export interface ClusterSummary extends Omit<proto.ClusterSummary, 'stopped'> {
-  /** The number of members that were stopped cleanly. Absent if the node's version does not report it. */
+  /**
+   * The number of cluster nodes that were shut down cleanly. Absent if the responding node runs an older release that
+   * does not report it.
+   */
   stopped?: number | undefined
 }

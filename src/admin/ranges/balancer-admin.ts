@@ -44,8 +44,8 @@ export interface RuleInfo {
   value: string
   source: 'default' | 'configuration' | 'set'
   /**
-   * The balancer rule's value from the configuration or the defaults, which applies when the rule is not set through
-   * the API.
+   * The value that the balancer rule falls back to if no operator has set it through the API. It comes from the
+   * configuration, or else from the defaults.
    */
   otherwise: string
 }
@@ -73,7 +73,7 @@ export interface BalancerList {
   rules: RuleInfo[]
 }
 
-/** The services for which balancer rules, such as the replica count, can be set. */
+/** The services that store their data in ranges. Balancer rules, such as the replica count, can be set for each. */
 const SERVICES = ['cluster', 'dist', 'inbox', 'retain'] as const
 /** The cluster metadata is stored in a single range, so a request with any key reaches it. */
 const ANY_KEY = new Uint8Array(1)
@@ -158,8 +158,8 @@ export class BalancerAdmin {
       replication,
       textsOf(state()).filter(([other]) => other !== name),
     )
-    // Read the balancer rule from the leader of the metadata range, because this node's copy of the metadata may not
-    // have it yet.
+    // Deleting the balancer rule needs its current version. Ask the leader of the cluster metadata for it, because a
+    // rule that was just set may not have reached this node's copy yet.
     const response = await meta.query(ANY_KEY, { type: 'setting', section: BALANCER_SECTION, name })
     const current = response.type === 'setting' ? response.setting : null
     if (current !== null) await this.#write(name, null, current.version)

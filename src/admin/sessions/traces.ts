@@ -87,7 +87,8 @@ export class Traces {
     const info = answers.find(({ answer }) => answer.info !== null)?.answer.info
     if (info === undefined || info === null) throw noTrace(id, silent)
     const isOver = Date.parse(info.until) <= clock.now()
-    // Start the trace on nodes that joined later or were unreachable when it began.
+    // Some nodes may not know this diagnostic trace, because they joined after it began or were unreachable then. Start
+    // it on them now.
     const late = answers.filter(({ answer }) => answer.info === null)
     if (!isOver) {
       await Promise.all(

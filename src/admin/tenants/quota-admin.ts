@@ -32,7 +32,10 @@ export interface QuotaAdminOptions {
   retain: Pick<Retain, 'usage'>
 }
 
-/** A tenant's usage on one node, by resource. A node of another version may know other resources. */
+/**
+ * How much of each quota a tenant uses on one node, by the name of the resource. The names are not a fixed set, because
+ * a node of another release may report different resources.
+ */
 export type Usage = Readonly<Record<string, number>>
 
 /** Validates the tenant name of a request for quota usage. */

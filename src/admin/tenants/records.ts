@@ -5,8 +5,8 @@ import type { TenantSettings } from '../../plugin/index.ts'
 import { parseSettings, type SettingsSource } from '../../tenant/index.ts'
 
 /**
- * The sections of the cluster metadata that store tenant settings. The first has one record per tenant, the second one
- * record of defaults for all tenants.
+ * Tenant settings are stored in two sections of the cluster metadata. `TENANT_SECTION` has one record per tenant.
+ * `COMMON_SECTION` has a single record with the defaults for all tenants.
  */
 export const TENANT_SECTION = 'tenants'
 export const COMMON_SECTION = 'tenants-common'

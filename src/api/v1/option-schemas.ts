@@ -5,7 +5,10 @@
 import type { Schema } from '../routes.ts'
 import { field, list, TEXT } from './session-schemas.ts'
 
-/** Returns the JSON schema that describes a configurable option, extended with `fields` as required properties. */
+/**
+ * Returns the JSON schema for the API's description of a configuration option: its type, default and so on.
+ * @param fields further properties to add to the schema, all of them required
+ */
 export function optionSchema(fields: Readonly<Record<string, Schema>>): Schema {
   return {
     type: 'object',

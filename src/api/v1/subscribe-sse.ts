@@ -137,8 +137,8 @@ class Reader {
   }
 
   /**
-   * Sends a retained message. Returns false if it was dropped, or if a newer live message on its topic was already
-   * sent.
+   * Sends a retained message to the HTTP subscriber. Returns false if the message was dropped, or was skipped because
+   * the subscriber has already received a newer message on the same topic.
    */
   sendRetainedMessage(message: Message): boolean {
     if ((this.live?.get(message.topic) ?? 0) > message.timestamp) return false

@@ -67,7 +67,7 @@ export class BatchSender {
     await Promise.all(this.#inFlight.splice(0))
   }
 
-  /** Stops retrying the batches of the restore that have failed to send. */
+  /** Stops the restore from resending batches whose request has failed. */
   stop(): void {
     this.#stopped.abort()
   }

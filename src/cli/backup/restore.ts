@@ -29,8 +29,9 @@ interface Run {
 }
 
 /**
- * A pass over the backup's records. `validate` is a partial dry run: it sends only the records that the node might
- * reject, which are settings, users and connectors.
+ * The ways in which a restore can go through the backup's records. `write` restores them, and `dry-run` only reports
+ * what would happen. `validate` is a dry run of just the records that the node might reject: settings, users and
+ * connectors.
  */
 type Pass = 'validate' | 'dry-run' | 'write'
 

@@ -11,7 +11,10 @@ import { confirm } from '../prompt.ts'
 import { formatLine } from '../table.ts'
 
 interface Flags extends TenantFlags, WatchFlags {
-  /** True if `--tenant` was given. Otherwise, the `tenant` key of a definition selects the tenant. */
+  /**
+   * True if `--tenant` was given on the command line. If not, the tenant is taken from the `tenant` key in the
+   * connector's definition.
+   */
   hasTenant: boolean
   allTenants?: boolean
   yes?: boolean

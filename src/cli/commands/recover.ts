@@ -24,8 +24,9 @@ interface Recovered {
 }
 
 /**
- * Makes the replicas in this data directory the only voters of ranges that have permanently lost quorum. Fails if a
- * node is running there. Without `yes`, it only prints the plan.
+ * Runs `flockmq recover`, for ranges that have permanently lost their quorum. It makes the replica in this data
+ * directory the only voter of each such range. Fails if a node is using the directory. Without `--yes`, it only prints
+ * the plan.
  */
 export async function recover(path: string, flags: RecoverFlags): Promise<number> {
   const wanted = flags.range ?? []

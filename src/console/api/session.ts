@@ -17,7 +17,10 @@ export function can(name: Operation): boolean {
   return ROLES.indexOf(role) >= ROLES.indexOf(needed) && (tenant === null || scope === 'tenant')
 }
 
-/** Returns the selected tenant: the token's own, or the one in the URL. */
+/**
+ * Returns the tenant that the console shows. If the API token is restricted to one tenant, it is that one. Otherwise
+ * the page's URL selects it.
+ */
 export function useTenant(): string {
   const { query } = useRoute()
   return caller.value?.tenant ?? query.tenant ?? 'default'

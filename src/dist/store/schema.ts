@@ -6,7 +6,8 @@ import type { GroupMember, Receiver, Route } from '../contract.ts'
 import { packOptions, unpackOptions } from '../subscription-options.ts'
 
 /**
- * Key layout of the `dist` column family. Strings are UTF-8 and never contain U+0000, so 0x00 terminates a key part:
+ * Key layout of the routing table, in the column family `dist`. Each record is a route: a topic filter and one receiver
+ * of its messages. Strings are UTF-8 and never contain U+0000, so 0x00 terminates a key part:
  *
  *     tenant 0x00 | filter 0x00 | 0x01 | node                               -> head
  *     tenant 0x00 | filter 0x00 | 0x02 | inbox                              -> head | options u32
@@ -16,6 +17,12 @@ import { packOptions, unpackOptions } from '../subscription-options.ts'
  *     tenant 0x00 | filter 0x00 | 0x05 | ...                                   as 0x04             ($oshare)
  *
  *     head = version u8 | incarnation f64 BE
+ *
+ * - `node` is a node with clean-session subscribers.
+ * - `inbox` is a persistent session, and `options` are its subscription options.
+ * - `broker` and `receiver` name a subscriber that a plugin provides.
+ * - `group` is a shared subscription, and `count` is the number of its members on that node.
+ * - `version` is the format of the value, and `incarnation` is the version number of the route.
  *
  * The routes of one tenant are contiguous, and so are the routes of one filter.
  */

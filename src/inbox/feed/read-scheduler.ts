@@ -2,23 +2,23 @@ import type { Clock } from '../../base/clock.ts'
 import { TenantFairQueue } from '../../base/fair-queue.ts'
 
 /**
- * Number of queue entries that the read scheduler requests from storage in one round. They take a few milliseconds to
- * read and send.
+ * Reads of stored queues are throttled by starting them in rounds. This is the budget of queue entries for one round.
+ * That many take a few milliseconds to read and send.
  */
 const ROUND_ENTRIES = 128
 /**
- * The fixed overhead of one read from a stored queue, expressed as a number of entries. It counts towards the limit on
- * the entries read per round, `ROUND_ENTRIES`.
+ * Each read of a stored queue has a fixed cost. To account for it, a read is charged this many extra entries against
+ * the budget `ROUND_ENTRIES`.
  */
 const READ_ENTRIES = 4
 /**
- * Queue reads are started in rounds. This is the longest time in ms that the next round waits for the previous one to
- * finish. A read can be slow if its range is remote or has no leader.
+ * Reads of stored queues are started in rounds, and a round normally waits for the previous one to finish. It waits at
+ * most this many ms, because one read can be slow if its range is on another node or has no leader.
  */
 const ROUND_MS = 4
 /**
- * Limits reads of session queues that another node stores: at most this many entries may be requested from one node and
- * not yet received. If its disk is slow, further reads wait here instead of being sent and timing out.
+ * Maximum number of queue entries that may be requested from one node and not yet received. If that node's disk is
+ * slow, further reads of its session queues wait locally, instead of being sent and timing out.
  */
 const OUTSTANDING_ENTRIES_MAX = 2_048
 
@@ -39,10 +39,12 @@ interface Source {
 }
 
 /**
- * Throttles reads of stored queues, in round-robin order over nodes and, for each node, over tenants.
+ * Throttles reads of stored session queues. For fairness, the nodes that store the queues take turns, and so do the
+ * tenants on each node.
  *
- * After an outage, thousands of sessions read their queues at the same time. If each read a page in every event loop
- * turn, publishers would wait a second for their acknowledgements until the sessions had caught up (bench: `long`).
+ * After an outage, thousands of sessions read their queues at the same time. Without throttling, they would overload
+ * the event loop, and publishers would wait a second for each acknowledgement until the sessions had caught up (bench:
+ * `long`).
  */
 export class QueueReadScheduler {
   readonly #clock: Pick<Clock, 'after'>
@@ -56,8 +58,8 @@ export class QueueReadScheduler {
   }
 
   /**
-   * Schedules a read from a stored message queue. Reads run in rounds with a limited number of entries. This one starts
-   * immediately if the current round is below that limit.
+   * Schedules a read from a stored message queue. To throttle reads, they are started in rounds, each with a budget of
+   * queue entries. The read can start immediately if the current round has budget left.
    */
   add(read: PageRead): void {
     let source = this.#sources.get(read.source)
@@ -73,8 +75,8 @@ export class QueueReadScheduler {
   }
 
   #fill(): void {
-    // Deleting and re-inserting a node moves it to the end of the Map, so this loop serves the nodes in round-robin
-    // order.
+    // Serve the cluster nodes that store the queues in round-robin order. When a node is served, its entry is deleted
+    // and inserted again, which moves it to the end of the Map.
     for (const [name, source] of this.#sources) {
       if (source.waiting.count + source.outstanding === 0) this.#sources.delete(name)
       if (source.waiting.count === 0 || source.outstanding >= OUTSTANDING_ENTRIES_MAX) continue

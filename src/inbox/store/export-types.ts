@@ -12,16 +12,16 @@ export interface ExportPosition {
   /** The storage key at which this page of the export starts. */
   from: Uint8Array
   /**
-   * Set if the previous export page ended in the middle of a session or queue: the position within it at which to
-   * continue. `from` is then the key prefix of that session or queue.
+   * The position inside a session or queue at which the export continues, if the previous page ended partway through
+   * one. The field `from` then identifies that session or queue by its key prefix. Otherwise null.
    */
   inside: InboxPosition | null
 }
 
 /**
- * The progress of exporting one session or queue. The end of the queue (`tail`) and the last message sent (`sentUpTo`)
- * are recorded at the first read and not updated. The export therefore ends even if the queue keeps growing, and the
- * messages exported as sent all precede the unsent ones.
+ * How far a backup has got in exporting one session or queue. Two positions are fixed when its export begins:
+ * - `tail`, the end of the queue, so that the export ends even if the queue keeps growing.
+ * - `sentUpTo`, the last message sent to the client, so that all messages exported as sent precede the unsent ones.
  */
 export interface InboxPosition {
   incarnation: number
@@ -51,7 +51,10 @@ export interface ExportResult {
 /** A backup reads sessions and queues in pages. This is the part of one session or queue that one page contains. */
 export interface InboxPart {
   key: Uint8Array
-  /** The state and limits of the session or queue. Null if an earlier page already contained them. */
+  /**
+   * A backup may export one session or queue over several pages. This field holds its state and limits on the first of
+   * those pages, and is null on the later ones.
+   */
   start: { session: Session | null; limits: QueueLimits; receivedPacketIds: number[] } | null
   subscriptions: InboxSubscription[]
   entries: [sequence: number, packetId: number, member: string, value: Uint8Array][]

@@ -17,15 +17,15 @@ import type { InboxState, InboxTxn } from './transaction.ts'
 import { fireAgain, numbersOf, settleWill, type WillMoment } from './will.ts'
 
 /**
- * How many unacknowledged messages the session store assumes that a new connection allows. It applies only until the
- * connection reports how many queued messages it wants to send to its client.
+ * A new connection has not yet told the session store how many queued messages it can take. Until it does, the store
+ * assumes that the client allows this many unacknowledged messages.
  */
 const FIRST_CREDIT = 32
 
 /**
- * A connection reserves messages in its session's queue ahead of sending them. Returns how many it may reserve.
- * Reserved messages cannot be dropped when the queue is full, so the result is at most a quarter of the queue's limit.
- * @param credit the connection's limit of unacknowledged messages
+ * Returns how many messages of a session's queue the connection may reserve for sending. A full queue cannot drop
+ * reserved messages to make space, so at most a quarter of its capacity may be reserved.
+ * @param credit how many unacknowledged messages the connection allows
  */
 export function lookaheadOf(messagesMax: number, credit: number): number {
   return Math.max(1, Math.min(credit * 2, 8_192, Math.floor(messagesMax / 4)))
@@ -38,8 +38,8 @@ export function attach(txn: InboxTxn, command: AttachCommand): AttachResponse | 
   if (before === null && inbox.isConnector) return 'none'
   if (before?.connection === command.connection) return attachResponse(txn, inbox, before, null, null)
   if (before?.attached && isElsewhere(txn, before, command)) {
-    // The client is reconnecting, but its session is still attached to an old connection on another node. Notify that
-    // node, so that it closes the old connection if the notification reaches it.
+    // The client is reconnecting, but its session still belongs to an old connection on another node. Ask that node to
+    // close the old connection. This request may not reach it.
     claim(txn, inbox, before, command)
     txn.effects.push({ type: 'contended', node: before.node, incarnation: before.nodeIncarnation })
     return 'held'
@@ -95,8 +95,8 @@ function resume(txn: InboxTxn, inbox: InboxState, session: Session): void {
   settleWill(txn, inbox, session.incarnation, { moment, expirySeconds: session.expirySeconds, cleanStart: false })
   disarmExpiry(txn, inbox, session)
   const queue = inbox.queue.get()!
-  // The previous connection was never detached, so there is no record of which queued messages it sent. Treat every
-  // message that it was allowed to send as sent. Those messages are then resent with the DUP flag.
+  // The previous connection did not end in an orderly way, so it never reported which queued messages it had sent.
+  // Assume that it sent all that it was allowed to. They are then resent with the DUP flag.
   if (session.attached) queue.sentUpTo = Math.min(queue.window, queue.tail)
   inbox.queue.set(queue)
 }
@@ -187,7 +187,8 @@ function attachResponse(
 export function detach(txn: InboxTxn, command: DetachCommand): Response {
   const inbox = txn.inbox(command.key)
   const session = inbox.session.get()
-  // The session was already deleted, possibly by an earlier attempt of this same command to detach its connection.
+  // The session no longer exists, so there is nothing to detach. This command may be a retry whose first attempt
+  // deleted the session.
   if (session === null) return 'done'
   if (command.incarnation !== 0 && session.incarnation !== command.incarnation) return 'conflict'
   if (session.connection !== command.connection) return 'conflict'
@@ -254,8 +255,8 @@ export function expire(txn: InboxTxn, command: Extract<Command, { type: 'expire'
 }
 
 /**
- * Applies the command that the range's leader proposes when a session's timer is due: for a session expiry, a will
- * delay or the retry of a will.
+ * Handles a session's timer, for which the range's leader proposes a command when it is due. The timer either expires
+ * the session, publishes a delayed will, or retries publishing a will.
  */
 export function due(txn: InboxTxn, command: DueCommand): Response {
   disarm(txn, { start: command.key, ...command })
@@ -274,7 +275,10 @@ export function due(txn: InboxTxn, command: DueCommand): Response {
   return 'done'
 }
 
-/** Settles the will message of a session that has expired or is being removed, then ends the session. */
+/**
+ * Ends a session that has expired or is being removed. Its will message, if it has one, is first published or
+ * discarded.
+ */
 function endWithWill(txn: InboxTxn, inbox: InboxState, session: Session, reason: 'expired' | 'removed'): void {
   const moment = reason === 'expired' ? 'ended' : reason
   settleWill(txn, inbox, session.incarnation, { moment, expirySeconds: session.expirySeconds, cleanStart: false })
@@ -299,9 +303,9 @@ export function endSession(
   disarmExpiry(txn, inbox, session)
   const numbers = inbox.numbers.get()
   if (numbers !== null) {
-    // The session is being deleted, but its will may still be in flight. Keep the will's sequence number until the
-    // publication is confirmed. A retried publication then has the same number, so subscribers' queues drop it as a
-    // duplicate.
+    // The session is being deleted, but its will may still be being published. Keep the will's sequence number until
+    // that is confirmed. If the will has to be published again, the subscribers' queues recognize the duplicate by this
+    // number.
     const firing = numbersOf(inbox, incarnation).firing
     inbox.numbers.set(firing.length === 0 ? null : { ...numbers, received: [] })
   }

@@ -5,7 +5,10 @@ import { responsibleBalancer } from './replica-balancer.ts'
 import type { Rules } from './rules.ts'
 
 export interface BalancingProgress {
-  /** True if no range is being changed or waiting for a change. A range merge that is not due yet is ignored. */
+  /**
+   * True if balancing is complete: no range is being changed or needs a change. Ranges that will only become eligible
+   * for a merge later do not count.
+   */
   finished: boolean
   /** How many ranges are being changed or wait for a change. */
   pendingRanges: number
@@ -16,16 +19,16 @@ export interface BalancingProgress {
 const LISTED_MAX = 10
 
 /**
- * Reports which ranges the balancers still have to change. This includes ranges whose change is only delayed by the
- * cool-down after an earlier change.
+ * Reports the progress of balancing, as the ranges that still have to be moved, split or otherwise changed. A range
+ * counts even if its next change must first wait for a cool-down period to end.
  */
 export function balancingProgress(state: ClusterState, nowMs: number, rules: Rules): BalancingProgress {
   const unlimited: Rules = { ...rules, coolDownMs: 0, loadCoolDownMs: 0, proposalsMax: Number.POSITIVE_INFINITY }
   const pending = new Set(balance({ ...state, self: null }, nowMs, unlimited).map(({ range }) => range))
   const view = new ClusterView(state, nowMs, rules)
   for (const range of view.ranges) {
-    // A range's load is only an estimate right after a split, a merge or another change. Report its balancing as
-    // unfinished until the load is measured, because the result may make a balancer change the range again.
+    // Right after a range was split, merged or otherwise changed, its load is only an estimate. Count the range as
+    // pending until its load is measured, because the measurement may call for another change.
     const measuring = view.weight(range) > 0 && Math.min(range.changedForMs, range.ledForMs) < rules.loadCoolDownMs
     if (measuring || !view.ready(range) || responsibleBalancer(view, range) !== null) pending.add(range.descriptor.id)
   }

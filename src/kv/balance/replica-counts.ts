@@ -1,14 +1,17 @@
 import type { RangeView } from './contract.ts'
 
 /**
- * A tally per store, kept for each service and for all services together. The balancers use it to count voters or
- * leaders, or to sum their load.
+ * Keeps a running total for each store, both per service and over all services. The balancers use it to count a store's
+ * voters or leaders, or to add up their load.
  */
 export class ReplicaCounts {
   readonly #all = new Map<string, number>()
   readonly #byService = new Map<string, Map<string, number>>()
 
-  /** Returns the number of voters or leaders on a store for one service, or for all services if `service` is ''. */
+  /**
+   * Returns the total, such as the number of voters or leaders, that was counted for a store. It covers one service, or
+   * all services if `service` is ''.
+   */
   of(store: string, service = ''): number {
     const counts = service === '' ? this.#all : this.#byService.get(service)
     return counts?.get(store) ?? 0

@@ -9,18 +9,18 @@ import type { Rules } from './rules.ts'
 const SPREAD_SERVICES: readonly string[] = ['inbox', 'retain']
 
 /**
- * Maximum write load of one range, as a fraction of the average load per node. A busier range is split. With 0.85, a
- * node that leads two such ranges has 1.7 times the average load.
+ * A range is split if its write load exceeds this fraction of the average load per node. Even a node that leads two
+ * ranges at this limit then has only 1.7 times the average load.
  */
 const RANGE_SHARE_MAX = 0.85
 /**
- * A range is split because of its write load only if that load exceeds this fraction of the `spreadLoad` setting. This
- * minimum does not depend on the number of nodes.
+ * A range is never split for load while its write rate is below this fraction of the balancer setting `spreadLoad`.
+ * This lower bound holds however many nodes the cluster has.
  */
 const SPLIT_FRACTION_MIN = 1 / 8
 /**
- * A range may be merged if it is cold, which means that its load is below this fraction of the `spreadLoad` setting.
- * Splitting a range takes at least four times that load, so splits and merges do not undo each other.
+ * A range is cold, and may be merged, if its write rate is below this fraction of the balancer setting `spreadLoad`.
+ * The threshold for a split is at least four times as high, so that splits and merges do not undo each other.
  */
 const COLD_FRACTION = 1 / 32
 
@@ -40,16 +40,15 @@ export class ServiceLoads {
       const own = ranges.filter(({ descriptor }) => descriptor.service === service)
       const total = own.reduce((sum, { writeLoad }) => sum + Math.round(writeLoad), 0)
       this.#totals.set(service, total)
-      // The ranges of a busy service are split and placed by their load. Treat a service as busy only once all its
-      // ranges have reported their load. A missing report would make the other ranges' shares of the total look too
-      // large.
+      // Mark the service as busy, so that its ranges are split and placed by load. Do so only once all its ranges have
+      // reported their load. Otherwise the total would be too low, and each range would seem to carry too much of it.
       if (total >= this.#spreadLoad && isFullyReported(own)) this.#busy.add(service)
     }
   }
 
   /**
-   * True if load-based balancing applies to this service. Its ranges are then split and placed by write load whenever
-   * the service is busy.
+   * True if the service is eligible for load-based balancing. While such a service is busy, its ranges are split and
+   * placed according to their write load.
    */
   covers(service: string): boolean {
     return this.#totals.has(service)
@@ -73,10 +72,11 @@ export class ServiceLoads {
   }
 
   /**
-   * Returns the write load that the balancer uses to place a range. 0 means that the range is placed by replica count
-   * instead.
-   * A service is placed by load until its total load falls below half of `spreadLoad`. This hysteresis keeps the
-   * balancer from alternating between the two methods.
+   * Returns the weight of a range for placing it on a node, which is its write load. Returns 0 if the range should be
+   * placed by replica count instead.
+   *
+   * Weights apply until the service's total load falls below half of `spreadLoad`, the load at which a service counts
+   * as busy. This margin keeps the balancer from alternating between the two methods.
    */
   weight({ descriptor: { service }, writeLoad }: RangeView): number {
     if (!this.covers(service) || this.total(service) < this.#spreadLoad / 2) return 0
@@ -84,8 +84,9 @@ export class ServiceLoads {
   }
 
   /**
-   * Returns the write load above which a range should be split, so that the service's writes can be spread over `nodes`
-   * nodes.
+   * Returns the write load above which one of the service's ranges should be split. The limit keeps ranges small enough
+   * for the service's writes to be spread evenly.
+   * @param nodes the number of nodes over which to spread them
    */
   rangeLoadMax(service: string, nodes: number): number {
     return Math.max((this.total(service) * RANGE_SHARE_MAX) / nodes, this.#spreadLoad * SPLIT_FRACTION_MIN)

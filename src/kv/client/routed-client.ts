@@ -17,14 +17,17 @@ export interface RoutedClientOptions<Command, Response, Query, QueryResult> {
   service: ServiceName
   transport: RangeTransport<Command, Response, Query, QueryResult>
   /**
-   * A globally unique id of this range client. It prefixes the ids of the numbered command sequences (streams) by which
-   * ranges detect duplicates.
+   * A globally unique id for this client. Ranges detect duplicate commands by a stream id and a sequence number. This
+   * client's stream ids all start with this id, so that they never collide with another client's.
    */
   incarnation: string
   clock: Clock
   random: Random
   log: Logger
-  /** Estimates the size of a command for the queue limits. Default 64 bytes. */
+  /**
+   * Estimates the size of a write command in bytes, in order to limit the bytes queued for a range. By default, each
+   * command counts as 64 bytes.
+   */
   commandBytes?: ((command: Command) => number) | undefined
   limits?: Partial<ClientLimits>
   /**
@@ -32,7 +35,10 @@ export interface RoutedClientOptions<Command, Response, Query, QueryResult> {
    * command is assumed to need space.
    */
   grows?: ((command: Command) => boolean) | undefined
-  /** Returns an error to fail a command immediately without sending it, or null to accept it. */
+  /**
+   * An optional check before a command is sent. If it returns an error, the command fails immediately with that error.
+   * If it returns null, the command is sent.
+   */
   refuses?: (command: Command) => BrokerError | null
 }
 
@@ -44,7 +50,10 @@ export interface ClientLimits extends ProposalStreamLimits {
    * the same amount again. Default 1,000.
    */
   attemptMs: number
-  /** Minimum and maximum retry backoff in ms. It doubles with each failure. Default 5 and 100. */
+  /**
+   * The minimum and maximum delay before a retry, in ms. The delay doubles with each failure. The defaults are 5 ms and
+   * 100 ms.
+   */
   backoffMsMin: number
   backoffMsMax: number
   /** Maximum pending commands and bytes per range. Further calls fail with OVERLOADED. Default 65,536 and 64 MiB. */
@@ -66,16 +75,17 @@ export const CLIENT_LIMITS: ClientLimits = {
   windowBytesMax: 2 * MIB,
 }
 
-/** Interval in ms at which the range client checks its pending calls for expired deadlines and missing responses. */
+/** Interval in ms at which pending calls to ranges are checked for expired deadlines and overdue responses. */
 const TICK_MS = 100
 const REFRESH_INTERVAL_MS = 100
 
 /**
- * The client for one service's ranges. It keeps one {@link ProposalStream} per range and flushes them once per loop iteration.
+ * Sends a service's commands to the ranges that hold their keys. Commands are queued per range in a {@link
+ * ProposalStream}, and sent once per event loop turn.
  *
- * Hot path: every command of dist, inbox and retain passes through here. A command costs one object, no timer (one tick
- * serves all calls) and, with `mutateWith`, no promise. From call to response with the memory engine, a command takes
- * 1.2 us in batches of 16 or more, and 6 us alone (`bench/micro/store.ts`).
+ * Hot path: every write for subscriptions, sessions and retained messages passes through here. A command allocates one
+ * object. All commands share one timer, and `mutateWith` needs no promise. With the memory engine, a command takes 6 us
+ * from call to response, or 1.2 us in batches of 16 or more (`bench/micro/store.ts`).
  */
 export class RoutedClient<Command, Response, Query, QueryResult>
   implements RangeClient<Command, Response, Query, QueryResult>
@@ -185,9 +195,9 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   /**
-   * Whether a new command must be rejected because the range's queue of pending commands is full. After a rejection,
-   * the queue counts as full until the caller has received that rejection. Otherwise a smaller, later command could be
-   * accepted and overtake the caller's retry.
+   * Whether a new command must be rejected because too many commands are pending for the range. Once one is rejected,
+   * later commands are rejected too until its caller has received the error. Otherwise a smaller command could still
+   * fit, and overtake the retry of the rejected one.
    */
   #isFull(stream: ProposalStream<Command, Response>, bytes: number): boolean {
     const { commandsMax, bytesMax } = this.#limits
@@ -205,9 +215,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   /**
-   * A command is held back if its range is unknown or that range's queue is full. This tries again to queue such
-   * commands. They keep their order and go ahead of newer ones. Commands that wait for the same range time out
-   * together.
+   * Tries again to queue the commands that had to wait because their range was unknown or its queue was full. They keep
+   * their order, and go ahead of newer commands. All that wait for the same range time out together.
    */
   #routeUnrouted(nowMs: number): void {
     if (this.#unrouted.length === 0) return
@@ -340,8 +349,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   /**
-   * Handles the failure of a batch of commands that was sent to a range.
-   * @param answered the highest command sequence number that the range had acknowledged before the batch was sent
+   * Handles the failure of a batch of numbered commands that was sent to a range.
+   * @param answered the number of the last command that the range had acknowledged when the batch was sent
    */
   #failed(stream: ProposalStream<Command, Response>, run: Run, answered: number, error: BrokerError): void {
     stream.lastError = error
@@ -357,22 +366,23 @@ export class RoutedClient<Command, Response, Query, QueryResult>
       for (const call of failed) this.#finish(call, error, null)
       this.#release(stream)
     } else if (error.code === 'SEQUENCE_GAP') {
-      // A client numbers its commands within a stream, and the range remembers the last number that it applied, to
-      // detect duplicates. If the range now reports a lower number than it acknowledged earlier, it has forgotten this
-      // stream. None of the pending commands was applied, so it is safe to resend them as a new stream.
+      // To detect duplicates, commands are numbered within a stream, and the range remembers the last number that it
+      // applied. The error reports that number. If it is lower than one that the range has already acknowledged, the
+      // range has forgotten this stream. It has then applied none of the pending commands, so resend them in a new
+      // stream.
       const { applied } = (error.hint ?? {}) as { applied?: number }
       if (applied !== undefined && applied < answered) stream.renew(this.#newStream())
     }
-    // Resend without backoff if the error brought new routing information. Do the same after a "disk full" error: the
-    // commands that need disk space have been failed, and the remaining ones can succeed.
+    // Resend without backoff in two cases. Either the error says where to send the commands instead, or the disk is
+    // full. In the second case, the commands that need space were failed above, and the others can succeed.
     const learned = this.#learn(error) || growth
     if (!learned) this.#leaders.tryNextReplica(stream.descriptor, error)
     this.#retry(stream, learned)
   }
 
   /**
-   * Resends a range's commands, starting with the first pending one: immediately if the error brought new routing
-   * information, otherwise after a backoff.
+   * Resends all of a range's pending commands after a failure. It does so immediately if the error named a new leader
+   * or range to send them to (`learned`), and otherwise after a backoff.
    */
   #retry(stream: ProposalStream<Command, Response>, learned: boolean): void {
     if (stream.closed) return
@@ -424,9 +434,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
 
   #reroute(): void {
     this.#proposalStreams.reroute(this.#rangeCache)
-    // Each range has a queue of calls whose responses are returned in order, so an unanswered call blocks those behind
-    // it. A split or merge may just have moved such a call to another range's queue. Return the responses that are now
-    // unblocked.
+    // A range's responses are returned in call order, so one unanswered call blocks all later ones. After a split or
+    // merge, that call may have moved to another range's queue. Return the responses that it no longer blocks.
     for (const stream of [...this.#proposalStreams.all()]) this.#release(stream)
     for (const stream of this.#proposalStreams.all()) this.#markDirty(stream)
   }
@@ -453,8 +462,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
         this.#retry(stream, false)
       }
     }
-    // The timer that checks for timeouts must run again if any range still has pending commands. Check this last,
-    // because the code above may have moved commands from one range's queue to another.
+    // Keep the timeout timer running while any range has pending commands. This is checked in a separate, final loop
+    // because the code above may have moved commands between ranges.
     for (const stream of this.#proposalStreams.all()) if (stream.length > 0) busy = true
     // A caller's callback, run above, may have submitted a new request and thereby started the timer. Do not start a
     // second one.
@@ -470,8 +479,9 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   /**
-   * Called when the commands that are queued for a range time out. Fails all that have no response yet. Newer commands
-   * in other queues for the same range fail too, because they could otherwise overtake the callers' retries.
+   * Handles a timeout of a range's command queue by failing every command that has no response yet. After a split or
+   * merge, a range can have further queues with newer commands. Those fail too, because they could otherwise overtake
+   * the retries of the failed commands.
    */
   #expire(stream: ProposalStream<Command, Response>, code: ErrorCode): void {
     const message = `A command on range "${stream.descriptor.id}" timed out: ${stream.lastError?.message ?? 'no response'}`

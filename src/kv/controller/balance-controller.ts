@@ -57,8 +57,8 @@ const ACTION_MS_MAX = 30_000
 const DRAIN_POLL_MS = 20
 
 /**
- * Runs the balancers, which are the policies that place, split and merge ranges. It works on the ranges that this store
- * leads. Once per second it gossips their state, runs the balancers, and executes the changes proposed for them.
+ * Places, splits and merges the ranges whose leader is on this node. Once per second, it gossips the state of those
+ * ranges, asks the balancing policies (balancers) which changes they propose, and executes those changes.
  */
 export class BalanceController {
   readonly #options: BalanceControllerOptions
@@ -92,12 +92,14 @@ export class BalanceController {
     return this.#draining
   }
 
-  /** The number of ranges that this store leads and could transfer to another voter. */
+  /** The number of ranges whose Raft leader is on this node and could hand its leadership to another voter. */
   get leadersToTransfer(): number {
     return this.#transferable().length
   }
 
-  /** Allows this store to lead ranges again, after it was told to transfer all its leaderships away (a drain). */
+  /**
+   * Ends a drain, during which this node hands all its Raft leaderships to other nodes. It may then lead ranges again.
+   */
   endDrain(): void {
     this.#draining = false
     this.#publishReports()
@@ -140,8 +142,9 @@ export class BalanceController {
   }
 
   /**
-   * Builds the cluster state that the balancers plan from.
-   * @param self this store, or null for a dry run of the whole plan
+   * Builds the view of the cluster from which the balancers plan how to move, split and merge ranges.
+   * @param self the id of the local store, to plan only for the ranges that it leads. Null plans for all ranges, as a
+   * dry run does.
    */
   clusterState(self: string | null): ClusterState {
     const { underlay, storeReports, clock } = this.#options
@@ -176,8 +179,8 @@ export class BalanceController {
   }
 
   /**
-   * Returns the ranges that this store leads, with each replica marked as unreachable if the RPC link to it is down.
-   * The link shows a failure seconds before Raft or gossip do. That avoids transferring leadership to a node that has
+   * Returns the ranges that this node leads. A replica is marked as unreachable if the RPC connection to its node is
+   * down, which shows a failure seconds before Raft or gossip do. Leadership is then not transferred to a node that has
    * just died, which would block writes for an election timeout.
    */
   #led(): RangeStats[] {
@@ -221,7 +224,8 @@ export class BalanceController {
   #unknownStoreView(id: string, deadForMs: number, ranges: readonly RangeDescriptor[]): StoreView {
     const decommissioning = this.#options.meta().members.get(id as NodeId)?.leaving ?? false
     const dead = { id, zone: '', alive: false, deadForMs, decommissioning, draining: false }
-    // If a store's node is unknown, infer which services it runs (its roles) from the replicas that it holds.
+    // This store's node is unknown, so its roles cannot be looked up. Assume that it runs each service of which it
+    // holds a replica.
     const held = ranges.filter(({ replicas }) => replicas.some(({ store }) => store === id))
     return { ...dead, roles: held.map(({ service }) => service), freeBytes: 0, diskBytes: 0, full: false }
   }
@@ -339,8 +343,8 @@ function transferTargetOf({ descriptor, lag, leads }: RangeStats): string | null
 }
 
 /**
- * A busy range suggests a key at which to split it. A change of that key alone is not gossiped, so a planned split may
- * use a stale one. This returns the plan with the key that the range suggests now.
+ * Returns a planned split of a busy range, with its split key replaced by the one that the range currently suggests.
+ * The planned key may be outdated: it comes from gossip, which is not updated when only the suggested key changes.
  */
 function withCurrentHint(proposal: Proposal, { splitHint }: RangeStats): Proposal {
   if (proposal.balancer !== 'load-split' || splitHint === null) return proposal

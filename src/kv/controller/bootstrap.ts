@@ -32,9 +32,9 @@ const RETRY_MS = 1_000
 const ANY_KEY = new Uint8Array(1)
 
 /**
- * Writes a starting node's records to the meta range, which stores the cluster's metadata. Every node registers its new
- * incarnation number. The node that founds the cluster also records the cluster's identity and first ranges. The writes
- * are retried until they succeed, because a node cannot work without the meta range.
+ * Registers a starting node in the cluster metadata, by writing the number that identifies this start (its
+ * incarnation). The node that founds the cluster also writes the cluster's identity and first ranges. The writes are
+ * retried until they succeed, because a node cannot work without the cluster metadata.
  */
 export class MetaBootstrap {
   readonly #options: MetaBootstrapOptions
@@ -44,7 +44,10 @@ export class MetaBootstrap {
   #stopped = false
   #stopTimer: (() => void) | null = null
 
-  /** @param founds returns true if this node founded the cluster, and so created its first ranges */
+  /**
+   * @param founds a callback that returns true if this node is the one that founded the cluster and created its first
+   * ranges
+   */
   constructor(options: MetaBootstrapOptions, founds: () => boolean) {
     this.#options = options
     this.#founds = founds

@@ -15,8 +15,8 @@ export interface Replication {
 }
 
 /**
- * The default range balancing rules of older releases. They apply until all nodes support the feature {@link
- * LOAD_BALANCING}.
+ * The defaults that older releases used for balancing ranges. During an upgrade they stay in effect, until every node
+ * supports load-based balancing ({@link LOAD_BALANCING}).
  */
 const OLDER_DEFAULTS: readonly RuleText[] = [['mergeCoolDownMs', '3600000']]
 
@@ -47,8 +47,8 @@ function gatedRules(replication: Replication | null, texts: readonly RuleText[],
 export function rulesFromTexts(replication: Replication | null, texts: readonly RuleText[]): Rules {
   const configured = replication === null ? [] : configuredTexts(replication)
   const own: RuleText[] = [
-    // Every node has a replica of the range that stores the cluster metadata, so that it can read the metadata from
-    // memory.
+    // Give every node at least a non-voting replica of the cluster metadata, so that it can read the metadata locally,
+    // from memory.
     ['services.cluster.learnersOn', ROLES.join()],
     // Give a replica of the subscriptions to every node that routes publishes, so that it can look up subscribers
     // locally. Session queues need no local replica, because their range leader pushes messages to the client's node.

@@ -7,22 +7,31 @@ import type { HeldResponse, ReplicaWatcher } from '../store/replica/watcher.ts'
 import type { WatchedReplica } from '../store/replica-observer.ts'
 
 /**
- * What {@link MatchLeases} provides to each {@link LeasedReplica} of a store: the clock, the transport and callbacks.
+ * The clock, transport and callbacks that all {@link LeasedReplica} objects on a node share. {@link MatchLeases}
+ * provides them.
  */
 export interface LeasedReplicaContext {
-  /** The id of this store. Its replicas use it as their name when they request or grant leases. */
+  /**
+   * The id of the local store, which holds all of this node's replicas. They identify themselves by it in their
+   * messages to replicas on other nodes.
+   */
   readonly name: string
   readonly lease: LeaseOptions
   /**
-   * Returns the monotonic time in ms. If the machine was suspended, it first invalidates all leases on the local copy
-   * of the subscriptions, which may have expired meanwhile.
+   * Returns the monotonic time in ms. That clock may not have counted a suspension of the machine. So after one, this
+   * first invalidates the local replicas' leases, which are time-limited guarantees that their subscriptions are
+   * current.
    */
   now(): number
   send(to: string, range: string, message: MatchMessage): void
-  /** Called when a lease on a local replica of the subscriptions becomes valid, or a range's key boundaries change. */
+  /**
+   * Called when a local replica gains the right to route publishes (its lease becomes valid), and when a range's key
+   * boundaries change.
+   */
   changed(): void
   /**
-   * Called after each step of a replica's state machine, so that the timer can be set to that replica's next deadline.
+   * Called whenever a replica has processed an input, so that the caller can reschedule its timer for that replica's
+   * next deadline.
    */
   stepped(replica: LeasedReplica, nowMs: number): void
   released(replica: LeasedReplica, heldMs: number): void
@@ -35,20 +44,22 @@ interface Held {
 }
 
 /**
- * The leader delays its response to a subscription change until every lease holder has applied the change. This is the
- * maximum number of log entries per range whose responses may be delayed. One entry can carry many changes.
+ * The leader responds to a subscription change only after every replica that routes publishes has applied it. This is
+ * the maximum number of a range's log entries whose responses may be waiting for that. One entry can carry many
+ * changes.
  */
 const HELD_MAX = 10_000
 /**
- * The leader grants a lease only after a quorum has confirmed that it still leads. This is the maximum number of lease
- * requests that may wait for that confirmation. Each replica sends only a few.
+ * Replicas ask the leader for permission to route publishes (a lease). The leader grants it only after a quorum has
+ * confirmed that it still leads. At most this many requests may wait for that confirmation. Each replica sends only a
+ * few.
  */
 const PENDING_REQUESTS_MAX = 1_024
 
 /**
- * Drives the match lease state machine of one replica: feeds it Raft events and carries out its effects. A match lease
- * guarantees for a limited time that the replica's subscriptions are current, so that publishes can be matched against
- * them locally.
+ * Maintains the "match lease" of one replica of the routing table. The lease guarantees for a limited time that the
+ * replica has all subscriptions, so that publishes can be matched against it locally. A separate state machine makes
+ * the decisions. This class passes Raft events to it and performs its I/O.
  */
 export class LeasedReplica implements ReplicaWatcher {
   readonly #replica: WatchedReplica
@@ -57,8 +68,8 @@ export class LeasedReplica implements ReplicaWatcher {
   /** The term in which this replica leads, or null if it is not the leader. */
   #ledTerm: number | null = null
   /**
-   * The latest monotonic time at which this replica was certainly the leader. The proof is a later heartbeat that a
-   * quorum acknowledged.
+   * The monotonic time at which this replica sent its latest heartbeat that a quorum then acknowledged. It was
+   * certainly still the leader at that time.
    */
   #confirmedMs = Number.NEGATIVE_INFINITY
   #confirming = false
@@ -70,9 +81,9 @@ export class LeasedReplica implements ReplicaWatcher {
   #closed = false
 
   /**
-   * Creates the driver that maintains one replica's lease, which is its time-limited right to route publishes from its
-   * own copy of the subscriptions.
-   * @param incarnation a number that no replica on this store has used before
+   * Starts maintaining a replica's lease. The lease is the time-limited right to route publishes from that replica's
+   * copy of the subscriptions.
+   * @param incarnation a number that distinguishes this replica from all earlier ones on this node
    */
   constructor(replica: WatchedReplica, context: LeasedReplicaContext, incarnation: number) {
     const { range } = replica
@@ -93,17 +104,17 @@ export class LeasedReplica implements ReplicaWatcher {
   }
 
   /**
-   * The id of the range that is absorbing this one in a merge, or null if this range is not frozen for a merge. The
-   * absorbing range may already be changing this range's subscriptions. Routing from the local copy therefore needs a
-   * lease (a guarantee that a replica is current) on both ranges.
+   * While this range is being merged into its left neighbour, the id of that neighbour. Otherwise null. The neighbour
+   * may already have taken over this range's subscriptions and changed them. So publishes may be routed from this
+   * replica only while both ranges are guaranteed to be current here (have a lease).
    */
   get left(): string | null {
     return this.#frozen?.left ?? null
   }
 
   /**
-   * The time until which this replica's copy of the subscriptions is guaranteed to be current (its lease). Only until
-   * then may the copy be used to route publishes.
+   * The time at which this replica's lease expires. Until then, its copy of the subscriptions is guaranteed to be
+   * current, so publishes may be routed from it.
    */
   get untilMs(): number {
     return this.#machine.untilMs
@@ -114,8 +125,9 @@ export class LeasedReplica implements ReplicaWatcher {
   }
 
   /**
-   * Returns when {@link tick} must next run to renew this replica's right to route publishes (its lease). Returns
-   * Infinity if the range has never had another replica, because this one then grants itself a lease on demand.
+   * Returns the time at which {@link tick} must next run, to renew this replica's right to route publishes (its lease).
+   * Returns Infinity if this is the only replica that the range has ever had. Such a replica needs no timer, because it
+   * grants itself a lease whenever it needs one.
    */
   nextMs(nowMs: number): number {
     return isOnlyReplicaEver(this.#replica.group) ? Number.POSITIVE_INFINITY : this.#machine.nextMs(nowMs)
@@ -176,8 +188,9 @@ export class LeasedReplica implements ReplicaWatcher {
   }
 
   /**
-   * Renews this replica's lease on the subscriptions when that is due. Also sends the held-back responses to
-   * subscription changes whose wait for other replicas has timed out.
+   * Does the timer-driven work. When due, it renews this replica's time-limited right to route publishes (its lease). A
+   * leader also waits for other replicas to apply a subscription change before it responds, and this sends the
+   * responses whose wait has timed out.
    */
   tick(nowMs: number): void {
     const { group } = this.#replica
@@ -190,7 +203,8 @@ export class LeasedReplica implements ReplicaWatcher {
   }
 
   /**
-   * Immediately asks the range's leader for a lease, so that publishes may be routed from this replica's subscriptions.
+   * Asks the range's leader for a lease now, without waiting for the next renewal. The lease allows this node to route
+   * publishes from its local copy of the subscriptions.
    */
   want(nowMs: number): void {
     this.#machine.requestNow()
@@ -205,8 +219,9 @@ export class LeasedReplica implements ReplicaWatcher {
   }
 
   /**
-   * On the leader, handles a replica's request for a lease. A lease's validity starts at the last time that a quorum
-   * confirmed this leader. If that was too long ago, the request waits for a new confirmation.
+   * On the leader, handles a replica's request for a lease, the time-limited right to route publishes from its own
+   * copy. The lease's duration is counted from when a quorum last confirmed this leader. If that was too long ago, the
+   * request waits for a new confirmation.
    */
   #onLeaseRequest(grant: (nowMs: number) => void, nowMs: number): void {
     if (nowMs - this.#confirmedMs < this.#context.lease.renewMs) {
@@ -217,8 +232,8 @@ export class LeasedReplica implements ReplicaWatcher {
   }
 
   /**
-   * Confirms this replica's leadership with a quorum, twice per lease renewal interval. The confirmation also serves as
-   * the Raft heartbeat.
+   * Asks a quorum to confirm that this replica is still the leader, which it must know in order to grant leases to
+   * other replicas. It asks twice per lease renewal interval. The request also serves as the Raft heartbeat.
    */
   #confirm(sentMs: number): void {
     if (this.#confirming || sentMs - this.#confirmedMs < this.#context.lease.renewMs / 2) return
@@ -230,8 +245,8 @@ export class LeasedReplica implements ReplicaWatcher {
       const nowMs = this.#context.now()
       if (sentMs > this.#invalidatedMs) this.#confirmedMs = sentMs
       this.#machine.confirmed(sentMs)
-      // The quorum has confirmed a ReadIndex read, which implies that this leader knows every entry committed in
-      // earlier terms.
+      // A quorum has just confirmed this leader through Raft's ReadIndex protocol. That also guarantees that the leader
+      // knows every entry that was committed in earlier terms.
       this.#machine.established()
       this.#machine.committed(this.#replica.group.status().commit)
       for (const request of this.#pendingRequests.splice(0)) request(nowMs)
@@ -262,7 +277,10 @@ export class LeasedReplica implements ReplicaWatcher {
   }
 }
 
-/** Whether this is the only replica that the range has ever had, so that no other node can hold a lease. */
+/**
+ * True if the range has never had another replica. In that case, no other node can be routing publishes from its own
+ * copy of the range (holding a lease).
+ */
 function isOnlyReplicaEver({ singleReplica, nextReplica, replica }: RaftGroup): boolean {
   return singleReplica && replica === 1 && nextReplica === 2
 }

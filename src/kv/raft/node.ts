@@ -45,8 +45,8 @@ export class RaftNode {
   /** The pre-vote in progress, if any. */
   #preVote: Campaign | null = null
   /**
-   * This replica's real election (not a pre-vote), if one is in progress. It stays open when a new pre-vote starts,
-   * because voters with slow disks may still send their votes.
+   * The election that this replica is running as a candidate, or null. Pre-votes are tracked separately. Starting a new
+   * pre-vote does not end this election, because votes from replicas with slow disks may still arrive.
    */
   #campaign: Campaign | null = null
   /** The leader state, while this replica leads. */
@@ -67,7 +67,10 @@ export class RaftNode {
     return this.#replica.quiescent
   }
 
-  /** Applies one input. Effects wait in {@link ready}, so that many inputs share one fsync. */
+  /**
+   * Applies one input to the Raft state machine. Its effects accumulate until {@link ready} is called, so that the
+   * writes of many inputs can share one fsync.
+   */
   step(input: Input): void {
     if (this.#replica.quiescent) this.#wake(input)
     switch (input.type) {
@@ -107,10 +110,11 @@ export class RaftNode {
   }
 
   /**
-   * Takes the pending effects, in the order in which the driver must perform them.
+   * Returns and clears the pending effects, such as entries to persist and messages to send. The caller must perform
+   * them in order.
    *
-   * @param deferCommitBroadcast do not send the commit index by itself. Followers learn it from the next append or
-   * heartbeat, or after a call without this flag.
+   * @param deferCommitBroadcast if true, the leader sends no message just to announce a new commit index. Followers
+   * learn it from the next append or heartbeat, or after a call without this flag.
    */
   ready(deferCommitBroadcast = false): Ready {
     const { log, limits, out } = this.#replica
@@ -128,8 +132,9 @@ export class RaftNode {
     const persisted = hardState === null ? null : this.#startWrite(votes)
     const leadership = this.#takeLeadership()
     const { messages, afterPersist, accepted, refused, reads } = out.take()
-    // `more` tells the driver to call `ready` again, because committed entries remain to be applied. It stays false if
-    // the log storage could not supply any of them yet. The driver then calls `ready` once they are available.
+    // `more` tells the caller to call `ready` again immediately, because further committed entries wait to be applied.
+    // It is false if this call could not read any of them from the log storage yet. The caller then calls `ready` once
+    // they have been loaded.
     const more = committed.length > 0 && log.hasToApply()
     return {
       snapshot,
@@ -165,8 +170,8 @@ export class RaftNode {
   }
 
   /**
-   * The Raft hard state that was last handed to the driver to persist. A driver that wipes this replica to install a
-   * snapshot must preserve its term and vote.
+   * The Raft hard state that {@link ready} last returned for persisting. If the caller erases this replica to install a
+   * snapshot, it must keep the term and vote from this state.
    */
   get hardState(): HardState {
     return { ...this.#writtenState }
@@ -230,8 +235,10 @@ export class RaftNode {
   }
 
   /**
-   * Wakes a quiesced (idle, not heartbeating) Raft group on input. Ticks and write completions do not wake it. Neither
-   * does a report that a follower may be down, because every follower of a quiesced group already has the whole log.
+   * An idle Raft group stops its heartbeats (it is quiesced). This resumes them when an input arrives, with two
+   * exceptions:
+   * - Ticks and completed disk writes.
+   * - A report that a follower may be down, which needs no action because every follower already has the whole log.
    */
   #wake(input: Input): void {
     const replica = this.#replica
@@ -266,8 +273,8 @@ export class RaftNode {
       case 'snapshot':
         return this.#handleLeaderMessage(message)
       case 'timeout-now':
-        // The leader is transferring leadership to this replica. Delay the election until the next call of `ready`,
-        // because newly committed entries must be applied first.
+        // The leader is transferring leadership to this replica, which must now start an election. It must apply the
+        // newly committed entries first, so the election starts in {@link ready}.
         this.#isTransferTarget = true
         return
       case 'vote-answer':
@@ -298,8 +305,9 @@ export class RaftNode {
   }
 
   /**
-   * Adopts the commit index that a vote request or response carries. Newly committed entries may change the set of
-   * voters. So if the commit index advances, any running campaign is abandoned and retried soon.
+   * Vote requests and responses carry the sender's commit index, and this adopts it. The newly committed entries may
+   * change who the voters are. So if the commit index advances while this replica is a candidate, it abandons its
+   * election and soon starts another.
    */
   #learnCommit(message: VoteRequest | VoteResponse): void {
     const replica = this.#replica
@@ -322,8 +330,9 @@ export class RaftNode {
   #resolvePreVoteConflict(rival: VoteRequest, own: Campaign): void {
     const lags = !this.#replica.log.isUpToDate(rival.lastIndex, rival.lastTerm)
     if (yieldsToRival(this.#replica, rival)) this.#preVote = null
-    // Another candidate has sent a pre-vote request. It rejected our own pre-vote earlier, when it still had a leader.
-    // Its request shows that it has lost that leader and would now vote for us, so restart our pre-vote.
+    // The rival candidate rejected our pre-vote earlier, while it still followed a leader. It is now campaigning
+    // itself, so it has lost that leader, and its log is behind ours. It would therefore vote for us now, so restart
+    // our pre-vote.
     else if (lags && own.isRefusedBy(rival.from)) this.#startCampaign(true, false)
   }
 

@@ -12,27 +12,27 @@ interface Pending {
 }
 
 /**
- * A reader that shows the storage engine's contents plus the writes of Raft entries that are applied but not yet
- * stored.
+ * Applying a Raft entry produces writes that reach the storage engine a little later. This reader shows the engine's
+ * contents as if those writes were already stored.
  *
- * Usually each entry is stored before the next is applied. Reads then go straight to the engine, and no lookup table of
- * pending writes is built.
+ * Usually no writes are pending, because each entry is stored before the next is applied. Reads then go straight to the
+ * engine, at no extra cost.
  */
 export class PendingWritesReader implements Reader {
   readonly #below: Reader
   /** The writes of applied log entries that are not in the storage engine yet, grouped by entry, oldest first. */
   #entries: { index: number; writes: readonly Write[] }[] = []
   /**
-   * The number of buffered log entries whose writes are indexed in `#pending`. Indexing is lazy: newer entries are
-   * added on the next read.
+   * The writes of Raft entries are added to the lookup table `#pending` only when a read needs them. This is the number
+   * of entries in `#entries` that have been added so far.
    */
   #indexed = 0
   /** The writes that are not in the storage engine yet, by the hash of their key. */
   #pending = new Map<number, Pending>()
   #deleted: { start: Uint8Array; end: Uint8Array }[] = []
   /**
-   * The writes that are not in the storage engine yet, sorted by key and cached until they change. Open cursors keep
-   * using the array that they started with.
+   * A sorted copy of the writes that are not in the storage engine yet, for use by cursors. When the writes change, a
+   * new array is built, so that open cursors are not affected.
    */
   #sorted: readonly Pending[] | null = null
 
@@ -101,8 +101,8 @@ export class PendingWritesReader implements Reader {
 
   #put(key: Uint8Array, value: Uint8Array | null): void {
     const hash = hashOfKey(key)
-    // Create a new record for the pending write instead of updating the key's previous record, which open cursors may
-    // still refer to.
+    // If the key already has a pending write, replace that object instead of modifying it. An open cursor may still be
+    // reading the old value from it.
     this.#pending.set(hash, { key, value, next: without(this.#pending.get(hash) ?? null, key) })
   }
 
@@ -127,7 +127,10 @@ function without(first: Pending | null, key: Uint8Array): Pending | null {
   return { key: first.key, value: first.value, next: without(first.next, key) }
 }
 
-/** Merges the engine's keys with the pending writes. A pending write takes precedence. */
+/**
+ * A cursor over both the storage engine's contents and the writes that are not stored yet. If a key is in both, the
+ * unstored write wins.
+ */
 class OverlayCursor implements Cursor {
   readonly #below: Cursor
   readonly #pending: readonly Pending[]

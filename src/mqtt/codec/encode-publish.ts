@@ -14,7 +14,10 @@ import { copyBytes, varintSize, writeVarint } from './varint.ts'
 
 const NO_IDENTIFIERS: readonly number[] = []
 
-/** The fields of the next PUBLISH to encode. The caller must set every field that differs from the previous packet. */
+/**
+ * The input of the PUBLISH encoder. The object is reused and keeps its values, so the caller must set every field that
+ * differs from the last packet that it encoded.
+ */
 export class PublishOut {
   version: ProtocolVersion = 4
   qos = 0

@@ -56,8 +56,8 @@ export interface Will {
   retain: boolean
   properties: WillProperties
   /**
-   * The will properties that are forwarded to subscribers, still in their wire encoding (see `stripProperties`). The
-   * decoder sets this field, and the encoder ignores it.
+   * The encoded bytes of those will properties that are forwarded to subscribers (see `stripProperties`). Only decoding
+   * a CONNECT sets this field. Encoding one ignores it.
    */
   rawProperties: Uint8Array
 }

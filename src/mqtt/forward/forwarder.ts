@@ -36,8 +36,8 @@ const GROUP: RequestChannel<Uint8Array, Uint8Array> = {
 /** Interval in ms between attempts to forward messages that wait because the link to their node is full. */
 const RETRY_MS = 10
 /**
- * Delay in ms before a failed redelivery to another shared group member is retried. It fails, for example, while this
- * node's routes may be out of date.
+ * An unacknowledged message of a shared subscription is redelivered to another member. If that fails, it is retried
+ * after this many ms. It can fail, for example, while this node cannot confirm that its routing table is current.
  */
 const REDELIVERY_RETRY_MS = 1_000
 /** Timeout for a node's response to a batch of shared-group messages. */
@@ -49,16 +49,16 @@ export interface ForwarderOptions {
   incarnation: number
   table: LocalTable
   /**
-   * Returns the route cache's entry for a topic (`dist.match`). Its `alive` field turns false when a subscription that
-   * matches the topic changes.
+   * Returns the cached result of matching a topic against the subscriptions (`dist.match`). Its `alive` field turns
+   * false when the result becomes outdated, because a matching subscription has changed.
    */
   matchOf: (tenant: TenantId, topic: string) => { readonly alive: boolean }
   events: Pick<EventBus, 'drop'>
   /** Redelivers a shared-group message to another member. */
   redeliver: (message: UnackedSharedMessage, expirySeconds: number, done: (error: Error | null) => void) => void
   /**
-   * The lease that lets this node serve its sessions. It is checked before each batch from another node is delivered.
-   * Absent if no local connection depends on a lease.
+   * This node's time-limited right to serve its stored sessions. Before messages from another node are delivered, it is
+   * checked for expiry. Absent if none of this node's connections needs that right.
    */
   lease?: Inbox['lease']
   clock: Clock
@@ -199,9 +199,9 @@ export class Forwarder implements OtherNodes, MetricSource {
   }
 
   /**
-   * Returns the handler for message batches that other nodes forward to this one. First checks this node's lease, which
-   * is its time-limited right to serve sessions. The lease may have expired while the process was stalled. The check
-   * then closes the affected connections before anything is delivered to them.
+   * Returns the handler for message batches that other nodes forward to this one. This node's time-limited right to
+   * serve its sessions (its lease) may have expired while the process was stalled. So check it first, which closes the
+   * affected connections before any message reaches them.
    */
   #receiving(): Receiver {
     const { lease, clock } = this.#options

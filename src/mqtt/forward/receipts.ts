@@ -23,15 +23,14 @@ export interface ReceiptPorts {
 }
 
 /**
- * Obtains delivery receipts from other nodes. A receipt confirms that a node has passed the forwarded messages to its
- * subscribers. The publisher's PUBACK waits for the receipt. Otherwise its next message could take another path through
- * the cluster and arrive first.
+ * Obtains receipts, which confirm that another node has passed forwarded messages on to its subscribers. A PUBACK waits
+ * for them. Otherwise the publisher's next message could take another path through the cluster and overtake this one.
  *
- * To get a receipt, this node sends an empty batch after the messages, on the same ordered link. The response to that
- * batch is the receipt. One such batch is sent per node and event loop turn.
+ * To request a receipt, this node sends an empty batch after the messages. The connection preserves order, so the
+ * response to that batch proves that the messages have arrived. At most one is sent to each node per event loop turn.
  *
- * A stalled node delays publishers only once. After it misses a deadline, its receipts are not awaited until it
- * responds in time again.
+ * If a node misses the deadline for a receipt, PUBACKs stop waiting for it until it responds in time again. A stalled
+ * node therefore delays publishers only once.
  */
 export class Receipts implements DeliveryReceipts {
   readonly #ports: ReceiptPorts

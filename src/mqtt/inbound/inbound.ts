@@ -2,8 +2,9 @@
  * Handles one client's incoming publishes: resolves the topic, checks permissions and Receive Maximum, routes the
  * message and sends the acknowledgements in order.
  *
- * Hot path: a QoS 0 PUBLISH to plain local subscribers allocates nothing here. Consecutive ones with the same targets
- * form a "run", which is forwarded as one byte range (0.07 instead of 0.19 µs per message, bench: `pairs`, `fan-out`).
+ * Hot path: a QoS 0 PUBLISH to ordinary subscribers on this node allocates nothing here. Consecutive QoS 0 packets for
+ * the same subscribers are batched as a "run" and forwarded as one byte range. That lowers the cost per message from
+ * 0.19 to 0.07 µs (bench: `pairs`, `fan-out`).
  */
 
 import { isUtf8 } from 'node:buffer'
@@ -48,14 +49,14 @@ import { RefusedPublishes } from './refused-publishes.ts'
 const REMOTE_RUN_BYTES_MAX = 16 * 1024
 
 /**
- * Each client has a limit on its unacknowledged publish bytes. When the total of all clients exceeds this multiple of
- * that limit, the node lowers every client's limit.
+ * Each client may have only a limited number of bytes in unacknowledged publishes. If all clients together exceed that
+ * per-client limit times this factor, the node is backlogged and lowers the limit for every client.
  */
 const NODE_BACKLOG_FACTOR = 4
 
 /**
- * Routing a publish needs a lease that proves this node's routing table is current. If the wait for that lease times
- * out, the client's further publishes fail immediately for this many ms.
+ * Before a publish is routed, it may have to wait for confirmation that this node's routing table is current (a lease).
+ * If that wait times out, the client's further publishes fail immediately for this many ms.
  */
 const NO_LEASE_MS = 1_000
 
@@ -73,7 +74,10 @@ interface PublisherLink extends ReadControl, RequestLimit, AckWriter {
   yieldIfExhausted(): void
 }
 
-/** A publishing client, with the monotonic time of its last read, from which acknowledgement latency is measured. */
+/**
+ * A client that publishes. `lastInputAtMs` is the monotonic time at which its socket was last read. The latency of a
+ * publish is measured from that time until its acknowledgement.
+ */
 type Publisher = Client & { readonly session: { readonly lastInputAtMs: number } }
 
 export class Inbound implements PublishHandler, PublishOrder {
@@ -92,14 +96,14 @@ export class Inbound implements PublishHandler, PublishOrder {
   /** True while reads are paused because too many of the client's publishes are unacknowledged. */
   #pausedForAcks = false
   #hasForwarded = false
-  /** Handles the QoS 2 publishes of a persistent session. Created on the first one. */
+  /** Handles the QoS 2 publishes of a persistent session. Null until the client sends its first QoS 2 publish. */
   #qos2: Qos2Inbound | null = null
   #pendingBytes = 0
   /** Tracks the client's failed publishes, to keep later ones in order. Allocated when the first publish fails. */
   #refusals: RefusedPublishes | null = null
   /**
-   * Set after a failed wait for the lease that proves this node's routing table is current. Until `untilMs`, new
-   * publishes fail immediately with `error` instead of waiting again.
+   * Set if a publish waited in vain for confirmation that this node's routing table is current (a lease). Until
+   * `untilMs`, later publishes fail immediately with the same `error` instead of waiting too.
    */
   #noLease: { error: Error; untilMs: number } | null = null
   /** The topic aliases that the client has set. An alias maps to null if its topic name was refused. */
@@ -193,8 +197,8 @@ export class Inbound implements PublishHandler, PublishOrder {
     if (failure !== 0) return this.#client.fail(failure, 'Malformed PUBLISH packet')
     const slot = view.topicAlias === 0 ? this.#findSlot() : this.#resolveAlias()
     if (slot === null) return
-    // Yield to other clients if this event loop turn's time budget is spent. The check is here because the topic was
-    // not cached and had to be matched against the subscriptions, which is slow if thousands of filters match.
+    // A topic that is not cached yet has to be matched against the subscriptions, which is slow if thousands of filters
+    // match. So after such a topic, let other clients run if this event loop turn has used up its time budget.
     if (slot.entry.derived === null) this.#link.yieldIfExhausted()
     if (!this.#isAcceptable(slot)) return
     if (view.qos > 0) {
@@ -209,8 +213,8 @@ export class Inbound implements PublishHandler, PublishOrder {
       const allowed = this.#authorizer.check(slot.entry.topic, view.qos as QoS, view.retain)
       if (allowed !== true) return this.#denyOrAwait(slot, allowed)
     }
-    // Hold a QoS 0 publish if this node is still loading the subscriptions at startup. To keep the hot path fast, check
-    // this only the first time that a topic is routed.
+    // A node that has just started may still be loading the subscriptions. Hold a QoS 0 publish until they are loaded.
+    // To keep the hot path fast, check this only for a topic whose subscribers are not cached yet.
     if (slot.entry.derived === null && view.qos === 0 && this.#services.dist.isStarting?.(this.#client.tenant)) {
       return this.#awaitFirstRoutes(slot)
     }
@@ -258,8 +262,8 @@ export class Inbound implements PublishHandler, PublishOrder {
   }
 
   /**
-   * Returns the message of the QoS 0 packet that was batched last. Used when an operator is sampling published
-   * messages.
+   * Consecutive QoS 0 packets are forwarded as a batch of raw bytes. This returns the latest one as a message, for an
+   * operator who is sampling published messages.
    */
   loadPublication(): Publication {
     this.#fill(this.#runSlot!)
@@ -319,9 +323,9 @@ export class Inbound implements PublishHandler, PublishOrder {
     const { qos, packetId } = view
     const { router } = this.#services
     const type = qos === 1 ? PACKET.PUBACK : PACKET.PUBREC
-    // A QoS 1 or 2 publish normally waits for a lease that proves the routing table is current, and is refused if the
-    // wait fails. A persistent session's resent QoS 2 publish skips that wait. Its first attempt may have stored a
-    // deduplication record, which a refusal would leave behind permanently.
+    // A QoS 1 or 2 publish waits until this node's routing table is guaranteed to be current, and is refused if that
+    // wait fails. The exception is a QoS 2 publish that a persistent session resends. Its first attempt may have stored
+    // a record for detecting duplicates, and after a refusal that record would never be deleted.
     const isNumbered = qos === 2 && view.dup && this.#client.persistent
     if (qos > 0 && !isNumbered && !router.hasMatchLease(this.#client.tenant)) return this.#awaitRoutes(slot)
     if (qos > 0 && this.#refusals?.affects(packetId, slot.entry.topic)) {
@@ -386,8 +390,8 @@ export class Inbound implements PublishHandler, PublishOrder {
   }
 
   /**
-   * Checks an incoming QoS 2 publish, and returns true if the caller should route it. Duplicates and publishes of
-   * persistent sessions are handled here instead.
+   * Returns true if a QoS 2 publish is new and from a clean session, in which case the caller must route it. Otherwise
+   * this method handles the publish itself and returns false.
    */
   #isNewQos2(slot: TopicSlot, packetId: number): boolean {
     if (this.#client.owner !== null && this.#client.persistent) {
@@ -403,7 +407,10 @@ export class Inbound implements PublishHandler, PublishOrder {
     return true
   }
 
-  /** Frees the packet id of a QoS 2 publish and sends the PUBCOMP. A persistent session commits the release first. */
+  /**
+   * Handles a PUBREL: frees the packet id of the QoS 2 publish and sends PUBCOMP. For a persistent session, PUBCOMP
+   * waits until the session store has freed the id too.
+   */
   onPubrel(packetId: number): void {
     this.#recorded.delete(packetId)
     const known = this.#received.delete(packetId)
@@ -426,7 +433,11 @@ export class Inbound implements PublishHandler, PublishOrder {
     this.#link.writeAck(PACKET.PUBCOMP, packetId, known ? REASON.SUCCESS : REASON.PACKET_IDENTIFIER_NOT_FOUND)
   }
 
-  /** Writes the PUBACK or PUBREC for a publish. Called in publish order. May resume reads or complete a pending close. */
+  /**
+   * Writes the PUBACK or PUBREC for a publish. It is called in the order in which the publishes arrived. With one
+   * publish fewer in flight, it may also resume paused reads, or close a connection that was waiting for this
+   * acknowledgement.
+   */
   #writeAck(type: number, packetId: number, reasonCode: number): void {
     const client = this.#client
     if (type === PACKET.PUBREC && reasonCode < 0x80) this.#recorded.add(packetId)
@@ -458,9 +469,9 @@ export class Inbound implements PublishHandler, PublishOrder {
   }
 
   /**
-   * Routes a publish that had to wait: for authorization, for an up-to-date routing table, or until the refusal of an
-   * earlier publish was stored.
-   * @param hasLease true if a lease has just confirmed that this node's routing table is current
+   * Routes a publish that could not be routed when it arrived. It was waiting for authorization, for an up-to-date
+   * routing table, or for the session store to record that an earlier publish was refused.
+   * @param hasLease true if this node's routing table has just been confirmed as current
    */
   #publishLate(message: Message, packetId: number, dup: boolean, hasLease: boolean): void {
     const stored = message.qos > 0 ? (this.#refusals?.store(message.topic) ?? null) : null
@@ -635,8 +646,8 @@ export class Inbound implements PublishHandler, PublishOrder {
   }
 
   /**
-   * Holds a publish, with reads paused, until a lease confirms that this node's routing table is current. Without the
-   * lease, the node might miss a subscription that was already acknowledged.
+   * Holds a publish and pauses reads until this node's copy of the routing table is guaranteed to be current (has a
+   * lease). An outdated copy might lack a subscription whose SUBACK was already sent.
    */
   #awaitRoutes(slot: TopicSlot): void {
     const { packetId, dup } = view
@@ -666,8 +677,8 @@ export class Inbound implements PublishHandler, PublishOrder {
     const client = this.#client
     if (packetIds.length === 0 || client.session.state !== 'open') return
     if (client.version === 5) return this.#ensureRefusals().inherit(packetIds)
-    // The client has resumed an MQTT 5 session with MQTT 3.x, in which the broker cannot refuse a publish. The stored
-    // packet ids of earlier refused publishes are therefore useless, so delete them.
+    // The session has stored the packet ids of publishes that were refused over MQTT 5. The client has now resumed it
+    // with MQTT 3.x, which has no way to refuse a publish. The stored ids are of no use there, so delete them.
     const store = refusalStore(this.#services.inbox, client.owner!)
     for (const packetId of packetIds) store.remove(packetId).catch((error: unknown) => client.closeOnError(error))
   }
@@ -689,8 +700,9 @@ export class Inbound implements PublishHandler, PublishOrder {
   }
 
   /**
-   * Whether a failed publish must also fail the client's later publishes on the same topic, to keep their order. False
-   * only if an MQTT 5 client exceeded a quota, because it may continue with messages that fit the quota.
+   * After a publish fails, the client's later publishes on the same topic normally fail too, so that they cannot
+   * overtake its retry. This returns false for the one exception: an MQTT 5 client that exceeded a quota may continue
+   * with messages that fit the quota.
    */
   #blocksLaterPublishes(error: Error): boolean {
     return this.#client.version < 5 || !(error instanceof BrokerError && error.code === 'QUOTA_EXCEEDED')
@@ -719,9 +731,9 @@ export class Inbound implements PublishHandler, PublishOrder {
   }
 
   /**
-   * Handles a publish whose authorization failed with neither an allow nor a deny. The caller has paused reads. QoS 0
-   * is dropped. For QoS 1 and 2, the connection is closed without an acknowledgement, so that the client resends the
-   * message.
+   * Handles a publish for which the authorizer failed, and so gave no decision. A QoS 0 message is dropped. For QoS 1
+   * and 2, the connection is closed without an acknowledgement, so that the client resends the message. The caller must
+   * have paused reads.
    */
   #authorizerFailed({ topic, qos, payload }: Message): void {
     const { tenant, clientId } = this.#client
@@ -745,8 +757,8 @@ export class Inbound implements PublishHandler, PublishOrder {
   }
 
   /**
-   * Refuses a well-formed but unacceptable PUBLISH. MQTT 5 gets a negative acknowledgement for QoS 1 and 2 where the
-   * reason allows one. Otherwise the connection is closed.
+   * Refuses a PUBLISH that is well-formed but unacceptable, normally by closing the connection. If only the topic name
+   * or payload format is invalid, an MQTT 5 publish of QoS 1 or 2 gets a negative acknowledgement instead.
    */
   #refusePublish(reasonCode: number, reason: string): void {
     const canNack = reasonCode === REASON.TOPIC_NAME_INVALID || reasonCode === REASON.PAYLOAD_FORMAT_INVALID

@@ -49,8 +49,8 @@ export interface AttachingClient extends Client, LocalClient, ClaimedConnection 
   /** Registers an AbortController to abort when the client's connection closes. Null removes it. */
   abortOnClose(controller: AbortController | null): void
   /**
-   * Stops or resumes all reads from and writes to the client. A node needs a lease to serve a stored session, and
-   * suspends the client while that lease is overdue for renewal.
+   * Stops or resumes all reads from and writes to the client. A node's right to serve a stored session (its lease) must
+   * be renewed regularly. The client is suspended while that renewal is overdue.
    */
   suspend(isSuspended: boolean): void
 }
@@ -75,8 +75,8 @@ const WILL_DENIED: Refusal = {
 }
 
 /**
- * The placeholder result for a client that disconnected while its session was being opened. It has the type of a
- * refusal, but no CONNACK is sent. The stored session is kept for a later connection.
+ * The result of opening a session if the client disconnected meanwhile. It is a `Refusal` only to fit the return type:
+ * no CONNACK is sent. The stored session is kept for a later connection.
  */
 const CLIENT_LEFT: Refusal = {
   reasonCode: REASON.UNSPECIFIED_ERROR,
@@ -96,7 +96,10 @@ const RESERVED_CLIENT_ID: Refusal = {
   reason: 'A client id that starts with U+0001 cannot have a stored session',
 }
 
-/** A later connection on another node took over before this one got its CONNACK [MQTT-3.1.4-3]. */
+/**
+ * The refusal for a connection that was superseded before its CONNACK, because the same client id connected again on
+ * another node [MQTT-3.1.4-3].
+ */
 const TAKEN_OVER: Refusal = {
   reasonCode: REASON.SESSION_TAKEN_OVER,
   reason: 'Session taken over by a later connection with the same client id',
@@ -126,8 +129,9 @@ export async function attach(
     }
     const connect = dropsWill ? { ...packet, will: null } : packet
     const key = { tenant: client.tenant, inbox: agreement.clientId as InboxId }
-    // First wait until the range that stores the session is available. If this node is cut off from the cluster, the
-    // client is then refused after a single timeout. Without this wait, each later step would time out in turn.
+    // Wait for the session's storage to be available before doing anything else. On a node that is cut off from the
+    // cluster, this refuses the client after one timeout. Without it, each of the following steps would time out in
+    // turn.
     if (needsStoredSession(agreement, connect)) await services.inbox.ready(key, READY_MS)
     if (client.session.state === 'closed') return CLIENT_LEFT
     // There is no await between checking the connection quota and registering the client, so concurrent CONNECTs cannot
@@ -137,7 +141,8 @@ export async function attach(
     const older = services.localClients.claim(client.tenant, agreement.clientId, client)
     if (older !== null) await older
     const startedMs = services.clock.monotonic()
-    // A standalone node needs no cluster-wide check for duplicate client ids, so it has no client registry.
+    // Make sure that no newer connection with this client id exists on another node. A standalone node skips this
+    // check: its `services.clients` is undefined.
     if (services.clients !== undefined && !(await isLatest(services, services.clients, client, agreement.clientId)))
       return TAKEN_OVER
     return await attachSession(services, client, reads, { agreement, connect, startedMs })
@@ -210,7 +215,7 @@ async function checkRedirectAndWill(
 
 /**
  * Resumes, replaces or creates the client's stored session, if it needs one. `startedMs` is the monotonic time at which
- * the CONNECT began waiting for other nodes.
+ * this CONNECT began waiting for other nodes. The time that has passed since then is deducted from the timeouts.
  */
 async function attachSession(
   services: AttachServices,
@@ -245,7 +250,8 @@ async function attachSession(
     client: { user: identity!.user, address: client.socket.remoteAddress, protocol: agreement.version },
     limits: queueLimitsOf(settings!),
     suspend: (isSuspended) => client.suspend(isSuspended),
-    // This node lost its lease on the session's range. The client should reconnect, to this node or another.
+    // Called if this node's right to serve the session (its lease) expires. The client should then reconnect, to this
+    // node or another.
     lost: () =>
       void client.disconnect(
         REASON.SERVER_SHUTTING_DOWN,

@@ -5,8 +5,8 @@ import type { Inbox, InboxKey } from '../../inbox/index.ts'
 const PENDING_MAX = 10_000
 const RETRY_MS = 5_000
 /**
- * When Clean Start fails to delete a client's old session, the deletion is retried. This is the maximum number of
- * deletions per retry round.
+ * If Clean Start cannot delete a client's old session, the deletion is retried in the background. At most this many are
+ * retried at a time.
  */
 const SLICE = 64
 

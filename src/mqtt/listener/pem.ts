@@ -34,12 +34,12 @@ export function parseCertificates(pem: Buffer): PemCertificate[] {
 }
 
 /**
- * Returns a CA bundle in which every intermediate CA whose issuer is missing is a trust anchor. Its issuer, and that issuer's
- * other CAs, stay untrusted.
+ * Returns a CA bundle in which an intermediate CA is trusted even if the bundle lacks its root. The root itself, and
+ * the other CAs that it has signed, stay untrusted.
  *
- * OpenSSL accepts a chain only if it ends at a self-signed certificate or at one with explicit trust settings. Node's
- * `allowPartialTrustChain` lifts that rule, but `tls.Server` and grpc-js do not pass it on, so this adds the trust settings, as
- * `openssl x509 -addtrust` does.
+ * OpenSSL accepts a chain only if it ends at a self-signed certificate or at one that is explicitly marked as trusted.
+ * So this adds that mark, as `openssl x509 -addtrust` does. Node's option `allowPartialTrustChain` would do instead,
+ * but `tls.Server` and grpc-js do not pass it on.
  */
 export function withTrustAnchors(certificates: readonly PemCertificate[]): Buffer {
   const blocks = certificates.map(({ text, x509 }) => {

@@ -13,12 +13,11 @@ import { parseCertificates } from './pem.ts'
 import { Issuers } from './revocations.ts'
 
 /**
- * Limits how many TLS handshakes start in one event loop turn, because each blocks this thread for a millisecond or
- * more and delays all messages.
+ * A TLS handshake blocks this thread for a millisecond or more, so only a few start per event loop turn. A turn may
+ * start one, plus one more for every `MS_PER_START` ms that the previous turn took.
  *
- * A turn starts one handshake, plus one more for every `MS_PER_START` ms that the previous turn took. `MS_PER_START`
- * must exceed the duration of the slowest handshake. Otherwise a long turn would start enough handshakes to make the
- * next turn just as long (bench: `isolation tls-storm`).
+ * This value must exceed the duration of the slowest handshake. Otherwise the handshakes allowed after a long turn
+ * would make the next turn just as long (bench: `isolation tls-storm`).
  */
 const MS_PER_START = 8
 const STARTS_MAX = 4
@@ -101,8 +100,9 @@ export class TlsStage {
   }
 
   /**
-   * Counts a TLS handshake towards the concurrency limit, and queues it when its ClientHello arrives. Rate limiting
-   * applies from then on, because that is when the CPU work happens.
+   * Admits a TLS handshake under the limit on concurrent handshakes. Once its ClientHello arrives, it is queued for a
+   * second limit, on the handshakes started per event loop turn. That limit applies only then because the CPU work
+   * begins with the ClientHello.
    */
   #acquireSlot(handshake: Handshake): void {
     const { socket } = handshake
@@ -183,9 +183,9 @@ function issuersOf({ ca }: Credentials): Issuers {
 function describeMissingCertificate(socket: TLSSocket): string {
   const { raw, subject, issuer } = socket.getPeerCertificate()
   if (raw === undefined) return 'the client sent no certificate, and tls.requireClientCert is set'
-  // The client's certificate was rejected. If Node.js reports no verification error, the client resumed a TLS session,
-  // for which Node.js skips verification. The rejection then means that the certificate has expired since the original
-  // handshake.
+  // Find out why the client's certificate was rejected. Node.js reports no error for a resumed TLS session, because it
+  // does not verify the certificate again. In that case, the reason is that the certificate has expired since the
+  // original handshake.
   const problem = describeRejectedCertificate(socket.authorizationError ?? 'CERT_HAS_EXPIRED')
   return `${problem}: subject ${quoted(String(subject?.CN ?? ''))}, issuer ${quoted(String(issuer?.CN ?? ''))}`
 }

@@ -1,9 +1,9 @@
 /**
- * Everything that is published to one connected client passes through here: live messages from routing, queue entries
- * and retained messages. This is the driver of the `Outbound` state machine.
+ * Sends all messages to one connected client: newly published ones, queued ones and retained ones. The `Outbound` state
+ * machine makes the decisions, and this file performs its I/O.
  *
- * Hot path: routing reads the `Subscriber` fields for every delivery, so they are copied here instead of being looked up
- * through other objects (bench: `fan-out`).
+ * Hot path: routing reads the fields of the `Subscriber` interface for every delivery. The sender keeps its own copies
+ * of them, to avoid lookups through other objects (bench: `fan-out`).
  */
 import { type QoS, remainingExpirySeconds } from '../../base/message.ts'
 import type { Feed, FeedEntry } from '../../inbox/index.ts'
@@ -123,9 +123,9 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   }
 
   /**
-   * Filters out a queued message whose topic the client's ACL denies. If it has QoS 2 and an earlier connection may
-   * already have sent it, a PUBREL is sent in its place. That frees the packet id at the client without revealing the
-   * message.
+   * Removes a queued message if the client's ACL denies its topic. A QoS 2 message is special if an earlier connection
+   * may have sent it, because the client may still hold its packet id. A PUBREL is then sent instead, which frees the
+   * id without revealing the message.
    */
   #filterEntry(feed: Feed, entry: FeedEntry, queue: 'own' | 'shared'): FeedEntry | [] {
     const { message, qos, dup, packetId, sequence } = entry
@@ -190,8 +190,8 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   }
 
   /**
-   * Returns the sender of the client's retained messages, after notifying it that a SUBSCRIBE is in progress. The
-   * caller must call its `settled` method when the SUBSCRIBE is finished.
+   * Call this when a SUBSCRIBE begins. It prepares and returns the object that sends retained messages to the client.
+   * When the SUBSCRIBE is finished, call that object's `settled` method.
    */
   expectRetained(filters: SubscribedFilters): RetainedStream {
     if (this.#retained === null) {

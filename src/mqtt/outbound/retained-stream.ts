@@ -39,8 +39,9 @@ export interface RetainedTarget {
   readonly output: Readonly<Pick<WriteBuffer, 'waitingBytes' | 'queued'>>
   readonly outputBytesMax: number
   /**
-   * Marks whether retained messages are being sent to the client. While they are, each live (not retained) message for
-   * the client is reported to {@link RetainedStream.noteLive}, so that no older retained message is sent after it.
+   * Called when the sending of retained messages to the client starts or ends. In between, every newly published
+   * message for the client must be reported to {@link RetainedStream.noteLive}. That keeps an older retained message on
+   * the same topic from being sent after it.
    */
   setStreaming(streaming: boolean): void
 }
@@ -69,15 +70,17 @@ interface Queued {
 }
 
 /**
- * Sends the retained messages for new subscriptions, page by page under the client's flow control, so that a filter
- * with a million matches neither stalls the node nor fills its memory. Routes are added before the first page is read.
- * A retained message is skipped if the client has since received the same or a newer live message on its topic.
+ * Sends a client the retained messages for its new subscriptions. They are read page by page, as fast as the client
+ * takes them, so that a million matches neither stall the node nor fill its memory.
  *
- * A persistent session's subscription stays marked pending until all its retained messages are sent. If the connection
- * closes earlier, the next one starts again.
+ * A subscription is active before its first page is read, so newly published messages arrive in between. A retained
+ * message is skipped if the client has already received that message, or a newer one on its topic.
  *
- * The SUBACK has already promised these messages, so a temporary failure never skips them. The step is retried until it
- * works, while live messages keep flowing. Closing the connection would only take those away too.
+ * In a persistent session, a subscription is marked as pending until all its retained messages are sent. If the
+ * connection closes before that, the next connection sends them again.
+ *
+ * After a temporary failure, the read or write is retried until it succeeds, because the SUBACK has promised these
+ * messages. The connection stays open meanwhile, so that the client still gets newly published messages.
  */
 export class RetainedStream {
   readonly #client: Client
@@ -161,9 +164,10 @@ export class RetainedStream {
   }
 
   /**
-   * Removes two kinds of retained message from the entries that were read from a persistent session's queue:
-   * - Those whose topic has a newer live message that the client already gets.
-   * - Those queued by an earlier connection that closed before sending them all. This connection fetches them again.
+   * Filters the messages that were read from a persistent session's queue. It removes a retained message in two cases:
+   * - It is outdated, because the client is getting a newer message on the same topic.
+   * - An earlier connection queued it, but closed before it had sent all retained messages. This connection fetches
+   *   them all again, so it would be a duplicate.
    */
   filterEntries(feed: Feed, entries: readonly FeedEntry[]): readonly FeedEntry[] {
     const { tailAtAttach = 0 } = this.#client.owner!
@@ -179,19 +183,19 @@ export class RetainedStream {
       if (isSkipped) feed.acknowledge(sequence)
       return !isSkipped
     })
-    // Check whether all retained messages have now been sent. This is also checked when a write to the session's queue
-    // is confirmed, but that is not enough. If the queue's leader is on another node, the confirmation can arrive
-    // before the last message is read from the queue.
+    // The entries just read from the session's queue may include the last retained message, so check whether all are
+    // now sent. Checking only when a write to the queue is confirmed is not enough. With a leader on another node, that
+    // confirmation can arrive before the message is read back.
     this.#idle()
     return left
   }
 
   /**
-   * Called when a retained message is read from the session's queue for delivery. Returns true if this connection
-   * queued the message.
+   * Removes a retained message from the list of those that wait in the session's queue, because it has now been read
+   * for delivery. Returns false if it is not in the list, which means that this connection did not queue it.
    *
-   * Also stops waiting for any retained messages that were queued before this one. The queue delivers in order, so
-   * those must have been dropped because it was full.
+   * The messages before it in the list are removed too. The queue delivers in order, so it must have dropped them when
+   * it was full.
    */
   #arrived(name: string): boolean {
     const at = this.#waiting.findIndex((queued) => queued.name === name)
@@ -341,7 +345,8 @@ export class RetainedStream {
     const { message, qos, ids, job } = write
     const queued = { name: nameOf(message) }
     this.#waiting.push(queued)
-    // A retained message of QoS 1 or 2 goes through the persistent session's own queue, which gives it its packet id.
+    // For a persistent session, write a retained message of QoS 1 or 2 to the session's stored queue instead of sending
+    // it directly. The queue assigns the packet id.
     const { tenant, inbox, incarnation } = this.#client.owner!
     const target = { inbox, incarnation, qos, retain: true, standing: true, subscriptionIds: ids }
     this.#services.inbox.insert(tenant, { message, targets: [target], dedup: null }, (error, results) => {
@@ -357,8 +362,8 @@ export class RetainedStream {
   }
 
   /**
-   * Handles a failed write of a retained message to the session's queue. It is retried only if it was certainly not
-   * applied, because otherwise a QoS 2 message could be delivered twice.
+   * Handles a failure to write a retained message to the session's queue. The write is retried only if the error proves
+   * that it was not applied. Otherwise a retry could deliver a QoS 2 message twice.
    */
   #enqueueFailed(write: QueueWrite, error: Error): void {
     if (!this.#isWanted(write.job)) return

@@ -6,9 +6,9 @@ import { NO_QUOTAS, type QuotaIndex, type RateQuota } from '../../tenant/index.t
 import { type LocalTarget, type Subscriber, toTarget } from './subscriber.ts'
 
 /**
- * Returns the first version number that a node uses for its subscription routes after a start. It must exceed all
- * versions used before the restart. So it is derived from the node's incarnation number, which increases with every
- * start, and not from a clock. It also exceeds the timestamps that earlier FlockMQ releases used as versions.
+ * Returns the first version number for the routing table entries that a node writes after it starts. The number must
+ * exceed every version used before the restart. So it is derived from a counter of the node's starts (its incarnation),
+ * and not from a clock. The constant offset puts it above the timestamps that earlier releases used as versions.
  */
 export function firstRouteOf(nodeIncarnation: number): number {
   return 2 ** 51 + nodeIncarnation * 2 ** 32
@@ -70,8 +70,8 @@ interface LocalFilter {
   readonly subscribers: Map<Subscriber, SubscriptionOptions>
   readonly route: RouteState
   /**
-   * When the ACL changes, {@link LocalTable.aclChanged} discards the cached subscriber lists that involve this filter.
-   * This is the last ACL version for which it did so.
+   * The last ACL version for which {@link LocalTable.aclChanged} discarded this filter's cached subscriber lists. It
+   * keeps them from being discarded more than once per ACL change.
    */
   aclGeneration: number | null
 }
@@ -85,31 +85,35 @@ interface TenantTable {
 }
 
 /**
- * The clean-session subscriptions on this node. For each topic filter, it holds the local subscribers and maintains one
- * route to this node in the cluster's routing table.
+ * The subscriptions of the clean sessions on this node. The subscribers of one topic filter share a single entry
+ * (route) in the cluster's routing table, which points to this node.
  *
- * The callback of {@link subscribe} runs only when every replica that routes publishes has applied the route. Later
+ * {@link subscribe} completes only when that route has reached every replica from which publishes are routed. Later
  * subscribers to the same filter also wait if the route is still pending.
  */
 export class LocalTable {
   readonly #tenants = new Map<TenantId, TenantTable>()
   readonly #dist: Dist
   readonly #node: string
-  /** The version given to this node's last route change. It increases with every change. */
+  /**
+   * Each change that this node makes to the routing table gets the next version number. This is the last one that it
+   * used.
+   */
   #incarnation: number
   /**
-   * Every change of a subscription route has a version number. This is the first version used in the node's current
-   * run. Any route to this node with a lower version is left over from an earlier run.
+   * Each entry that this node writes to the routing table has a version number. This is the first version that it has
+   * used since it started. Its entries with a lower version are left over from before a restart.
    */
   oldestRoute: number
   /**
-   * Updates of the cluster's routing table that are deferred or have failed: route removals, and member counts of
-   * shared subscriptions. They are retried periodically and after each successful change.
+   * Writes to the cluster's routing table that were postponed or have failed. Each either removes a route or updates
+   * how many members a shared subscription has on this node. They are retried periodically, and whenever another write
+   * succeeds.
    */
   readonly #deferred = new Map<string, NodeRouteName>()
   /**
-   * The iterator that {@link retryDeferred} continues from. Creating a new one for each call would be slow, because a
-   * Map iterator has to skip all deleted entries.
+   * The position in `#deferred` at which {@link retryDeferred} continues. The iterator is kept between calls for speed:
+   * a new one would first have to skip the Map slots of all entries deleted so far.
    */
   #nextDeferred = this.#deferred.values()
   #removalsInFlight = 0
@@ -233,7 +237,10 @@ export class LocalTable {
     if (table.filters.size === 0 && table.groups.size === 0) this.#tenants.delete(key.tenant)
   }
 
-  /** Suspends a member of an ordered shared subscription, so that other members get its messages, or reinstates it. */
+  /**
+   * Suspends or reinstates a member of an ordered shared subscription. While it is suspended, its messages go to the
+   * other members.
+   */
   setSuspended(key: SharedGroup, client: Subscriber, isSuspended: boolean): void {
     const group = this.group(key.tenant, key.group, key.filter, key.ordered)
     if (group === undefined || group.suspended.has(client) === isSuspended) return
@@ -243,8 +250,8 @@ export class LocalTable {
   }
 
   /**
-   * Adds all of this node's subscriptions to the cluster's routing table again. The new routes get version numbers from
-   * `first` upwards. Rejects if any route cannot be added.
+   * Adds all of this node's subscriptions to the cluster's routing table again. Rejects if any of them cannot be added.
+   * @param first the lowest version number that the new entries of the routing table may have
    */
   async renew(first: number): Promise<void> {
     this.#incarnation = Math.max(this.#incarnation, first)
@@ -361,9 +368,9 @@ export class LocalTable {
 }
 
 /**
- * Counts this node's members of a shared subscription, leaving out those that are suspended for not acknowledging
- * messages. The count is stored in the routing table. A node whose count is 0 gets messages only if every other node's
- * count is 0 too.
+ * Counts the members that a shared subscription has on this node, except those suspended for not acknowledging
+ * messages. Other nodes read the count from the routing table. They send messages to a node with a count of 0 only if
+ * no node has an active member.
  */
 export function activeMemberCount({ members, suspended }: LocalGroup): number {
   return members.length - suspended.size
@@ -374,9 +381,9 @@ type NodeRouteName =
   | ({ kind: 'group'; count: number } & SharedGroup)
 
 /**
- * Tracks whether one subscription route has been added to the routing table, and holds the callbacks that wait for
- * that. If several requests add the same route, only the latest matters: requests are applied in call order, and each
- * overwrites the earlier ones.
+ * Tracks whether a subscription's route has been added to the cluster's routing table, and holds the callbacks that
+ * wait for this. If the route is added several times, only the latest request matters, because it overwrites the
+ * earlier ones.
  */
 class RouteState {
   #generation = 0
@@ -385,8 +392,8 @@ class RouteState {
   #started = 0
 
   /**
-   * Marks the route as missing from the cluster's routing table. The next call of {@link wait} then sends a new request
-   * to add it.
+   * Records that this subscription's route has to be added to the cluster's routing table, or added again. The next
+   * call of {@link wait} sends the request.
    */
   begin(): void {
     this.#generation++

@@ -28,7 +28,10 @@ export class Template {
 const NO_BUFFER = Buffer.alloc(0)
 const out = new PublishOut()
 
-/** Supplies the message being routed. The message is loaded only on demand, so that skipping it costs nothing. */
+/**
+ * Supplies the message that is being routed, but only on request. A consumer that ignores the message therefore does
+ * not pay for loading it.
+ */
 export interface PublicationSource {
   loadPublication(): Publication
 }
@@ -93,7 +96,10 @@ export class Publication implements PublicationSource {
     this.topicEnd = bytes.length
   }
 
-  /** Loads a message object, such as a will, a queued message or one from the HTTP API. */
+  /**
+   * Fills this reusable object from a message that did not arrive as a PUBLISH packet, such as a will, a queued message
+   * or one from the HTTP API.
+   */
   fromMessage(message: Message, expirySeconds: number = message.expirySeconds): void {
     this.#reset(message.topic, message.publisher, message.timestamp)
     this.setTopicBytes(Buffer.from(message.topic))
@@ -108,7 +114,10 @@ export class Publication implements PublicationSource {
     this.#message = message
   }
 
-  /** Returns the packet for subscribers of `version`, encoding it on first use. `withId` is true for QoS 1 and 2. */
+  /**
+   * Returns this message as an encoded PUBLISH for the given MQTT version. It is encoded on first use and then cached.
+   * @param withId whether the packet has space for a packet id, as QoS 1 and 2 need
+   */
   template(version: ProtocolVersion, withId: boolean): Template {
     const template = this.#templates[(version === 5 ? 2 : 0) + (withId ? 1 : 0)]!
     if (!template.valid) this.#encode(template, version, withId)

@@ -25,9 +25,9 @@ export interface SessionLimits {
 export type SessionState = 'new' | 'authenticating' | 'attaching' | 'open' | 'closed'
 
 /**
- * The lifecycle of one connection's session as a pure state machine: CONNECT, authentication, attachment,
- * subscriptions, keep-alive and close. It reads no clock and does no I/O: the driver passes inputs with the time and
- * performs the effects in order. Publishes and their acknowledgements bypass it.
+ * A pure state machine for the lifecycle of one MQTT connection: CONNECT, authentication, opening the session,
+ * subscriptions, keep-alive and close. It reads no clock and does no I/O. The caller passes in each input with the
+ * current time, and performs the returned effects in order. Publishes and their acknowledgements are handled elsewhere.
  *
  * Source: MQTT 5.0 chapters 3 and 4; MQTT 3.1.1 where the two differ.
  */
@@ -37,7 +37,10 @@ export class Session {
   agreement: Agreement | null = null
   identity: Identity | null = null
   settings: TenantSettings | null = null
-  /** Monotonic time of the last input from the client. The driver keeps it up to date. */
+  /**
+   * The monotonic time of the last input from the client. It is updated by the code that reads the socket, not by this
+   * state machine.
+   */
   lastInputAtMs: number
   /**
    * When the credentials of {@link identity} expire. A client that has not re-authenticated by then is disconnected.
@@ -59,7 +62,10 @@ export class Session {
     this.#packetBytesMax = limits.packetBytesMax
   }
 
-  /** Applies one input and returns the effects that the driver must perform. */
+  /**
+   * Applies one input to the session state machine. Returns the actions, such as sending a packet, that the caller must
+   * perform.
+   */
   step(input: Input, nowMs: number): Effect[] {
     if (this.state !== 'closed') this.#apply(input, nowMs)
     const effects = this.#effects
@@ -256,7 +262,7 @@ export class Session {
       // If the tenant's settings forced the Session Expiry Interval to 0, DISCONNECT cannot raise it.
       this.#expirySeconds = this.agreement!.expirySeconds === 0 ? 0 : allowedExpiry(expiry, this.settings!)
     }
-    // Only a DISCONNECT with reason code 0 discards the will [MQTT-3.14.4-3].
+    // The will is discarded only if the client's DISCONNECT has reason code 0, normal disconnection [MQTT-3.14.4-3].
     this.#discardWill = packet.reasonCode === REASON.SUCCESS
     this.#close(packet.reasonCode, 'The client disconnected', 'client')
   }

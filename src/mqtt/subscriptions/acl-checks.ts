@@ -41,8 +41,9 @@ function isUndecided(decision: SubscribeDecision | Promise<SubscribeDecision>): 
 }
 
 /**
- * Drops the queued messages that the client is no longer allowed to receive. A QoS 2 exchange that may have started is
- * still completed, because the client would otherwise treat the next message with that packet id as a duplicate.
+ * Drops the queued messages that the client's ACL now denies. If the client may already have received one at QoS 2,
+ * that exchange is still completed. Otherwise the client would keep the packet id, and discard the next message with
+ * that id as a duplicate.
  */
 export function withoutDenied(
   client: ClientInfo,

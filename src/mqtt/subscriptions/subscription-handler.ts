@@ -28,8 +28,8 @@ export type SubscriptionServices = PersistentServices &
   Services<'auth'> & { clientEvents: Pick<ClientEvents, 'subscribed' | 'unsubscribed'> }
 
 /**
- * The part of a client that the subscription handler uses. `step` passes the results of SUBSCRIBE and UNSUBSCRIBE to
- * the client's session state machine.
+ * What the subscription handler needs from a client: a method `step` for passing the results of SUBSCRIBE and
+ * UNSUBSCRIBE to the client's session state machine.
  */
 interface SubscribingClient extends Client {
   step(input: Extract<Input, { type: 'subscribe' | 'subscribed' | 'unsubscribed' }>): void
@@ -78,7 +78,10 @@ export class SubscriptionHandler {
       : new TransientSubscriptions(client, reads, sender, services)
   }
 
-  /** Checks each filter of a SUBSCRIBE against the client's permissions, and passes the decisions to the session. */
+  /**
+   * Checks each topic filter of a SUBSCRIBE against the client's permissions. Then passes the packet to the session
+   * state machine, together with which filters are allowed.
+   */
   authorize(packet: Subscribe): void {
     const client = this.#client
     this.#sender.expectRetained(this.subscriptions)
@@ -185,8 +188,9 @@ export class SubscriptionHandler {
   }
 
   /**
-   * Checks the client's subscriptions again if the ACL is no longer at version `generation`. The ACL can change after a
-   * request was authorized but before the request completes.
+   * The ACL can change while a request is in progress, after the request was authorized. If it has changed, this checks
+   * the client's subscriptions against the new ACL.
+   * @param generation the ACL's version when the request was authorized
    */
   enforceAclSince(generation: number): void {
     if (generation !== this.#services.auth.generation) this.enforceAcl()
@@ -214,8 +218,8 @@ export class SubscriptionHandler {
     )
     if (allowed.length === 0) return
     this.#revoked = this.#revoked.filter((each) => !allowed.includes(each))
-    // These subscriptions were removed by an ACL change and are now allowed again. Add them back without sending
-    // retained messages (Retain Handling 2).
+    // Restore the subscriptions that an earlier ACL denied and the current ACL allows. Use Retain Handling 2, so that
+    // their retained messages are not sent again.
     const requests = allowed.map(({ filter, options }) => ({ filter, options, retainHandling: 2, refusal: 0 }))
     void this.subscriptions.subscribe(requests).then((outcomes) => {
       const failed = outcomes.find(({ refusal }) => isTemporaryReason(refusal))

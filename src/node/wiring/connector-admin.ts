@@ -6,7 +6,10 @@ import { connectorRoutes } from '../../api/v1/connectors.ts'
 import type { ConnectorControl } from '../../connectors/contract.ts'
 import type { NodeParts } from './parts.ts'
 
-/** Serves the status of this node's connector partitions, and returns the connectors' API routes and running metrics. */
+/**
+ * Starts the RPC service that reports the status of the connectors running on this node. Returns the HTTP API routes
+ * and the metrics for connectors.
+ */
 export function startConnectorAdmin(
   control: ConnectorControl,
   { config, cluster, clock, log }: Omit<NodeParts, 'mqtt'>,

@@ -27,8 +27,9 @@ export function startDist({ config, cluster, services }: NodeParts): DistClient 
 }
 
 /**
- * Starts the Inbox (persistent session) service and returns its client. Nodes with the `inbox` role serve it. Nodes
- * with the `mqtt` role serve it too, because they enforce the tenants' quotas.
+ * Starts the RPC service for persistent sessions (Inbox), and returns a client for it. It runs on nodes with the
+ * `inbox` role, which store the sessions. It also runs on nodes with the `mqtt` role, because only those can enforce
+ * the tenants' quotas.
  */
 export function startInbox({ config, cluster, services, plugins, clock }: NodeParts): InboxClient {
   const { roles } = config.node

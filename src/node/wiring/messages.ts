@@ -51,8 +51,8 @@ export function messageRoutes({
     present: (message, content) => toStoredMessage(message, clock, content),
   })
   const hasClients = roles.includes('mqtt')
-  // Offer the retained message service on every node that accepts MQTT clients, even without the `retain` role.
-  // Retained messages written through such a node count towards the tenants' cluster-wide quotas.
+  // Serve the retained message RPCs on every node that accepts MQTT clients, even if it has no `retain` role. Such a
+  // node tracks the tenants' cluster-wide quotas, so the messages written through it count towards them.
   if (hasClients || roles.includes('retain')) cluster.services.serve(RETAIN_SERVICE, retainServer)
   const retained = new RetainedAdmin(createRetainClient(cluster.services, retainServer))
   const live = new LiveMessages({

@@ -9,7 +9,7 @@ import type { NodeId } from '../../base/ids.ts'
 import { isWanted } from '../../kv/balance/index.ts'
 import type { NodeParts } from './parts.ts'
 
-/** Wires the admin services for ranges, balancers, decommissioning and feature gates. */
+/** Creates the services with which operators manage ranges, balancers, the removal of nodes, and feature gates. */
 export function createRangeAdminServices(
   { cluster, ranges, clock, log }: NodeParts,
   depart: () => void,

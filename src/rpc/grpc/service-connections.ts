@@ -30,7 +30,8 @@ export class ServiceConnections implements ServiceTransport {
   }
 
   async unary(node: Member, method: Method, request: object, limits: CallLimits): Promise<object> {
-    // A unary response is a stream of one message on the wire. Reading to the end also receives the status.
+    // On the wire, gRPC sends a unary response as a stream of one message. Read that stream to its end, because the
+    // call's status arrives last.
     let response: object | undefined
     for await (const each of this.stream(node, method, request, limits)) response ??= each
     if (response !== undefined) return response
@@ -67,7 +68,10 @@ export class ServiceConnections implements ServiceTransport {
     }
   }
 
-  /** Replaces the certificates. Open connections finish their calls, and later calls use new ones. */
+  /**
+   * Replaces the TLS certificates. Calls in flight finish on their existing connections. Later calls open new
+   * connections, which use the new certificates.
+   */
   useTls(tls: TlsOptions): void {
     this.#tls = tls
     for (const connection of this.#open) connection.retire()

@@ -43,8 +43,8 @@ interface Messages {
 }
 
 /**
- * The kinds of traffic that an RPC link can carry. Their order matches the protobuf enum `Kind`, whose values start at
- * 1.
+ * The kinds of traffic that a connection between two nodes can carry. A kind's index plus 1 is its value in the
+ * protobuf enum `Kind`.
  */
 const KINDS: readonly LinkKind[] = ['raft', 'deliveries', 'bulk']
 /** Names from a peer are truncated to this length, because they are logged before the peer is authenticated. */

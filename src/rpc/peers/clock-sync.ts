@@ -6,7 +6,9 @@ import { compareClocks } from '../link/core/index.ts'
 
 /** A node's clock readings, sent in both the request and the response of a clock synchronization. */
 export interface ClockReport extends ClockSample {
-  /** A hybrid timestamp that is later than all that the sender has issued. */
+  /**
+   * A reading of the sender's hybrid logical clock. It is later than every timestamp that the sender has issued before.
+   */
   timestamp: number
   wallMs: number
 }
@@ -59,8 +61,8 @@ const CLOCK: RequestChannel<ClockReport, ClockReport> = {
  */
 const SYNC_MS = 1_000
 /**
- * Maximum time in ms to wait for the other nodes to confirm that they have seen this node's latest timestamp. Waiting
- * longer is unnecessary, because by then their own clocks have passed that timestamp.
+ * A node can send its latest timestamp to its peers, so that their later timestamps are higher. This is how long it
+ * waits for their confirmation, in ms. After that, their own clocks have passed the timestamp anyway.
  */
 const ROUND_MS_MAX = 100
 
@@ -167,9 +169,8 @@ export class ClockSync {
 
   #observe(report: ClockReport): void {
     this.#clock.observe(report)
-    // When two nodes synchronize, the one whose clock has the lower rank adopts the other's time. Advance the hybrid
-    // logical clock to the peer's timestamp only if the ranks are equal, which means that both nodes already follow the
-    // same cluster time.
+    // Advance the hybrid logical clock to the peer's timestamp only if both nodes follow the same cluster time. That is
+    // so if their clocks have the same rank, the number that decides which node adopts the other's time.
     if (report.rank === this.#clock.rank) this.#clock.hlc.observe(report.timestamp)
   }
 }

@@ -58,7 +58,10 @@ export class Deadlines {
     this.#size--
   }
 
-  /** Expires the items that are due. Call it about every {@link SLOT_MS} while the wheel is not empty. */
+  /**
+   * Expires the items whose deadline has passed. While any item is pending, call this about once per {@link SLOT_MS}
+   * ms.
+   */
   advance(nowMs: number): void {
     const end = Math.floor(nowMs / SLOT_MS)
     if (end - this.#turn >= SLOTS) this.#turn = end - SLOTS + 1

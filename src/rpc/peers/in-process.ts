@@ -25,15 +25,16 @@ export interface InProcessContext {
 }
 
 /**
- * Handles calls to the local node by passing values to the handler without encoding. As on a link, a response never
- * arrives before the call returns, deadlines apply, and the handler is notified of cancellation.
+ * Handles RPC calls from this node to itself, passing values to the handler without encoding them. They otherwise
+ * behave like remote calls: the response is always asynchronous, deadlines apply, and the handler is notified of
+ * cancellation.
  */
 export class InProcessCalls {
   calls = 0
   readonly #context: InProcessContext
   /**
-   * The results to deliver at the end of this event loop turn. Each takes three consecutive elements: the call, its
-   * error and its response.
+   * The results of this node's RPC calls to itself, which are delivered at the end of this event loop turn. The array
+   * is flat, with three elements per result: the call, its error and its response.
    */
   #results: (LocalCall | unknown)[] = []
   readonly #deliver = () => this.#deliverResults()
@@ -179,8 +180,8 @@ class LocalCall extends Timed implements PendingCall, IncomingCall<unknown> {
 }
 
 /**
- * An RPC stream from this node to itself, serving as both the receiver's and the handler's side. Chunks are delivered
- * at the end of the event loop turn, with the same flow control as between nodes.
+ * A streaming RPC from this node to itself. The caller and the handler share this one object. Chunks are delivered at
+ * the end of the event loop turn, with the same flow control as between nodes.
  */
 class LocalStream extends Timed implements StreamCall, StreamSink<unknown> {
   cancelled = false

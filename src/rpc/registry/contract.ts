@@ -5,7 +5,7 @@ import type { NodeId } from '../../base/ids.ts'
  * since.
  */
 export interface ServiceInstance {
-  /** The name of the service, such as `dist`, `inbox`, `retain` or `mqtt`. */
+  /** The name of the service, such as `dist` (routing), `inbox` (persistent sessions), `retain` or `mqtt`. */
   service: string
   /** The instance's id, which is unique within the service and never reused. */
   id: string
@@ -20,7 +20,10 @@ export interface ServiceInstance {
   reference: string | null
   /** The service instance's weight in load balancing. With 0, it is never chosen automatically. */
   weight: number
-  /** True if the service instance is finishing its current work and accepts no more. */
+  /**
+   * True if this instance of the service is being taken out of use. It finishes its current work, but accepts no new
+   * work.
+   */
   draining: boolean
   /** Self-reported load, from 0 (idle) to 1 (full). */
   load: number
@@ -28,6 +31,9 @@ export interface ServiceInstance {
 
 /** Looks up the instances of a service across the cluster. */
 export interface ServiceRegistry {
-  /** Returns all instances sorted by id, including draining ones. The array is the same until something changes. */
+  /**
+   * Returns the service's instances sorted by id, including those that accept no new work. It returns the same array
+   * object until an instance changes.
+   */
   instances(service: string): readonly ServiceInstance[]
 }

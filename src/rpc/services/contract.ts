@@ -32,7 +32,10 @@ export interface MethodPolicy<Request = Record<string, unknown>> {
   tenantField?: keyof Request & string
   /** True if a call whose outcome is unknown can safely be retried on another node. */
   idempotent: boolean
-  /** Whether operators' calls are recorded in the audit log. By default, they are unless the method is idempotent. */
+  /**
+   * Whether an operator's calls of this method are recorded in the audit log. The default is false for an idempotent
+   * method, and true for any other.
+   */
   audited?: boolean
   /** The deadline if the caller sets none, in ms. Default: 3,000 for a unary method, and none for a stream. */
   deadlineMs?: number
@@ -44,8 +47,8 @@ type ResultOf<Method> = Method extends (request: never, call: CallContext) => in
 export interface ServiceDefinition<Server> {
   proto: ProtoService<Server>
   /**
-   * The role that a node needs to serve this service. Service discovery uses the same name. Null if every node serves
-   * it.
+   * Only nodes with this role serve the service, and callers discover those nodes by the role's name. Null if every
+   * node serves it.
    */
   role: string | null
   methods: { readonly [Method in keyof Server]: MethodPolicy<RequestOf<Server[Method]>> }
@@ -65,7 +68,10 @@ export type Stub<Server> = {
   ) => ResultOf<Server[Method]>
 }
 
-/** Implements a service's methods as JSON requests, for calls to a node whose older release has no gRPC services. */
+/**
+ * Nodes of older releases have no gRPC services. This adapter calls such a node by translating a service's methods into
+ * the JSON requests that it understands.
+ */
 export type LegacyAdapter<Server> = (node: NodeId) => Partial<Server>
 
 /** A node that did not respond to a call that was broadcast to all nodes of a service. */
@@ -83,15 +89,15 @@ export interface BroadcastOptions {
   /** Restricts the call to this node. Null means all nodes. */
   only?: NodeId | null
   /**
-   * Whether to also call the worker processes of the node that the option `only` selects. Applies only if that option
-   * is set. Default false.
+   * The option `only` restricts a broadcast to one node. If this flag is true, that node's worker processes are called
+   * too. Default false. Ignored without `only`.
    */
   withWorkers?: boolean
   /** How long to wait for each node before reporting it as unreachable, in ms. Default: 1,500. */
   deadlineMs?: number
 }
 
-/** Calls the instances of one service. Every failure is a BrokerError. */
+/** An RPC client for one service, which can call any node that runs it. All errors that it throws are BrokerErrors. */
 export interface ServiceClient<Server> {
   /** The id of the local node. */
   readonly self: NodeId
@@ -104,7 +110,10 @@ export interface ServiceClient<Server> {
   readonly remote: Stub<Server>
   /** Returns a client stub whose calls go to the service on the given node. */
   on(node: NodeId): Stub<Server>
-  /** Runs `call` for all nodes that have the service's role, in parallel. Those that fail are listed in `silent`. */
+  /**
+   * Runs `call` in parallel for every node that offers this service. The result lists the nodes whose call failed in
+   * its field `silent`.
+   */
   all<Response>(
     call: (stub: Stub<Server>, node: Member) => Promise<Response>,
     options?: BroadcastOptions,

@@ -53,13 +53,13 @@ export class RateQuota {
   readonly #allows: () => boolean
   readonly #waiters = new Fifo<Waiter>()
   /**
-   * Low-priority queue of requests that waited for the rate limit past their deadline, oldest first. They get only the
-   * tokens that newer requests leave over.
+   * Rate-limited requests that are past their deadline but may keep waiting at low priority, oldest first. They get
+   * tokens from the bucket only if no newer request is waiting for them.
    */
   readonly #standby: Waiter[] = []
   /**
-   * `#ticks` counts the refills of the token bucket since this node last estimated the tenant's demand. `#starvedTicks`
-   * counts the refill intervals in which the tenant was throttled.
+   * These two counters show how much of the time the tenant was throttled since its demand was last estimated. `#ticks`
+   * counts all refill intervals of the token bucket, and `#starvedTicks` those with throttling.
    */
   #ticks = 0
   #starvedTicks = 0
@@ -87,10 +87,10 @@ export class RateQuota {
   }
 
   /**
-   * Takes tokens from the bucket. If it is empty, the request waits in FIFO order until `untilMs`.
-   * @param standbyMs how long the request keeps waiting after `untilMs`, with lower priority than newer requests. The
-   * priority drops because a client that has waited so long may have disconnected unnoticed. In a plain FIFO queue,
-   * such clients would get all the tokens.
+   * Takes tokens from the rate limit's bucket. If it is empty, the request waits in a FIFO queue until `untilMs`.
+   * @param standbyMs how much longer the request may then wait in a second, low-priority queue. After so long a wait,
+   * its client may have disconnected unnoticed. With a single queue, such clients would be at the front and get all the
+   * tokens.
    */
   acquire(amount: number, untilMs: number, done: (granted: boolean) => void, standbyMs = 0): void {
     this.#deny(!this.#allows())
@@ -118,8 +118,8 @@ export class RateQuota {
   }
 
   /**
-   * Asks the throttle plugin whether the tenant is still allowed to use the resource. Skips the call if the resource is
-   * currently allowed and was not used since the last check.
+   * Asks the throttle plugin whether the tenant may still use the resource that this quota limits. To save calls, it
+   * does not ask about a resource that is allowed and has been idle since the last check.
    */
   check(): void {
     if (this.used === this.#usedAtCheck && !this.denied) return
@@ -149,9 +149,10 @@ export class RateQuota {
   }
 
   /**
-   * Estimates how much of the tenant's cluster-wide rate limit this node needs. If the tenant was throttled here all
-   * the time, the estimate is four times its usage, and at least an equal share of the limit. If it was throttled only
-   * at times, the estimate is slightly more than its usage.
+   * Estimates how much of the tenant's cluster-wide rate limit this node needs. Throttling hides the real demand, so
+   * the estimate grows with the time for which the tenant was throttled here:
+   * - Never or rarely throttled: slightly more than the measured usage.
+   * - Always throttled: four times the usage, and at least the limit divided evenly among the nodes.
    */
   estimateDemand(elapsedMs: number, evenShare: number): void {
     const used = ((this.used - this.#usedAtReallocation) * 1000) / elapsedMs

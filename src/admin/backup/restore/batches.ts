@@ -19,8 +19,8 @@ export interface RestoreBatch {
 }
 
 /**
- * Target size of a restore batch. Once a batch has reached it, the batch is ended at the next point that does not divide
- * a session or queue. A long queue is divided only if the batch reaches twice this size.
+ * The target size of a restore batch, in records and in bytes. A batch may grow beyond it to finish the current session
+ * or queue. At twice this size, the batch ends even in the middle of a queue.
  */
 const BATCH_RECORDS = 2_000
 const BATCH_BYTES = 512 * 1024

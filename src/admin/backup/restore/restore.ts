@@ -15,7 +15,9 @@ export interface BackupRestoreParts extends MetadataRestoreParts, ConnectorResto
   clock: Clock
 }
 
-/** Maximum records in one batch, which bounds the commands that one request proposes. */
+/**
+ * Maximum number of backup records in one restore request. It limits how many Raft commands that request can propose.
+ */
 export const BATCH_RECORDS_MAX = 10_000
 
 /**
@@ -49,8 +51,8 @@ export async function restoreBatch(
 function checkCluster({ meta: { state } }: BackupRestoreParts): void {
   if (state.cluster === null) throw new BrokerError('UNAVAILABLE', 'Cannot restore: the node is not in a cluster yet')
   if (state.isOpen(BACKUP_GATE)) return
-  // Restoring needs the backup feature gate to be open. In a new cluster it opens shortly after startup, so throw an
-  // error that the caller can retry.
+  // Restoring is enabled only once every node supports it, by opening the backup feature gate. In a new cluster that
+  // happens shortly after startup, so throw an error that the caller can retry.
   const advice = 'upgrade all nodes and release the feature gates (see `flockmq gates`)'
   throw new BrokerError('UNAVAILABLE', `Cannot restore while the feature gate "${BACKUP_GATE}" is closed: ${advice}`)
 }

@@ -12,13 +12,16 @@ export class OverlayCounters {
   deltasSent = 0
   /** Entries sent to peers in anti-entropy deltas, including tombstones. */
   entriesSent = 0
-  /** Number of gossiped entries, including tombstones, that this node has received and did not have before. */
+  /**
+   * The number of new entries of other nodes' state that this node has received through gossip. Deletions (tombstones)
+   * count too.
+   */
   entriesApplied = 0
   hintsSent = 0
   hintsApplied = 0
   /**
-   * How often this node had to fetch all of a peer's overlay entries again, because it missed a deletion whose
-   * tombstone was already purged.
+   * How often this node had to fetch a peer's whole gossiped state again. That is necessary if it missed the deletion
+   * of an entry, and the tombstone for that deletion has since been purged.
    */
   resets = 0
 
@@ -28,25 +31,34 @@ export class OverlayCounters {
   fromNonMembers = 0
   unknownMessages = 0
   /**
-   * Gossip state updates (anti-entropy deltas) that were ignored because they describe an unknown node, or a different
-   * run of a known node.
+   * Gossip state updates that were ignored because the node that they describe is unknown, or because they come from
+   * another run of that node's process than the known one.
    */
   foreignDeltas = 0
   /** Gossip state updates (anti-entropy deltas) that were ignored because they had already been applied. */
   staleDeltas = 0
-  /** Gossip state updates (anti-entropy deltas) that were ignored because earlier versions are missing on this node. */
+  /** Incremental gossip updates that were ignored because this node has missed an earlier update that they build on. */
   gaps = 0
-  /** Anti-entropy deltas refused because they exceed a size limit or their version is too far ahead. */
+  /**
+   * Gossip state updates that were refused because they exceed a size limit, or because their version number is
+   * implausibly far ahead.
+   */
   refusedDeltas = 0
   /**
-   * How often a peer claimed to have a version of this node's gossiped entries that this node never wrote. Each such
-   * claim forces a full resynchronization.
+   * This node numbers the versions of the state that it gossips. This counts how often a peer claimed to have a version
+   * that this node never wrote. Each such claim forces a full resynchronization.
    */
   refutations = 0
   membersRefused = 0
-  /** Writes to the shared last-writer-wins map that were ignored because their timestamp is too far in the future. */
+  /**
+   * The nodes gossip a shared map of short-lived entries (hints). This counts the received entries that were ignored
+   * because their timestamp is too far in the future.
+   */
   hintsAhead = 0
-  /** Writes to the shared last-writer-wins map that were ignored because they had already expired. */
+  /**
+   * The nodes gossip a shared map of short-lived entries (hints). This counts the received entries that were ignored
+   * because they had already expired.
+   */
   hintsLate = 0
   /** Entries of the shared last-writer-wins map that were evicted before their expiry because the map was full. */
   hintsEvicted = 0

@@ -31,7 +31,7 @@ export function shownState({ state, stopped }: { state: MemberState; stopped?: b
 }
 
 /**
- * What a node tells the cluster about itself. Only that node creates its records, and each new one has a higher SWIM
+ * The record that a node gossips about itself. No other node may change it, and each new version has a higher SWIM
  * incarnation number.
  */
 export interface MemberRecord {
@@ -50,20 +50,23 @@ export interface MemberRecord {
 export interface UnderlayMember extends MemberRecord {
   readonly state: MemberState
   /**
-   * The SWIM incarnation that `state` refers to. It can be higher than the incarnation of the member's record (address
-   * and metadata), if this node missed an update of that record.
+   * The SWIM incarnation number at which the member was last reported in its `state`. Normally it equals `incarnation`.
+   * It is higher if this node has missed an update of the member's address and metadata.
    */
   readonly stateIncarnation: number
-  /** Set if the state is `dead` because the node announced a clean stop, not because it failed. */
+  /**
+   * SWIM gives the state `dead` both to a node that failed and to one that announced a clean stop. This flag is set
+   * only after a clean stop.
+   */
   readonly stopped?: true
 }
 
 /**
- * Returns the number that identifies one process of a node (its `generation`), at most 2^53 - 1. With correct clocks, a later
- * start gives a higher number. The salt usually separates two copies of a data directory that start in the same
- * millisecond.
- * @param startedMs wall clock at the start, ms since 1970
- * @param salt random, in [0, 4096)
+ * Returns a number that identifies one run of a node's process (its `generation`), at most 2^53 - 1. With correct
+ * clocks, a later start gives a higher number.
+ * @param startedMs the wall clock at the start, in ms since 1970
+ * @param salt a random number in [0, 4096). It makes the results differ, almost always, even if two processes with the
+ * same node id start in the same millisecond.
  */
 export function generationOf(startedMs: number, salt: number): number {
   assert(salt >= 0 && salt < 4_096, 'The salt must be in [0, 4096)')
@@ -71,13 +74,15 @@ export function generationOf(startedMs: number, salt: number): number {
 }
 
 /**
- * Precedence of states at equal incarnation. Only the node itself can return to `alive`, by raising its incarnation.
+ * If two reports about a member have the same SWIM incarnation number, the state with the higher rank wins. `alive`
+ * ranks lowest, so a member can become alive again only by raising its own incarnation number.
  */
 const RANK: Readonly<Record<MemberState, number>> = { alive: 0, suspect: 1, dead: 2, left: 3 }
 
 /**
- * True if state `a` supersedes state `b`. This is a total order, so views converge regardless of message order. Source:
- * SWIM 4.2.
+ * True if the report `a` about a member supersedes the report `b`. The higher incarnation number wins, and then the
+ * state with the higher precedence. This order is total, so all nodes agree whichever report they receive first.
+ * Source: SWIM 4.2.
  */
 export function overrides(
   a: { incarnation: number; state: MemberState },

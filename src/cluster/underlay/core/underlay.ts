@@ -26,8 +26,8 @@ export interface UnderlayOptions extends Omit<BootstrapOptions, 'self' | 'genera
   /** The node id, stored in the data directory. */
   hostId: NodeId
   /**
-   * The SWIM incarnation number with which this process starts. It is the previously persisted number plus 1, and must
-   * be persisted before the start. The node raises it if peers know a higher one.
+   * The SWIM incarnation number with which this process starts. The caller must add 1 to the number saved by the
+   * previous run, and save the result before starting. The node raises it later if its peers know a higher one.
    */
   incarnation: number
   metadata: Metadata
@@ -39,26 +39,27 @@ export type Input =
   | Command
   | { type: 'datagram'; from: Address; bytes: Uint8Array }
   /**
-   * A gossip request that a peer sent over TCP. The state machine puts its response in the `answers` effect, under the
-   * same `request` number.
+   * A gossip request that a peer sent over TCP. The state machine returns its response in the list {@link
+   * Ready.answers}, tagged with the same `request` number.
    */
   | { type: 'request'; request: number; bytes: Uint8Array }
   /** The peer's response to a TCP request that this node sent. `bytes` is null if the request failed or timed out. */
   | { type: 'exchanged'; exchange: number; bytes: Uint8Array | null }
   /**
-   * The addresses of the seed nodes, which the driver resolved on request. `complete` is true if every seed name
-   * resolved.
+   * The addresses of the seed nodes, which the caller has looked up at the state machine's request. `complete` is true
+   * if every seed's host name could be resolved.
    */
   | { type: 'seeds'; addresses: readonly Address[]; complete: boolean }
   | { type: 'user-data'; present: boolean }
   /**
-   * Reports that the driver has initialized and persisted the new cluster that this node founded. The driver sends it
-   * in response to a `formed` event.
+   * When this node founds a cluster, the state machine emits a `formed` event. The caller responds with this input once
+   * it has initialized and persisted the new cluster.
    */
   | { type: 'founded' }
   /**
-   * The driver's response to a `dissolve` event, which asks it to wipe this node's single-node cluster so that the node
-   * can join another one. `done` is true if the driver wiped the cluster, and false if it kept it.
+   * A node that is alone in its cluster can wipe that cluster in order to join another one. The state machine asks its
+   * caller to do so with a `dissolve` event, and this input is the response. `done` is false if the caller kept the
+   * cluster.
    */
   | { type: 'dissolved'; done: boolean }
 
@@ -70,20 +71,20 @@ export interface Persistent {
 }
 
 /**
- * The I/O that the state machine asks its driver to perform. The order does not matter, except as described for
- * `persist`.
+ * The I/O that the membership state machine asks its caller to perform. It may be done in any order, with one exception
+ * that is described at the field `persist`.
  */
 export interface Ready {
   /**
-   * The state to persist, or null if it is unchanged. If the cluster identity has changed, write the state before
-   * sending the datagrams. Other changes may be written later, because losing them in a crash only causes a SWIM
-   * refutation or a slower rejoin.
+   * The state to write to disk, or null if it is unchanged. If the node now belongs to a different cluster, finish the
+   * write before sending `datagrams`. Other changes may be written later. If a crash loses them, the node only rejoins
+   * more slowly or has to refute an outdated SWIM record of itself.
    */
   persist: Persistent | null
   datagrams: Datagram[]
   exchanges: Exchange[]
   answers: ExchangeResponse[]
-  /** If true, the driver resolves the seeds and reports the result as a `seeds` input. */
+  /** If true, the caller must resolve the names of the seed nodes, and pass their addresses back as a `seeds` input. */
   lookup: boolean
   events: UnderlayEvent[]
 }
@@ -94,8 +95,9 @@ const PEERS_MAX = 64
 const PEER_CHANGE_EVENTS: readonly UnderlayEvent['type'][] = ['joined', 'changed', 'left', 'forgotten']
 
 /**
- * The membership layer as one pure state machine with encoded packets as input and output. It runs {@link ClusterBootstrap}
- * until there is a cluster, and then {@link Swim}. The driver owns the sockets, encryption and disk.
+ * Cluster membership as a pure state machine that takes and produces encoded packets. It runs {@link ClusterBootstrap}
+ * until this node has founded or joined a cluster, and {@link Swim} from then on. The caller owns the sockets,
+ * encryption and disk.
  *
  * Call `step` for each input, then `ready` to collect the effects, and send a tick at `deadlineMs()`.
  */
@@ -215,8 +217,8 @@ export class Underlay {
         break
       case 'dissolved':
         this.#form(input, now)
-        // A node that is alone in its cluster can wipe its data in order to join another cluster, and it stops SWIM
-        // first. If the wipe was then called off, restart SWIM.
+        // SWIM was stopped so that this node could wipe its single-node cluster and join another. If the node still has
+        // its cluster, the wipe was cancelled, so start SWIM again.
         if (this.#swim === null && this.#forming.cluster !== null) this.#startSwim(null, now)
         break
       default:
@@ -359,8 +361,8 @@ export class Underlay {
   }
 
   /**
-   * Stops SWIM before the local cluster is wiped to join another. The cluster has no other members, so no departure is
-   * announced.
+   * Stops SWIM, because this node is about to wipe its single-node cluster and join another one. It announces no
+   * departure, because there are no other members to notify.
    */
   #stopSwim(): void {
     this.#record = this.self
@@ -369,8 +371,8 @@ export class Underlay {
   }
 
   /**
-   * Runs after each input to the membership state machine, and collects the events that the input caused. If this node
-   * knows no other member, it also schedules a lookup of the seed nodes in order to find some.
+   * Collects the membership events that the last input caused. If this node knows no other member, it also schedules a
+   * lookup of the seed nodes' addresses, so that it can contact them.
    */
   #afterStep(now: number): void {
     this.#collectForming(now)
@@ -410,9 +412,9 @@ export class Underlay {
   }
 
   /**
-   * Returns the peer addresses to persist: live members first, then dead members and previously persisted addresses.
-   * Dead members are kept because a node cut off by a network partition sees all others as dead. Only members that left
-   * the cluster are omitted.
+   * Returns the peer addresses to save for rejoining after a restart. Live members come first, then dead members, then
+   * the addresses saved earlier. Dead members are included because a node that is cut off from the network considers
+   * all others dead. Only members that left the cluster are omitted.
    */
   #peersNow(): Address[] {
     const addresses = (accept: (state: MemberState) => boolean) =>

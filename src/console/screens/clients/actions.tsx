@@ -72,8 +72,8 @@ export function ClientActions({ of, session }: ActionProps): VNode {
 }
 
 function BanDialog({ of: { tenant, client }, session, onClose }: ActionProps & { onClose(): void }): VNode {
-  // Capture the client id, user and address when the dialog opens. Otherwise a reconnect of the client could change
-  // what gets banned.
+  // Keep the client id, user and address that the client had when the ban dialog opened. If it reconnects with another
+  // user or address meanwhile, the operator still bans what the dialog first showed.
   const [values] = useState({ client, user: session?.user ?? '', address: session?.address ?? '' })
   const [kind, setKind] = useState<keyof typeof values>('client')
   const [seconds, setSeconds] = useState<string>('3600')

@@ -53,8 +53,8 @@ function append(old: History, fresh: History): History {
   const halfMs = fresh.intervalSeconds * 500
   const afterOld = (old.times.at(-1) ?? 0) + halfMs
   const beforeFresh = (fresh.times[0] ?? Number.POSITIVE_INFINITY) - halfMs
-  // If a node did not respond to this poll, the fresh totals lack its traffic. Where old and fresh samples overlap,
-  // keep the old ones in that case, because they may include that node.
+  // The newly polled samples overlap with those already shown, and normally replace them. But if a node did not respond
+  // to this poll, the new samples lack its traffic. Keep the old ones in that case.
   const cutMs = fresh.silent.length > 0 ? afterOld : beforeFresh
   const countBefore = ({ times }: History) => times.filter((time) => time < cutMs).length
   const [kept, skipped] = [countBefore(old), countBefore(fresh)]

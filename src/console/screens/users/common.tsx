@@ -3,7 +3,10 @@ import { Badge, Time } from '../../ui/index.ts'
 
 export const PAGE_SIZE = 50
 
-/** The lifetimes that a ban or a token can be given, in seconds. The empty value means that it does not expire. */
+/**
+ * The choices for how long a ban or a token lasts, as pairs of seconds and label. An empty string instead of the
+ * seconds means that it never expires.
+ */
 export const LIFETIMES = [
   ['3600', '1 hour'],
   ['86400', '1 day'],

@@ -4,8 +4,10 @@ import { crc32 } from 'node:zlib'
 import { syncDirectory } from '../../../base/io/sync-directory.ts'
 
 /**
- * The file stores two copies of the last durable write batch's number. Each is: batch number u64 LE | magic u32 |
- * CRC-32 of the preceding bytes u32.
+ * The marker file records the sequence number of the last write batch that is known to be on disk. It holds two copies
+ * of this record:
+ *
+ *     sequence number u64 LE | magic constant u32 | CRC-32 of the preceding bytes u32
  */
 const SLOT_BYTES = 16
 /**
@@ -16,11 +18,12 @@ const SLOT_DISTANCE = 512
 const MAGIC = 0x464d5131
 
 /**
- * A file next to the database that records the sequence number of a write batch known to be on disk. If the database
- * opens with a lower number, it has lost writes. RocksDB itself does not report such a loss when it truncates a damaged
- * write-ahead log.
+ * Detects lost writes, which RocksDB does not report when it truncates a damaged write-ahead log. A file next to the
+ * database records the sequence number of a write batch that is known to be on disk. If the database opens with a lower
+ * number, it has lost writes.
  *
- * The file has two slots for the number, and the one synced last is never overwritten. The higher valid number counts.
+ * The file has two slots for the number. An update never overwrites the slot that was synced last, so one slot survives
+ * a torn write. On reading, the higher valid number is used.
  */
 export class DurableMarker {
   readonly #file: number

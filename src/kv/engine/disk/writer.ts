@@ -60,8 +60,9 @@ export class WorkerWriter {
   }
 
   /**
-   * Copies a group of batches and writes it to the database. Resolves once the batches are readable and, if one
-   * requests a sync, durable. Rejects if the disk fails. Only one group may be in flight at a time.
+   * Passes a copy of several write batches to the storage thread, which writes them to the database. Resolves once they
+   * are readable. If any batch requests a sync, it also waits until they are durable. Rejects if the disk fails. Only
+   * one call may be pending at a time.
    */
   writeGroup(group: WriteGroup, first: number): Promise<GroupWriteResult> {
     const { bytes, used, batches, sync } = group

@@ -2,7 +2,7 @@ import type { Database, RootDatabase } from 'lmdb'
 
 /** The page usage of the LMDB database file. */
 export interface Pages {
-  /** The size in bytes of the pages that each column family uses, in the order of FAMILIES. */
+  /** The bytes of the LMDB file that each column family occupies, in the order of the list `FAMILIES`. */
   familyBytes: number[]
   /** The size in bytes of the free pages that LMDB can reuse. */
   freeBytes: number
@@ -24,7 +24,10 @@ interface EnvironmentStats extends TreeStats {
 /** LMDB's two meta pages, which point to the roots of all trees. */
 const META_PAGES = 2
 
-/** Reads the page usage of the LMDB file. `databases` holds one LMDB database per column family. */
+/**
+ * Returns how many bytes of the LMDB file each column family uses, and how many are free.
+ * @param databases the LMDB database of each column family
+ */
 export function readPages(environment: RootDatabase, databases: readonly Database[]): Pages {
   const { pageSize, lastPageNumber, root, free } = environment.getStats() as EnvironmentStats
   const families = databases.map((database) => used(database.getStats() as TreeStats) * pageSize)

@@ -14,8 +14,8 @@ import { type Snapshot, Tree } from './tree.ts'
 export type Image = Record<Family, Snapshot>
 
 /**
- * The engine of a node without a disk, with one {@link Tree} per family. A batch is applied before `write` returns, and
- * nothing survives the process.
+ * The in-memory storage engine, with one B+tree ({@link Tree}) per column family. A write batch is applied before
+ * `write` returns. All data is lost when the process exits.
  */
 export class MemoryEngine implements Engine {
   readonly persistent = false

@@ -1,11 +1,14 @@
 import { searchPacked } from './packed.ts'
 
 /**
- * The nodes of the memory engine's B+tree.
+ * The nodes of the in-memory storage engine's B+tree.
  *
- * A leaf packs its entries into one append-only byte array, indexed by a table with four numbers per entry. An entry
- * therefore needs no object (about 50 bytes of overhead instead of 300), a search touches contiguous memory, returned
- * views stay valid, and a copy of the leaf can share the bytes.
+ * A leaf packs its entries into one append-only byte array, and keeps their offsets and lengths in a table. This has
+ * four advantages:
+ * - An entry needs no object, so its overhead is about 50 bytes instead of 300.
+ * - A search touches contiguous memory.
+ * - Views that were returned to callers stay valid.
+ * - A copy of the leaf can share the byte array.
  */
 export type Node = Leaf | Inner
 
@@ -19,8 +22,8 @@ const LEAF_BYTES_MAX = 32 * 1024
 /** Values longer than this many bytes are stored as separate arrays (blobs), instead of inside the B+tree leaf. */
 const INLINE_BYTES_MAX = 1024
 /**
- * Each entry of a B+tree leaf is indexed by four numbers: key offset, key length, value offset or blob index, and value
- * length.
+ * A B+tree leaf describes each entry with four numbers: the key's offset and length, and the value's offset and length.
+ * A large value is stored in a separate array, whose index then replaces the offset.
  */
 const SLOT = 4
 
@@ -50,8 +53,8 @@ export class Leaf {
   }
 
   /**
-   * Returns a mutable copy of the B+tree leaf. The copy shares the byte array, and appends only beyond the part that
-   * the original reads.
+   * Returns a copy of this B+tree leaf that can be modified. Both leaves share one byte array. That is safe because the
+   * copy only appends to it, and the original never reads the appended bytes.
    */
   clone(generation: number): Leaf {
     const copy = new Leaf(generation, this.slots.slice(), this.bytes)
@@ -216,7 +219,10 @@ export class Inner {
    */
   bytes!: Uint8Array
   slots!: Uint32Array
-  /** The number of separator keys in the inner node, which is one less than its number of children. */
+  /**
+   * The number of keys that separate the children of this inner B+tree node. It is one less than the number of
+   * children.
+   */
   count = 0
 
   constructor(generation: number, keys: readonly Uint8Array[], children: Node[]) {
@@ -286,7 +292,10 @@ function copyRange(target: Uint8Array, at: number, source: Uint8Array, from: num
   else for (let i = 0; i < length; i++) target[at + i] = source[from + i]!
 }
 
-/** Returns the value, or a copy if it is a small view that would keep a large buffer alive. */
+/**
+ * Returns a copy of `value` if it is a small view of a large buffer, so that the buffer can be garbage collected.
+ * Otherwise returns `value` itself.
+ */
 function unpinned(value: Uint8Array): Uint8Array {
   return value.buffer.byteLength > value.length * 2 ? value.slice() : value
 }

@@ -3,13 +3,13 @@
 /** The column family of the engine's internal keys. RocksDB requires one with this name. */
 export const INTERNAL_FAMILY = 'default'
 /**
- * The internal key under which a write batch with a large deleteRange is saved while it executes. After a crash, the
- * engine uses it to finish the batch.
+ * A write batch that deletes a large key range is executed in several steps. The batch is saved under this key until it
+ * is complete, so that the engine can finish it after a crash.
  */
 export const PENDING_KEY = Buffer.from('pending')
 
 /**
- * The index of the seqlock counter in shared memory. The counter is odd while a write batch is applied in several
- * steps, and readers then wait.
+ * The position in shared memory of a counter that keeps readers from seeing a half-applied write batch (a seqlock). The
+ * counter is odd while a batch is being applied in several steps. Readers wait until it is even.
  */
 export const STATE_VERSION = 0

@@ -24,13 +24,16 @@ export interface RangeStats {
   /** Whether the Raft group is in a joint configuration. */
   joint: boolean
   /**
-   * True while the range's set of replicas is changing, so that `descriptor` may list an outdated set. Raft uses a new
-   * configuration as soon as it is appended, but `descriptor` is updated only when it is committed. Nodes of older
-   * releases omit this field.
+   * True while a Raft membership change is in progress. `descriptor` may then still list the old replicas: it is
+   * updated when the change commits, whereas Raft uses the change as soon as it is appended. Nodes of older releases
+   * omit this field.
    */
   changing?: boolean
   quiescent: boolean
-  /** The number of commands that are queued or in flight. `bytes` is their total size. */
+  /**
+   * The number of the range's write commands that are queued or in flight. The next field, `bytes`, is their total
+   * size.
+   */
   commands: number
   bytes: number
   streams: number
@@ -106,8 +109,8 @@ export function lagOf(group: RaftGroup): Record<string, number | null> {
   for (const { id, match, active, state } of group.peers()) {
     const store = group.storeOf(id)
     if (store === undefined || id === group.replica) continue
-    // Report null instead of a number for a replica that is unresponsive or needs a snapshot, because a count of log
-    // entries would understate what it lacks.
+    // A replica's lag is the number of log entries that it lacks. Report null if the replica is unresponsive or needs a
+    // snapshot, because that number would make it look closer to catching up than it is.
     lag[store] = active && match > 0 && state !== 'snapshot' ? Math.max(0, lastIndex - match) : null
   }
   return lag

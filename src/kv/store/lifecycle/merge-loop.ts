@@ -24,14 +24,14 @@ export interface MergeLoopOptions {
 /** Retry interval for range merge requests. It is short because the right-hand range is unavailable during a merge. */
 const RETRY_MS = 50
 /**
- * How often to ask all stores to resume (unfreeze) the right-hand range after a merge of two ranges was cancelled. All
- * stores are asked because that range may have moved or been merged into another range.
+ * When a merge of two ranges is cancelled, the right-hand range must be told to accept requests again. That message is
+ * broadcast to all nodes at this interval, because the range may since have moved or been merged into another one.
  */
 const BROADCAST_MS = 1_000
 
 /**
- * Sends and retries the messages that coordinate the merge of two adjacent ranges, for each merge that this store
- * leads, until it has ended. {@link Merger} makes the decisions.
+ * Sends the messages that coordinate the merge of two adjacent ranges, and resends them until the merge has ended. It
+ * does this for every merge that a local leader coordinates. {@link Merger} decides which messages to send.
  */
 export class MergeLoop {
   readonly #options: MergeLoopOptions
@@ -58,9 +58,9 @@ export class MergeLoop {
     const response = found?.merger.handleRequest(packet) ?? null
     if (response !== null) this.#send(from, response)
     else if (found === undefined && thaw && registry.tombstone(right)?.absorption) {
-      // A range is frozen (accepts no requests) while it is being merged. This message asks to unfreeze a range whose
-      // merge was cancelled, but a later merge has already absorbed that range. The later merge required it to be
-      // unfrozen first, so report success.
+      // A range is frozen during a merge, and must be unfrozen if the merge is cancelled. The range that this request
+      // wants unfrozen no longer exists, because a later merge has absorbed it. That merge could only start after the
+      // range was unfrozen, so report success.
       const none = { descriptor: null, index: 0, term: 0, reason: '' }
       this.#send(from, { type: 'merge-answer', range: left, right, version, state: 'thawed', ...none })
     }

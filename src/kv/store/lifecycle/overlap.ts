@@ -12,10 +12,11 @@ interface InitializedReplica {
 }
 
 /**
- * Returns this node's obsolete replicas: those whose ranges were merged into the range `by`.
+ * Returns the local replicas that can be deleted because their ranges were merged into the range `by`.
  *
- * To apply a merge, the left range's replica needs the right range's data. A right replica is therefore not returned
- * while its local left neighbour may still need it, unless that neighbour is listed in `replaced`.
+ * A merge joins a right-hand range to its left neighbour, whose replica needs the right-hand data to apply the merge.
+ * So a replica is not returned while its left neighbour on this node has yet to apply the merge. Neighbours listed in
+ * `replaced` are ignored.
  *
  * A merge is detected from the range descriptors alone. A range never changes its start key, and each split or merge
  * increases the version of the ranges involved. So a range no longer exists if another range with a higher version
@@ -37,9 +38,10 @@ export function absorbedBy<Local extends InitializedReplica>(
 }
 
 /**
- * Whether the local replica of a range that was merged into its left neighbour must still be kept. It must be kept
- * until the neighbour's local replica has applied the merge, which needs its data. `start` is the first key of the
- * merged-away range. Neighbours listed in `gone` are ignored.
+ * After a range was merged into its left neighbour, its replica is obsolete. This returns true if the replica must
+ * still be kept, because the neighbour's replica on this node needs its data to apply the merge.
+ * @param start the first key of the obsolete range
+ * @param gone neighbouring replicas to ignore
  */
 export function isNeeded(
   replicas: Iterable<InitializedReplica>,
@@ -56,9 +58,9 @@ export function isNeeded(
 }
 
 /**
- * True if the range descriptor `by` is too old to initialize a replica from. That is the case if the range has since
- * been split, and this store already has an uninitialized replica of the split-off range. A replica that started from
- * `by` would replay the split. That would recreate the split-off replica and erase any Raft vote that it has cast.
+ * True if it is unsafe to initialize a replica from the range descriptor `by`, because it predates a split. The danger
+ * arises if this node already has an empty replica of the range that was split off. Replaying the split would create
+ * that replica again, and erase any Raft vote that it has cast.
  */
 export function isOutgrown(
   by: RangeDescriptor,

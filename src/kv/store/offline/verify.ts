@@ -24,8 +24,8 @@ import { verifyConfig, verifyLogs } from './verify-log.ts'
 export type ServiceVerifier = (reader: Reader, boundary: Bounds, report: VerifyReport) => void
 
 /**
- * Provides the object that collects verification findings for a column family and range. `range` is empty for findings
- * about a whole column family.
+ * Collects the problems that an offline check of the database finds. `family` returns the collector for one range
+ * within a column family, or for the whole column family if `range` is empty.
  */
 export interface StoreReport {
   family(family: ServiceName | 'meta' | 'raft', range: string): VerifyReport
@@ -36,7 +36,7 @@ export interface VerifiedRange {
   applied: AppliedState
 }
 
-/** The records of one range found in the column family `meta`. A missing record is null. */
+/** The metadata records that were found on disk for one range. A field is null if its record is missing. */
 interface RangeRecords {
   service: ServiceName
   id: string
@@ -67,8 +67,8 @@ export function verifyStore(
     for (const record of own) checkRecords(record, report.family('meta', record.id))
     const ranges = own.filter(isWhole).sort((a, b) => compareStarts(a.descriptor, b.descriptor))
     const reader = engineReader(engine, service)
-    // If every range has a single replica, this store must hold the whole key space. With replication, it may hold only
-    // some of the ranges, so gaps are allowed.
+    // Decide whether this node's ranges must cover the whole key space. They must if no range is replicated. Otherwise
+    // other nodes may hold some of the ranges, so gaps are allowed.
     const holdsAll = own.every(({ descriptor }) => descriptor === null || descriptor.replicas.length === 1)
     checkCoverage(ranges, reader, holdsAll && countUninitialized(records, service) === 0, report.family(service, ''))
     for (const { id, descriptor, applied } of ranges) {
@@ -194,8 +194,8 @@ function checkCoverage(ranges: readonly VerifiedRange[], reader: Reader, all: bo
   const last = ranges.at(-1)
   if (first === undefined || last === undefined) {
     if (!all) return
-    // A store without ranges must have no data either. Such an empty store is valid for a node that has never served
-    // requests.
+    // The service has no ranges on this disk, which is valid for a node that has never served requests. It must then
+    // have no data either, so report any record as damage.
     readFirst(reader.cursor(), ({ key }) => report.damage(key.slice(), 'Found records, but no range'))
     return
   }

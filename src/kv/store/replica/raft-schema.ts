@@ -9,10 +9,13 @@ import { createEntryReader, createEntryWriter, numberedKey } from '../../range/w
 /**
  * Key layout of the Raft logs, in the column family `raft`:
  *
- *     rangeId 0x00 'e' index u64 BE   -> entry
- *     rangeId 0x00 's'                -> hard state and compaction point
- *     rangeId 0x00 'g'                -> tombstone: highest destroyed replica id, and the range it was merged into
- *     0x00 'g'                        -> marker: this disk has lost an unknown set of writes at some time
+ *     rangeId 0x00 'e' index u64 BE   -> log entry
+ *     rangeId 0x00 's'                -> Raft hard state, and the position up to which the log is compacted
+ *     rangeId 0x00 'g'                -> tombstone of a deleted replica
+ *     0x00 'g'                        -> present if this disk has ever lost writes, without knowing which
+ *
+ * A tombstone holds the highest id of a deleted replica of the range. If the range was merged into another one, it also
+ * names that range.
  */
 const encoder = new TextEncoder()
 const TYPES = ['command', 'config', 'empty'] as const
@@ -118,8 +121,8 @@ export interface Place {
 }
 
 /**
- * Encodes a Raft group's configuration. It is stored in the column family `meta`, next to the range descriptor. `next`
- * is the lowest unused replica id.
+ * Encodes a Raft group's membership, for storing with the range's other metadata in the column family `meta`.
+ * @param next the id that the next replica added to the group will get
  */
 export function encodeConfig(config: ConfState, next: number): Uint8Array {
   const writer = createEntryWriter(64)
@@ -146,8 +149,8 @@ export function tombstoneKey(range: string): Uint8Array {
 export const LOSS_KEY = tombstoneKey('')
 
 /**
- * Records that a range was merged into another one, so that no replica of it is ever created again. `into` is the id of
- * the surviving range. `version` is the version of the key boundaries at the time of the merge.
+ * Records that a range was merged into the range `into`, so that no replica of it is ever created again. `version`
+ * dates the merge: it is the value of the counter that each split or merge of a range increases.
  */
 export interface Absorption {
   into: string
@@ -181,13 +184,13 @@ export function decodeTombstone(bytes: Uint8Array): ReplicaTombstone {
 export interface UninitializedRecord {
   replica: number
   /**
-   * A replica deletes its data before it installs a snapshot. This is the Raft log position of that snapshot. If the
-   * install never finishes, the replica votes as if its log ended at this position. See {@link RaftOptions.emptiedFor}.
+   * The Raft index and term of the snapshot for whose installation this replica deleted its data. If the installation
+   * never finishes, the replica votes in elections as if its log ended there. See {@link RaftOptions.emptiedFor}.
    */
   emptiedFor: { index: number; term: number } | null
   /**
-   * The range's key boundaries and replicas, as last known to this replica, which holds no data yet. This descriptor
-   * either came from another node, or was kept when the replica's data was cleared to install a snapshot.
+   * What this empty replica last knew of its range: the key boundaries and the list of replicas. It either learned this
+   * from another node, or kept it when it deleted its data to install a snapshot.
    */
   descriptor: RangeDescriptor
 }
@@ -224,8 +227,8 @@ export function encodePlaces(places: readonly Place[]): Uint8Array {
 }
 
 /**
- * Decodes the payload of a Raft configuration entry, which gives the store of each added replica. The entry that ends a
- * joint configuration has an empty payload.
+ * Decodes the payload of a Raft log entry that changes the membership. It lists each added replica together with the
+ * store that holds it. The payload is empty for the entry that ends joint consensus.
  */
 export function decodePlaces(bytes: Uint8Array): Place[] {
   if (bytes.length === 0) return []

@@ -14,24 +14,24 @@ export interface OutFrame {
 
 interface KeptFrame extends OutFrame {
   /**
-   * The cumulative size in bytes of all frame bodies in this link session, up to and including this frame. Flow control
-   * compares it with the peer's credit.
+   * The total bytes of all frame bodies queued on this RPC link, up to and including this frame. The frame may be sent
+   * only once the peer's flow control limit has reached this total.
    */
   end: number
 }
 
 /**
- * Timeout in ms for the ping that is sent to a peer that may have restarted. Without a response in this time, the
- * connection counts as broken.
+ * If a peer may have restarted, this node pings it. This is how long to wait for the response, in ms, before treating
+ * the connection as broken.
  */
 const PROBE_MS_MAX = 1_000
 
 export type Verdict = 'deliver' | 'nothing' | 'violation'
 
 /**
- * Reliable delivery and flow control for one end of a link session. It numbers outgoing frames and keeps them until
- * they are acknowledged, drops duplicates, and grants and observes credit. After a reconnect, it resumes from the last
- * frame that the peer received.
+ * Reliable delivery and flow control for one end of an RPC link between two nodes. It numbers outgoing frames, keeps
+ * them until they are acknowledged, and drops incoming duplicates. Each end tells the other how many bytes it may send
+ * (its credit). After a reconnect, sending resumes after the last frame that the peer received.
  */
 export class Flow {
   /**
@@ -58,9 +58,8 @@ export class Flow {
   /** The highest sequence number of a frame written so far, on the current connection or an earlier one. */
   #writtenMax = 0
   /**
-   * Sequence number of the last frame that was queued before the connection last failed. Frames up to this one were
-   * delayed by the failure, so they are sent with the `late` flag. The receiver can then drop requests whose callers
-   * may have timed out.
+   * The sequence number of the last frame that was already queued when the connection last broke. Frames up to this one
+   * are sent with the `late` flag, which warns the receiver that their requests may have timed out and can be dropped.
    */
   #brokenAt = 0
   #queuedEnd = 0
@@ -71,7 +70,10 @@ export class Flow {
   #receivedEnd = 0
   #consumedEnd = 0
   #credit: number
-  /** The number of received bytes and the flow control credit that were last reported to the peer. */
+  /**
+   * What this node last reported to the peer for flow control. `end` is the total number of bytes received by then, and
+   * `credit` is the total that the peer was allowed to send.
+   */
   readonly #advertised = { end: 0, credit: 0 }
   #ackDueMs = Number.POSITIVE_INFINITY
   #ackNow = false
@@ -110,8 +112,10 @@ export class Flow {
   }
 
   /**
-   * Resumes the link on a new connection, given the last frame that the peer received and its flow control credit.
-   * Returns false if that frame was never sent, or precedes one that the peer had already acknowledged.
+   * Resumes the RPC link on a new connection. Returns false if `seen` is impossible: that frame was never sent, or the
+   * peer has already acknowledged a later one.
+   * @param seen the sequence number of the last frame that the peer has received
+   * @param credit the total number of bytes that the peer allows this node to send
    */
   attach(seen: number, credit: number, nowMs: number): boolean {
     if (seen < this.#first - 1 || !this.#trim(seen)) return false
@@ -155,7 +159,10 @@ export class Flow {
     return 'deliver'
   }
 
-  /** Marks received body bytes as processed, which returns that much credit to the peer. */
+  /**
+   * Records that `bytes` of the received data have been processed. Flow control then allows the peer to send that many
+   * more.
+   */
   consumed(bytes: number, nowMs: number): void {
     this.#consumedEnd += bytes
     assert(this.#consumedEnd <= this.#receivedEnd, 'More was consumed than received')
@@ -182,15 +189,16 @@ export class Flow {
   }
 
   /**
-   * Checks the keepalive. Returns `ping` if the initiator should send one, and `broken` if the peer has been silent for
-   * too long.
+   * Checks the keepalive of an RPC connection. Returns `ping` if the node that opened the connection should now ping
+   * its peer, and `broken` if the peer has been silent for too long.
    */
   check(nowMs: number): 'fine' | 'ping' | 'broken' {
     const { keepaliveMs, silenceMsMax } = this.#options
     const plannedMs = this.#lastReceivedMs + (this.#pinged ? silenceMsMax : keepaliveMs)
     if (nowMs - plannedMs > keepaliveMs) {
-      // This process stalled, so restart the keepalive timeout. Timers run before socket reads, so the peer's packets
-      // may have arrived and still be unread.
+      // This check is late, so this process was stalled and the peer may not be at fault. Its packets may still be
+      // unread, because timers run before socket reads. Restart the keepalive timeout instead of declaring the
+      // connection broken.
       this.#lastReceivedMs = nowMs - keepaliveMs
       this.#pinged = false
     }
@@ -217,8 +225,8 @@ export class Flow {
   }
 
   /**
-   * The time at which the link next needs a timer call: {@link take} if an acknowledgement is due, or {@link check} if
-   * the keepalive is.
+   * The time at which the timer of this RPC link must next fire. The caller then calls {@link take} to send a delayed
+   * acknowledgement, or {@link check} to check the keepalive.
    */
   get wakeAtMs(): number {
     if (!this.#attached) return Number.POSITIVE_INFINITY
@@ -230,8 +238,8 @@ export class Flow {
     if (!this.granting) return
     this.#credit = this.#consumedEnd + this.#options.windowBytes
     if (!this.#attached) return
-    // If a quarter of the receive window has been freed, grant that credit immediately, even with nothing to
-    // acknowledge, because the peer may be blocked waiting for it.
+    // Normally, the peer learns that it may send more from the next acknowledgement. Once a quarter of the receive
+    // window has been freed, tell it immediately, because it may be blocked by flow control.
     if (this.#credit - this.#advertised.credit >= this.#options.windowBytes / 4) this.#ackNow = true
     else if (this.#credit > this.#advertised.credit && this.#ackDueMs === Number.POSITIVE_INFINITY) {
       this.#ackDueMs = nowMs + this.#options.ackDelayMs

@@ -15,30 +15,30 @@ export type Packet = FramePacket | HelloPacket | ChallengePacket | SealedTerms |
 export interface FramePacket {
   type: 'frame'
   number: number
-  /** The cumulative acknowledgement: the highest RPC frame number that was received in order. */
+  /** Acknowledges all frames from the other node up to and including this sequence number. */
   ack: number
   /**
-   * Flow control credit: the total number of body bytes that the receiver of this packet may send, counted from the
-   * start of the session.
+   * The flow control limit for the opposite direction. The node that receives this packet may send this many bytes of
+   * frame bodies in total, counted from the start of the RPC session.
    */
   credit: number
   /** If true, the receiver of this frame must acknowledge it immediately instead of delaying the acknowledgement. */
   ping: boolean
   /**
-   * True if the frame was queued or in flight when a connection broke. It then arrives late, and the callers may
-   * already have abandoned the requests in it.
+   * True if this frame was delayed by a broken connection. The requests in it may be so old that their callers have
+   * stopped waiting for them.
    */
   late: boolean
   /**
-   * The wall clock of the node that accepted the connection, in ms since 1970. Only packets that carry just an
-   * acknowledgement include it. In all other packets it is 0.
+   * A wall clock reading in ms since 1970, or 0 if there is none. Only the node that accepted the connection sends one,
+   * and only in packets that carry an acknowledgement without a body.
    */
   wallMs: number
   /** The body of an RPC link frame, as a view into the received packet. */
   body: Buffer
 }
 
-/** The first packet of the handshake, sent by the node that opened the connection. */
+/** The first packet of the RPC handshake between two nodes. The node that opened the connection sends it. */
 export interface HelloPacket {
   type: 'hello'
   version: number
@@ -69,8 +69,8 @@ export interface ChallengePacket {
 }
 
 /**
- * A packet of the RPC link handshake. It carries one side's encoded session parameters ({@link Terms}), and a MAC over
- * those and the earlier hello and challenge packets.
+ * One of the last two packets of the RPC handshake between two nodes. It carries the sender's session parameters
+ * ({@link Terms}). A MAC authenticates those parameters and the first two packets, `hello` and `challenge`.
  */
 export interface SealedTerms {
   type: 'proof' | 'welcome'
@@ -81,17 +81,20 @@ export interface SealedTerms {
 export interface Terms {
   /** The random id of the RPC link's session, which stays the same across reconnects. */
   session: number
-  /** The sequence number of the last frame that the sender of this handshake packet has received on the RPC link. */
+  /**
+   * The sequence number of the last frame received from the other node. After a reconnect, that node resends the frames
+   * that follow it.
+   */
   seen: number
   /**
-   * The flow control credit granted to the other end of the RPC link: the total body bytes that it may send since the
-   * session began.
+   * The flow control limit for the other node. It may send this many bytes of frame bodies in total, counted from the
+   * start of the RPC session.
    */
   credit: number
   /**
-   * Lets the two nodes agree whether an RPC session survives a reconnect. The connecting node sends true if the session
-   * was accepted on an earlier connection. The accepting node replies true if it resumed or created the session, and
-   * false if it has lost the session.
+   * Tells two reconnecting nodes whether both still have their RPC session.
+   * - From the node that opens the connection: true if it wants to resume a session, and false for a new one.
+   * - From the node that accepts it: true if it resumed or created the session, and false if it has lost the session.
    */
   established: boolean
   /** The wall clock of the node that opened the connection, in ms since 1970, or 0 if not sent. */
@@ -131,8 +134,8 @@ export interface PacketCodec {
   /** Decodes a packet, or returns null if it is malformed. The body of a frame is a view into `bytes`. */
   decodePacket(bytes: Buffer): Packet | null
   /**
-   * Decodes the session parameters that the handshake packets `proof` and `welcome` carry. Returns null if they are
-   * malformed.
+   * Decodes the parameters of an RPC session, which the two nodes exchange in the last two packets of their handshake.
+   * Returns null if they are malformed.
    */
   decodeTerms(bytes: Buffer): Terms | null
 }
@@ -179,7 +182,7 @@ export function stampFrame(
 }
 
 /**
- * Encodes the protobuf field with this node's wall clock, which is appended to RPC link packets that carry only an
+ * Encodes a wall clock reading as a protobuf field. It is appended to those packets between nodes that carry only an
  * acknowledgement.
  */
 export function encodeWall(wallMs: number): Buffer {
