@@ -1,8 +1,8 @@
 import { EXIT } from './cli/exit.ts'
 import { run } from './cli/index.ts'
 
-// The `flockmq` command starts through /bin/sh, which may drop environment variables with `-` or `.` in their names.
-// The launcher (see .build.js) packs them into one variable. Unpack them here.
+// The `flockmq` command starts through /bin/sh, which may drop environment variables with `-` or `.` in their names. To
+// preserve them, the launcher script (see .build.js) encodes them into a single variable. Restore them from it.
 for (const entry of Buffer.from(process.env.LAUNCHER_FLOCKMQ_VARIABLES ?? '', 'base64')
   .toString()
   .split('\0')) {

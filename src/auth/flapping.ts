@@ -53,11 +53,11 @@ interface DisconnectRecord {
 }
 
 /**
- * Counts abnormal disconnects per client (connection lost, keep-alive timeout, protocol error, takeover; not DISCONNECT
- * 0x00), and bans clients with too many. A pure state machine: the caller passes the time.
+ * Bans clients that disconnect abnormally too often. A lost connection, a keep-alive timeout, a protocol error and a
+ * takeover count as abnormal. A DISCONNECT with reason 0x00 does not. A pure state machine: the caller passes the time.
  *
- * A window starts at the first abnormal disconnect and later ones do not extend it, so a client that loses its
- * connection only occasionally is never banned.
+ * Disconnects are counted in a time window that starts at the first one. Later ones do not extend the window, so a
+ * client that loses its connection only occasionally is never banned.
  */
 export class FlapGuard {
   readonly #options: FlappingOptions

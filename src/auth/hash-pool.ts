@@ -29,7 +29,10 @@ export class HashPool {
   doneTotal = 0
   refusedTotal = 0
   readonly #options: HashPoolOptions
-  /** The waiting password hashes, in one queue per owner (tenant), in round-robin order. No queue is empty. */
+  /**
+   * The password hashing jobs that wait to run, in one queue per tenant (owner). The map's order is the order in which
+   * the tenants take turns. Empty queues are removed.
+   */
   readonly #queues = new Map<string, Job[]>()
 
   constructor(options: HashPoolOptions) {
@@ -76,8 +79,8 @@ export class HashPool {
   }
 
   /**
-   * Makes room in the full queue by rejecting the newest password hash of the tenant with the most queued. Returns
-   * false if that tenant is `owner` itself.
+   * Makes space when too many password hashing jobs are queued, by rejecting the newest job of the tenant that has the
+   * most. Returns false, and rejects nothing, if that tenant is `owner`.
    */
   #evictForOwner(owner: string): boolean {
     let longest = owner
@@ -104,8 +107,8 @@ export class HashPool {
   }
 
   /**
-   * Removes a waiting password hash from its tenant's queue. Taking the first one moves the tenant to the end of the
-   * round-robin order.
+   * Removes and returns the first or the latest of a tenant's queued password hashing jobs. Taking the first job uses
+   * up the tenant's turn, so the tenant moves to the end of the round-robin order.
    */
   #take(owner: string, which: 'first' | 'latest'): Job {
     const queue = this.#queues.get(owner)!

@@ -71,9 +71,10 @@ export function parseAclFile(text: string, file: string): Acl | MosquittoAcl {
 }
 
 /**
- * True if a users file is in mosquitto_passwd format (`user:hash` lines) rather than YAML. The first line that is not a
- * comment decides: its colon must be followed by a hash, or by text without the space that YAML requires. An empty file
- * counts as YAML only if it has a YAML extension.
+ * True if a users file is in mosquitto_passwd format (`user:hash` lines) rather than YAML.
+ *
+ * The first line that is not a comment decides. It is a `user:hash` line if a hash follows the colon, or if no space
+ * follows the colon, which YAML would require. An empty file counts as YAML only if it has a YAML extension.
  */
 export function isLineFormat(text: string, file = 'users.yml'): boolean {
   const first = /^[ \t]*([^#\s].*)$/m.exec(text)?.[1] ?? ''
@@ -131,7 +132,7 @@ function addUser(
   if (users.has(key)) throw fail(`duplicate user ${quote(name)} in tenant ${quote(tenant)}`)
   const password = hash === null ? null : parseStoredPassword(hash)
   if (hash !== null && password === null) {
-    // The value is left out of the error, because it may be a plaintext password.
+    // Do not quote the invalid hash in the error, because it may be a plaintext password.
     throw fail(`the password of user ${quote(name)} is not a supported hash; create one with "flockmq passwd"`)
   }
   users.set(key, { tenant, name, password, superuser })

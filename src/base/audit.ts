@@ -1,6 +1,9 @@
 import type { ApiCaller } from './api-access.ts'
 
-/** An operator's HTTP or gRPC call that changed something, exported data, or tried to. It contains no secrets. */
+/**
+ * An API call (HTTP or gRPC) as the audit log records it. Calls are recorded if they change something or export data,
+ * even if the attempt fails. The record contains no secrets.
+ */
 export interface AuditedCall {
   /** Who made the API call, or null if authentication failed. */
   caller: ApiCaller | null
@@ -16,7 +19,10 @@ export interface AuditedCall {
   outcome: 'ok' | 'refused' | 'failed'
   /** The error code, or null if the call succeeded. */
   error: string | null
-  /** True if the call fetches a further page of a download that has already started. */
+  /**
+   * True if the call fetches the second or a later page of a download. This lets the audit log record a download once
+   * instead of once per page.
+   */
   isContinuation?: boolean
 }
 

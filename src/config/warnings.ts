@@ -107,8 +107,8 @@ function unusedOfListeners({ mqtt, plugins }: Config, listeners: [string, Listen
     if (plugins.auth === 'jwt' || plugins.auth === 'http') {
       unused.push([under(key, 'tls.userFromCert'), `with plugins.auth: ${plugins.auth}, which names the user itself`])
     }
-    // Warn about an unused `tls.ca` only if the authentication method is known to ignore client certificates. A webhook
-    // or plugin module receives the certificate and may use it.
+    // Warn that `tls.ca` has no effect only if the authentication method is known to ignore client certificates. That
+    // is not known for a webhook or a plugin module, because they receive the certificate and might check it.
     const ignoresCertificate = ['none', 'builtin', 'file', 'jwt'].includes(plugins.auth) && tls.userFromCert === 'none'
     if (isSecure(listener) && ignoresCertificate && !tls.requireClientCert) {
       unused.push([
@@ -161,7 +161,8 @@ function checkTenants({ tenants, mqtt, plugins }: Config): string[] {
   const unusedFor = (own: Partial<TenantSettings>) => ineffectiveSettings(effective(own), mqtt.limits)
   const all = Object.values(tenants)
   const warnings = Object.entries(tenants).flatMap(([tenant, own]) => {
-    // Do not warn about an unused setting in `tenants.default` if another tenant inherits it and does use it.
+    // Other tenants inherit the settings in `tenants.default`. Do not warn that such a setting has no effect if it has
+    // an effect for one of those tenants.
     const isUsedByOther = (name: keyof TenantSettings) =>
       tenant === 'default' && all.some((other) => other[name] === undefined && !unusedFor(other).has(name))
     return [...unusedFor(own)]

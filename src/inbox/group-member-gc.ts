@@ -20,17 +20,20 @@ import {
   withKind,
 } from './store/schema.ts'
 
-/** Interval between scans of all shared subscriptions for stale members. A scan costs one short read per member. */
+/**
+ * Interval between scans of all shared subscriptions for members whose session has ended or has unsubscribed. A scan
+ * costs one short read per member.
+ */
 const CHECK_MS = 5 * 60_000
 /**
- * The background scan for stale members of shared subscriptions runs in steps. One step visits this many groups, which
- * takes about 1 ms of reads. A tenant without groups counts as one.
+ * Number of shared subscriptions that the background scan for stale members checks in one step. That takes about 1 ms
+ * of reads. Skipping a tenant that has no shared subscriptions counts as one check.
  */
 const SLICE = 64
 
 /**
- * A range (shard) of the session store that this node leads, and therefore scans for stale members of shared
- * subscriptions.
+ * A range (shard) of the session store that this node leads. This node scans it for members of shared subscriptions
+ * whose session has ended or has unsubscribed.
  */
 export interface LedRange {
   bounds: Bounds
@@ -48,9 +51,11 @@ export interface GroupMemberGcOptions {
 }
 
 /**
- * Finds stale members of shared groups. A member is normally removed right after its session ends or unsubscribes. If
- * the responsible node crashes or cannot reach the group, nothing else would remove the member, and the messages kept
- * for it would never be delivered.
+ * Finds members of shared subscriptions whose session has ended or has unsubscribed.
+ *
+ * Normally the node that handles the session removes such a member immediately. That fails if the node crashes or
+ * cannot reach the group's storage. Without this scan, the member would stay, and the messages kept for it would never
+ * be delivered.
  */
 export class GroupMemberGc {
   readonly #options: GroupMemberGcOptions
@@ -79,7 +84,8 @@ export class GroupMemberGc {
     for (const { bounds, reader } of this.#options.led()) {
       for (let rest: Bounds | null = bounds; rest !== null && !this.#stopped; ) {
         const { groups, next } = groupsIn(reader, rest)
-        // Ignore a failure to check a shared group, because the next scan checks it again.
+        // If checking a shared subscription for stale members fails, ignore the error. The next periodic scan tries
+        // again.
         for (const start of groups) await this.#checkGroup(start, reader).catch(() => {})
         rest = next === null ? null : { ...bounds, start: next }
         await new Promise<void>((resolve) => this.#options.defer(resolve))
@@ -103,8 +109,8 @@ export class GroupMemberGc {
     const key = inboxStart(session.tenant, session.inbox)
     const head = (await ranges.query(key, { type: 'head', key })) as InboxHead | null
     if (head === null || head.incarnation > incarnation) return false
-    // Check whether this member of a shared subscription is still subscribed. It must be if its current connection is
-    // consuming from the group's queue. Otherwise look at its session's stored subscriptions.
+    // Check whether this member of a shared subscription is still subscribed. If its current connection is consuming
+    // from the group's queue, it certainly is. Otherwise look for the subscription in its stored session.
     if (head.connection !== null && head.connection === connection) return true
     const { subscriptions } = (await ranges.query(key, { type: 'filters', key })) as Extract<
       InboxQueryResult,

@@ -1,6 +1,6 @@
 /**
- * Compatibility with nodes whose older release lacks the Inbox gRPC service. Sends and serves their JSON requests for
- * changing the subscriptions of offline sessions.
+ * Lets this node work with older releases, which change the subscriptions of offline sessions by JSON requests instead
+ * of gRPC. It both sends and serves such requests.
  */
 
 import type { InboxRpc } from '../rpc/generated/inbox.ts'
@@ -12,8 +12,9 @@ import type { SubscriptionEditor } from './server.ts'
 const SUBSCRIBE_REQUEST = 'stored-subscribe'
 
 /**
- * Adapts subscription calls to the JSON requests of nodes that run an older release.
- * @param reader looks up the session's incarnation number, which those requests must include
+ * Translates gRPC calls that change a session's subscriptions into the JSON requests that older releases understand.
+ * @param reader used to look up the session's incarnation number, which tells it from earlier sessions with the same
+ * client id. The JSON requests must include that number.
  */
 export function legacyInbox(
   control: LegacyControl,

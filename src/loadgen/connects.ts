@@ -34,8 +34,8 @@ export async function runConnect(context: Context): Promise<Measured> {
   meter.enter('warm-up')
   const clients = Promise.all(Array.from({ length: spec.inFlight }, client))
   const stopProgress = meter.progress(context.report)
-  // Race each sleep against `clients`, so that the benchmark ends on the first error. That promise rejects when a
-  // client fails, and otherwise stays pending until the run ends.
+  // The promise `clients` rejects as soon as a benchmark client fails, and otherwise stays pending until the run ends.
+  // Racing each sleep against it therefore ends the benchmark on the first error.
   await Promise.race([sleep(spec.warmup * 1000), clients])
   meter.open()
   await Promise.race([sleep(spec.seconds * 1000), clients])

@@ -49,7 +49,8 @@ import { type NodeWorkers, openWorkers, workerControl } from './wiring/workers.t
 import { NodeMetrics } from './workers/metrics.ts'
 import type { WorkerPool } from './workers/pool.ts'
 
-// Loads the gRPC module early, during start-up of the storage engine. `startRpc` would otherwise import it later.
+// Import gRPC here so that it loads in parallel with the start-up of the storage engine. Otherwise `startRpc` would
+// load it afterwards.
 import '../rpc/grpc/index.ts'
 
 /** How long a stopping node waits for other nodes to take over the ranges that it leads. */
@@ -66,8 +67,9 @@ const REST_MS_MAX = 4_000
 const WORKER_CLIENTS_SHARE = 2 / 3
 
 /**
- * At start-up, the MQTT listeners wait at most this long for the configured connectors and the first user, so that no
- * early message is missed and no early login is refused. Without a quorum, the listeners open first.
+ * At start-up, the connectors and the initial user from the configuration are set up before the MQTT listeners open.
+ * Otherwise an early message could be missed, or an early login refused. The setup needs a quorum, so the listeners
+ * open anyway after this many ms.
  */
 const CONFIGURED_MS_MAX = 5_000
 
@@ -140,8 +142,9 @@ export async function assemble(assembly: Assembly): Promise<RunningNode> {
   const services = startNodeServices(core, clientsLog)
   stops.push(() => services.stop())
   ranges.start()
-  // If the disk has lost writes (`lossy`), a marker in the data directory records that. The marker must stay until the
-  // affected replicas are removed. The store's first synced write removes them, so clear the marker after that write.
+  // `lossy` means that the disk has lost writes. A marker in the data directory remembers this across restarts, and
+  // must stay until the affected replicas have been deleted. The store deletes them in its first synced write, so clear
+  // the marker after that write.
   if (lossy) void ranges.store.flushed().then(settled)
   open(ranges)
   const base = { config, cluster, ranges, services, plugins, clock, log }
@@ -341,8 +344,9 @@ async function startHttp(
   stops: Assembly['stops'],
 ): Promise<Api> {
   const { config, clock, log } = parts
-  // The InfluxDB export only sees metric sources that are registered before it starts. The HTTP API starts later, so
-  // register a placeholder now that forwards to the API's certificate metrics once they exist.
+  // The InfluxDB export sees only the metric sources that exist when it starts. The metrics of the HTTP API's TLS
+  // certificate do not exist yet, because the API starts later. So register a source now that forwards to them once
+  // they do.
   let apiMetrics: MetricSource | null = null
   metrics.push({ collect: (sink) => apiMetrics?.collect(sink) })
   const nodeMetrics = startMetrics({ ...parts, version, health, sources: [...metrics] })
@@ -364,8 +368,8 @@ async function startHttp(
 }
 
 /**
- * Opens the clock that is synchronized across the cluster, which all parts of the node use. Calendar dates, such as a
- * certificate's validity, are checked against the machine's own `wallClock` instead.
+ * Opens the clock that is synchronized across the cluster. All parts of the node use it, with one exception: calendar
+ * dates, such as a certificate's expiry, are checked against the machine's own time (`wallClock`).
  */
 function openClusterClock(
   { dataPath, log, clock = systemClock }: ServingContext,
@@ -377,8 +381,8 @@ function openClusterClock(
 }
 
 /**
- * Creates the signal for leaving the cluster permanently. Calling `depart` makes the node leave and resolves the
- * promise `left`.
+ * Returns a function, `depart`, that makes this node leave the cluster permanently, and a promise, `left`, that
+ * resolves when `depart` has been called.
  */
 function leaveSignalOf(cluster: ClusterNode): { left: Promise<void>; depart: () => void } {
   let depart = () => {}

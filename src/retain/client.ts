@@ -33,9 +33,9 @@ export const RETAIN_SERVICE: ServiceDefinition<RetainRpc> = {
 export type RetainClient = Stub<RetainRpc>
 
 /**
- * Creates a client that calls any instance of the Retain service.
- * @param standIn a local implementation that accesses the ranges directly. It handles the calls when the target node
- * runs an older release without this service.
+ * Creates a client for the gRPC service for retained messages. Its calls go to any node that runs the service.
+ * @param standIn handles a call locally, by accessing the storage ranges directly, if the chosen node runs an older
+ * release that lacks the service
  */
 export function createRetainClient(host: ServiceHost, standIn: RetainRpc): RetainClient {
   return host.client(RETAIN_SERVICE, () => standIn).any

@@ -29,9 +29,10 @@ export class RetainObserver implements RangeObserver<UsageUpdate> {
 
   /**
    * Called after a range split. Starts tracking the number and size of the retained messages in the new range, `child`.
+   * The original range, `parent`, recounts its messages and reports them later.
    *
-   * The original range, `parent`, recounts its messages and reports them later. It stores its counters under keys
-   * inside its own boundaries. If the split has left no space for those keys, `parent` is no longer tracked.
+   * A range stores its counters under keys inside its own key span. If the span of `parent` is now too narrow to
+   * contain such keys, `parent` is no longer tracked.
    */
   split(parent: RangeDescriptor, child: RangeDescriptor, reader: Reader): void {
     if (usageIndexStart(parent) === null) this.closed(parent)
@@ -39,8 +40,8 @@ export class RetainObserver implements RangeObserver<UsageUpdate> {
   }
 
   /**
-   * Stops tracking the retained message usage of the right-hand range, which a range merge has absorbed. The left-hand
-   * range recounts its messages and reports the new totals later.
+   * Called after the range `right` has been merged into its left-hand neighbour. Stops tracking the number and size of
+   * the retained messages in `right`. The merged range recounts its messages and reports the new totals later.
    */
   merged(_left: RangeDescriptor, right: RangeDescriptor): void {
     this.closed(right)

@@ -35,8 +35,8 @@ interface ChannelBase {
 }
 
 /**
- * A channel for one-way messages. They arrive at most once, in order per sender and link kind. A possible loss is
- * reported to `discarded`.
+ * A channel for one-way messages. Each message arrives at most once. Messages from one sender arrive in order if they
+ * use the same kind of link (connection). If a message may have been lost, the `discarded` callback is called.
  */
 export interface MessageChannel<Message> extends ChannelBase {
   type: 'message'
@@ -66,8 +66,8 @@ export type DiscardReason =
   /** The message was discarded because the peer node has restarted or was removed. It may have arrived before that. */
   | 'incarnation-gone'
   /**
-   * The peer no longer has the state that is needed to resume the RPC link after a reconnect. The message may have
-   * arrived.
+   * The message was discarded after a reconnect, because the peer no longer has the state needed to resume where the
+   * old connection ended. The message may have arrived before that.
    */
   | 'session-lost'
   /** The message was discarded because the local node is shutting down. */
@@ -207,9 +207,9 @@ export interface PeerClocks {
    */
   readonly skewed: ReadonlyMap<NodeId, number>
   /**
-   * Sends this node's hybrid logical timestamp to all connected nodes. Once the promise resolves, every timestamp that
-   * they issue is greater than those that this node had issued before the call. That takes one or two round trips, and
-   * at most 200 ms. Returns null if there is no node to wait for.
+   * Sends this node's hybrid logical clock to all connected nodes, so that their future timestamps are greater than any
+   * that this node has issued so far. The promise resolves when that is done, which takes one or two round trips and at
+   * most 200 ms. Returns null if there is no node to wait for.
    */
   propagate(): Promise<void> | null
   /**
@@ -235,8 +235,9 @@ export interface Peers extends MetricSource {
   /** Removes a decommissioned peer and refuses all future links with its id. */
   ban(node: NodeId): void
   /**
-   * Reports that a peer has restarted, and drops the messages queued for its old process. `lastIncarnation` is the last
-   * incarnation number that the old process used to identify itself.
+   * Tells the RPC layer that a peer has restarted. The messages that are still queued for the peer's old process are
+   * dropped.
+   * @param lastIncarnation the last incarnation number under which the old process ran
    */
   restarted(node: NodeId, lastIncarnation: number): void
   /**
@@ -290,9 +291,11 @@ export interface Peers extends MetricSource {
    */
   refusesConnections(to: NodeId): Promise<boolean>
   /**
-   * Resets the link's connection if it is stalled. Call this after abandoning a request, so that the peer does not
-   * execute the request when the network recovers. Only requests on channels with {@link
-   * RequestChannel.dropOnDisconnect} are dropped. Other messages on the link are resent as usual.
+   * Resets the connection to a peer if it is stalled. Call this after giving up on a request. Otherwise the request
+   * could still be in transit, and the peer would execute it once the network recovers.
+   *
+   * The reset drops only the requests on channels that set {@link RequestChannel.dropOnDisconnect}. All other messages
+   * are resent on the new connection.
    */
   resetIfStalled(to: NodeId, kind: LinkKind): void
   /**

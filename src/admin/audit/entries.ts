@@ -1,12 +1,12 @@
 /**
- * The audit log consists of several logs in the record store, each with its own retention, so that no caller can push
- * out the entries of a more privileged one:
+ * Audit entries are stored in several separate logs. Each log has its own retention, so a caller cannot push out the
+ * entries of a more privileged caller by making many calls. The logs are:
  *
- *     ''       the calls that cluster-wide tokens were allowed to make
- *     '*'      all other calls: those of tenants' tokens, and refused ones
- *     TENANT   a copy of each entry that the tenant's admins may see
+ * - `''` (the empty name) holds the permitted calls made with cluster-wide tokens.
+ * - `'*'` holds all other calls: those made with a tenant's token, and refused ones.
+ * - One log per tenant, named after it, holds a copy of each entry that the tenant's admins may see.
  *
- * A value is an {@link AuditEntry} as JSON.
+ * Each entry is an {@link AuditEntry}, kept as JSON in the record store.
  */
 import { isTenantName } from '../../auth/identity.ts'
 import type { AuditedCall } from '../../base/audit.ts'

@@ -82,8 +82,8 @@ export class BackupExport {
    */
   async #catchUp(): Promise<void> {
     const { meta, metaRanges, records, clock } = this.#parts
-    // Query an arbitrary setting to learn the leader's current revision of the cluster metadata. Every response
-    // includes that revision, and the setting's value is not used.
+    // Learn the current revision of the cluster metadata from the leader. Every query response includes it, so query an
+    // arbitrary setting and ignore its value.
     const query = { type: 'setting', section: TENANT_SECTION, name: BACKUP_GATE } as const
     const [{ revision }] = await Promise.all([metaRanges.query(ANY_KEY, query), records.sync()])
     for (const untilMs = clock.monotonic() + CATCH_UP_MS_MAX; meta.state.revision < revision; ) {
@@ -158,8 +158,8 @@ export class BackupExport {
   }
 
   #readConnectors(scope: BackupScope, position: ExportPosition | null, encoder: RecordEncoder): ExportPosition | null {
-    // Filter out other tenants' connectors before paging. The cursor contains the name of the next connector, and must
-    // not reveal another tenant's.
+    // A backup of one tenant must not reveal the names of other tenants' connectors. The page cursor contains the name
+    // of the next connector, so filter by tenant before splitting the list into pages.
     const prefix = scope.tenant === null ? '' : recordKey(scope.tenant, '')
     const settings = this.#settingsIn(CONNECTORS_SECTION).filter(({ name }) => name.startsWith(prefix))
     return readInOrder(settings, position, encoder, (setting) => {
@@ -198,7 +198,9 @@ export class BackupExport {
     return [...(this.#parts.meta.state.settings.get(section)?.values() ?? [])]
   }
 
-  /** Whether this queue belongs to a connector that has been deleted. Such a queue is about to be removed. */
+  /**
+   * True if a stored message queue belongs to a connector that has been deleted. Such a queue will soon be removed too.
+   */
   #isOrphan({ owner, tenant, inbox }: ExportedInbox): boolean {
     if (owner !== 'connector') return false
     const setting = this.#parts.meta.state.setting(
@@ -211,8 +213,8 @@ export class BackupExport {
 }
 
 /**
- * Whether a backup page is full. It counts as full at half of the maximum record count, which leaves space for all the
- * records that one more storage read may add.
+ * Whether a backup page is full. A single storage read can add many records at once. To leave space for them, the page
+ * counts as full at half of its maximum record count.
  */
 function isFull(encoder: RecordEncoder): boolean {
   return encoder.bytes >= BLOCK_BYTES || encoder.count >= BLOCK_RECORDS_MAX / 2

@@ -49,7 +49,10 @@ export interface ConfigTree {
 
 const NAME_LENGTH_MAX = 100
 
-/** The result of an import, which the converters fill in. Nothing is written to disk until it is complete. */
+/**
+ * Collects the result of importing another broker's configuration. Nothing is written to disk until the whole import is
+ * complete.
+ */
 export class Conversion {
   /** The content of `flockmq.yml`. */
   readonly config: ConfigTree = Object.create(null)
@@ -60,7 +63,10 @@ export class Conversion {
   readonly notes: Note[] = []
   /** The path of the `mosquitto.db` to convert, if there is one. */
   database: string | null = null
-  /** True if an imported bridge would publish into FlockMQ as soon as it connects, on topics outside `$SYS`. */
+  /**
+   * True if an imported bridge publishes messages into FlockMQ, other than on `$SYS` topics. Such a bridge must not
+   * start before the imported sessions have been restored.
+   */
   bridgesPublish = false
   readonly source: SourceFiles
   readonly #directory: string

@@ -37,8 +37,8 @@ export interface PublisherParts {
 }
 
 /**
- * Publishes messages for API callers. It applies the tenant's rules for an MQTT PUBLISH, and resolves once the message
- * is persisted wherever it must be.
+ * Publishes messages on behalf of API callers, under the same tenant rules as an MQTT PUBLISH. A call resolves once the
+ * message has been written to all the storage that needs it, such as session queues.
  */
 export class ApiPublisher {
   readonly #parts: PublisherParts
@@ -67,8 +67,8 @@ export class ApiPublisher {
   }
 
   /**
-   * Builds the message and charges it to the tenant's rate quotas. Throws if a client of the tenant could not publish
-   * it now.
+   * Builds a {@link Message} from an API request, and counts it against the tenant's rate quotas. Throws if an MQTT
+   * client of that tenant would not be allowed to publish it now.
    */
   accept(tenant: TenantId, given: PublishedMessage): Message {
     const { hlc, clock } = this.#parts
@@ -80,8 +80,8 @@ export class ApiPublisher {
   }
 
   /**
-   * Checks a message against the tenant's publish rules and charges it to the rate quotas. Unlike {@link accept}, it
-   * takes an already built {@link Message}.
+   * Checks that the tenant may publish an existing {@link Message}, and counts it against the tenant's rate quotas. To
+   * build the message as well, use {@link accept}.
    */
   admit(tenant: TenantId, message: Message): void {
     message.topic = this.#checkTopic(tenant, message)

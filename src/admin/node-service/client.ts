@@ -24,7 +24,10 @@ import {
 import { NODE_SERVICE } from './service.ts'
 import type { NodeStatus } from './status.ts'
 
-/** Calls the node-local methods of the Node service, from which the admin layer builds its cluster-wide results. */
+/**
+ * A client for the Node gRPC service. Each call concerns a single node. The admin API combines the responses of several
+ * nodes into cluster-wide results.
+ */
 export class NodeClient {
   readonly #nodes: ServiceClient<NodeRpc>
 

@@ -54,8 +54,8 @@ export function planDrainTargets(nodes: readonly NodeLoad[], from: NodeId): Redi
   if (others.length === 0) return null
   const mean = nodes.reduce((sum, { connections }) => sum + connections, 0) / others.length
   return others.flatMap(({ reference, connections }) => {
-    // Give every target node a weight of at least 1, even if it already has more connections than the mean. Clients may
-    // still connect to the draining node later, and they also need a node to be redirected to.
+    // Even a node that already has more connections than the mean gets a count of at least 1. This keeps it available
+    // as a redirect target for clients that connect to the draining node later.
     return reference === null ? [] : [{ reference, count: Math.max(1, Math.round(mean - connections)) }]
   })
 }

@@ -179,8 +179,8 @@ export class HttpAuth implements AuthPlugin, MetricSource {
         const allowed = readCheck(
           await this.#call(this.#checks!, text, ['check', question.tenant, question.user, question.clientId]),
         )
-        // An allow decision is cached twice: here, and then by each connection (see #scheduleExpiry). Each cache keeps
-        // it for half of `allowedSeconds`, so that the total stays within that limit.
+        // A decision to allow access is cached here, and each connection then caches it again (see #scheduleExpiry).
+        // The two lifetimes add up, so each cache uses half of `allowedSeconds`.
         const freshMs = allowed ? allowedSeconds * 500 : deniedSeconds * 1000
         const freshUntilMs = this.#clock.monotonic() + freshMs
         const keptMs = whenDown === 'remember' ? Math.max(freshMs, rememberSeconds * 1000) : freshMs

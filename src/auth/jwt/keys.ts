@@ -33,7 +33,7 @@ export class KeySet {
   readonly #find: ReturnType<typeof createLocalJWKSet>
   readonly #named: boolean
 
-  /** @param named false if the keys have no ids, in which case a token's `kid` is ignored */
+  /** @param named whether the public keys have key ids. If they do not, the `kid` in a JWT's header is ignored. */
   constructor(keys: JSONWebKeySet, named: boolean) {
     this.#find = createLocalJWKSet(keys)
     this.keys = keys.keys as JsonWebKey[]

@@ -75,8 +75,8 @@ async function createClient(context: DriverContext<HttpDefinition>): Promise<Htt
 interface BatchRequest {
   target: RequestTarget
   /**
-   * The messages of this HTTP request. Each has its index in the batch that was passed to `send`, its id and its JSON
-   * text.
+   * The messages that this HTTP request carries. `index` is a message's position in the batch that was passed to
+   * `send`.
    */
   items: { index: number; id: string; json: string }[]
 }
@@ -130,8 +130,9 @@ class HttpConnection implements RemoteConnection {
   }
 
   /**
-   * Builds the next HTTP request from the messages that have the same URL and headers as the first one. A message that
-   * cannot be sent is marked as rejected in `results`.
+   * Builds the next HTTP request from a batch of outgoing messages. A request has one URL and one set of headers, so it
+   * takes only the messages for which these equal the first message's. A message that cannot be sent at all is marked
+   * as rejected in `results`.
    */
   #nextRequest(messages: readonly OutboundMessage[], results: SendResult[]): BatchRequest | null {
     const { tenant } = this.#context.connector

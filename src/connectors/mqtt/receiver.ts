@@ -57,8 +57,9 @@ export class Receiver {
   /** Converts a PUBLISH from the remote broker to a local message. Returns null if it must be discarded. */
   #toLocal(packet: Publish): InboundMessage | null {
     const { id, definition } = this.#context.connector
-    // Ignore messages on the bridge's own state topic. The remote broker queues the bridge's will there for the
-    // bridge's session, and that will is outdated once the bridge has reconnected.
+    // The bridge reports whether it is connected on a state topic of the remote broker, partly by its will. After a
+    // reconnect, the remote broker may deliver that outdated will to the bridge itself. So ignore messages on that
+    // topic.
     if (packet.topic === definition.stateTopic) return null
     const mapped = this.#mapping.map(packet.topic)
     if (mapped === null)

@@ -5,7 +5,10 @@ import { type Interner, LevelBuffer } from './interner.ts'
 import { RouteLists } from './routes.ts'
 
 const PARENT = 0
-/** Field of a trie node: the interned id of its filter level; 0 for a `+` and for a tenant's root. */
+/**
+ * Field of a trie node: the integer id of the topic level that it stands for. It is 0 for the wildcard `+` and for a
+ * tenant's root.
+ */
 const LEVEL = 1
 const CHAIN = 2
 /** Field of a trie node: its child for the `+` wildcard. */
@@ -13,8 +16,8 @@ const PLUS = 3
 /** Field of a trie node: the first route of the filter that ends at this node. */
 const ROUTES = 4
 /**
- * Field of a trie node: the first route of the filter that continues with `#` after this node. `#` has no node of its
- * own.
+ * Field of a trie node: the first subscription route of the filter that consists of this node's path followed by `#`.
+ * It is stored here because `#` has no trie node of its own.
  */
 const HASH_ROUTES = 5
 /** Field of a trie node: the number of its children other than `+`. */
@@ -26,12 +29,15 @@ const HASH = 0x23
 const PLUS_SIGN = 0x2b
 
 /**
- * A trie of the topic filters of all tenants. It gives the same results as {@link topicMatches}, for millions of
- * filters at a time.
+ * A trie of the topic filters of all tenants, with one root per tenant. It gives the same results as {@link
+ * topicMatches}, for millions of filters at a time.
  *
- * A node is seven integers in an arena, and a child is found by the hash of (parent, level id). Each tenant has its own
- * root. The routes of a filter form a list, numbered `2 * node`, or `2 * node + 1` if the filter ends with `#` below
- * the node. Removing a filter frees its nodes and interned levels immediately.
+ * A trie node is stored as seven integers in a shared array. Each distinct topic level has an integer id, and a child
+ * is found by hashing its parent together with that id. Removing a filter immediately frees the nodes and ids that it
+ * alone used.
+ *
+ * Each trie node has two lists of subscription routes. The list with id `2 * node` is for the filter that ends at the
+ * node. The list with id `2 * node + 1` is for the same filter followed by `#`.
  *
  * Hot path: bench/micro/match.ts measures bytes per filter and nanoseconds per match.
  */
@@ -64,7 +70,9 @@ export class RouteTrie {
     return this.#filters
   }
 
-  /** The memory that the route trie uses, in bytes, excluding the interned strings of its filter levels. */
+  /**
+   * The memory that the trie uses, in bytes. The strings of the topic levels are stored elsewhere and are not counted.
+   */
   get bytes(): number {
     return this.#nodes.bytes + this.#index.bytes + this.routes.bytes
   }
@@ -127,10 +135,10 @@ export class RouteTrie {
   }
 
   /**
-   * Finds all filters that match the topic, stores the ids of their route lists in {@link matched}, and returns their
-   * count.
+   * Finds all filters that match the topic, and returns their count. For each of them, it stores the id of the filter's
+   * list of subscription routes in {@link matched}.
    *
-   * @param levels the topic's level ids, from `Interner.levelsOf`
+   * @param levels the topic's levels, each converted to an integer id by `Interner.levelsOf`
    */
   match(tenant: TenantId, topic: string, levels: LevelBuffer): number {
     const root = this.#roots.get(tenant)
@@ -233,7 +241,10 @@ export class RouteTrie {
     return node
   }
 
-  /** Adds a child node to the trie. The child takes over the caller's reference to the interned string `level`. */
+  /**
+   * Adds a child node to the trie. `level` is the id of a reference-counted topic level string. The child takes over
+   * the caller's reference, so the caller must not release it.
+   */
   #addChild(parent: number, level: number): number {
     const node = this.#nodes.alloc()
     this.#nodes.set(node, PARENT, parent)

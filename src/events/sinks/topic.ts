@@ -9,10 +9,11 @@ import { SinkCounts } from './metrics.ts'
 import type { SinkOptions } from './options.ts'
 
 /**
- * Publishes events as QoS 0 messages with a JSON payload, such as `client.connected` to `$events/client/connected`.
+ * Publishes events as QoS 0 messages with a JSON payload. For example, `client.connected` goes to
+ * `$events/client/connected`.
  *
- * To avoid a feedback loop, it skips events that its own messages may have caused: those emitted while it publishes,
- * those about one of its topics, and drops without a topic.
+ * These messages can cause events themselves. To avoid a feedback loop, it skips events that occur while it is
+ * publishing, events about one of its own topics, and `message.dropped` events that name no topic.
  */
 export class TopicSink implements EventPlugin, MetricSource {
   readonly name: string

@@ -5,9 +5,10 @@ interface MemberFeed {
 }
 
 /**
- * A feed reads a shared subscription's queue for one connection. When it opens, it may resume deliveries with packet
- * ids from before the reconnect. To avoid reusing those ids, this barrier delays packet id allocation until all of the
- * connection's feeds are open.
+ * Keeps a reconnected client from being sent a packet id that is still in use.
+ *
+ * The connection has one reader (feed) for each of its shared subscriptions. While a feed opens, it may resend messages
+ * with their packet ids from before the reconnect. So no new packet id is allocated until all feeds are open.
  */
 export class PacketIdBarrier<Feed extends MemberFeed> {
   readonly owner: SessionHandle
@@ -29,8 +30,8 @@ export class PacketIdBarrier<Feed extends MemberFeed> {
   }
 
   /**
-   * Marks a feed (the reader of a shared subscription's queue) as open. Call it after the feed has resent its
-   * unacknowledged messages, so that their packet ids are known to be in use.
+   * Records that the reader (feed) of one shared subscription has finished opening. Call it only after the feed has
+   * resent its unacknowledged messages, so that their packet ids are not allocated again.
    */
   opened(feed: Feed): void {
     this.#opening.delete(feed)

@@ -31,9 +31,10 @@ interface PendingDetach {
 const DETACHES_MAX = 256
 
 /**
- * Tracks the persistent sessions that are attached to this node's connections. It also keeps the detach commands of
- * closed connections that could not be committed yet, and retries them until they succeed or this node's lease is
- * revoked (fenced).
+ * Tracks which persistent sessions are in use by (attached to) this node's connections.
+ *
+ * When a connection closes, a command detaches it from its session. If that command cannot be committed, it is kept
+ * here and retried, until it succeeds or this node loses its right to serve sessions (is fenced).
  */
 export class AttachedSessions {
   readonly #here = new Map<string, AttachedSession>()
@@ -90,9 +91,9 @@ export class AttachedSessions {
   }
 
   /**
-   * Retries the uncommitted commands that detach closed connections from their sessions. A command is dropped if this
-   * node's lease (its right to serve sessions) has been revoked since, because the session store then detaches all of
-   * those sessions itself.
+   * When a connection closes, a command detaches it from its stored session. This retries the commands that have not
+   * been committed yet. It drops those from before this node lost its lease (its right to serve sessions), because the
+   * session store has then detached all of the node's sessions anyway.
    */
   settle(ranges: InboxRanges, nodeIncarnation: number): void {
     if (this.#sending > 0) return
@@ -103,9 +104,11 @@ export class AttachedSessions {
   }
 
   /**
-   * Retries the uncommitted commands that detach closed connections from one persistent session. They must be applied
-   * before the client reconnects. Otherwise the reconnect would look like a takeover of an open connection. That would
-   * publish the old connection's will, even after a clean disconnect.
+   * Retries the uncommitted commands that detach closed connections from one persistent session.
+   *
+   * These commands must be applied before the client reconnects. Otherwise the session store would consider the old
+   * connection still open, and treat the reconnect as a takeover. It would then publish the old connection's will, even
+   * after a clean disconnect.
    */
   settleSession(name: string, ranges: InboxRanges, nodeIncarnation: number): void {
     for (const owed of this.#pendingDetaches.get(name) ?? []) {

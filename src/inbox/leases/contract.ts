@@ -15,8 +15,8 @@ export interface LeasePorts {
   /** Registers the receiver of lease messages from other nodes. */
   attach(receiver: (from: string, range: string, message: MatchMessage) => void): void
   /**
-   * True if the cluster has never had another node. No other node can then revoke this node's right (lease) to serve
-   * its sessions.
+   * True if this node is the only one that the cluster has ever had. In that case no other node can revoke its lease
+   * (its right to serve sessions).
    */
   lonely(): boolean
   /**
@@ -46,9 +46,9 @@ export interface Incarnations {
  */
 export interface LeaseWatch {
   /**
-   * This node may serve sessions only while it keeps renewing its leases. This is the earliest monotonic time at which
-   * a renewal could be overdue. From then on, a connection must call {@link check} before it processes input. Infinity
-   * if no check is due.
+   * The monotonic time until which a connection can process input without calling {@link check}, or Infinity if no
+   * check is due. After this time, one of the node's leases (its time-limited rights to serve sessions) may be overdue
+   * for renewal.
    */
   untilMs: number
   /**

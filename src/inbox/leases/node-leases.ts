@@ -9,8 +9,11 @@ export type NodeLeasesOptions = Omit<InboxLeaseGrantorOptions, 'fastTakeover'> &
 const TICK_MS = 250
 
 /**
- * Manages node leases, which give a node the right to serve the sessions of one range (shard) of the session store.
- * This node both grants leases for the ranges that it leads, and holds its own.
+ * Manages node leases. A node lease is the time-limited right to serve the sessions that are stored in one range
+ * (shard).
+ *
+ * This node has two roles. It grants leases for the ranges that it leads, and it requests leases for the sessions of
+ * its own clients.
  */
 export class NodeLeases {
   readonly leaders: InboxLeaseGrantor

@@ -13,8 +13,8 @@ import type { InboxState, InboxTxn } from './transaction.ts'
 import { createRecordReader } from './wire.ts'
 
 /**
- * Maximum queued messages that one command assigns to the members of a shared subscription, which bounds the work per
- * log entry. Assignment continues with the next acknowledgement.
+ * Maximum number of queued messages that are assigned to the members of a shared subscription in one step. This bounds
+ * the work per Raft log entry. The rest are assigned when the next acknowledgement arrives.
  */
 export const ASSIGN_MAX = 1_024
 
@@ -88,8 +88,8 @@ export function assignmentsOf({ inbox, queue }: GroupContext, member: GroupMembe
 }
 
 /**
- * A message that a member leaves unacknowledged goes back to the shared subscription's queue. Returns how many of these
- * messages are not yet reserved for another member.
+ * Counts the messages of a shared subscription that await redelivery, because a member left them unacknowledged, and
+ * that are not yet reserved for another member.
  */
 export function unplacedCount({ returned, members }: SharedGroupRecord): number {
   return returned - members.reduce((sum, { waiting }) => sum + waiting, 0)
@@ -105,8 +105,8 @@ export function returnedEntries(
 }
 
 /**
- * Makes space in a shared subscription's full queue, by dropping the oldest returned message. A returned message is one
- * that a member left unacknowledged and that awaits another member. Returns false if there is none.
+ * Makes space in a shared subscription's full queue. It drops the oldest message that a subscriber left unacknowledged
+ * and that is waiting to be redelivered to another subscriber. Returns false if there is no such message.
  */
 export function dropReturned(txn: InboxTxn, opened: GroupContext): boolean {
   const { inbox, queue, group } = opened

@@ -1,21 +1,22 @@
 /**
- * Shared subscription groups with persistent members. A group has one queue, and the state machine assigns its entries
- * to members. A member receives entries through a *feed*, which is open while its client is consuming.
+ * Shared subscriptions that have persistent sessions as members. Each such group has one stored queue, and the state
+ * machine assigns each queue entry (message) to one member. While a member's client is consuming, the member has an
+ * open *feed*, through which it receives its entries.
  *
- * An entry is assigned to a member whose feed is open and that is below its in-flight limit. When the feed closes, the
- * entry returns to the group. The exception is an entry whose QoS 2 delivery has begun: it waits for the same member
- * [MQTT-4.8.2-4] and goes to no other [MQTT-4.8.2-5].
+ * An entry is assigned to a member that has an open feed and is below its in-flight limit. If the feed closes before
+ * the entry is acknowledged, the entry returns to the group. The exception is an entry whose QoS 2 delivery has begun:
+ * it waits for the same member [MQTT-4.8.2-4] and goes to no other [MQTT-4.8.2-5].
  *
- * In an ordered group, each publisher is mapped to one member. Its entries are reserved for that member, even while the
- * member is at its limit: see `group-ordered.ts`.
+ * In an ordered group, each publisher is mapped to one member. The publisher's entries are reserved for that member,
+ * even while the member is at its limit: see `group-ordered.ts`.
  *
  * The queue's `window` is the last sequence number considered for assignment. Entries above it were never assigned and
  * may be dropped when the queue is full.
  *
- * A client with a clean session is a *transient* member. It is added when its feed opens, and removed when its feed
- * closes or its node is fenced. It never creates a queue, and keeps one alive only until the queue is empty. Nodes open
- * such feeds only when the feature gate `transient-members` is open, so replicas of earlier releases never apply these
- * commands.
+ * A client with a clean session can join as a *transient* member. It is added when its feed opens. It is removed when
+ * its feed closes, or when its node loses the right to serve sessions (is fenced). It never creates a queue, and keeps
+ * one alive only until the queue is empty. Replicas of earlier releases cannot apply the commands for transient
+ * members, so nodes send them only once the feature gate `transient-members` is enabled.
  */
 import { BinaryWriter } from '../../base/binary.ts'
 import type { FeedEntry } from '../contract.ts'
@@ -41,8 +42,8 @@ import type { InboxTxn } from './transaction.ts'
 const OFFLINE = { node: '', nodeIncarnation: 0, credit: 0, assigned: 0, waiting: 0, waitsFrom: 0 }
 
 /**
- * Maximum number of clean sessions that may consume from one shared subscription's queue. All members are stored in one
- * record, which every batch of commands rewrites.
+ * Maximum number of clean sessions that may consume from one shared subscription's queue. The limit exists because all
+ * members are stored in one record, which is rewritten for every batch of commands.
  */
 const TRANSIENT_MEMBERS_MAX = 1_000
 /**
@@ -52,8 +53,8 @@ const TRANSIENT_MEMBERS_MAX = 1_000
 const READ_ENTRIES_MAX = 256
 const READ_BYTES = 1024 * 1024
 /**
- * Placeholder subscription options for a clean session in a shared subscription. They leave a message's QoS and flags
- * unchanged. The node that the client is connected to applies the real options later.
+ * The subscription options that are stored for a clean session in a shared subscription. They leave a message's QoS and
+ * flags unchanged, because the client's node applies the client's real options when it delivers the message.
  */
 const UNCHANGED = { qos: 2, noLocal: false, retainAsPublished: true, subscriptionId: 0 } as const
 
@@ -88,8 +89,8 @@ export function leave(txn: InboxTxn, command: Extract<Command, { type: 'leave' }
   const at = opened?.group.members.findIndex((each) => each.inbox === command.member) ?? -1
   if (opened === null || at < 0) return { type: 'left', endedIncarnation: null }
   const member = opened.group.members[at]!
-  // Ignore a member's request to leave the shared subscription if a newer session of the same client id has joined
-  // since.
+  // Ignore an outdated request to leave the shared subscription: it comes from an old session, and a newer session with
+  // the same client id has joined since.
   if (command.incarnation !== null && member.incarnation > command.incarnation) {
     return { type: 'left', endedIncarnation: null }
   }
@@ -98,8 +99,8 @@ export function leave(txn: InboxTxn, command: Extract<Command, { type: 'leave' }
 }
 
 /**
- * Removes a member from a shared subscription group. If that deletes the group, returns its incarnation (which tells it
- * from later groups of the same name), otherwise null.
+ * Removes a member from a shared subscription group. Returns null if the group still exists afterwards. If the group
+ * was deleted, returns its incarnation number, which tells it from later groups of the same name.
  */
 function removeMember(txn: InboxTxn, opened: GroupContext, member: GroupMember): number | null {
   returnEntries(txn, opened, member)
@@ -110,8 +111,9 @@ function removeMember(txn: InboxTxn, opened: GroupContext, member: GroupMember):
 }
 
 /**
- * Assigns the waiting messages of a shared subscription's queue to members, or deletes the queue if no member needs it
- * any more. Returns the group's incarnation number if it was deleted, otherwise null.
+ * Assigns the waiting messages of a shared subscription to its members, and returns null. If no member needs the queue
+ * any more, it deletes the group instead. It then returns the group's incarnation number, which tells the group from
+ * later ones of the same name.
  */
 function assignOrEnd(txn: InboxTxn, opened: GroupContext): number | null {
   const { members } = opened.group
@@ -174,8 +176,8 @@ export function closeMember(txn: InboxTxn, command: Extract<Command, { type: 'me
 }
 
 /**
- * Removes a clean-session member from its group. QoS 2 entries whose delivery to it has begun go to no other member
- * [MQTT-4.8.2-5].
+ * Removes a member that has a clean session from a shared subscription. If the delivery of a QoS 2 message to this
+ * member has begun, the message is not passed to another member [MQTT-4.8.2-5].
  */
 function closeTransient(txn: InboxTxn, opened: GroupContext, member: GroupMember): Response {
   const { inbox, queue } = opened

@@ -6,11 +6,12 @@ import { isEnabled, type Rules, type ServiceRules, serviceRules } from './rules.
 import { ServiceLoads } from './service-loads.ts'
 
 /**
- * The balancers' analysis of the cluster for one planning round: which stores stay, which voters each range should
- * have, and the resulting replica count per store.
+ * The balancers' analysis of the cluster for one planning round: which stores remain in the cluster, which voters each
+ * range should have, and the resulting replica count per store.
  *
  * The analysis is deterministic. Every store computes the same plan for the whole cluster and executes only its own
- * part. Two leaders therefore never both pick the same empty store.
+ * part. This prevents conflicting decisions, such as the leaders of two ranges each moving a replica to a store because
+ * it looks empty.
  */
 export class ClusterView implements MergeView {
   readonly rules: Rules
@@ -21,13 +22,13 @@ export class ClusterView implements MergeView {
   readonly voters = new ReplicaCounts()
   readonly leaders = new ReplicaCounts()
   /**
-   * The total writes per second of the ranges in which each store is a voter. Excludes ranges that are balanced by
-   * replica count instead of by write load.
+   * For each store, the total writes per second of the ranges in which it is a voter. Only the ranges that the balancer
+   * distributes by write load are included.
    */
   readonly voterLoads = new ReplicaCounts()
   /**
-   * The total writes per second of the ranges that each store leads. Excludes ranges that are balanced by replica count
-   * instead of by write load.
+   * For each store, the total writes per second of the ranges that it leads. Only the ranges that the balancer
+   * distributes by write load are included.
    */
   readonly leaderLoads = new ReplicaCounts()
   readonly loads: ServiceLoads
@@ -105,15 +106,15 @@ export class ClusterView implements MergeView {
   }
 
   /**
-   * True if the store is alive, but its node lacks the role that is required to host this service. The service's voters
-   * must then move to other stores.
+   * True if the store is alive, but its node is not configured with the role for `service`. Any voters of that
+   * service's ranges must then move off this store.
    */
   misplaced(id: string, service: string): boolean {
     const store = this.#stores.get(id)
     return store?.alive === true && !store.roles.includes(service) && isEnabled(this.rules, 'replica-count')
   }
 
-  /** True if the store must transfer the leadership of its ranges to other stores. */
+  /** True if the store must not lead any range, because it is being decommissioned, is draining or has a full disk. */
   mustShedLeaders({ decommissioning, draining, full }: StoreView): boolean {
     return decommissioning || draining || full
   }
@@ -126,7 +127,7 @@ export class ClusterView implements MergeView {
     return store.freeBytes >= (store.diskBytes === 0 ? freeBytesMin : Math.min(freeBytesMin, 0.4 * store.diskBytes))
   }
 
-  /** Returns the stores that may receive voters of the service, sorted by id. */
+  /** Returns the ids, sorted, of the stores on which the balancer may place voters for the ranges of `service`. */
   targets(service: string): readonly string[] {
     let targets = this.#targets.get(service)
     if (targets === undefined) {
@@ -136,7 +137,7 @@ export class ClusterView implements MergeView {
     return targets
   }
 
-  /** Returns the number of distinct zones among the stores that may receive voters of the service. */
+  /** Returns the number of availability zones in which the balancer may place voters for the ranges of `service`. */
   zonesOf(service: string): number {
     return new Set(this.targets(service).map((id) => this.zone(id))).size
   }
@@ -157,11 +158,11 @@ export class ClusterView implements MergeView {
   }
 
   /**
-   * Returns how many voters the range should have: the configured count, capped at the number of live stores and
-   * rounded down to an odd number.
+   * Returns how many voters the range should have. This is the configured count, capped at the number of live stores
+   * and rounded down to an odd number.
    *
-   * Node failures alone never reduce the count below three. With two surviving nodes, a write then needs both for a
-   * quorum, so it still reaches two disks.
+   * As an exception, node failures alone never reduce the count below three. If two nodes survive, a single voter would
+   * write to only one disk. With three voters, a write needs both survivors and so reaches two disks.
    */
   voterCount(range: RangeView): number {
     const now = storesOf(range, 'voter').length
@@ -175,8 +176,8 @@ export class ClusterView implements MergeView {
   }
 
   /**
-   * True if the placement rules require a replica of the range on this store, as a voter or a learner. If the cluster
-   * is too small for the configured number of voters, each store without a voter holds a learner. For example, a
+   * True if the store `id` should hold a replica of the range, as a voter or a learner. In a cluster that is too small
+   * for the configured number of voters, every store that runs the range's service should hold one. For example, a
    * two-node cluster has one voter and one learner.
    */
   wanted(range: RangeView, id: string): boolean {
@@ -288,7 +289,8 @@ export class ClusterView implements MergeView {
   }
 
   /**
-   * Counts one planned split against the service's maximum number of ranges. Returns false if `rangesMax` is reached.
+   * Reserves one more range for a planned split. Returns false if `service` already has its maximum number of ranges
+   * (`rangesMax`).
    */
   takeRange(service: string): boolean {
     const count = this.#ranges.get(service) ?? 0
@@ -302,9 +304,9 @@ export class ClusterView implements MergeView {
   }
 
   /**
-   * True if the store `from` has so many more voters (or leaders) than the store `to` that one should move. Counts are
-   * compared within the service first, and then across all services. Each such move lowers the sum of the squared
-   * counts, so balancing terminates.
+   * True if a voter (or a leader) should move from the store `from` to the store `to`, because `from` has too many more
+   * of them. It first compares the counts for the ranges of `service`, and then those for all ranges. Each such move
+   * lowers the sum of the squared counts, so balancing terminates.
    */
   uneven(replicaCounts: ReplicaCounts, service: string, from: string, to: string): boolean {
     const byService = replicaCounts.of(from, service) - replicaCounts.of(to, service)
@@ -345,7 +347,7 @@ export class ClusterView implements MergeView {
   }
 
   /**
-   * Returns the number of stores whose node has the role to host this service. Dead stores are counted, but stores that
+   * Returns the number of stores whose node is configured to run `service`. Dead stores are counted, but stores that
    * are being decommissioned are not.
    */
   #known(service: string): number {
@@ -362,9 +364,9 @@ export class ClusterView implements MergeView {
   }
 
   /**
-   * Chooses the stores that should hold each range's voters. Ranges that need no change keep their stores. The other
-   * ranges are placed one by one. A second pass then revisits each placement, now knowing all the others, so that the
-   * next planning round does not undo it.
+   * Chooses the stores that should hold each range's voters. Ranges that need no change keep their stores. The others
+   * are placed one by one, so an early choice cannot take the later ones into account. A second pass therefore revisits
+   * each choice. Otherwise the next planning round might undo it.
    */
   #setGoals(): void {
     const moving: RangeView[] = []

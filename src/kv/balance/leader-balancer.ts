@@ -4,7 +4,10 @@ import { least } from './placement.ts'
 import type { Step } from './replica-balancer.ts'
 import { storesOf } from './replica-counts.ts'
 
-/** Transfers leadership away from a store that is draining, being decommissioned or full. */
+/**
+ * Plans a transfer of the range's leadership if the leader's node is draining, is being decommissioned or has a full
+ * disk.
+ */
 export function drainStep(view: ClusterView, range: RangeView): Step | null {
   const leader = range.leaderStore
   const store = leader === null ? undefined : view.store(leader)
@@ -20,9 +23,9 @@ export function drainStep(view: ClusterView, range: RangeView): Step | null {
 }
 
 /**
- * Balances Raft leadership, so that the ranges led by each store (node) have a similar total write load. Some ranges
- * are not placed by load. For those, it evens out the number of leaders per store: first within each service, then
- * across all services.
+ * Plans a transfer of the range's Raft leadership, if that makes the stores more even. For ranges that are balanced by
+ * load, each store should lead a similar total of writes per second. For the others, each store should lead a similar
+ * number of ranges: first within each service, then across all services.
  */
 export function leaderStep(view: ClusterView, range: RangeView): Step | null {
   const leader = range.leaderStore
@@ -52,8 +55,8 @@ function leaderLoadStep(view: ClusterView, range: RangeView, from: string, to: s
 }
 
 /**
- * Picks the next leader among the caught-up followers. Prefers the store with the least leader load, then the one that
- * leads the fewest ranges. Returns null if no follower qualifies.
+ * Picks the range's next leader among its caught-up followers, or returns null if none qualifies. It prefers the store
+ * whose led ranges have the fewest writes per second, and then the store that leads the fewest ranges.
  */
 export function leaderSuccessorOf(view: ClusterView, range: RangeView): string | null {
   const { service } = range.descriptor

@@ -12,7 +12,10 @@ export interface Step {
 /** Maximum number of learners of one range that may be catching up at the same time. */
 const CONCURRENT_LEARNERS_MAX = 3
 
-/** Returns the balancer that is responsible for the range's next membership change, or null if none is needed. */
+/**
+ * Returns the name of the balancer that must make the next change to the range's set of replicas, such as `replacement`
+ * for a replica on a dead store. Returns null if no change is needed.
+ */
 export function responsibleBalancer(view: ClusterView, range: RangeView): BalancerName | null {
   const stores = range.descriptor.replicas.map(({ store }) => store)
   if (stores.some((id) => view.gone(id))) return 'replacement'
@@ -43,8 +46,8 @@ export function membershipStep(view: ClusterView, range: RangeView): Step | null
 }
 
 /**
- * Returns the step that adds and removes a range's learners. Learners are added on future voters and wherever a
- * placement rule requires one. Learners that are no longer needed are removed.
+ * Returns the Raft membership change that adjusts a range's learners. It adds a learner on each store that is to become
+ * a voter, and wherever a placement rule requires one. It removes the learners that are no longer needed.
  * @param fresh the stores that will become voters and have no replica yet
  */
 function setLearners(
@@ -69,8 +72,8 @@ function setLearners(
 }
 
 /**
- * Returns the step that replaces a range's voters with the set `goal`. The new members of that set must have caught up
- * as learners.
+ * Returns the Raft membership change that makes the stores in `goal` the range's voters. Those that are not voters yet
+ * must already have caught up as learners.
  */
 function exchangeVoters(
   view: ClusterView,

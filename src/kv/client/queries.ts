@@ -6,13 +6,16 @@ import { type LeaderCache, timeoutCode } from './leader-cache.ts'
 import type { RangeTransport } from './transport.ts'
 
 /**
- * Time in ms without a response after which a call to a range fails, if no quorum of that range is reachable. A
- * partitioned node thus rejects requests within 5 s. If a quorum is reachable, the call waits longer, to allow for an
- * election.
+ * A call to a range fails after this many ms without a response, provided that no quorum of the range is reachable. A
+ * node that a network partition has cut off thus rejects requests within 5 s. If a quorum is reachable, the call waits
+ * longer, because an election may be in progress.
  */
 const CUT_OFF_MS = 4_000
 
-/** The routing state and callbacks that the range client provides for sending queries. */
+/**
+ * What is needed to send a read query to the right node: which range holds a key, which node leads that range, and the
+ * time.
+ */
 interface QueriesContext {
   locate(key: Uint8Array): RangeDescriptor | undefined
   learn(error: BrokerError | null): boolean
@@ -34,7 +37,10 @@ interface Pending<Query, QueryResult> {
   readonly reject: (error: Error) => void
 }
 
-/** Tracks pending queries and retries them, following redirects, until they succeed or reach their deadline. */
+/**
+ * Tracks the read queries that have been sent to ranges. It retries each one, following redirects to other replicas,
+ * until it succeeds or reaches its deadline.
+ */
 export class Queries<Query, QueryResult> {
   readonly #transport: RangeTransport<unknown, unknown, Query, QueryResult>
   readonly #clock: Clock
@@ -75,7 +81,10 @@ export class Queries<Query, QueryResult> {
     })
   }
 
-  /** Expires overdue queries and resends unanswered ones. Returns true if any are still pending. */
+  /**
+   * Fails the read queries that have timed out, and resends those that got no response. Returns true if any queries are
+   * still pending.
+   */
   tick(nowMs: number): boolean {
     for (const pending of [...this.#pending]) {
       const range = this.#context.locate(pending.key)

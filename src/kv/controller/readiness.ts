@@ -36,17 +36,17 @@ const TICK_MS = 500
  */
 const LINK_DOWN_MS = 2_000
 /**
- * Grace period in ms before an impaired node fails its readiness probe. The probe fails only if another node is
- * healthier for this whole time. A fault may hit all nodes, as when a shared disk fills up, and gossip needs a moment
- * to show that the others are impaired too.
+ * A node with a fault fails its readiness probe only after another node has looked healthier for this many ms. The same
+ * fault may have hit all nodes, as when a shared disk fills up, and gossip needs a moment to show that.
  */
 const GOSSIP_DELAY_MS = 3_000
 /** The kinds of node-to-node link that clients depend on. The link for bulk transfers is not among them. */
 const LINK_KINDS = ['raft', 'deliveries'] as const
 
 /**
- * Decides whether a load balancer should send clients to this node, and gossips the faults that other nodes need for the
- * same decision. An impaired node stays ready, and reports itself as degraded, unless another node would serve better.
+ * Decides whether a load balancer should send clients to this node. A node with a fault reports that it is not ready
+ * only if another node would serve clients better. Otherwise it stays ready and reports itself as degraded. Each node
+ * gossips its faults, so that the nodes can make this comparison.
  */
 export class Readiness implements MetricSource {
   readonly #options: ReadinessOptions
@@ -96,9 +96,9 @@ export class Readiness implements MetricSource {
     const living = liveMembers(this.#options.underlay).map(identityOf)
     for (const service of STATEFUL_ROLES) {
       if (living.some(({ roles }) => roles.includes(service))) continue
-      // No live node has this service among its roles. In a new cluster the service may still have a quorum, because
-      // the founding node holds its ranges for now. Do not rely on that: a node that is still starting reports that it
-      // is not ready.
+      // No live node is configured to run this service. In a new cluster the service can have a quorum anyway, because
+      // the founding node hosts its ranges temporarily. Even so, a node that is still starting reports that it is not
+      // ready.
       const reasons = this.#starting && availability.hasQuorum(service) ? blocking : impairing
       reasons.push({ part: service, message: `No live node has "${service}" in its node.roles: start one` })
     }
@@ -138,9 +138,9 @@ export class Readiness implements MetricSource {
   }
 
   /**
-   * Delays the report that another node would serve clients better, so that gossip has time to show whether that node
-   * is impaired too. Returns `reason` once it has persisted for {@link GOSSIP_DELAY_MS}, and null until then. A
-   * starting node gets `reason` immediately.
+   * Debounces `reason`, which says why another node would serve clients better than this one. Returns null until there
+   * has been a reason for {@link GOSSIP_DELAY_MS}, so that gossip has time to show whether the other node has a fault
+   * too. While this node is starting, returns `reason` without delay.
    */
   #lasting(reason: string | null): string | null {
     if (reason === null) {
@@ -177,8 +177,8 @@ export class Readiness implements MetricSource {
     const { underlay, peers, store } = this.#options
     const view = this.#viewOf(underlay.self, true, this.#report())
     view.diskFull = store.health().some(({ part }) => part === 'disk')
-    // A starting node has no evidence yet that it can reach other nodes. Until one RPC connection has opened, treat all
-    // of them as unreachable.
+    // While this node is starting, assume that it cannot reach any other node until its first RPC connection has
+    // opened.
     const isOpen = ({ id }: MemberRecord) => LINK_KINDS.some((kind) => peers.linkState(id, kind) === 'open')
     if (this.#starting && !others.some(isOpen)) view.failedLinks = new Set(others.map(({ id }) => id))
     return view
@@ -198,8 +198,8 @@ export class Readiness implements MetricSource {
       id: host.id,
       name,
       up,
-      // Readiness depends on whether another node could serve this node's clients. Worker processes of other nodes do
-      // not count for that, because a client cannot choose to connect to a particular worker.
+      // A node with a fault reports that it is not ready only if clients could connect to another node instead. A
+      // worker process of another node is no such alternative, because clients cannot address a particular worker.
       servesClients:
         roles.includes('mqtt') && (parentOf(host) === undefined || host.id === this.#options.underlay.self.id),
       draining: store?.draining ?? false,

@@ -2,17 +2,19 @@ import { subtract } from '../engine/bytes.ts'
 import type { Bounds } from '../engine/engine.ts'
 
 /**
- * The key boundaries of a range, as the local replica knows them. `held` is true if that replica has a valid lease: the
- * time-limited right to rely on its own copy of the range's data.
+ * The key boundaries of a range that has a replica on this node. `held` is true if the replica has a valid lease, which
+ * lets this node treat its local copy of the range as up to date for a limited time.
  */
 export interface Span extends Bounds {
   held: boolean
 }
 
 /**
- * A lease on a range lets this node rely on its local copy of that range for a limited time. Returns true if such
- * leases cover every key of [start, end), such as all subscription routes of a tenant. Only then is the local routing
- * table sure to find all subscribers of a topic.
+ * True if every key in [start, end) lies in a range for which this node holds a lease. A lease guarantees for a limited
+ * time that the local copy of the range is up to date.
+ *
+ * For example, the keys may be all subscription routes of a tenant. A local lookup is sure to find all subscribers only
+ * if the result is true.
  */
 export function leasesCover(spans: readonly Span[], start: Uint8Array, end: Uint8Array): boolean {
   const held = spans.filter((span) => span.held)

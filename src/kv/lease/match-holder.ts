@@ -3,8 +3,8 @@ import { type LeaseOptions, MATCH_LEASE } from './options.ts'
 import { PendingLeaseRequests } from './pending-requests.ts'
 
 /**
- * Tracks one replica's match lease. The lease is a time-limited guarantee that the replica's subscriptions are up to
- * date, so that QoS 1 and 2 messages may be matched against them.
+ * Tracks the match lease of one replica of the subscription table. The lease guarantees for a limited time that the
+ * replica is up to date. Only then may it be used to find the subscribers of QoS 1 and 2 messages.
  *
  * The caller must follow this order: receive the message, read the clock, pass that time to {@link holds}, and look up
  * the subscribers in the same event loop iteration. A process stall between these steps is then harmless.
@@ -13,8 +13,8 @@ export class MatchHolder {
   readonly #requests: PendingLeaseRequests
   #applied: number
   /**
-   * Leases that have been granted to this replica but are not valid yet. Each becomes valid once the replica has
-   * applied the Raft log up to its `index`.
+   * Leases (time-limited rights to route publishes) that the leader has granted, but that this replica cannot use yet.
+   * The replica must first apply the Raft log up to the lease's `index`.
    */
   #pending: { index: number; untilMs: number }[] = []
   #untilMs = Number.NEGATIVE_INFINITY
@@ -24,7 +24,10 @@ export class MatchHolder {
     this.#applied = applied
   }
 
-  /** Returns the lease request to send to the leader, or null if none is due before {@link PendingLeaseRequests.nextMs}. */
+  /**
+   * Returns a request for a lease, to be sent to the range's leader, or null if none is due yet. {@link
+   * PendingLeaseRequests.nextMs} says when the next one is due.
+   */
   tick(nowMs: number): LeaseRequest | null {
     return this.#requests.tick(nowMs, this.#applied)
   }
@@ -47,8 +50,9 @@ export class MatchHolder {
   }
 
   /**
-   * Records that this replica has applied the Raft log up to `index`, and returns a progress report for the leader.
-   * Returns null if the replica has no valid or pending lease, because the leader waits only for lease holders.
+   * Records that this replica has applied the Raft log up to `index`, and returns a report of that for the leader. The
+   * leader acknowledges a subscription change only after all replicas with a lease to route publishes have applied it.
+   * A replica with no valid or pending lease therefore need not report, and the result is null.
    */
   applied(index: number, nowMs: number): AppliedReport | null {
     this.#applied = Math.max(this.#applied, index)
@@ -64,12 +68,18 @@ export class MatchHolder {
     return nowMs < this.#untilMs
   }
 
-  /** The time at which the current lease expires. The time is in the past if there is no valid lease. */
+  /**
+   * When this replica's lease (its time-limited right to route publishes) expires. The time is in the past if it has no
+   * valid lease.
+   */
   get untilMs(): number {
     return this.#untilMs
   }
 
-  /** Drops this replica's leases because the monotonic clock may have stalled, as after a machine suspend. */
+  /**
+   * Drops this replica's leases (time-limited rights to route publishes). Called when the monotonic clock may have
+   * stalled, as during a machine suspend, because the leases may then have expired unnoticed.
+   */
   clockStalled(): void {
     this.#untilMs = Number.NEGATIVE_INFINITY
     this.#pending = []

@@ -8,13 +8,13 @@ export type NodeState =
   /** The normal state: this node serves client sessions and acknowledges their requests. */
   | 'serving'
   /**
-   * A range's leader has fenced this node, which means that it rejects all of the node's requests. To continue, the
-   * node must take a new incarnation number.
+   * The leader of a range now rejects all requests from this node (it has fenced the node). To be accepted again, the
+   * node must identify itself with a new incarnation number.
    */
   | 'fenced'
   /**
-   * The node has taken a new incarnation number, and is registering its sessions and subscription routes with the
-   * cluster again.
+   * The node is recovering after it was barred from serving sessions (fenced). It has taken a new incarnation number,
+   * and is registering its sessions and subscription routes with the cluster again.
    */
   | 'registering'
 
@@ -33,22 +33,22 @@ interface RangeLease {
   /** The time at which this node's lease on the range expires. */
   untilMs: number
   /**
-   * True if this node may currently have connected clients whose sessions are stored in this range. Those clients must
-   * be disconnected when this node's lease to serve the range's sessions expires.
+   * True if clients whose sessions are stored in this range might be connected to this node. If so, they must be
+   * disconnected when this node's lease (its right to serve those sessions) expires.
    */
   open: boolean
 }
 
 /**
- * Tracks this node's leases on the ranges that store its clients' sessions. A lease is the right to serve those
- * sessions for a limited time.
+ * Tracks this node's leases. A lease is the time-limited right to serve the sessions that are stored in one range, and
+ * is granted by that range's leader.
  *
- * The node stops serving a range's sessions `closeMs` before the lease expires, which leaves time to close their
- * connections. The range leader waits for the whole lease before it fences (bars) the node, so a fenced node is never
- * still serving.
+ * If a lease is not renewed, the node stops serving those sessions `closeMs` before it expires, which leaves time to
+ * close their connections. Only after the expiry does the leader fence the node, that is, reject its requests. A fenced
+ * node is therefore never still serving.
  *
- * If any range fences the node, the node closes the sessions of all ranges and takes a new incarnation number. It
- * acknowledges nothing until it has registered its sessions and routes again.
+ * Once the leader of any range has fenced it, the node closes all its sessions and takes a new incarnation number. It
+ * acknowledges no client request until it has registered its sessions and subscription routes again.
  */
 export class NodeHolder {
   readonly #host: string
@@ -72,16 +72,18 @@ export class NodeHolder {
   }
 
   /**
-   * Whether this node may acknowledge client requests. False from when it learns that it has lost the right to hold
-   * sessions (is fenced) until it has registered its sessions and subscription routes again.
+   * Whether this node may acknowledge client requests. This becomes false when the node learns that it has lost the
+   * right to hold sessions (is fenced). It becomes true again once the node has registered its sessions and
+   * subscription routes again.
    */
   get mayAcknowledge(): boolean {
     return this.#state === 'serving'
   }
 
   /**
-   * Starts requesting a lease on a range, so that this node may serve the sessions stored there.
-   * @param from the range that stored these sessions before a split or merge; this node's lease on it carries over
+   * Starts requesting a lease on `range`, which is the right to serve the sessions stored there.
+   * @param from if a split or merge has moved the sessions to `range`, the range that stored them before. The lease
+   * that this node holds on that range carries over.
    */
   enter(range: string, version: number, from: string | null = null): void {
     const known = this.#ranges.get(range)
@@ -149,9 +151,11 @@ export class NodeHolder {
   }
 
   /**
-   * Handles a range leader's response to this node's request for a lease, the right to serve the range's sessions.
-   * Returns the ids of the ranges whose sessions must now be disconnected. Check {@link state} afterwards, because the
-   * response may bar this node from serving any session.
+   * This node has requested a lease (the right to serve the sessions stored in `range`), and this handles the response
+   * of the range's leader. Returns the ids of the ranges whose sessions must now be disconnected.
+   *
+   * Check {@link state} afterwards. The leader may have rejected this node altogether (fenced it), and the node must
+   * then stop serving all sessions.
    */
   handleResponse(range: string, answer: LeaseResponse, nowMs: number): string[] {
     const held = this.#ranges.get(range)
@@ -165,8 +169,9 @@ export class NodeHolder {
   }
 
   /**
-   * Called when a range has fenced this incarnation of the node, which bars it from serving sessions. Returns the ids
-   * of the ranges whose sessions must be disconnected.
+   * Called when the leader of a range has fenced this node, which means that it rejects the node's requests under
+   * `incarnation`. The node must then stop serving all sessions. Returns the ids of the ranges whose sessions must be
+   * disconnected.
    */
   fence(incarnation: number): string[] {
     if (incarnation !== this.#incarnation || this.#state === 'fenced') return []
@@ -175,8 +180,8 @@ export class NodeHolder {
   }
 
   /**
-   * Switches this node to a new incarnation number after the old one lost the right to hold sessions (was fenced). All
-   * client connections of the old incarnation must be closed first.
+   * Lets this node start over under a new incarnation number, after the cluster has barred (fenced) the old one from
+   * serving sessions. The caller must first close all existing client connections.
    */
   reincarnate(incarnation: number): void {
     assert(this.#state === 'fenced', 'Only a fenced node changes its incarnation without a restart')
@@ -187,8 +192,8 @@ export class NodeHolder {
   }
 
   /**
-   * Records that this node has registered all its sessions and subscription routes again under its new incarnation
-   * number, and may serve clients.
+   * Called when this node has recovered from being barred from serving sessions (fenced). It has registered all its
+   * sessions and subscription routes again under the new `incarnation`, and may now serve clients.
    */
   registered(incarnation: number): void {
     if (incarnation === this.#incarnation && this.#state === 'registering') this.#state = 'serving'
@@ -205,8 +210,9 @@ export class NodeHolder {
 
   /**
    * Returns the time until which this node may exchange packets with the clients whose sessions are stored in `range`.
-   * The time is earlier than the lease's expiry, because the range's leader may revoke the lease early (see
-   * `takeover.ts`). From this time until the expiry, the connections stay open but are paused.
+   *
+   * This node's right to serve those sessions (its lease) lasts longer, but the range's leader may revoke it early: see
+   * `takeover.ts`. From the returned time until the lease expires, the connections stay open but are paused.
    */
   activeUntilMs(range: string): number {
     const untilMs = this.#ranges.get(range)?.untilMs ?? Number.NEGATIVE_INFINITY

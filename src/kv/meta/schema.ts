@@ -5,17 +5,18 @@ import { createEntryReader, createEntryWriter } from '../range/wire.ts'
 import type { ClusterRecord, MetaChange, MetaMember, Origin, RemovedNode, Setting } from './contract.ts'
 
 /**
- * The key layout of the cluster metadata. Names are UTF-8 and never contain U+0000:
+ * The storage layout of the cluster metadata. Each line shows a key, then what the record describes and its fields.
  *
- *     0x01                           -> cluster: id | name | founder | foundedMs
- *     0x02 service                   -> origin: store | created u8
- *     0x03 section 0x00 name         -> setting: setting's version varint | value
- *     0x04 gate                      -> (nothing): the feature gate is enabled
- *     0x05 host                      -> member: incarnation varint | flags u8 | count varint | { feature }
- *     0x06 host                      -> gone: goneMs
- *     0x07                           -> totals: revision varint | settings varint | bytes varint
+ *     0x01                    -> the cluster: id | name | founder | foundedMs
+ *     0x02 service            -> who may create the service's first range: store | created u8
+ *     0x03 section 0x00 name  -> a setting: setting's version varint | value
+ *     0x04 gate               -> an enabled feature gate: no fields
+ *     0x05 node id            -> a member: incarnation varint | flags u8 | feature count varint | features
+ *     0x06 node id            -> a removed node: time of removal in ms
+ *     0x07                    -> totals: revision varint | number of settings varint | their bytes varint
  *
- * Every value begins with a version u8. The keys from 0x10 on belong to `kv/records`.
+ * Every value begins with a format version (u8). Names are UTF-8 and never contain U+0000. The keys from 0x10 on belong
+ * to `kv/records`.
  */
 const RECORD_VERSION = 1
 const CLUSTER = 1
@@ -30,7 +31,10 @@ const LEAVING = 2
 
 export const clusterKey = Buffer.from([CLUSTER])
 export const totalsKey = Buffer.from([TOTALS])
-/** The lower and upper key bounds of the metadata records that are sent in a snapshot. */
+/**
+ * The start and end of the key span that holds all cluster metadata records except the totals. These records are sent
+ * in a snapshot of the metadata.
+ */
 export const recordsStart = Buffer.from([CLUSTER])
 export const recordsEnd = Buffer.from([TOTALS])
 

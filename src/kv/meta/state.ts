@@ -48,8 +48,9 @@ export class MetaState {
   }
 
   /**
-   * True if the cluster no longer accepts this incarnation of a node: it was fenced, a newer incarnation has
-   * registered, or the node was decommissioned.
+   * True if the cluster rejects the node `host` when it runs under this incarnation number. That is so if the
+   * incarnation was explicitly barred (fenced), if the node has registered a newer one, or if the node was
+   * decommissioned.
    */
   isFenced(host: string, incarnation: number): boolean {
     if (this.gone.has(host)) return true

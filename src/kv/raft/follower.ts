@@ -34,7 +34,8 @@ export function handleHeartbeat(replica: RaftState, message: HeartbeatMessage): 
 }
 
 /**
- * Handles a snapshot whose data the driver has ready. It is installed only if the log lacks the snapshot's last entry.
+ * Handles a snapshot from the leader, once its data has been received. The snapshot is installed only if this
+ * follower's log lacks the snapshot's last entry.
  */
 export function handleSnapshot(replica: RaftState, message: SnapshotMessage): void {
   const { log, floor } = replica
@@ -68,8 +69,8 @@ function respond(
 }
 
 /**
- * Rejects a heartbeat if this follower deleted its log to install a snapshot. The rejection tells the leader that the
- * follower no longer has the entries that it once acknowledged.
+ * Responds to a heartbeat with a rejection if this follower's log is empty, as it is after the follower has deleted it
+ * to install a snapshot. The leader thus learns that the entries which this follower once acknowledged are gone.
  */
 function answerEmpty(replica: RaftState, { from: to, commit: index }: HeartbeatMessage): void {
   if (replica.log.lastIndex === 0) respond(replica, to, false, index)

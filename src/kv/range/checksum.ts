@@ -11,10 +11,11 @@ const copy = new Uint8Array(4_096)
 const copyView = new DataView(copy.buffer)
 
 /**
- * Extends a 32-bit rolling hash with `writes`. Replicas that applied the same entries have the same hash, so a mismatch
- * reveals a diverged replica. The hash is not cryptographic.
+ * Adds a batch of storage writes to a range's running 32-bit checksum. Replicas that applied the same log entries have
+ * the same checksum, so a mismatch reveals a diverged replica. The hash is not cryptographic.
  *
- * Values are hashed separately, so a value shared by many consecutive keys is read only once (1.5 us per KB).
+ * Hashing costs 1.5 us per KB. Each value is therefore hashed on its own, and the result is reused if the following
+ * keys have the same value.
  *
  * Source: Austin Appleby's MurmurHash3 (x86, 32 bit), public domain, without its final mix between writes.
  */
@@ -38,7 +39,10 @@ export function hashWrites(hash: number, writes: readonly Write[]): number {
   return h >>> 0
 }
 
-/** Returns the write checksum of a merged range, given the checksums of the two ranges that were merged. */
+/**
+ * Each range keeps a checksum of the writes that it has applied. When two ranges are merged, this combines their
+ * checksums into one.
+ */
 export function joinHashes(left: number, right: number): number {
   return murmurStep(left, right) >>> 0
 }

@@ -73,8 +73,8 @@ export class Packer {
 export class Unpacker {
   readonly #limits: SnapshotLimits
   /**
-   * Each key-value pair starts with a header of three fields: kind, key length and value length. This is the index of
-   * the field being parsed. The next two properties hold the state of a partly read varint.
+   * Which field of a key-value pair's header is being parsed: 0 for the kind, 1 for the key length, 2 for the value
+   * length. The lengths are varints, and `#value` and `#scale` hold the part that has been read so far.
    */
   #field = 0
   #value = 0

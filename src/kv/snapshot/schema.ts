@@ -7,12 +7,13 @@ import { afterPrefix, recordOf } from '../range/schema.ts'
 import type { FamilyWrite } from './contract.ts'
 
 /**
- * The install marker, stored in the column family `meta` while a snapshot is being installed:
+ * A marker record that exists while a snapshot is being installed. If it is found at start-up, the install was
+ * interrupted, and the data in the key spans that it lists must be discarded.
  *
- *     service 0x00 rangeId 0x00 'i'   -> replica id, snapshot position, key spans that are incomplete
+ * It is written together with the install's first deletions, and removed in the batch that completes the install. Its
+ * key and value, in the column family `meta`, are:
  *
- * It is written with the first deletions and removed in the batch that makes the range valid. If it exists at startup,
- * the data in its spans must be discarded.
+ *     service 0x00 rangeId 0x00 'i'   -> replica id, the snapshot's log position, incomplete key spans
  */
 const FORMAT = 1
 const MARKER_KIND = 'i'
@@ -45,8 +46,8 @@ export function markerKey(service: string, range: string): Uint8Array {
 }
 
 /**
- * Whether a metadata record must be written in the last batch of a snapshot install, because its presence marks the
- * range's data as complete.
+ * True for the metadata records that mark a range's data as complete. When a snapshot is installed, these records must
+ * be written last.
  */
 export function isLast(key: Uint8Array, service: string): boolean {
   return LAST_KINDS.includes(recordOf(key, service).kind)
@@ -94,10 +95,10 @@ export function findMarker(engine: Engine, service: string, range: string): Mark
 }
 
 /**
- * Returns the first batch of a snapshot install, which is synced to disk. The batch deletes the range's data and stores
- * a marker that the install is unfinished.
- * @param boundaries the key spans to delete; when the batch is repeated after a crash, they exclude keys that another
- * range now owns
+ * Returns the first writes of a snapshot install, which are synced to disk. They delete the range's data and store a
+ * marker that the install is unfinished.
+ * @param boundaries the key spans to delete. After a crash, the deletion is repeated, and the spans must then exclude
+ * any keys that another range has taken over since.
  */
 export function emptyRange(
   { id, service }: Pick<RangeDescriptor, 'id' | 'service'>,

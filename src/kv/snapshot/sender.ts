@@ -16,8 +16,8 @@ import { isLast } from './schema.ts'
 import { checksumOfLast, checksumOfOffer } from './wire.ts'
 
 /**
- * The number of tokens that the bandwidth limiter must have before a snapshot chunk is sent. Any amount above zero is
- * enough, however large the chunk is.
+ * A snapshot chunk may be sent as soon as the bandwidth limiter's token balance is above zero. A large chunk overdraws
+ * the balance, which delays the next chunk.
  */
 const ANY_TOKENS = Number.MIN_VALUE
 
@@ -41,9 +41,9 @@ export interface SenderOptions {
 }
 
 /**
- * The sending side of one snapshot:
- *
- *     offer -> wait for credit -> chunks, as credit and bandwidth allow -> end -> wait for the outcome
+ * Sends one Raft snapshot to another node. It first offers the snapshot, and waits for the receiver to grant flow
+ * control credit. It then sends chunks as the credit and the bandwidth limit allow. Finally it sends an end message and
+ * waits for the result.
  *
  * It reads each chunk only when it can be sent, and keeps nothing for retransmission.
  */
@@ -147,8 +147,8 @@ export class SnapshotSender {
   }
 
   /**
-   * Returns the snapshot's next key-value pair. The range's metadata comes before its data. The metadata records that
-   * mark the replica as complete are held back for the final message.
+   * Returns the next key-value pair of the snapshot: first the range's metadata, then its data. It skips the metadata
+   * records that mark the replica as complete, because those are sent in the final message.
    */
   #nextPair(): Pair | null {
     const { data, records } = this.#source

@@ -35,7 +35,10 @@ export class LocalTransport implements RangeTransport<unknown, unknown, unknown,
     else read()
   }
 
-  /** Splits the range at the service's valid split key nearest to `near`. `child` is the id of the new right range. */
+  /**
+   * Splits a range in two. A service allows splits only at certain keys, so the allowed key nearest to `near` is used.
+   * `child` is the id of the new right-hand range.
+   */
   split(near: Uint8Array, child: string, answer: (error: Error | null) => void): void {
     const key = cutFor(this.#replicas.coprocessor, near) ?? FIRST_KEY
     const replica = [...this.#replicas.initializedReplicas].find((each) => within(key, each.descriptor))

@@ -14,9 +14,10 @@ export interface StoreOptions {
   engine: Engine
   clock: Clock
   /**
-   * Called with the timestamp of each replica's last applied log entry, so that the node can advance its clock to that
-   * time. This is needed because a range's timestamps never decrease. With a clock that lags behind them, deadlines
-   * would stall and new messages would look older than stored ones.
+   * Lets the node advance its clock to the timestamp of each replica's last applied log entry.
+   *
+   * The timestamps in a range's log never decrease. If the node's clock were behind them, time in that range would
+   * stand still, and nothing there would expire. New messages would also look older than stored ones.
    */
   observeTime?: (timeMs: number) => void
   random: Random
@@ -24,7 +25,7 @@ export interface StoreOptions {
   log: Logger
   /**
    * True if the disk is known to have lost acknowledged writes. The store then discards its replicas and rebuilds them
-   * from other nodes, but keeps any that is its range's only replica. Default false.
+   * from other nodes. It keeps a replica only if no other node has a copy of that range. Default false.
    */
   lossy?: boolean
   /** Schedules an iteration of the store loop. Default setImmediate. */
@@ -44,7 +45,10 @@ export interface StoreOptions {
    * Sends packets to another store. The transport may lose, delay or duplicate them. By default packets are dropped.
    */
   send?: (store: string, packets: readonly Packet[]) => void
-  /** Returns all currently known stores. By default only the stores in local range descriptors are contacted. */
+  /**
+   * Returns the ids of all stores in the cluster that are currently known. If this is omitted, the store contacts only
+   * those stores that share a range with it.
+   */
   stores?: () => readonly string[]
   /** Total bandwidth limit for outgoing snapshots. Default 64 MiB/s. */
   snapshotBytesPerSecond?: number

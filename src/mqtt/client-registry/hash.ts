@@ -1,8 +1,8 @@
 import { hashText, murmurFinish, pickByRendezvous } from '../../base/hash.ts'
 
 /**
- * Hashes one claim, the client registry's record that a client id connected at `time`. The digest of a set of claims is
- * the XOR of their hashes, so their order does not matter.
+ * Hashes one record (claim) of the registry of connected clients: the client `key` connected at `time`. The checksum of
+ * a set of records is the XOR of their hashes, so their order does not matter.
  */
 export function hashClaim(key: string, time: number): number {
   return murmurFinish(hashText(key) ^ murmurFinish(time % 0x1_0000_0000) ^ Math.floor(time / 0x1_0000_0000))
@@ -31,7 +31,8 @@ export class Rendezvous {
   }
 
   /**
-   * Returns the cluster member that is responsible for a key of the client registry, or null if there are no members.
+   * The registry of connected clients is divided among the nodes. Returns the node that is responsible for `key`, or
+   * null if there are no nodes.
    */
   ownerOf(key: string): string | null {
     return pickByRendezvous(this.#hashed, hashText(key), scoreOf)?.id ?? null

@@ -104,7 +104,8 @@ function checkFlags(reader: ByteReader, flags: number, version: ProtocolVersion)
 }
 
 /**
- * Whether an optional field is present. In MQTT 3.1 (section 3.1), the packet may end before a field whose flag is set.
+ * True if the CONNECT contains the optional field that `flag` announces. MQTT 3.1 (section 3.1) lets the packet end
+ * before such a field, even though its flag is set.
  */
 function isPresent(reader: ByteReader, flags: number, flag: number, version: ProtocolVersion): boolean {
   return (flags & flag) !== 0 && (version > 3 || reader.left > 0)

@@ -46,8 +46,8 @@ const LOOP_BYTES_MAX = 20
 /** Copies [start, end) of `source` to `target`; returns the offset after it. No view is made. */
 export function copyBytes(source: Uint8Array, start: number, end: number, target: Uint8Array, offset: number): number {
   if (end - start > LOOP_BYTES_MAX) {
-    // Buffer's `copy` also works on a plain Uint8Array. It takes a range, so it avoids the subarray that `set` would
-    // need.
+    // Use `Buffer.prototype.copy`, which also works on a plain Uint8Array. It takes start and end offsets, whereas
+    // `Uint8Array.set` would require allocating a subarray.
     Buffer.prototype.copy.call(source, target, offset, start, end)
   } else {
     for (let i = start, at = offset; i < end; i++, at++) target[at] = source[i]!

@@ -10,10 +10,11 @@ interface Slot<Value> {
 }
 
 /**
- * A bounded, four-way set-associative cache for the topics and publishers of messages forwarded from other nodes. Its
- * keys are bytes, so a lookup creates no string.
+ * A fixed-size cache for the topic names and publisher ids in messages that other nodes forward. Its keys are raw
+ * bytes, so a lookup creates no string. Each key can be stored in one of four slots (four-way set-associative).
  *
- * Hot path: one hash and one comparison for each topic of a batch, as in routing/topic-cache.ts.
+ * Hot path: each topic in a batch of forwarded messages costs one hash and one comparison, as in
+ * routing/topic-cache.ts.
  */
 export class ByteCache<Value> {
   readonly #mask: number

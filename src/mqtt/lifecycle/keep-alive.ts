@@ -8,8 +8,8 @@ import type { Services } from '../services.ts'
  */
 const SLICE = 128
 /**
- * Target duration of one pass over all connections. When event loop turns are long, more connections are checked per
- * turn to meet it.
+ * The periodic check of all connections should take about this many ms. It is spread over many event loop turns, so
+ * when the turns are slow, it checks more connections in each.
  */
 const SWEEP_MS = 200
 
@@ -37,7 +37,10 @@ export class ConnectionSweep {
   #seen = 0
   #heldBytes = 0
 
-  /** @param round a unique number for this pass over the connections, used when adding up each tenant's memory use */
+  /**
+   * @param round the number of this pass over all connections. Each pass sums up the memory use of every tenant, and a
+   * new number starts a new sum.
+   */
   constructor(connections: Pick<SlotList<SweptClient>, 'slots' | 'size'>, services: SweepServices, round: number) {
     this.#services = services
     this.#rest = connections.slots()

@@ -36,8 +36,9 @@ const SLICE = 8_192
 const SEARCH_SLICE = 2_048
 
 /**
- * Lets operators list and manage the sessions that are open on this node. There is no sorted index, because it would
- * slow down every CONNECT. Each page is built by scanning all of the tenant's client ids in slices.
+ * Lets operators list and manage the sessions that are open on this node. Sessions are listed in order of client id,
+ * but keeping a sorted index would slow down every CONNECT. So each page of the list is built by scanning all of the
+ * tenant's client ids, a portion at a time.
  */
 export class OpenSessions {
   readonly #clients: LocalClients<SessionDriver>

@@ -15,13 +15,16 @@ import { SocketTransport } from './socket-transport.ts'
 
 const READ_BYTES = 64 * 1024
 /**
- * After a socket write has failed, the client's remaining input is still read, in at most this many reads. That allows
- * 8 MiB, which is more than Linux's default limit for a receive buffer.
+ * When a socket write fails, the client's last packets may still be unread. They are read with at most this many reads.
+ * That covers 8 MiB, which is more than Linux's default limit for a receive buffer.
  */
 const FINAL_READS_MAX = 128
 const readBuffer = Buffer.allocUnsafeSlow(READ_BYTES)
 
-/** A handle that points back to its transport, so that all connections can share the same callback functions. */
+/**
+ * A libuv socket handle with a reference to the transport that owns it. The I/O callbacks find their connection through
+ * that reference, so all connections can share the same callback functions.
+ */
 type OwnedHandle = Handle & { transport: HandleTransport }
 
 export class HandleTransport extends SocketTransport {
@@ -50,7 +53,10 @@ export class HandleTransport extends SocketTransport {
     handle.onread = onRead
   }
 
-  /** Switches to a `net.Socket`. May be called only once, and only while the transport is open. */
+  /**
+   * Wraps the connection's raw libuv handle in a `net.Socket`, which does the I/O from then on. Call it at most once,
+   * and only while the connection is open.
+   */
   toSocket(): Socket {
     this.#read(false)
     const callback = (length: number) => {

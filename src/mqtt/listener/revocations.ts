@@ -1,10 +1,12 @@
 /**
- * Checks client certificates against a listener's CRLs.
+ * Checks client certificates against a listener's certificate revocation lists (CRLs).
  *
- * OpenSSL's own check would run only in a full handshake. Instead, every handshake records which CA issued the
- * certificate ({@link Issuers}), and the node looks that up ({@link Revocations}). So one rule covers new, resumed,
- * offloaded and already open connections. A resumed session has no certificate chain, which is why the issuing CA
- * itself must be in `tls.ca`.
+ * OpenSSL's own check is not used, because it runs only in a full TLS handshake. Instead, every handshake records which
+ * CA issued the certificate ({@link Issuers}), and the node checks that record against the CRLs ({@link Revocations}).
+ * This also works for resumed TLS sessions, for handshakes offloaded to another process, and for connections that are
+ * already open.
+ *
+ * The issuing CA itself must be listed in `tls.ca`, because a resumed session has no certificate chain.
  */
 import { createHash, type KeyObject, type X509Certificate } from 'node:crypto'
 import type { CertificateInfo, Issuance, RevocationCheck } from './contract.ts'

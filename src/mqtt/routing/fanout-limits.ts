@@ -26,8 +26,8 @@ export function queueExcess({ tenant, totals }: TenantQuotaUsage, bytes: number)
 }
 
 /**
- * Returns an error if the tenant is known to be over a retained-message quota. Otherwise returns null, and the storage
- * range makes the exact check when it applies the write.
+ * A quick check before a message is retained. Returns an error if the tenant is already known to be over a quota for
+ * retained messages, and otherwise null. The exact check happens later, when the write is applied to storage.
  */
 export function retainExcess({ tenant, totals }: TenantQuotaUsage, bytes: number): BrokerError | null {
   if (totals.retainTopics.fits() && totals.retainBytes.fits(bytes)) return null

@@ -7,14 +7,14 @@ import type { NodeRoute, OtherNodes } from './remote-route.ts'
 import { type LocalTarget, type Subscriber, toTarget } from './subscriber.ts'
 
 /**
- * The routes that match a topic, from which its list of receivers ({@link Fanout}) is built. They are matched locally
- * or received from another node.
+ * The subscription routes that match a topic. The topic's list of receivers ({@link Fanout}) is built from them. They
+ * come from a local lookup or from another node.
  */
 export type FanoutEntry = Pick<TopicEntry, 'tenant' | 'topic' | 'nodes' | 'inboxes' | 'groups' | 'plugins'>
 
 /**
- * Estimated bytes of memory of a {@link Fanout} object, of each receiver in it, and of each additional matching
- * subscription of one receiver.
+ * Estimated memory use in bytes. The three constants are for an empty {@link Fanout}, for each subscriber in it, and
+ * for each further subscription of a subscriber that has several matching ones.
  */
 const FANOUT_BYTES = 400
 const TARGET_BYTES = 110
@@ -27,8 +27,8 @@ const OVERLAPPING_BYTES = 24
 const WIDE = 1_000
 
 /**
- * The fan-out of one topic: its receivers, grouped for fast delivery. It is cached in the `derived` field of the
- * topic's `TopicEntry`, so it is discarded with that entry when the subscriptions change.
+ * The receivers of one topic, grouped for fast delivery. This object is cached with the topic's matched routes (in
+ * `TopicEntry.derived`). Both are discarded when the subscriptions change.
  */
 export class Fanout {
   /**
@@ -39,20 +39,23 @@ export class Fanout {
   readonly plain5: Subscriber[] = []
   /** Subscribers that need individual handling because of subscription identifiers, No Local or topic aliases. */
   readonly special: LocalTarget[] = []
-  /** All subscribers of the topic on this node, whether or not they need individual encoding. */
+  /**
+   * All subscribers of the topic on this node. This includes those that share one encoded packet and those that need
+   * their own.
+   */
   readonly targets: LocalTarget[] = []
   /** Routes to the other nodes that have subscribers. */
   readonly remotes: NodeRoute[] = []
-  /** The id of the node that each route in {@link remotes} leads to, in the same order. */
+  /** The node id for each element of {@link remotes}, at the same index. */
   readonly remoteNodes: string[] = []
   /** The tenant's quota on delivered bytes per second. Deliveries to subscribers on this node count against it. */
   readonly rate: RateQuota
   /**
-   * Approximate bytes of memory that this receiver list takes, not counting the destination queues cached in {@link
-   * inserts}.
+   * The approximate memory, in bytes, that this list of a topic's receivers uses. The cache in {@link inserts} is not
+   * counted.
    */
   bytes = FANOUT_BYTES
-  /** The smallest Maximum Packet Size among the subscribers that share one encoded packet. */
+  /** Some subscribers are all sent the same encoded packet. This is the smallest Maximum Packet Size among them. */
   packetBytesMax = Number.POSITIVE_INFINITY
   /**
    * True if the topic's only receivers are clean sessions on this node: no persistent session, shared group, plugin or
@@ -76,9 +79,9 @@ export class Fanout {
    */
   readonly wide: boolean
   /**
-   * A cache of the stored queues that receive this topic's messages, with one list for each combination of QoS and
-   * RETAIN. Null if the list cannot be cached, because shared subscriptions or No Local make it differ between
-   * messages.
+   * Caches which stored session queues receive this topic's messages. There is one list for each combination of QoS and
+   * RETAIN. The whole cache is null if the receivers can differ from message to message, as with shared subscriptions
+   * or No Local.
    */
   readonly inserts: (readonly InsertTarget[] | null)[] | null
   /** The connector queues that receive this topic's messages, or null if there are none. */
@@ -165,8 +168,8 @@ function merge(target: LocalTarget, options: SubscriptionOptions): void {
   target.noLocal ||= options.noLocal
   target.retainAsPublished ||= options.retainAsPublished
   if (options.subscriptionId === 0) return
-  // Append the subscription identifier in place, because one client may have thousands of matching subscriptions. An
-  // empty list is a shared constant, so it is replaced instead.
+  // Append the subscription identifier without copying the list, because one client may have thousands of matching
+  // subscriptions. The empty list must not be modified, because all clients share it.
   if (target.subscriptionIds.length === 0) target.subscriptionIds = [options.subscriptionId]
   else target.subscriptionIds.push(options.subscriptionId)
 }

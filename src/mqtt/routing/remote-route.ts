@@ -20,7 +20,10 @@ export interface NodeRoute {
    * closure.
    */
   send(publication: Publication): Sent
-  /** Forwards `count` PUBLISH packets to the other node as raw bytes. All must have QoS 0 and no RETAIN flag. */
+  /**
+   * Forwards `count` PUBLISH packets as raw bytes to a node that has subscribers for their topic. All must have QoS 0
+   * and no RETAIN flag.
+   */
   sendPackets(
     publisher: string,
     timestamp: number,
@@ -34,16 +37,17 @@ export interface NodeRoute {
 }
 
 /**
- * A QoS 1 or 2 message that one member of an unordered shared group (`$share`) must receive, for a group that has no
- * persistent queue.
+ * A QoS 1 or 2 message that must be delivered to one member of a shared subscription. It is used only for `$share`
+ * groups that have no stored queue.
  */
 export interface GroupMessage {
   tenant: TenantId
   group: MatchedGroup
   message: Message
   /**
-   * Delivers a shared subscription's message to a member on this node, even one whose send buffer or window is full.
-   * This is the fallback when all members in the cluster are full. Returns false if this node has no member.
+   * Delivers a shared subscription's message to a member on this node, even if that member's send buffer or in-flight
+   * window is full. This is the last resort when no member in the cluster has capacity. Returns false if this node has
+   * no member.
    */
   takeHere(message: Message): boolean
 }
@@ -52,8 +56,8 @@ export interface GroupMessage {
 export interface OtherNodes {
   route(node: string, tenant: TenantId, topic: string, filters: readonly string[]): NodeRoute
   /**
-   * Returns the route for sending a topic's messages to a shared group's members on another node. That node chooses the
-   * member.
+   * Returns an object that forwards a topic's messages to `node`, for the members of a shared subscription that are
+   * connected there. That node chooses which member gets each message.
    */
   groupRoute(node: string, tenant: TenantId, topic: string, group: MatchedGroup): NodeRoute
   /** True if the node is dead or has left the cluster, so it has no subscribers. */
@@ -64,16 +68,16 @@ export interface OtherNodes {
    */
   groupCredit(node: string, group: MatchedGroup): number
   /**
-   * Offers a shared subscription's message to one node after another, until a group member on one of them accepts it.
-   * Returns false if too many offers are already pending.
+   * Delivers a shared subscription's message by offering it to one node after another, until a member on one of them
+   * accepts it. Returns false, without trying, if too many such messages are already pending.
    */
   dispatchShared(message: GroupMessage): boolean
 }
 
 export interface DeliveryReceipts {
   /**
-   * Calls back when the given node has passed to its subscribers all messages that this node has sent it so far. Calls
-   * back earlier if that node is unreachable or lagging.
+   * Waits until `node` has handed every message forwarded to it so far to its subscribers, and then calls `done`. It
+   * does not wait for a node that is unreachable or too slow to confirm.
    */
   wait(node: string, done: (error: null) => void): void
 }

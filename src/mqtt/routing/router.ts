@@ -1,9 +1,9 @@
 /**
  * Routes a message to all receivers whose subscriptions match its topic.
  *
- * Hot path: {@link Router.deliverTransient} serves clean sessions, local and remote, without allocating. Messages for a
- * persistent session, the retained store or a shared subscription go through {@link Router.publish} (bench: `pairs`,
- * `shared`).
+ * Hot path: if all receivers are clean sessions, on any node, {@link Router.deliverTransient} delivers the message
+ * without allocating memory. A message for a persistent session, the retained store or a shared subscription goes
+ * through {@link Router.publish}. Benchmarks: `pairs`, `shared`.
  */
 
 import { assert } from '../../base/assert.ts'
@@ -38,7 +38,10 @@ import { TopicCache, type TopicSlot } from './topic-cache.ts'
 
 const late = new Publication()
 
-/** Estimated bytes of memory for one persistent session in a topic's cached list of receivers. */
+/**
+ * Each topic caches a list of the persistent sessions that receive it. This is the estimated memory of one entry in
+ * that list, in bytes.
+ */
 const INSERT_BYTES = 80
 
 export interface RouterParts {
@@ -74,9 +77,11 @@ export interface RouterParts {
 }
 
 /**
- * Identifies a QoS 2 publish from a persistent session, so that the subscribers' stored queues can drop duplicates.
- * `repeated` is true if the publish may have been routed before. Such a publish is not sent to clean sessions or QoS 0
- * subscriptions, because they have no way to drop a duplicate.
+ * Identifies a QoS 2 publish from a persistent session, so that a subscriber's stored queue can drop it if it arrives
+ * twice.
+ *
+ * `repeated` is true if the publish may have been routed before. In that case it is not sent to clean sessions or QoS 0
+ * subscriptions, because they cannot detect a duplicate.
  */
 export type DedupKey = (Dedup & { repeated: boolean }) | null
 
@@ -146,17 +151,18 @@ export class Router {
   }
 
   /**
-   * Waits for the lease which guarantees that this node's subscription routes are up to date, and then calls `done`. On
-   * failure, `done` gets the error. It is called synchronously for QoS 0, or if the lease is already held.
+   * Calls `done` once the message may be routed, or with an error. A QoS 1 or 2 message must wait until this node holds
+   * a lease, which guarantees that its subscription table is up to date. For QoS 0, or if the lease is already held,
+   * `done` is called synchronously.
    */
   awaitMatchLease(tenant: TenantId, message: Message, done: (error: Error | null) => void): void {
     if (message.qos === 0 || this.hasMatchLease(tenant)) return done(null)
     const bytes = message.topic.length + message.payload.length + message.properties.length
     const offsetMs = this.#clockOffsetMs()
     this.#parts.dist.awaitMatchLease(tenant, bytes, (error) => {
-      // A node that has just started may adopt the cluster's time, which makes its clock jump. If that happened while
-      // the message waited, shift the message's timestamp by the same amount. Otherwise the message could look expired,
-      // or older than a retained message that it should replace.
+      // This node's clock may have jumped while the message waited to be routed, because a node that has just started
+      // adopts the cluster's time. If so, shift the message's timestamp by the same amount. Otherwise the message could
+      // look expired, or older than a retained message that it should replace.
       const jumpMs = Math.round(this.#clockOffsetMs() - offsetMs)
       if (Math.abs(jumpMs) > 1) message.timestamp = shiftTimestamp(message.timestamp, jumpMs)
       done(error)
@@ -224,8 +230,8 @@ export class Router {
   }
 
   /**
-   * Routes a `Message` to all receivers, as {@link publish} does. It is used for a message that could not be routed
-   * immediately and was copied out of the read buffer.
+   * Routes a message that had to wait, and was therefore copied out of the socket's read buffer. Otherwise the same as
+   * {@link publish}.
    */
   publishKept(tenant: TenantId, message: Message, dedup: DedupKey, done: Published, source?: Source): void {
     this.#stored.fromMessage(message)
@@ -236,7 +242,8 @@ export class Router {
    * Publishes a message that did not come from a PUBLISH packet, such as a will or an HTTP publish. Always waits until
    * the message's writes to storage are committed.
    * @param dedup the key by which duplicates are detected; set only for a will
-   * @param origin if a connector publishes the message, the key prefix of that connector's stored queue
+   * @param origin set if a connector publishes the message, to keep it from receiving its own message. It is the name
+   * prefix of the connector's queues, which are skipped.
    */
   publishMessage(
     tenant: TenantId,
@@ -294,8 +301,8 @@ export class Router {
     const { connectors } = fanout
     const refusal = excess ?? (connectors && this.#connectors.refusal(tenant, publication, connectors, waiter))
     if (refusal !== null && waiter.waits) {
-      // The message exceeds the fan-out limits, or a connector's queue is full. Reject it before any subscriber gets
-      // it, because the publisher will send it again and they would get it twice.
+      // The message exceeds the tenant's fan-out limits, or a connector's queue is full. Reject it now, before any
+      // subscriber has received it. Otherwise those subscribers would get a duplicate when the publisher resends it.
       waiter.expect()(refusal)
       return waiter.close()
     }
@@ -326,8 +333,9 @@ export class Router {
   }
 
   /**
-   * Forwards the message to other nodes. The publisher's acknowledgement waits for buffer space on each node's link. It
-   * also waits for each node to confirm receipt, except for nodes known to be lagging.
+   * Forwards the message to the other nodes that have subscribers. The publisher is acknowledged only after the message
+   * has been buffered for each node and each node has confirmed receipt. It does not wait for the confirmation of a
+   * node that has recently been too slow to confirm.
    */
   #sendToNodes(publication: Publication, fanout: Fanout, waiter: PublishCompletion): void {
     const { remotes } = fanout
@@ -407,14 +415,15 @@ export class Router {
     const message = publication.message()
     const received = waiter.early ? () => void settle(null) : undefined
     const { inboxes, groups } = entry
-    // Apply storage backpressure only for messages that are written to the Raft log. QoS 0 messages are normally not
-    // written there, so an unavailable range does not block a QoS 0 publisher.
+    // Pause a publisher for slow storage only if its message is written to the Raft log. QoS 0 messages normally are
+    // not, so a QoS 0 publisher can continue even while storage is unavailable.
     const isLogged = message.qos > 0 || this.#parts.settings.of(tenant).queueQos0
     const stored = isLogged ? waiter.storing(this.#backlog, tenant, targets.length, publication.payloadBytes) : null
     const { receipts } = this.#parts
-    // A stored session may receive the message at QoS 0, in which case a copy is forwarded to its client's node. The
-    // publisher's acknowledgement normally waits until that node confirms receipt. An `early` acknowledgement does not
-    // wait: it is sent before the message is on disk, when the receiving nodes may not be known yet.
+    // If a persistent session receives the message at QoS 0, a copy is forwarded to the node where its client is
+    // connected. The publisher is normally acknowledged only after that node has confirmed receipt.
+    // The exception is a publisher that is acknowledged before the message is on disk (`early`). At that point it may
+    // not be known yet which nodes get a copy.
     const confirms = receipts !== undefined && waiter.waits && !waiter.early
     const sentTo = confirms ? (node: string) => receipts.wait(node, waiter.expect()) : undefined
     this.#parts.inbox.insert(tenant, { message, targets, dedup, received, sentTo }, (error, results) => {
@@ -441,8 +450,8 @@ export class Router {
   }
 
   /**
-   * Fallback for a message that a shared group's queue did not accept: sends it straight to a group member that has a
-   * clean session. Returns false if the group has no such member.
+   * Called when a message could not be added to a shared subscription's stored queue. Sends it directly to a member
+   * that has a clean session instead. Returns false if the group has no such member.
    */
   #toCleanMember(
     tenant: TenantId,
@@ -474,8 +483,8 @@ export class Router {
   }
 
   /**
-   * Removes the subscription routes of a session that no longer exists. The removal names that session's incarnation
-   * number, so a newer session with the same client id keeps its routes.
+   * Removes the subscription routes of a session that no longer exists. A newer session with the same client id keeps
+   * its routes, because the removal applies only to the old session's incarnation number.
    */
   #removeStale(tenant: TenantId, target: InsertTarget, entry: Pick<TopicEntry, 'inboxes' | 'groups'>): void {
     const { inbox, incarnation } = target

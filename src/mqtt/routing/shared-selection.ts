@@ -3,11 +3,11 @@ import type { LocalGroup } from './local-table.ts'
 import type { LocalTarget } from './subscriber.ts'
 
 /**
- * Chooses the local member that gets the next message of a shared group.
+ * Chooses which member of a shared subscription on this node gets the next message.
  *
- * Unordered groups use round robin over the members with capacity. Ordered groups use rendezvous hashing of the
- * publisher over the members that are not suspended, so a publisher stays with one member and few publishers move when
- * membership changes.
+ * In an unordered group, the members that have capacity take turns. In an ordered group, the member is chosen by
+ * rendezvous hashing of the publisher. A publisher thus stays with one member, and few publishers move when members
+ * join or leave. Members that are suspended for not acknowledging messages are left out of the hashing.
  * @param ignoreCapacity true to choose a member even if none has capacity
  */
 export function pickLocalMember(group: LocalGroup, publisher: string, ignoreCapacity: boolean): LocalTarget | null {

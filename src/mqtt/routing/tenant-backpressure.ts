@@ -1,20 +1,21 @@
 import type { TenantId } from '../../base/ids.ts'
 
 /**
- * The backlog of storage writes at which a tenant's publishers are paused, if other tenants are writing too. Each
- * pending command counts 1, plus 1 per KiB of payload. A backlog of this size delays the other tenants' messages by
- * about 10 ms.
+ * A tenant's publishers are paused when its pending storage writes exceed this size. This limit applies while other
+ * tenants are writing too, and keeps their extra delay to about 10 ms. The size is the number of commands plus their
+ * payload in KiB.
  */
 const SHARED_MAX = 1_024
 /**
- * Backpressure threshold for a tenant while no other tenant writes on this node. Each pending storage command counts 1,
- * plus 1 per KiB of payload. The value is only a quarter of a range's proposal queue, because other nodes write to the
- * range too.
+ * The higher limit on a tenant's pending storage writes, which applies while no other tenant is writing on this node.
+ * It is measured as the number of commands plus their payload in KiB. It is only a quarter of a range's Raft proposal
+ * queue, because other nodes write to the range too.
  */
 const ALONE_MAX = 32_768
 /**
- * How much a tenant must write, with no other tenant writing in between, to count as this node's only writer. Each
- * command counts 1, plus 1 per KiB of payload. Reaching this takes a few seconds at full speed.
+ * A tenant gets the higher limit {@link ALONE_MAX} after it has written this much with no other tenant writing in
+ * between. The amount is the number of commands plus their payload in KiB. Reaching it takes a few seconds at full
+ * speed.
  */
 const ALONE_AFTER = 262_144
 
@@ -27,8 +28,8 @@ export class TenantBackpressure {
   readonly #sizes = new Map<TenantId, number>()
   #last: TenantId | null = null
   /**
-   * Used to detect that only one tenant is writing. It measures how much that tenant has written since any other tenant
-   * last wrote. Each command counts 1, plus 1 per KiB of payload.
+   * How much the most recent tenant has written since any other tenant last wrote, as the number of commands plus their
+   * payload in KiB. A high value shows that only one tenant is writing.
    */
   #run = ALONE_AFTER
 

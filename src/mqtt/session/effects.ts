@@ -10,8 +10,8 @@ export type Input =
   | Authenticated
   | { type: 'attached'; attachment: Attachment }
   /**
-   * The CONNECT must be refused: the client's stored session could not be opened, or the balancer plugin redirects the
-   * client.
+   * The CONNECT must be refused. Either the client's stored session could not be opened, or the load balancing plugin
+   * wants to redirect the client to another server.
    */
   | ({ type: 'refused' } & Refusal)
   /** The authorizer has decided on a SUBSCRIBE. `allowed` holds its decision for each topic filter of the packet. */
@@ -40,8 +40,8 @@ export interface Refusal {
   reason: string
   serverReference?: string
   /**
-   * Marks a refusal as temporary even though its reason code normally means a permanent failure. For such a refusal, an
-   * MQTT 3.x connection is closed without a CONNACK.
+   * True if the client should retry later, even though the CONNACK reason code normally means a permanent failure. An
+   * MQTT 3.x connection is then closed without a CONNACK.
    */
   temporary?: boolean
 }

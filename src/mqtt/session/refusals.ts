@@ -9,8 +9,8 @@ import { BrokerError, isTemporary } from '../../base/errors.ts'
 import { REASON } from '../codec/index.ts'
 
 /**
- * A request that fails temporarily closes the client's connection, but no sooner than this long after the request. The
- * delay keeps a client without backoff from reconnecting in a tight loop.
+ * When a client's request fails with a temporary error, the broker closes the connection. It first waits until this
+ * many ms have passed since the request, so that a client without backoff cannot reconnect in a tight loop.
  */
 export const RETRY_DELAY_MS = 1_000
 

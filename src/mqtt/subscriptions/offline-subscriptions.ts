@@ -9,8 +9,8 @@ import { claimPersistent } from './subscriptions.ts'
 export type StoredSession = Pick<InboxHead, 'tenant' | 'inbox' | 'incarnation'>
 
 /**
- * Lets operators change the subscriptions of offline sessions. If the client connects meanwhile, the call fails with
- * CONFLICT and must be repeated on the client's connection.
+ * Lets operators change the subscriptions of sessions whose client is offline. If the client connects during a call,
+ * the call fails with CONFLICT. The caller must then make the change through the client's live connection instead.
  */
 export class StoredSubscriptions {
   readonly #inbox: Inbox
@@ -41,12 +41,13 @@ export class StoredSubscriptions {
       this.#inbox.confirm(owner, [filter])
       return options.qos
     } catch (error) {
-      // The subscription could not be added to the routing table. It existed before this request, so keep it in the
-      // stored session, marked as pending. The client's next connection then adds it to the routing table.
+      // Adding the subscription to the routing table failed. If the session already had this subscription before the
+      // request, do not remove it. It stays marked as pending, so the client's next connection adds it to the routing
+      // table.
       if (outcome === 'replaced') return failureReason(error)
-      // The subscription could not be added to the routing table, so remove it from the stored session too. This
-      // removal fails if the client has reconnected meanwhile. In that case the subscription stays, and the new
-      // connection adds the missing route.
+      // The subscription is new and could not be added to the routing table, so undo storing it in the session. If the
+      // client has reconnected meanwhile, the undo fails. The subscription then stays, and the new connection adds it
+      // to the routing table.
       await this.#inbox.unsubscribe(owner, [filter])
       void this.#routes.remove(owner, owner.incarnation, [{ filter, options, pending: true }])
       return failureReason(error)

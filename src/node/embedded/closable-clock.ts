@@ -1,8 +1,9 @@
 import { type Clock, systemClock } from '../../base/clock.ts'
 
 /**
- * Returns a system clock whose `close` cancels all its timers, present and future. Modules may leave a retry or a last
- * tick pending when they stop. That is harmless in a process that then exits, but not in one that continues.
+ * Returns a system clock whose `close` cancels all its timers, including any that are set later. A stopped broker may
+ * leave a timer pending, such as a retry. That is harmless if the process exits, but not if the broker is embedded in
+ * an application that keeps running.
  */
 export function closableClock(): Clock & { close(): void } {
   const pending = new Set<() => void>()

@@ -78,15 +78,18 @@ export class ServiceConnection {
    */
   ready(path: string): Promise<void> {
     this.#handshake ??= this.#authenticate(path).catch((error: unknown) => {
-      // The handshake failed, so stop using this connection. The exception is a peer that runs an older release:
-      // keeping its connection caches that finding, so later calls need not repeat the handshake.
+      // The handshake failed, so stop using this connection. But keep it if the reason is that the peer runs an older
+      // release. Later calls then get the same error immediately, without another handshake.
       if (!(error instanceof LegacyNodeError)) this.retire()
       throw error
     })
     return this.#handshake
   }
 
-  /** Returns the metadata that authenticates a call of the method on this connection. */
+  /**
+   * Returns the gRPC metadata (headers) that authenticates this node when it calls the method `path` on this
+   * connection.
+   */
   metadataFor(path: string): Metadata {
     const { identity } = this.#parts
     const metadata = new Metadata()

@@ -12,7 +12,7 @@ export interface FrameSenderOptions {
   nowMs: () => number
   /** Schedules a call of `flush`, which sends the frame being built, for the end of this event loop turn. */
   schedule: (sender: FrameSender) => void
-  /** Called with each frame that is complete and ready to be sent on the link. */
+  /** Called with each finished frame (a batch of RPC messages), to send it to the peer node. */
   push: (frame: OutFrame) => void
   /** Returns the bytes that the peer has not acknowledged. */
   bufferedBytes: () => number
@@ -104,7 +104,10 @@ export class FrameSender {
     this.#options.push(frame)
   }
 
-  /** Splits a message that is larger than a frame into parts, one per frame, so that it does not delay other links. */
+  /**
+   * Sends a message that is too large for one frame as several parts, one per frame. A single huge frame would delay
+   * the traffic on other connections between nodes.
+   */
   #writeLarge<Value>(type: MessageType, head: Head, size: number, codec: Codec<Value>, value: Value): void {
     const { frameBytesMax, nowMs } = this.#options
     const { channel, id, extra } = head

@@ -1,28 +1,34 @@
 import type { ServiceInstance, ServiceRegistry } from './contract.ts'
 import { rendezvous } from './rendezvous.ts'
 
-/** A traffic rule: tenants whose name begins with `prefix` are served by the service instances that have `tag`. */
+/**
+ * A rule that assigns tenants to servers. Tenants whose name begins with `prefix` are served by the servers (service
+ * instances) that are tagged with `tag`.
+ */
 export interface TrafficRule {
   /**
-   * A rule applies to a tenant by name prefix, and the longest matching prefix wins. {@link EVERY_TENANT} applies to
-   * tenants that match no other rule.
+   * The rule applies to tenants whose name starts with this prefix. If several rules match a tenant, the longest prefix
+   * wins. The special value {@link EVERY_TENANT} marks the default rule, for tenants that match no other.
    */
   prefix: string
   tag: string
   /**
-   * The fallback for when no service instance with the rule's tag can take a client. `any` serves the client on any
-   * instance, and `none` refuses the client.
+   * What to do with a client if no server that has the rule's tag is available. `any` lets any server serve the client,
+   * and `none` refuses the client.
    */
   otherwise: 'any' | 'none'
 }
 
 /**
- * The value that the default traffic rule has in place of a tenant name prefix. That rule applies to tenants that match
- * no other rule. No tenant name can contain this character.
+ * Used in place of a tenant name prefix to mark the default rule, which applies to tenants that match no other rule. It
+ * cannot clash with a real prefix, because tenant names never contain `*`.
  */
 export const EVERY_TENANT = '*'
 
-/** Chooses which instances of a service serve a tenant, by rules that map tenant name prefixes to instance tags. */
+/**
+ * Decides which servers (instances of a service) may serve a tenant. Servers have tags, and each rule maps a prefix of
+ * tenant names to one tag.
+ */
 export class ServiceDirectory {
   readonly #registry: ServiceRegistry
   readonly #service: string
@@ -33,7 +39,7 @@ export class ServiceDirectory {
     this.#service = service
   }
 
-  /** Adds a traffic rule, replacing any rule with the same tenant name prefix. */
+  /** Adds a rule that assigns tenants to servers. It replaces any rule for the same tenant name prefix. */
   set(rule: TrafficRule): void {
     this.#rules.set(rule.prefix, rule)
   }
@@ -42,12 +48,12 @@ export class ServiceDirectory {
     this.#rules.delete(prefix)
   }
 
-  /** All rules that assign tenants to tagged service instances, sorted by tenant name prefix. */
+  /** All rules that say which servers may serve which tenants, sorted by the tenant name prefix that they apply to. */
   get rules(): TrafficRule[] {
     return [...this.#rules.values()].sort((a, b) => (a.prefix < b.prefix ? -1 : 1))
   }
 
-  /** Returns the rule that restricts the tenant to tagged service instances, or null if any instance may serve it. */
+  /** Returns the rule that says which servers may serve the tenant, or null if no rule applies and any server may. */
   ruleFor(tenant: string): TrafficRule | null {
     if (this.#rules.size === 0) return null
     for (let length = tenant.length; length > 0; length--) {
@@ -57,15 +63,18 @@ export class ServiceDirectory {
     return this.#rules.get(EVERY_TENANT) ?? null
   }
 
-  /** Returns the service instances that have this tag and accept new work. */
+  /**
+   * Returns the servers (service instances) that have `tag` and accept new work: they are not draining and their weight
+   * is above 0.
+   */
   tagged(tag: string): ServiceInstance[] {
     const instances = this.#registry.instances(this.#service)
     return instances.filter(({ tags, draining, weight }) => !draining && weight > 0 && tags.includes(tag))
   }
 
   /**
-   * Chooses the instance to redirect a client to. All nodes make the same choice. Returns null if no candidate has a
-   * Server Reference.
+   * Chooses the server to which a client is redirected, among those that have `tag`. All nodes make the same choice for
+   * a client id. Returns null if none of them has an MQTT 5 Server Reference configured.
    */
   byKey(tag: string, clientId: string): ServiceInstance | null {
     return rendezvous(

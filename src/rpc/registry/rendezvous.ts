@@ -2,8 +2,8 @@ import { murmurFinish, murmurStep, pickByRendezvous, weightedScore } from '../..
 import type { ServiceInstance } from './contract.ts'
 
 /**
- * Chooses the instance for a key by weighted rendezvous hashing, or returns null if there is none. Nodes that see the
- * same instances choose the same one, and few keys move when an instance is added or removed.
+ * Chooses which of a service's servers (instances) handles `key`, by weighted rendezvous hashing. Returns null if there
+ * is none. Nodes that know the same servers make the same choice, and few keys move when a server is added or removed.
  */
 export function rendezvous(instances: readonly ServiceInstance[], key: string): ServiceInstance | null {
   return pickByRendezvous(instances, hash(key, SEED), scoreOf)

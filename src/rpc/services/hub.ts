@@ -8,7 +8,10 @@ export interface HubParts extends Omit<ClientParts, 'localHandler'> {
   expose?: (method: Method, handler: Handler) => void
 }
 
-/** Holds the servers of one node, and creates clients that call them directly and other nodes through a transport. */
+/**
+ * Holds this node's RPC service implementations, and creates clients for the services. A client calls a local
+ * implementation directly, and reaches other nodes over the network.
+ */
 export class ServiceHub implements ServiceHost {
   readonly #parts: HubParts
   /** The handlers of the RPC methods that this process serves, keyed by the method's gRPC path. */

@@ -31,15 +31,15 @@ export type Report = { readonly [tenant: string]: Readonly<ResourceUsage> }
 /** The interval in ms at which the token buckets of tenant rate limits are refilled. */
 export const TICK_MS = 50
 /**
- * The shorter interval at which token buckets are refilled while clients wait for quota. Smaller refills release
- * smaller bursts, which delay other tenants less.
+ * While clients are waiting for a rate limit, the token buckets are refilled more often than usual: at this interval,
+ * in ms. Smaller refills release smaller bursts, which delay other tenants less.
  */
 export const WAITING_REFILL_MS = 10
-/** The interval in ms at which the part of a tenant's cluster-wide quotas that each node may use is recomputed. */
+/** Each node may use a share of a tenant's cluster-wide quotas. The shares are recomputed at this interval, in ms. */
 const REALLOCATE_MS = 250
 /**
- * Interval in ms at which the quota allocator visits every tenant and applies changed limits. The throttle plugin is
- * polled ten times as often.
+ * Interval in ms at which every tenant is checked for changed quota limits. The plugin that can throttle tenants is
+ * polled at the shorter interval below.
  */
 const SCAN_MS = 1_000
 const THROTTLE_POLL_MS = 100
@@ -51,14 +51,14 @@ const SCAN_SLICE = 64
 /** A live node that has sent no usage report for this long is assumed to use an equal share of each quota. */
 const REPORT_STALE_MS = 3_000
 /**
- * A node reports its usage of a quota to the other nodes only above a threshold: `quota / nodes /
- * REPORT_THRESHOLD_DIVISOR`. Smaller usage needs no report, because {@link fairShare} grants every node at least that
- * much.
+ * A node reports its usage of a quota to the other nodes only if it exceeds an equal share of the quota divided by this
+ * number. Smaller usage needs no report, because every node is always granted at least that much (see {@link
+ * fairShare}).
  */
 const REPORT_THRESHOLD_DIVISOR = 40
 /**
- * A tenant's quota is divided among the nodes, and overbooked by this factor. Some nodes always leave part of their
- * share unused, so otherwise the tenant could never reach its quota.
+ * A tenant's quota is multiplied by this factor before it is divided among the nodes. Some nodes always leave part of
+ * their share unused, so without the extra margin the tenant could never reach its quota.
  */
 const OVERBOOKED = 1.02
 /** A tenant's quota state is discarded after this many consecutive periodic scans without activity. */
@@ -78,8 +78,8 @@ export class QuotaAllocator {
   /** The other live nodes that accept clients. */
   #others: readonly string[] = []
   /**
-   * The tenants that had clients waiting for a rate limit at the last periodic check. Their token buckets were last
-   * refilled at `#refilledAtMs`.
+   * The tenants whose clients were being delayed by a rate limit at the last check. `#refilledAtMs` is when the token
+   * buckets of these tenants were last refilled.
    */
   readonly #waiting = new Set<TenantQuotaUsage>()
   #refilledAtMs = 0
@@ -87,8 +87,8 @@ export class QuotaAllocator {
   #reallocatedAtMs = 0
   #scanAtMs = 0
   /**
-   * The state of the running periodic scan over all tenants. `rest` yields the remaining tenants, `seen` counts the
-   * scanned ones, and `elapsedMs` is the time since the previous scan.
+   * The progress of the periodic scan over all tenants, or null between scans. `rest` yields the tenants that are still
+   * to be visited, and `seen` counts those already visited. `elapsedMs` is the time since the previous scan.
    */
   #scan: { rest: Iterator<TenantQuotaUsage>; seen: number; elapsedMs: number } | null = null
   #polledAtMs = 0
@@ -120,8 +120,8 @@ export class QuotaAllocator {
     const known = this.#uses.get(tenant)
     if (known !== undefined) return this.#addStored(known)
     const limits = this.#options.limitsOf(tenant)
-    // If the tenant has a storage quota, track it even if it has no clients on this node. The nodes that serve its
-    // clients enforce that quota, so they need to know how much of its data is stored here.
+    // Track a tenant that has a storage quota, even if none of its clients are connected to this node. Other nodes
+    // enforce the quota, and they need this node to report how much of the tenant's data it stores.
     if (STORED.some((name) => limitOf(limits, name) < Number.POSITIVE_INFINITY)) this.of(tenant)
   }
 
@@ -140,8 +140,9 @@ export class QuotaAllocator {
   }
 
   /**
-   * Records another node's report of quota usage. The sender may be a node that stores ranges and serves no clients.
-   * @param whole true if the report replaces the node's previous one; false if it only updates the tenants that it
+   * Records another node's report of how much of their quotas the tenants use there. Nodes that only store data and
+   * serve no clients send such reports too.
+   * @param whole true if the report replaces the node's previous one; false if it updates only the tenants that it
    * lists
    */
   receiveReport(node: string, report: Report, whole: boolean, nowMs: number): void {
@@ -234,8 +235,9 @@ export class QuotaAllocator {
       const lines = reports.map((report) => report[use.tenant])
       for (const name of use.limitedRates) {
         const rate = use.rates[name]
-        // Every node computes the split of a tenant's quota by itself, so all must use the same input. Use the demand
-        // that this node last reported to the others, not its current demand.
+        // Every node calculates for itself how a tenant's quota is divided among the nodes. The results agree only if
+        // all nodes use the same numbers. So use the demand that this node last reported to the others, not its current
+        // demand.
         const wanted = [rate.wanted, ...lines.map((line) => line?.[name] ?? 0)]
         rate.setShare(fairShare(rate.limit * given, wanted, 0))
         rate.estimateDemand(elapsedMs, rate.limit / this.#nodes)
@@ -286,8 +288,8 @@ export class QuotaAllocator {
   }
 
   /**
-   * Drops stale quota usage reports from storage-only nodes. When such a node fails, other nodes take over its ranges
-   * and report their usage. Keeping the old report would count that usage twice.
+   * Drops outdated quota usage reports from nodes that store data but serve no clients. When such a node fails, other
+   * nodes take over its ranges and report the same data. Keeping its report would count that data twice.
    */
   #dropStaleReports(nowMs: number): void {
     for (const [node, { atMs }] of this.#reports) {

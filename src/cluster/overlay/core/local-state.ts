@@ -62,11 +62,11 @@ export class LocalState extends Source {
   }
 
   /**
-   * Handles a peer that claims to have a newer version of this node's gossiped state than this node itself. That peer
-   * would ignore all updates up to the claimed version. So this node jumps past that version and forces a full
-   * resynchronization.
+   * Called when a peer reports a version of this node's gossiped state that is higher than this node's own version.
+   * That peer would ignore all updates up to the reported version. So this node raises its own version above it, and
+   * makes peers fetch the whole state again.
    *
-   * Returns false if the claimed version is not newer, or is too high for any peer to accept.
+   * Returns false, and does nothing, if `claimed` is not higher, or is so high that no peer would accept it.
    */
   refute(claimed: number): boolean {
     const { entries } = this
@@ -84,8 +84,8 @@ export class LocalState extends Source {
   }
 
   /**
-   * Purges the tombstones of deleted gossip keys up to version `upTo`. This increments the version like any write, so
-   * that two copies with the same version always hold the same entries.
+   * Purges the tombstones of deleted gossip keys, up to version `upTo`. A purge changes the gossiped state, so it
+   * increments the state's version as a write does. Two copies with the same version thus always hold the same entries.
    */
   #purgeTombstones(upTo: number): void {
     const { entries } = this

@@ -6,11 +6,11 @@ import { gossipRounds } from './options.ts'
 import { hintBytes } from './wire.ts'
 
 /**
- * Number of consecutive checksum mismatches after which two nodes repair their copies of the gossiped map, even though
- * recent writes are still spreading. A few mismatches are normal during that time.
+ * Nodes compare checksums of their copies of the replicated map. While recent writes are still spreading by gossip, a
+ * mismatch is normal and is ignored. After this many mismatches in a row, the copies are repaired anyway.
  */
 const DIFFERENCES_MAX = 5
-/** Maximum size in bytes of the header of a gossip message that carries entries of the last-writer-wins map. */
+/** Bytes reserved for the header of a gossip message that carries entries of the replicated key-value map. */
 const PUSH_HEAD_BYTES = 16
 
 /**
@@ -23,8 +23,8 @@ export class LwwSync {
   readonly #self: NodeId
   readonly #context: Context
   /**
-   * The recently written keys of the last-writer-wins map, each with the number of gossip rounds in which it will still
-   * be sent.
+   * The keys of the replicated map that have changed recently and are still being gossiped. Each maps to its remaining
+   * number of gossip rounds.
    */
   readonly #recentlyChanged = new Map<string, number>()
   #differences = 0
@@ -60,7 +60,10 @@ export class LwwSync {
     this.#write(this.map.write(key, null, TOMBSTONE_TTL_MS, this.#self, wallMs), hosts, wallMs)
   }
 
-  /** Returns up to `bytes` of recent writes for this gossip round. Those that do not fit go first in the next round. */
+  /**
+   * Returns the recent writes to the replicated map that are gossiped in this round, up to a size of `bytes`. Writes
+   * that do not fit go first in the next round.
+   */
   nextGossip(bytes: number): HintPush | null {
     const hints: Hint[] = []
     let remainingBytes = bytes - PUSH_HEAD_BYTES
@@ -78,7 +81,7 @@ export class LwwSync {
     return hints.length === 0 ? null : { type: 'hints', isGossip: true, more: false, buckets: [], hints }
   }
 
-  /** Handles a peer's checksum of its whole copy of the gossiped last-writer-wins map. */
+  /** Compares a peer's checksum of the replicated map with this node's, and starts a repair if they keep differing. */
   onSum(sum: readonly [number, number], reply: Reply): void {
     const own = this.map.sum
     if (own[0] === sum[0] && own[1] === sum[1]) {
@@ -107,9 +110,9 @@ export class LwwSync {
       const hints = byBucket.get(bucket) ?? []
       const size = hints.reduce((sum, hint) => sum + hintBytes(hint), 1)
       more = bytes + size > reply.freeBytes
-      // The reply carries the entries of the hash buckets in which this node's map differs from the peer's. If not even
-      // the first bucket fits, send as many of its entries as possible. Do not list that incomplete bucket in
-      // `buckets`, because the peer responds to every listed bucket by sending its own entries.
+      // Two nodes repair their copies of the replicated map by exchanging the hash buckets that differ. If even the
+      // first bucket is too large for this reply, send as many of its entries as fit. Do not list such a partial bucket
+      // in `buckets`, because the peer would treat it as complete and send back its own entries.
       if (more && buckets.length === 0) bytes += this.#addFitting(hints, reply.freeBytes - bytes, pushed)
       if (more) break
       bytes += size
@@ -125,8 +128,8 @@ export class LwwSync {
       if (this.#merge(hint, wallMs) && push.isGossip) this.#startGossip(hint, hosts)
     }
     if (push.buckets.length > 0) this.#sendMissing(push, reply)
-    // Start another checksum comparison only if this message changed the map, so that the repair exchange always
-    // terminates.
+    // The peer has more differing entries than fit into its message. Continue the repair with another checksum
+    // comparison, but only if this message changed our copy of the map. Otherwise the exchange might never end.
     if (push.more && this.#context.counters.hintsApplied > hintsApplied) this.#compare(reply)
   }
 
@@ -136,7 +139,8 @@ export class LwwSync {
   }
 
   /**
-   * Compares the hash buckets that the peer sent with the local ones, and replies with the entries that the peer lacks.
+   * Part of repairing the replicated map: the peer has sent its entries for some hash buckets. Replies with this node's
+   * entries in those buckets that the peer lacks or has in an older version.
    */
   #sendMissing(push: HintPush, reply: Reply): void {
     const theirs = new Map(push.hints.map((hint) => [hint.key, hint]))
@@ -156,8 +160,8 @@ export class LwwSync {
   }
 
   /**
-   * Appends as many entries of the gossiped map to `to` as fit into the byte limit, starting at a random one. Returns
-   * their size in bytes.
+   * Fills the remaining space of a gossip message with entries of the replicated map. Starting at a random entry, it
+   * appends as many to `to` as fit into `remainingBytes`. Returns their size in bytes.
    */
   #addFitting(hints: readonly Hint[], remainingBytes: number, to: Hint[]): number {
     const start = this.#context.random.below(hints.length)
@@ -180,7 +184,10 @@ export class LwwSync {
     this.#recentlyChanged.set(hint.key, gossipRounds(hosts, this.#context.options))
   }
 
-  /** Merges a write into the shared map and emits the resulting events. Returns true if the map changed. */
+  /**
+   * Merges a write into this node's copy of the replicated map, and emits the resulting events. Returns true if the map
+   * changed.
+   */
   #merge(hint: Hint, wallMs: number): boolean {
     const { counters, outbox } = this.#context
     const merged = this.map.merge(hint, wallMs)

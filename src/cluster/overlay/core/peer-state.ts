@@ -5,8 +5,9 @@ import { NODE_BYTES_MAX, NODE_ENTRIES_MAX, VERSION_LEAP_MAX } from './options.ts
 import { type Entry, entryBytes, VersionedMap } from './versioned-map.ts'
 
 /**
- * Returns the 48-bit hash that identifies one process of a node in anti-entropy digests. A hash collision loses no
- * data, and only delays updates from the two colliding nodes.
+ * Returns a 48-bit hash that identifies one run of a node. Nodes use it as a short id when they compare which versions
+ * of each other's gossiped state they have. A collision loses no data. It only delays the updates from the two
+ * colliding nodes.
  */
 export function sourceIdOf(host: NodeId, generation: number): number {
   const [a, b] = hashText(`${host} ${generation}`)
@@ -22,14 +23,14 @@ export abstract class Source {
   readonly generation: number
   readonly sourceId: number
   /**
-   * The key-value entries that the node publishes through gossip. They include every write up to the current version
-   * number, without gaps.
+   * The key-value entries that one node (this one or a peer) publishes through gossip. They reflect all of that node's
+   * writes up to `entries.version`, without gaps.
    */
   entries = new VersionedMap()
   abstract readonly position: Position
   /**
-   * The number of remaining gossip rounds in which the latest version of this node's key-value entries will be
-   * announced.
+   * After these key-value entries change, their new version number is announced for several gossip rounds. This is the
+   * number of rounds that remain.
    */
   rounds = 0
 
@@ -54,16 +55,18 @@ export interface Change {
 export type Rejection = 'stale' | 'gap' | 'refused'
 
 /**
- * This node's copy of the key-value entries that another node publishes through gossip. Each run of that node has its
- * own copy.
+ * This node's copy of the key-value entries that a peer publishes through gossip. When the peer restarts, it gets a new
+ * copy.
  *
- * The copy can miss a deletion, if the tombstone is purged before it arrives here. All entries are then fetched again
- * into a second map. The old map is still read and forwarded until the new one is complete.
+ * The copy misses a deletion if the peer purges the tombstone before this node has received it. In that case this node
+ * rebuilds the copy by fetching all entries again. Until that is complete, it keeps reading the old copy and gossiping
+ * it to others.
  */
 export class PeerState extends Source {
   /**
-   * The highest version of a peer's gossiped state that this node has requested. Until `requestedUntilMs`, that version
-   * is not requested again from any node. The initial value is 1, so that the state of a newly seen peer is requested.
+   * The highest version of the peer's gossiped entries that this node has asked for. To avoid duplicate requests, it
+   * does not ask any node for that version again before `requestedUntilMs`. It starts at 1, so that the entries of a
+   * newly seen peer count as missing and are fetched.
    */
   requestedVersion = 1
   requestedUntilMs = 0
@@ -76,8 +79,9 @@ export class PeerState extends Source {
   }
 
   /**
-   * Applies a batch of gossiped changes (a delta) to this copy, and returns the keys that changed for readers. While
-   * all entries are being fetched again, readers keep the old copy, so no changes are returned.
+   * Applies a batch of gossiped changes to this node's copy of a peer's key-value entries, and returns the changes.
+   * Returns no changes while the copy is being rebuilt from scratch, because readers see the old copy until that is
+   * done.
    */
   apply(delta: Delta): Change[] | Rejection {
     if (delta.last > Math.max(this.entries.version, this.position.version) + VERSION_LEAP_MAX) return 'refused'
@@ -85,9 +89,9 @@ export class PeerState extends Source {
     const contained =
       resync === null ? this.entries.version : Math.max(resync.entries.version, resync.entries.purgedVersion)
     if (delta.purgedVersion > contained) return this.#beginResync(delta)
-    // This node is rebuilding its copy of another node's gossiped entries, from updates that any node may send. Ignore
-    // an update whose sender has missed deletions that the new copy already reflects. It could bring the deleted keys
-    // back.
+    // This node is rebuilding its copy of a peer's gossiped entries. Any node may send the updates for that, including
+    // one that is behind. Ignore an update that predates deletions which the new copy already reflects, because it
+    // could bring the deleted keys back.
     if (resync !== null) return delta.last < resync.entries.purgedVersion ? 'stale' : this.#continueResync(delta)
     const changes = extend(this.entries, delta)
     if (typeof changes !== 'string') this.entries.forget(delta.purgedVersion)

@@ -52,7 +52,7 @@ export type BootstrapInput =
   /** The resolved seed addresses. `complete` is true if every name resolved. */
   | { type: 'seeds'; addresses: readonly Address[]; complete: boolean }
   | { type: 'user-data'; present: boolean }
-  /** The founder has initialized the cluster and persisted the result. */
+  /** This node has finished founding a new cluster, and has saved the cluster's initial state to disk. */
   | { type: 'founded' }
   /** Another node has been seen in this node's cluster. */
   | { type: 'member-joined' }
@@ -97,23 +97,23 @@ const REPLY_INTERVAL_MS = 500
  * meet.
  *
  * - A node without seeds founds a cluster immediately. A node whose only seed is itself listens for 3 s first.
- * - With `expect` set to N, a cluster forms when N nodes without a cluster all see each other.
+ * - With the option `expect` set to N, a cluster forms when N nodes without a cluster all see each other.
  *   The founder is the node with the lowest id among those that have `expect` set.
  * - A node with other seeds and no `expect` waits, and reports that it is waiting.
  * - A node without a cluster joins the first cluster that it meets with the same cluster name.
- * - A cluster is fresh if it has no user data and never had a second node.
- *   A fresh cluster dissolves when it meets an older or a non-fresh one. Any other two clusters refuse to merge.
+ * - A cluster is fresh if it has no user data and never had a second node. When a fresh cluster meets an older or a
+ *   non-fresh one, its node wipes it and joins the other. Any other two clusters refuse to merge.
  *
- * If N is the total number of nodes, at most one node founds a cluster. The founder needs the support of all N nodes,
- * given in replies to its recent discovery messages. No node supports an id higher than its own.
+ * If N is the total number of nodes, two nodes can never both found a cluster. All N nodes must name the founder as
+ * their choice, in replies to its recent discovery messages, and no node chooses an id higher than its own.
  */
 export class ClusterBootstrap {
   hellos: { to: Address; hello: Hello }[] = []
   readonly events: BootstrapEvent[] = []
   #cluster: ClusterIdentity | null
   /**
-   * A node that founded a single-node cluster may wipe it in order to join another cluster. During that wipe, this is
-   * the cluster to join. Otherwise it is null.
+   * Set while this node is wiping its own single-node cluster in order to join another cluster, and otherwise null. It
+   * holds that other cluster's identity and an address at which to contact it.
    */
   #dissolving: { into: ClusterIdentity; contact: Address } | null = null
   readonly #options: BootstrapOptions
@@ -125,7 +125,8 @@ export class ClusterBootstrap {
   #userData: boolean
   readonly #discoveredNodes = new Map<NodeId, DiscoveredNode>()
   /**
-   * The send times of recent discovery messages by sequence number, used to compute the age of a reply that echoes one.
+   * When each recent discovery message was sent, by sequence number. A reply repeats the sequence number that it
+   * answers, so this shows how old the reply can be.
    */
   readonly #sentMs: { seq: number; atMs: number }[] = []
   readonly #repliedAtMs = new Map<Address, number>()
@@ -149,16 +150,16 @@ export class ClusterBootstrap {
   }
 
   /**
-   * The identity of the current cluster. Null before one has formed, and while the node wipes its own cluster to join
-   * another.
+   * The identity of this node's cluster, or null if it has none yet. Also null while the node is wiping its single-node
+   * cluster in order to join another.
    */
   get cluster(): ClusterIdentity | null {
     return this.#dissolving === null ? this.#cluster : null
   }
 
   /**
-   * The cluster identity to store on disk. While this node leaves its own cluster to join another, `cluster` is null,
-   * but this still returns the old identity.
+   * The cluster identity to store on disk. It differs from {@link cluster} only while this node is wiping its
+   * single-node cluster to join another: this getter then still returns the old identity.
    */
   get kept(): ClusterIdentity | null {
     return this.#cluster
@@ -247,8 +248,9 @@ export class ClusterBootstrap {
   }
 
   /**
-   * True if this node may found the cluster. It must see the expected number of nodes. Each of those nodes must support
-   * it as founder, see the same set of nodes, and have replied to one of its recent discovery messages.
+   * True if this node may found the cluster. It must have discovered the expected number of nodes. Each of them must
+   * have chosen this node as the founder, must see the same set of nodes, and must have replied to a recent discovery
+   * message from this node.
    */
   #mayFormTogether(now: number): boolean {
     const { self, expect } = this.#options
@@ -292,8 +294,8 @@ export class ClusterBootstrap {
       if (cluster !== null) return this.#adopt(cluster, hello.address)
       this.#recordDiscovery(from, header, hello, now)
     } else if (cluster !== null && cluster.id !== this.#cluster.id) this.#onOtherCluster(cluster, hello, now)
-    // Only a node that has a cluster replies to a discovery message. A node without one sends its own periodically
-    // anyway.
+    // Reply to a discovery message only if this node belongs to a cluster. Otherwise no reply is needed, because the
+    // node sends its own discovery messages periodically.
     if (hello.wantsReply && this.#cluster !== null) this.#sendHello(from, false, now)
   }
 
@@ -303,9 +305,9 @@ export class ClusterBootstrap {
     if (known === undefined && this.#discoveredNodes.size >= DISCOVERED_NODES_MAX) return
     let { echo } = hello
     if (known !== undefined && known.generation === header.generation) {
-      // Ignore a discovery message that arrived out of order.
-      // `echo` is the sequence number of the last discovery message that the sender received from this node. Keep the
-      // highest value seen, because a message sent to another address of this node may have no `echo`.
+      // Ignore a discovery message that is older than one already received from its sender.
+      // Otherwise keep the highest `echo` seen so far. `echo` confirms the last of our discovery messages that the
+      // sender has received, and it may be missing if the sender used another of our addresses.
       if (known.hello.seq > hello.seq) return
       echo = Math.max(echo, known.hello.echo)
     }
@@ -318,8 +320,9 @@ export class ClusterBootstrap {
   }
 
   /**
-   * Handles a discovery message from another process that uses this node's id. It counts as a duplicate node only if
-   * such messages keep arriving for a second, which rules out delayed packets from before a restart.
+   * Handles a discovery message whose sender has the same node id as this node. It could be a delayed packet from
+   * before this node restarted. A duplicate node is therefore reported only if such messages keep arriving for a
+   * second.
    */
   #onDuplicateId(from: Address, header: Header, now: number): void {
     if (this.#duplicate === null || this.#duplicate.generation !== header.generation)
@@ -340,8 +343,8 @@ export class ClusterBootstrap {
       this.events.push({ type: 'dissolve', clusterId: own.id, into: other.id, contact: hello.address })
       return
     }
-    // The other cluster is a single node without user data. When that node receives our reply, it will wipe its cluster
-    // and join ours, so do not report a conflict.
+    // We have met another cluster that consists of one node and has no user data. When that node receives our reply, it
+    // will abandon its cluster and join ours. So there is no conflict to report.
     if (hello.fresh && (!this.#fresh() || !older)) return
     const reportedMs = this.#refusedMs.get(other.id)
     if (reportedMs !== undefined && now - reportedMs < REFUSED_EVENT_MS) return

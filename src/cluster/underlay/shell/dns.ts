@@ -65,8 +65,8 @@ export interface AdvertiseOptions {
   ip: string
   port: number
   /**
-   * Resolves the addresses of the seed nodes. It is called only if the listen address is a wildcard. The node then
-   * advertises the local address from which it can reach a seed.
+   * Returns the addresses of the seed nodes. They are needed only if this node listens on a wildcard address. The node
+   * then advertises whichever of its own addresses can reach a seed.
    */
   seeds: () => Promise<readonly Address[]>
 }

@@ -34,9 +34,11 @@ export const FEED: StreamChannel<FeedRequest, Uint8Array> = {
 }
 
 /**
- * The RPC channel for requests to watch a session's queue on another node, and for forwarded QoS 0 messages. The
- * queue's updates come back on the stream {@link FEED}. Both share one ordered connection, so a request never arrives
- * before that stream is open.
+ * The RPC channel on which a node asks another node for the updates of a session's queue. It also carries forwarded QoS
+ * 0 messages.
+ *
+ * The updates come back on a separate RPC stream, {@link FEED}. The channel and the stream use the same ordered
+ * connection, so a request cannot overtake the opening of its stream.
  */
 export const WATCH: MessageChannel<Uint8Array> = {
   type: 'message',

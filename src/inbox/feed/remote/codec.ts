@@ -1,19 +1,20 @@
 /**
- * Wire format for watching a session's queue from another node. The watching node sends requests to the node that leads
- * the queue's range, and receives a stream of updates.
+ * Wire format for watching a session's queue from another node. The watching node sends batches of requests to the
+ * leader of the range that stores the queue. The leader responds with a stream of updates.
  *
- *     requests: format u8 | stream varint | (type u8 | name | fields)...      to the range leader's node
- *     updates:  format u8 | (type u8 | name | fields)...                      one chunk of the response stream
+ *     batch of requests:  format u8 | stream varint | (type u8 | name | fields)...
+ *     chunk of updates:   format u8 | (type u8 | name | fields)...
  *
- * `format` is the format version, `stream` is the id of the update stream, and `name` is the queue's key prefix as a
- * string (see `nameOf`). The fields depend on the type.
+ * `format` is the format version, and `stream` is the id of the update stream. `name` identifies the queue: it is the
+ * queue's storage key prefix as a string (see `nameOf`). The `fields` depend on the `type` of the request or update.
  *
- * An update may arrive after its session has been replaced by a new one with the same name and sequence numbers. From
- * format 2 on, the update types `tail` and `grown` therefore end with the session's incarnation, a number that tells
- * the two sessions apart. From format 3 on, the type `attached` includes how many times a connection has attached to
- * the session.
+ * Format 2 adds the session's incarnation number to the end of the updates that report new messages (`tail` and
+ * `grown`). A late update could otherwise be mistaken for one of a newer session with the same name and sequence
+ * numbers.
  *
- * Hot path: a pushed entry is encoded once, and a message for several queues is written once per chunk.
+ * Format 3 adds a counter to the update `attached`: how many times a connection has attached to the session.
+ *
+ * Hot path: each queue entry is encoded once, and a message for several queues is written once per chunk.
  */
 
 import { BinaryWriter } from '../../../base/binary.ts'
@@ -25,14 +26,15 @@ import { createRecordReader, damaged, type RecordReader } from '../../store/wire
 
 export type WatchRequest =
   /**
-   * Asks the range's leader to send updates of the session queue `name`. If `connection` is set, `name` is a shared
-   * subscription's queue instead, and the leader sends the messages that it assigns to that connection.
+   * A request to receive the updates of the session queue `name`, sent to the leader of the range that stores it. For a
+   * shared subscription's queue, `connection` identifies the member's connection, and the leader sends the messages
+   * that are assigned to that member.
    */
   | { type: 'watch'; name: string; connection: string }
   | { type: 'unwatch'; name: string; connection: string }
   /**
-   * Flow control for a session queue that another node follows. The range leader may send that node the queue's entries
-   * up to sequence number `upTo`. For later entries, it sends only the newest sequence number.
+   * Flow control: allows the range leader to send the messages of the session queue `name` up to sequence number
+   * `upTo`. When the queue grows beyond that, the leader reports only its newest sequence number.
    */
   | { type: 'limit'; name: string; upTo: number }
   | ForwardedQos0
@@ -50,24 +52,24 @@ export interface ForwardedQos0 {
   retain: boolean
   subscriptionIds: readonly number[]
   /**
-   * Keeps a forwarded QoS 0 message from overtaking the client's queued messages: it is delivered after the queue entry
-   * with sequence number `after`. For a shared subscription, `inbox` names the receiving member. Otherwise `inbox` is
-   * empty.
+   * Keeps this forwarded QoS 0 message from overtaking messages that are already queued for the client. It must be
+   * delivered after the queued message with sequence number `after`. `inbox` is empty, except for a shared
+   * subscription, where it names the session of the member that gets the message.
    *
-   * Sent only when the feature gate `qos0-order` is open, because earlier releases cannot read it.
+   * Earlier releases cannot read this field, so it is sent only once the feature gate `qos0-order` is enabled.
    */
   position?: { inbox: string; after: number }
 }
 
 export type FeedUpdate =
   /**
-   * Confirms a request to watch a session's queue: from now on the range leader sends every update of it. The watching
-   * node must query the queue state to learn of earlier updates.
+   * The range leader confirms that it will send all future updates of a session's queue, as another node has requested.
+   * Earlier updates are not sent, so that node must now query the queue's current state.
    */
   | { type: 'watching'; name: string; connection: string }
   /**
-   * Tells the node that watches a session's queue that no more updates will come, because the sender does not lead the
-   * range that stores the queue.
+   * The sender will send no more updates of this session queue, because it is not the leader of the range that stores
+   * the queue.
    */
   | { type: 'lost'; name: string; connection: string }
   | { type: 'tail'; name: string; sequence: number; incarnation: number | undefined }
@@ -87,8 +89,8 @@ const UPDATE_TYPES = ['watching', 'lost', 'tail', 'grown', 'assigned', 'attached
 const REASONS = ['expired', 'removed', 'replaced'] as const
 
 /**
- * Encodes a batch of requests for the node that leads a range of session queues. With these requests, this node starts,
- * stops or limits the updates that it receives about each queue.
+ * Encodes a batch of requests to the leader of a range that stores session queues. Each request asks the leader to
+ * start, stop or limit sending the updates of one queue to this node.
  */
 export class WatchRequestWriter {
   readonly #writer = new BinaryWriter(1_024)
@@ -99,8 +101,9 @@ export class WatchRequestWriter {
   }
 
   /**
-   * Appends a request about a watched session queue to the batch for the node that leads the queue's range.
-   * @param stream the id of the stream of queue updates that the request belongs to, or 0 for none
+   * Adds a request about one session queue to the batch. The batch is later sent to the leader of the range that stores
+   * the queue.
+   * @param stream the id of the RPC stream on which the leader should send the queue's updates, or 0 for none
    */
   write(stream: number, request: WatchRequest): void {
     const writer = this.#writer

@@ -30,8 +30,8 @@ interface Watch {
   name: string
   key: Uint8Array
   /**
-   * If the watched queue belongs to a shared subscription, the connection id of the member that reads it. Empty for a
-   * session's own queue.
+   * For a shared subscription's queue, the id of the client connection that reads from it. Empty for the queue of a
+   * single session.
    */
   connection: string
   upTo: number
@@ -49,20 +49,20 @@ const CHUNK_BYTES = 256 * 1024
  */
 const HELD_BYTES_MAX = 16 * 1024 * 1024
 /**
- * Interval of the heartbeats on idle RPC streams of queue updates, and of the check whether this node still leads their
- * ranges.
+ * Interval in ms of two periodic tasks: sending a heartbeat on each idle stream of session queue updates, and checking
+ * that this node still leads the ranges that store those queues.
  */
 const HEARTBEAT_MS = 1_000
 /** Maximum number of session queues whose updates one other node may watch. Further requests are rejected. */
 const WATCHES_MAX = 1_000_000
 
 /**
- * Streams changes of session queues (inboxes) from the node that leads their range to the nodes where their clients are
- * connected.
+ * Streams the changes of session queues (inboxes) to other nodes. It runs on the leader of the range that stores a
+ * queue, and sends to the node where the queue's client is connected.
  *
- * On the receiving node, a feed reads one queue and delivers its messages to the client. The feed subscribes to the
- * queue's changes, waits for the confirmation `watching`, and then queries the queue's state, so it misses no update.
- * If flow control forces this server to skip updates, it sends `watching` again, and the feed repeats its query.
+ * On that node, a reader (feed) delivers the queue's messages to the client. To miss no update, the reader first
+ * subscribes to the changes, then waits for the confirmation `watching`, and only then queries the queue's state. If
+ * flow control forces this server to skip updates, it sends `watching` again, which makes the reader repeat its query.
  *
  * Hot path: a queue entry is encoded once, into a buffer that is sent at the end of the event loop turn.
  */
@@ -236,8 +236,8 @@ export class FeedWatchServer {
 }
 
 /**
- * The RPC stream that sends session queue updates to one other node. While flow control blocks the stream, updates are
- * dropped instead of buffered. When the stream resumes, the queue readers that missed updates are notified.
+ * The RPC stream that sends updates of session queues to one other node. While flow control blocks the stream, updates
+ * are dropped instead of buffered. When the stream resumes, that node is told which queues had updates dropped.
  */
 class Stream {
   readonly number: number
@@ -245,8 +245,8 @@ class Stream {
   readonly watches = new Set<Watch>()
   readonly #writer: FeedUpdateWriter
   /**
-   * For each session queue, the newest entry that was not sent to the node that watches the queue, because that node
-   * had no flow control credit left.
+   * Without flow control credit, a session queue's new messages are not sent to the node that watches the queue. This
+   * maps each such queue to the sequence number of its newest unsent message.
    */
   readonly #tails = new Map<string, { sequence: number; incarnation: number }>()
   readonly #missed = new Set<Watch>()
@@ -271,8 +271,8 @@ class Stream {
   }
 
   /**
-   * Writes a session queue update to the RPC stream to the watching node. Returns true if the update included a whole
-   * queue entry.
+   * Sends one change of a session queue to the node that watches the queue. Returns true if this sent a queued message
+   * itself, rather than only a notification.
    */
   writeEffect(watch: Watch, effect: ForwardedEffect): boolean {
     if (this.#stalled) {
@@ -290,8 +290,8 @@ class Stream {
   }
 
   /**
-   * Resumes sending session queue updates to the other node once flow control allows it, and notifies the queue readers
-   * that missed some.
+   * Called when flow control unblocks the stream. Resumes sending updates of session queues, and tells the receiving
+   * node which queues had updates dropped meanwhile.
    */
   ready(): void {
     if (!this.#stalled) return
@@ -351,9 +351,9 @@ class Stream {
   }
 
   /**
-   * Sends the buffered session queue updates to the node that watches those queues. If flow control blocks the RPC
-   * stream, the updates stay in the buffer. While the stream is blocked, further updates are dropped, and only control
-   * messages (`lost`, `watching`) are added to the buffer.
+   * Sends the buffered updates of session queues to the node that watches those queues. If flow control blocks the RPC
+   * stream, they stay in the buffer. Until the stream resumes, new updates are dropped. Only the messages that confirm
+   * or end a watch (`watching`, `lost`) are still buffered.
    */
   #send(): void {
     if (this.#ended) return

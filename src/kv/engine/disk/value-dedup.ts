@@ -2,16 +2,22 @@ import type { Write } from '../engine.ts'
 import { viewOf } from './layout.ts'
 
 /**
- * Value deduplication: a value that many keys of one batch share is stored once, and the keys store references to it.
+ * Value deduplication. If one write batch puts the same value under many keys, the value is stored once, and the keys
+ * store references to it.
  *
- * A publish to ten thousand queues writes ten thousand equal values. With 1 KB payloads, that cost 5 KB per queue in
- * log, SST and compaction writes. References cost a tenth of that (benchmark: `offline-fan-out`).
+ * For example, a publish to ten thousand session queues writes ten thousand equal values. Without deduplication, a 1 KB
+ * payload causes 5 KB of disk writes per queue (log, SST files and compaction). References cost a tenth of that
+ * (benchmark: `offline-fan-out`).
  *
- *     internal family:  "shared" id u64 BE | length u32 BE | family index u8 -> the value
- *     other families:   key -> MARK 8 bytes | id u64 BE | length u32 BE | family index u8
+ * The value is stored in the internal column family. A reference is stored in its key's own column family, and starts
+ * with the constant MARK:
  *
- * A value and its references are written atomically. Readers never see references, so none is ever copied to another
- * key. An unreferenced value therefore stays unreferenced and can be deleted at any time: see `rocksdb/value-gc.ts`.
+ *     value:      "shared" id u64 BE | length u32 BE | column family index u8 -> the value
+ *     reference:  key -> MARK 8 bytes | id u64 BE | length u32 BE | column family index u8
+ *
+ * A value and its references are written atomically. Reads return the value and never the reference, so no new
+ * reference to it can appear later. Once a value has no references, it can therefore be deleted at any time: see
+ * `rocksdb/value-gc.ts`.
  */
 export const SHARED_PREFIX: Uint8Array = Buffer.from('shared')
 const MARK = Buffer.from([0xf1, 0x0c, 0x6b, 0x5a, 0xe2, 0x94, 0x01, 0xdd])
@@ -28,8 +34,9 @@ const VALUE_BYTES_MIN = 256
 export type Share = (familyIndex: number, bytes: number) => number
 
 /**
- * True if a stored value is a reference to a deduplicated value (one stored once for many keys). Ordinary values cannot
- * be mistaken for references: one that looks like a reference is itself stored as a deduplicated value.
+ * True if a stored value is only a reference to a deduplicated value, which is stored once for many keys. References
+ * are recognized by their length and prefix. A real value that happens to look like a reference is never stored
+ * directly: it is stored behind a reference too.
  */
 export function isReference(value: Uint8Array): boolean {
   if (value.length !== REFERENCE_BYTES || value[0] !== MARK[0]) return false
@@ -72,8 +79,8 @@ export function referenceTo(id: number, bytes: number, familyIndex: number): Uin
 }
 
 /**
- * Returns the values that many keys of a write batch share and that should be stored only once. Usually there are none,
- * and the result is null.
+ * Finds the values in a write batch that are written under many keys, and so should be stored only once. Returns null
+ * if there are none, which is the usual case.
  */
 export function findShared(writes: readonly { write: Write }[]): Set<Uint8Array> | null {
   let found: Set<Uint8Array> | null = null

@@ -16,7 +16,7 @@ const START_BYTES = 64 * 1024
  */
 const KEPT_BYTES_MAX = 4 * 1024 * 1024
 const KEPT_MAX = 2
-/** Keys and values up to this length are copied with a loop, which is faster than `set()`. */
+/** Keys and values up to this many bytes are copied with a loop, which is faster for them than `Uint8Array.set`. */
 const LOOP_BYTES_MAX = 24
 
 /**
@@ -26,12 +26,15 @@ export class WriteGroup {
   bytes: Uint8Array
   used = 0
   readonly batches: Batch[] = []
-  /** The total size of the keys and values that these batches write to each column family, in the order of FAMILIES. */
+  /**
+   * The bytes of keys and values that this group of write batches writes to each column family. The array has the same
+   * order as FAMILIES.
+   */
   readonly familyBytes = FAMILIES.map(() => 0)
   sync = false
   /**
-   * The highest id of a deduplicated value that these write batches store, or 0 if there is none. A deduplicated value
-   * is stored once, and many keys refer to it by id.
+   * A value that many keys have in common is stored only once, under an id. This is the highest such id that this group
+   * of write batches stores, or 0 if there is none.
    */
   sharedId = 0
   readonly waiters: { resolve: () => void; reject: (error: Error) => void }[] = []
@@ -43,8 +46,8 @@ export class WriteGroup {
   }
 
   /**
-   * Serializes a write batch into the buffer. Passing `share` lets several keys share one stored copy of the same
-   * value: see `value-dedup.ts`.
+   * Serializes a write batch into the buffer. If `share` is given, a value that many keys have in common is stored only
+   * once: see `value-dedup.ts`.
    */
   add(batch: Batch, share: Share | null = null): void {
     const start = this.used

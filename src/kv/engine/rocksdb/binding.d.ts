@@ -1,6 +1,6 @@
 /**
- * The low-level functions that FlockMQ uses from `@nxtedition/rocksdb` 12.2.12 (RocksDB 9.7). All but open and close
- * block.
+ * The low-level functions that FlockMQ uses from `@nxtedition/rocksdb` 12.2.12 (RocksDB 9.7). Opening and closing a
+ * database are asynchronous. All other functions block the calling thread.
  */
 declare module 'rocksdb/binding.js' {
   /** The following types are opaque handles to native RocksDB objects. */
@@ -23,8 +23,8 @@ declare module 'rocksdb/binding.js' {
     compaction: 'level' | 'universal'
     memtableMemoryBudget: number
     /**
-     * RocksDB compression. False selects the binding's default: none in levels 0 and 1, and ZSTD in deeper levels. True
-     * adds trained ZSTD dictionaries.
+     * Whether ZSTD compression uses trained dictionaries. False does not turn compression off. It selects the binding's
+     * default: none in LSM levels 0 and 1, and plain ZSTD in deeper levels.
      */
     compression: boolean
     cacheSize: number

@@ -35,8 +35,9 @@ const ATTEMPT_MS_MAX = 5_000
 type Callback = (error: Error | null) => void
 
 /**
- * The leader's side of the merge protocol, for both the left and the right range. It keeps no essential state: a new
- * leader resumes from the range's applied merge state. Log entries are shown in brackets.
+ * Merges a range into its left-hand neighbour. It runs on the leaders of both ranges. The left leader asks the right
+ * range to stop serving requests (freeze), and then commits the merge. If it cancels the merge instead, it asks the
+ * right range to resume (thaw). Raft log entries are shown in brackets:
  *
  *     left                                           right
  *     begin --> [merge-begin]
@@ -46,12 +47,17 @@ type Callback = (error: Error | null) => void
  *     tick  -------- request: thaw ----------------> [thaw]
  *     response <---- thawed ------------------------
  *        '--> [merge-end]
+ *
+ * This class keeps no essential state. A new leader resumes the merge from the log entries that it has applied.
  */
 export class Merger {
   readonly #replica: MergingReplica
   /** The monotonic time, in ms, at which this leader first saw the current merge attempt. */
   #sinceMs: number | null = null
-  /** Whether a log entry of the range merge is in flight. The merge's next step waits for that entry's result. */
+  /**
+   * True while a log entry that was proposed for a range merge has no result yet. The merge takes no further step until
+   * then.
+   */
   #proposing = false
   /** The completion callback of the caller that started the range merge. */
   #waiting: Callback | null = null
@@ -61,7 +67,7 @@ export class Merger {
     this.#replica = replica
   }
 
-  /** Whether this replica leads the left range of an unfinished merge. */
+  /** True if this replica is the leader of a range that is in the process of absorbing its right-hand neighbour. */
   get busy(): boolean {
     return this.#replica.group.leads && this.#replica.range.merge.taking !== null
   }
@@ -97,16 +103,16 @@ export class Merger {
   }
 
   /**
-   * Advances the merge on the leader of the left-hand range. Returns the request to send to the right-hand range's
-   * leader, if any.
+   * Takes the next step in merging two adjacent ranges. Runs on the leader of the left-hand range. Returns the request
+   * to send to the right-hand range's leader, if any.
    */
   tick(nowMs: number, right: MergingReplica | undefined): MergeRequest | null {
     const { taking } = this.#replica.range.merge
     if (taking === null || this.#proposing || !this.#replica.group.established) return null
     this.#sinceMs ??= nowMs
     const { version, stores, cancelled } = taking
-    // A cancelled merge is over once the right-hand range has been unfrozen and serves requests again. Unfreezing
-    // increments that range's `epoch.version`, so check for a higher version.
+    // When a merge is cancelled, the right-hand range must resume serving requests before the merge counts as over.
+    // That range increments its `epoch.version` when it resumes, so check for a higher version.
     const isOver = cancelled && right !== undefined && right.range.descriptor.epoch.version > version
     if (isOver) this.#decide('merge-end', '')
     else if (!cancelled && nowMs - this.#sinceMs >= ATTEMPT_MS_MAX) {
@@ -211,8 +217,8 @@ export class Merger {
   }
 
   /**
-   * Checks that the range's key boundaries are still at `version`, and returns the merge log entry `step` unchanged.
-   * Throws if the boundaries have changed, which happens when a split was proposed before the merge.
+   * Returns the log entry `step` of a range merge unchanged, after checking that the range's key boundaries are still
+   * those of `version`. Throws if they are not, which happens if a split was proposed first.
    */
   #ifVersionUnchanged(version: number, left: string, step: MergeProposal): MergeProposal {
     const { id, epoch } = this.#replica.range.latest
@@ -230,8 +236,8 @@ export class Merger {
   }
 
   /**
-   * Whether all replicas, including this one, have persisted the log up to `index`. Each replica can then apply those
-   * entries without a quorum.
+   * True if every replica of the range, including this one, has the log up to `index` on disk. Each replica can then
+   * apply those entries even if the range later loses its quorum.
    */
   #onAllDisks(index: number): boolean {
     return (

@@ -4,8 +4,8 @@ import type { WriteBatch } from '../write-batch.ts'
 import type { RaftGroup } from './raft-group.ts'
 
 /**
- * The interface through which the store's loop drives a range replica, whether initialized or still waiting for its
- * first snapshot.
+ * The interface through which the store's main loop drives a range replica. It is the same for a replica that has data
+ * and for one that is still waiting for its first snapshot.
  */
 export interface ReplicaHandle {
   readonly id: string
@@ -14,18 +14,21 @@ export interface ReplicaHandle {
   readonly descriptor: RangeDescriptor
   readonly group: RaftGroup
   readonly halted: string | null
-  /** Whether the replica has commands to propose or a commit index to broadcast with the next batch. */
+  /**
+   * True if the replica has work for the store's next write batch: commands to propose, or a new commit index to send
+   * to its followers.
+   */
   readonly waits: boolean
   /**
-   * True if enough commands are queued to fill a Raft log entry. The entry may then be proposed without waiting for the
-   * current disk write to finish.
+   * Queued commands normally wait for the current disk write to finish, so that they can be batched. This is true if
+   * there are already enough of them to fill a Raft log entry, in which case they need not wait.
    */
   readonly batchFull: boolean
   /** The timestamp of the last applied log entry; 0 if there is none. */
   readonly appliedMs: number
   /**
-   * Processes a replica's pending Raft output and adds the resulting disk writes to `writeBatch`. If `proposes` is set,
-   * it first proposes the replica's queued commands.
+   * Processes the output of the replica's Raft state machine, and adds the resulting disk writes to `writeBatch`.
+   * @param proposes true to propose the replica's queued commands first
    */
   advance(nowMs: number, writeBatch: WriteBatch, proposes: boolean): void
   /** Fails all of the replica's queued and in-flight requests with `error`. */

@@ -2,8 +2,8 @@ import type { Transport } from '../contract.ts'
 import type { Stream } from './stream.ts'
 
 /**
- * For TLS offloading: relays bytes in both directions between a client's connection and the stream that carries its
- * traffic to the broker node. Applies backpressure.
+ * Used when a separate process terminates TLS for the broker. Relays bytes in both directions between the client's
+ * connection and the stream to the broker's process, with backpressure.
  */
 export function bridge(client: Transport, node: Stream): void {
   // Copy the bytes received from the client. Their buffer is valid only during this callback, but the write may be
@@ -21,7 +21,7 @@ export function bridge(client: Transport, node: Stream): void {
   node.onClose = () => client.destroy()
   node.onEnd = () => {
     client.end()
-    // Keep relaying the client's input to the node while the connection closes, because it may still contain a
+    // While the connection is closing, keep passing the client's input on to the broker, because it may still contain a
     // DISCONNECT.
     client.onData = toNode
   }

@@ -28,8 +28,9 @@ export interface ClockVerdict extends WallComparison {
 }
 
 /**
- * Compares two wall clocks in ms since 1970. A value of 0, which older releases send, counts as agreement.
- * @param peerMs read by the peer at some point during the round trip that has just ended
+ * Compares a peer's wall clock with this node's. Both times are in ms since 1970. Older releases send 0 instead of a
+ * time, and the clocks are then assumed to agree.
+ * @param peerMs the peer's time, which it read at an unknown point during the round trip that has just ended
  */
 export function compareClocks(peerMs: number, wallMs: number, roundTripMs: number): WallComparison {
   let aheadMs = 0
@@ -49,8 +50,8 @@ export function sharesTime(own: ClockSample | undefined, peer: ClockSample | und
 }
 
 /**
- * Decides whether two nodes' clocks allow an RPC link to open between them. Their wall clocks are compared only if they
- * do not both use the cluster-wide clock.
+ * Decides whether two nodes' clocks agree well enough for the nodes to connect. They do if both nodes use the
+ * synchronized cluster-wide clock. Otherwise their wall clocks must be close to each other.
  */
 export function checkClockSkew(own: ClockReading, { wallMs, time }: ClockReading, roundTripMs: number): ClockVerdict {
   const { agree, aheadMs } = compareClocks(wallMs, own.wallMs, roundTripMs)

@@ -4,8 +4,8 @@ import type { OutFrame } from './flow.ts'
 import { FRAME_HEADER_BYTES } from './packet.ts'
 
 /**
- * Outgoing frames are built in shared buffers (slabs) of this size. With one buffer per frame, each small
- * unacknowledged frame would hold 64 KiB.
+ * Size of the buffers (slabs) in which outgoing RPC frames are built. Many frames share one slab. If each frame had its
+ * own buffer, even a small frame would occupy 64 KiB until it is acknowledged.
  */
 const SLAB_BYTES = 256 * 1024
 
@@ -79,7 +79,8 @@ export class FrameWriter {
 
   #begin(bytes: number): void {
     const freeBytes = this.slab.length - this.#start - FRAME_HEADER_BYTES
-    // Allocate a new buffer if the space left in the current one would only hold a small frame.
+    // Start the next frame in a new buffer if the current buffer is too full for this message, or has less than an
+    // eighth of the maximum frame size left.
     if (freeBytes < bytes || freeBytes < this.#bodyBytesMax / 8) {
       this.slab = Buffer.allocUnsafeSlow(SLAB_BYTES)
       this.#start = 0
