@@ -13,7 +13,6 @@ import type { NodeId, TenantId } from '../base/ids.ts'
 import type { HttpEnvironment } from '../base/io/http-environment.ts'
 import type { Logger } from '../base/logging.ts'
 import type { Message } from '../base/message.ts'
-import type { ConnectorPartition } from '../rpc/generated/connectors.ts'
 import type { HttpDefinition } from './http/definition.ts'
 import type { KafkaDefinition } from './kafka/definition.ts'
 import type { MqttDefinition } from './mqtt/definition.ts'
@@ -211,9 +210,19 @@ export interface ConnectorQueues {
 
 // The following types describe runners. A runner moves messages from a connector's queue to the remote system.
 
-export interface PartitionStatus extends ConnectorPartition {
+export interface PartitionStatus {
   tenant: TenantId
+  name: string
+  partition: number
   state: 'starting' | 'connecting' | 'connected' | 'retrying' | 'stopped'
+  /** When the state last changed, in milliseconds since 1970. */
+  sinceMs: number
+  lastError: { message: string; timeMs: number } | null
+  /** This counter and the three below restart at 0 whenever the connector partition is started on a node. */
+  sent: number
+  received: number
+  deadLetters: number
+  retries: number
 }
 
 /**
