@@ -73,7 +73,7 @@ export class ProcessNode {
     this.#process!.kill('SIGKILL')
     const { code, stdout, stderr } = await this.#process!.finished
     if (code !== null) throw new Error(`The node ended by itself with ${code}: ${stdout}${stderr}`)
-    this.#errors += stdout.replace(/^(listening|ready) .*\n/gm, '') + stderr
+    this.#errors += stdout.replace(/^(listening|console|ready) .*\n/gm, '') + stderr
   }
 
   /** The error output of all processes so far. */
@@ -86,7 +86,7 @@ export class ProcessNode {
     this.#process!.kill('SIGTERM')
     const { code, stdout, stderr } = await this.#process!.finished
     if (code !== 0) throw new Error(`The node stopped with ${code}: ${stdout}${stderr}`)
-    this.#errors += stdout.replace(/^(listening|ready) .*\n/gm, '') + stderr
+    this.#errors += stdout.replace(/^(listening|console|ready) .*\n/gm, '') + stderr
   }
 }
 
