@@ -56,8 +56,8 @@ export function shellTests(harness: Harness): void {
 
   test("shows only what a tenant's token allows, and signs out when the token is deleted", async () => {
     const token = await harness.cluster.createToken('viewer', 'read', 'shell')
-    const page = await harness.open('/?tenant=other', { token })
-    await heading(page, 'Overview').waitFor()
+    const page = await harness.open('/clients?tenant=other', { token })
+    await heading(page, 'Clients').waitFor()
     const offered = await screensOf(page).allTextContents()
     expect(offered).toContain('Topics')
     expect(offered.filter((name) => ['Cluster', 'Backup'].includes(name))).toEqual([])
