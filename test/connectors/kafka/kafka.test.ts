@@ -268,10 +268,11 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
       await produce('shared', ['k:old'])
       const options = { startFrom: 'latest', groupId: 'pair', in: [{ topic: 'shared' }] }
       const members = [await open(options), await open(options)] as const
-      const group = async () => (await admin.describeGroups({ groups: ['pair'] })).get('pair')
-      await expect
-        .poll(async () => [(await group())?.state, (await group())?.members.size], WAIT)
-        .toEqual(['STABLE', 2])
+      const stateAndSize = async () => {
+        const group = (await admin.describeGroups({ groups: ['pair'] })).get('pair')
+        return [group?.state, group?.members.size]
+      }
+      await expect.poll(stateAndSize, WAIT).toEqual(['STABLE', 2])
       const offsets = async () => (await admin.listConsumerGroupOffsets({ groups: ['pair'] }))[0]?.topics[0]?.partitions
       await expect.poll(offsets, WAIT).toHaveLength(2)
       const toBoth = (value: string) =>
