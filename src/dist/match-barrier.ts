@@ -8,7 +8,7 @@ import type { LeasedSpan, MatchLeases } from '../kv/lease-driver/match-leases.ts
 import { LAST_KEY, tenantEnd, tenantStart } from './store/schema.ts'
 
 /**
- * Tells whether this node's replicas of the stored subscriptions are up to date. Each range's leader guarantees that
+ * Reports whether this node's replicas of the stored subscriptions are up to date. Each range's leader guarantees that
  * for a limited time, by granting a lease. Publishes may be matched against a replica only while its lease is valid.
  */
 export type RouteLeases = Pick<MatchLeases, 'watch' | 'now' | 'spans' | 'onChange' | 'want'>

@@ -154,7 +154,7 @@ export interface Inbox {
   /** Starts the timers for session expiry and wills. Wills that are due are passed to `publisher`. */
   start(publisher: WillPublisher): void
   /**
-   * Tells whether this node still holds its leases, the time-limited rights to serve sessions. A client connection with
+   * Reports whether this node still holds its leases, the time-limited rights to serve sessions. A client connection with
    * a stored session must check this before it processes input.
    */
   readonly lease: LeaseWatch

@@ -105,10 +105,24 @@ export class Monitor {
             monitors.on(id).getVitals({}, { deadlineMs: DEADLINE_MS }).catch(messageOf),
           ])
     const node: NodeOverview = {
-      ...{ id, name: names.of(id), address, state, stopped, since, version, zone, roles, self },
+      id,
+      name: names.of(id),
+      address,
+      state,
+      stopped,
+      since,
+      version,
+      zone,
+      roles,
+      self,
       draining: store?.draining ?? false,
       decommissioning: store?.decommissioning ?? false,
-      ...{ error: null, health: null, connections: null, unreachable: null, vitals: null, store: null },
+      error: null,
+      health: null,
+      connections: null,
+      unreachable: null,
+      vitals: null,
+      store: null,
     }
     if (store !== undefined) {
       const { full, freeBytes, sizeBytes, replicas, leaders } = store

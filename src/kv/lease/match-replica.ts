@@ -43,7 +43,7 @@ export interface MatchReady<Held> {
   released: Held[]
   /**
    * Subscription changes that are committed, but that this replica will never acknowledge. Either it is no longer the
-   * leader, or its limit of delayed acknowledgements was reached. Whoever requested these changes must retry them with
+   * leader, or its limit of delayed acknowledgements was reached. The requester of these changes must retry them with
    * the current leader.
    */
   abandoned: Held[]

@@ -18,7 +18,7 @@ export function entryBytes(entry: Entry): number {
  *
  * When a disk write completes, it is ignored if any issued entry has been replaced since the write began. Comparing
  * terms would not detect that: a later leader can put the original entry back while the write that replaced it is still
- * on its way to the disk.
+ * being written to disk.
  */
 export class RaftLog {
   commit: number

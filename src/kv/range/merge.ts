@@ -30,7 +30,7 @@ export interface MergeAttempt {
   right: string
   /**
    * The version that the right-hand range's key boundaries have in this merge attempt. Two attempts to merge the same
-   * pair of ranges are told apart by this number.
+   * pair of ranges are distinguished by this number.
    */
   version: number
   /** The stores that hold the replicas of the two ranges being merged. */

@@ -72,7 +72,7 @@ export class StoreLinks {
 
   /**
    * Connects the local `store` to the network, so that it receives the packets from other nodes. If the Raft connection
-   * to a node breaks, the store is told that the node may have failed.
+   * to a node breaks, the store is notified that the node may have failed.
    */
   attach(store: Store): void {
     const received = (from: NodeId, frame: Uint8Array) => {

@@ -67,7 +67,7 @@ type Emit = (to: string, message: ClientMessage) => void
  * this class records every connection that uses the id, which is called a claim.
  *
  * If there are several, the connection with the latest CONNECT timestamp wins, and the node id breaks ties. The nodes
- * of the losing connections are told to close them, repeatedly, until they withdraw those claims.
+ * of the losing connections are asked to close them, repeatedly, until they withdraw those claims.
  */
 export class ClientDirectory {
   claims = 0

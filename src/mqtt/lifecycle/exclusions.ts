@@ -61,7 +61,7 @@ export class Exclusions {
 
   /**
    * Like {@link check}, but also refuses every client until this node has loaded the cluster's bans, because it cannot
-   * yet tell who is banned.
+   * yet determine which clients are banned.
    */
   admit(client: Connecting, identity: Identity): Refusal | null {
     return this.#bans?.missing ? NOT_LOADED : this.check(client, identity)

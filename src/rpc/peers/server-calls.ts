@@ -273,7 +273,7 @@ class Sink extends ServedCall implements StreamSink<unknown> {
   #credit: number
   #ended = false
   /**
-   * True if the RPC handler was told that this response stream is full. `onReady` must then be called when the stream
+   * True if the RPC handler was notified that this response stream is full. `onReady` must then be called when the stream
    * accepts chunks again.
    */
   #waiting = false

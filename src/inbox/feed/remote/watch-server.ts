@@ -237,7 +237,7 @@ export class FeedWatchServer {
 
 /**
  * The RPC stream that sends updates of session queues to one other node. While flow control blocks the stream, updates
- * are dropped instead of buffered. When the stream resumes, that node is told which queues had updates dropped.
+ * are dropped instead of buffered. When the stream resumes, that node receives the list of affected queues.
  */
 class Stream {
   readonly number: number

@@ -273,7 +273,7 @@ export class RocksEngine extends DiskEngine implements Engine {
   }
 
   /**
-   * Takes note of the database cursors that are open now. Returns a function that tells whether all of them have since
+   * Records the database cursors that are open now. Returns a function that reports whether all of them have since
    * been closed.
    */
   #openCursors(): () => boolean {
