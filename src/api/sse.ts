@@ -59,8 +59,9 @@ export class Streams implements MetricSource {
   }
 
   /**
-   * Resolves once the stream is open or the client has disconnected. Rejects if `begin` throws.
-   * @param owner the stream's tenant. At the stream limit, the tenant with the most streams loses one.
+   * Opens a stream of server-sent events. Resolves once it is open or the client has disconnected, and rejects if
+   * `begin` throws.
+   * @param owner the stream's tenant. If too many streams are open, one of the tenant with the most streams is closed.
    */
   async serve(response: ServerResponse, owner: string, begin: Begin): Promise<void> {
     if (this.#open.size >= STREAMS_MAX && !this.#evictFor(owner)) {

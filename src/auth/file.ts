@@ -51,17 +51,15 @@ export class FileAuth implements AuthPlugin, MetricSource {
   readonly pool: HashPool
   readonly #passwords: PasswordChecker
   #options: FileAuthOptions
-  /**
-   * Holds the current users and ACL, and is shared with every connection's permissions. Each reload replaces `rules`.
-   */
+  /** The current users and ACL. All connections share this object, so that a reload only has to replace `rules`. */
   readonly #current: { rules: FileRuleSet } = { rules: FileRuleSet.empty() }
   #generation = 0
   #watch: FileWatch | null = null
   #reloading: Promise<void> | null = null
   #lastRead = ''
   /**
-   * Used to wait until an edit of the users or ACL file has finished. `found` is the files' latest fingerprint (inode,
-   * size and timestamps), and `sinceMs` is when it last changed.
+   * The latest fingerprint of the users and ACL files (inode, size and timestamps), and the time when it last changed.
+   * A reload waits until the fingerprint is stable, so that it does not read a half-edited file.
    */
   #changing = { found: '', sinceMs: 0 }
   #cancelCheck: () => void = () => {}

@@ -14,7 +14,7 @@ export function filterCovers(outer: string, inner: string): boolean {
   for (let at = 0; ; at++) {
     const level = o[at]
     if (level === '#') return true
-    // The topic filter `inner` ends at this level. `outer` matches the same topics only if it ends here too.
+    // `inner` has no more topic levels, so the filter `outer` covers it only if `outer` has none either.
     if (at === i.length) return at === o.length
     if (i[at] === '#') return at === 0 && level === '+' && o[1] === '#'
     if (at === o.length) return false

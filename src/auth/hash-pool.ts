@@ -79,8 +79,8 @@ export class HashPool {
   }
 
   /**
-   * Makes space when too many password hashing jobs are queued, by rejecting the newest job of the tenant that has the
-   * most. Returns false, and rejects nothing, if that tenant is `owner`.
+   * Frees a place in the full password hashing queue for the tenant `owner`, by rejecting the newest job of the tenant
+   * with the most jobs. Returns false, and rejects nothing, if no tenant has at least two more jobs than `owner`.
    */
   #evictForOwner(owner: string): boolean {
     let longest = owner

@@ -26,9 +26,9 @@ export interface ApiToken extends ApiCaller {
 export const STORED_TOKEN_PREFIX = 'fmq_'
 
 /**
- * The API tokens that are stored in the cluster. They are accepted in addition to the tokens in a node's configuration.
- * Only a token in the configuration makes authentication mandatory. Without one, requests need no token, but a stored
- * token that a request does present is still checked.
+ * The API tokens that are stored in the cluster, accepted in addition to those in a node's configuration. Stored tokens
+ * alone do not make authentication mandatory: only a configured token does. A stored token that a request presents is
+ * always checked.
  */
 export interface StoredTokens {
   /**

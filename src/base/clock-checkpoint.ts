@@ -18,8 +18,8 @@ export interface ClockCheckpoint extends ClockState, MachineTime {}
 /** Interval at which a running node saves the cluster time (the clock shared by all nodes) to disk. */
 export const CHECKPOINT_MS = 10_000
 /**
- * The difference between the cluster-wide clock and the wall clock can change when the machine reboots. Earlier
- * differences are saved, so that old timestamps can be displayed as wall clock times. At most this many are kept.
+ * Maximum number of past offsets between cluster time and the wall clock that are saved. A reboot can change the
+ * offset, and old timestamps need the old offset to be displayed as wall clock times.
  */
 const OFFSETS_MAX = 32
 

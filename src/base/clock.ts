@@ -21,7 +21,10 @@ export interface Clock {
    * clock. Otherwise it is absent. See {@link wallClock}.
    */
   readonly system?: Clock
-  /** Converts a reading of `now` to wall-clock time. Set only on clocks whose `now` is not the wall clock. */
+  /**
+   * Converts a time returned by `now` to wall-clock time. A clock that already returns wall-clock time omits this
+   * method.
+   */
   toWallMs?(timeMs: number): number
 }
 
@@ -81,8 +84,9 @@ const OFFSET_NOISE_MS = 10
  */
 function suspendMeter(): () => number {
   if (process.platform !== 'linux') return () => 0
-  // The suspended time is how much the uptime has gained on the monotonic clock since this baseline. Read the monotonic
-  // clock first. A pause between the two readings then makes later results too small, never too large.
+  // Uptime advances while the machine is suspended and the monotonic clock does not, so growth of this difference
+  // measures suspension. Read the monotonic clock first, so that a pause between the two readings can never cause an
+  // overestimate.
   const baseMs = -performance.now() + uptime() * 1_000
   let offsetMs = Date.now() - performance.now()
   let totalMs = 0

@@ -18,8 +18,8 @@ export interface ClockSample {
 }
 
 /**
- * The offset between the cluster-wide clock and the wall clock during one earlier boot of the machine. To display a
- * timestamp that is at most `untilMs` as a wall clock time, add `offsetMs` to it.
+ * Converts cluster-wide timestamps from an earlier boot of this machine to wall-clock time for display. Add `offsetMs`
+ * to a timestamp that is at most `untilMs`.
  */
 export interface WallOffset {
   untilMs: number
@@ -119,8 +119,8 @@ export class ClusterClock implements Clock {
   }
 
   /**
-   * Calls `listener` when cluster time jumps or its rank (its precedence over other nodes' times) changes. Returns a
-   * function that unsubscribes.
+   * Calls `listener` when the cluster-wide time jumps, or when this clock's priority in synchronizing with other nodes
+   * changes. Returns a function that unsubscribes.
    */
   watch(listener: () => void): () => void {
     this.#listeners.add(listener)
@@ -142,7 +142,7 @@ export class ClusterClock implements Clock {
     this.countSuspend()
     const nowMs = this.now()
     const isReplaced = rank > this.#rank && timeMs < nowMs - TOLERANCE_MS
-    // A node that has no cluster-wide time yet (rank 0) adopts the other node's time, even if its own wall clock is
+    // A node that has not synchronized with the cluster yet adopts the other node's time, even if its own wall clock is
     // ahead. Otherwise every joining node could push the cluster-wide clock forward.
     if (isReplaced || this.#rank === 0) this.#set(rank, Math.max(timeMs, this.#floorMs))
     else if (rank > this.#rank || timeMs > nowMs) this.#set(rank, Math.max(timeMs, nowMs))
@@ -172,9 +172,9 @@ export class ClusterClock implements Clock {
   }
 
   /**
-   * If this node's cluster-wide time came from its wall clock or was estimated after a reboot, raises its rank so that
-   * reconnecting nodes adopt it. Called when this node leads the metadata range. Its time can then be trusted, because
-   * a leader has compared its clock with a quorum.
+   * Gives this node's clock priority, so that reconnecting nodes adopt its time even if that time began as a guess.
+   * Called when this node is the leader of the cluster's metadata, because by then it has compared its clock with a
+   * quorum.
    */
   establish(): void {
     this.countSuspend()
@@ -198,9 +198,8 @@ export class ClusterClock implements Clock {
     // Do not set the cluster-wide clock if it already shows `timeMs`. Setting it would drop the fraction of the current
     // millisecond.
     if (jumpMs !== 0 || this.#rank === 0) this.#baseMs = timeMs - this.system.monotonic()
-    // The cluster-wide clock is being set to `timeMs`. Reset the hybrid logical clock if it may already have issued
-    // later timestamps. That is possible if the time moves backwards, or if this node has so far followed its own wall
-    // clock (rank 0).
+    // Reset the hybrid logical clock if it may have issued timestamps later than the new time `timeMs`. That is
+    // possible if the time moves backwards, or if this node had not yet synchronized with the cluster.
     if (this.#rank === 0 || jumpMs < 0) this.hlc.forgetAfter(timeMs + TOLERANCE_MS)
     this.#rank = rank
     if (isNew || Math.abs(jumpMs) > TOLERANCE_MS) for (const listener of this.#listeners) listener()

@@ -3,7 +3,8 @@
 /** Elliptic curves, in the server's order of preference. */
 const CURVES = 'X25519:P-256:X448:P-384:P-521'
 /**
- * Post-quantum hybrid key exchange, about as cheap as a curve. The `?` makes OpenSSL skip it if the provider lacks it.
+ * The TLS group for post-quantum hybrid key exchange, which costs about as much as an elliptic curve. The `?` makes
+ * OpenSSL skip the group if it is unsupported.
  */
 const HYBRID = '?X25519MLKEM768'
 

@@ -66,7 +66,7 @@ export class TopKStrings {
     if (this.#kept.length >= this.#limit * 2) this.#truncate()
   }
 
-  /** Returns the smallest strings in order. `more` is true if any strings were dropped. */
+  /** Returns the `limit` smallest of the added strings, sorted. `more` is true if more strings than that were added. */
   finish(): { texts: string[]; more: boolean } {
     this.#truncate()
     return { texts: this.#kept, more: this.#hasMore }

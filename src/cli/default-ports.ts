@@ -28,8 +28,8 @@ export async function findTarget(flags: NodeFlags): Promise<FoundTarget> {
       const advice = 'start one with `flockmq start`, or select one with --data, -c or --api'
       throw new CommandError(EXIT.notRunning, `No node is running on ./data or at ${target.api}: ${advice}`)
     }
-    // The user did not select this node: it was found on the default API port, where any local user could be listening.
-    // To avoid leaking the API token from the configuration, send a token only if `--token-file` names one.
+    // Send no API token to this node unless `--token-file` names one. The node was found by probing the default port,
+    // where any local user could be listening for the token.
     const token = flags.tokenFile === undefined ? null : readToken(flags.tokenFile)
     return { ...target, token, defaultMqttUrl: `mqtt://127.0.0.1:${config.mqtt.listeners.tcp!.port}` }
   }

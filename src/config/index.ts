@@ -57,8 +57,8 @@ export interface InspectedConfig extends LoadedConfig {
 }
 
 /**
- * The default maximum number of child processes that terminate TLS. The first is busy with the clients that reconnect
- * after the node starts, so the second is there for later surges of new connections.
+ * The default maximum number of child processes that terminate TLS. One takes the clients that reconnect after a
+ * restart, which leaves the other for later surges of connections.
  */
 const TLS_PROCESSES = 2
 const PREFIX = 'FLOCKMQ_'

@@ -31,10 +31,7 @@ export const ENVIRONMENT: Naming = {
   entryName: (text) => text.toLowerCase(),
 }
 
-/**
- * Looks up the named entries, such as listeners, that the configuration has so far. More can follow, because the
- * configuration is read from several sources in turn.
- */
+/** Looks up the named configuration entries, such as listeners, that the sources read so far have defined. */
 export interface KnownEntries {
   /** Returns the names of the entries of the map at `path`. */
   names(path: Path): string[]

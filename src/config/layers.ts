@@ -93,14 +93,18 @@ export class Layers {
     options: (spec, path) => entryOptions(spec, this.#typeOf(path)),
   }
 
-  /** @param root the configuration schema, including the `...File` variant of every secret key */
+  /**
+   * @param root the configuration schema, in which each secret option, such as `token`, also has a variant such as
+   * `tokenFile`
+   */
   constructor(root: GroupOption, environment: Environment) {
     this.#root = root
     this.#environment = environment
   }
 
   /**
-   * Returns all errors. A `FLOCKMQ_` variable that names no key is not an error if a value refers to it with `${...}`.
+   * Returns all configuration errors. An unknown `FLOCKMQ_` environment variable is not an error if a configuration
+   * value uses it as `${...}`.
    */
   problems(): string[] {
     return this.#problems.filter((problem) => !this.#referenced.has(this.#unknownVariables.get(problem) ?? ''))

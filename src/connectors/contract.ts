@@ -99,7 +99,7 @@ export interface DriverContext<Definition extends ConnectorDefinition = Connecto
 
 export interface OpenContext<Definition extends ConnectorDefinition = ConnectorDefinition>
   extends DriverContext<Definition> {
-  /** The index of the connector partition that this connection serves, from 0 to `definition.partitions - 1`. */
+  /** Which of the connector's parallel connections this is, from 0 to `definition.partitions - 1`. */
   partition: number
   /**
    * Publishes a message from the remote system in the connector's tenant. Messages are published in call order.
@@ -153,7 +153,7 @@ export interface ConnectorDriver<Definition extends ConnectorDefinition = Connec
 
 export interface Backlog {
   messages: number
-  /** Total bytes of the messages in the partition's queue, limited by `backlog.bytesMax`. */
+  /** Total size in bytes of the messages in one of a connector's queues. Limited by `backlog.bytesMax`. */
   bytes: number
   /** Age of the oldest queued message, or null if the queue is empty. */
   oldestAgeMs: number | null
@@ -226,8 +226,8 @@ export interface PartitionStatus {
 }
 
 /**
- * Moves messages between one of a connector's queues (a partition) and the remote system. It runs until it is stopped,
- * and retries every failure with backoff. That includes losing the queue to another runner.
+ * Moves messages between one of a connector's queues and the remote system until it is stopped. It retries with backoff
+ * after any failure, even if the queue was taken over in the meantime.
  */
 export interface PartitionRunner {
   status(): PartitionStatus

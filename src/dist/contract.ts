@@ -10,9 +10,9 @@ import type { SharedFilter } from '../base/topic.ts'
  */
 export interface Dist {
   /**
-   * Adds or removes one subscription route. Resolves once every replica that matches topics against routes has applied
-   * the change, so every later publish sees it. Repeating a change is safe. Each change carries its receiver's version
-   * number (incarnation), and an older version never removes a newer route.
+   * Adds a subscription to the routing table, or removes it. Resolves once every later publish is certain to see the
+   * change. Repeating a change is safe. Changes are versioned per subscriber (`incarnation`), so an old change never
+   * removes a newer subscription.
    */
   change(change: RouteChange): Promise<void>
   /**
@@ -38,9 +38,8 @@ export interface Dist {
    */
   awaitMatchLease(tenant: TenantId, bytes: number, done: (error: Error | null) => void): void
   /**
-   * True during start-up, while this node's route table may be empty or stale. Even QoS 0 publishes then wait. Start-up
-   * ends when the table is first confirmed up to date ({@link hasMatchLease}), or when a wait for that confirmation
-   * first times out.
+   * True during start-up, while this node's routing table may be empty or stale, so that even QoS 0 publishes must
+   * wait. Start-up ends when the table is first confirmed as current, or when waiting for that first times out.
    */
   isStarting?(tenant: TenantId): boolean
   /**
@@ -49,8 +48,8 @@ export interface Dist {
    */
   touch(tenant: TenantId, filter: string): void
   /**
-   * Counts `bytes` more towards the memory limit of the cache of topic matches. Call it after storing data of that size
-   * in the entry's `derived` field.
+   * Adds `bytes` to the recorded size of a cached topic match, so that the cache stays within its memory limit. Call it
+   * after storing extra data in `entry.derived`.
    */
   addCacheCost(entry: TopicEntry, bytes: number): void
   /**
@@ -85,9 +84,9 @@ export interface SharedGroup extends SharedFilter {
 /** Reports which shared subscription groups have a persistent queue, according to this node's route table. */
 export interface GroupQueues {
   /**
-   * Watches whether a shared subscription has a stored queue. `listener` gets the queue's incarnation number, which
-   * changes when the queue is created again, or null once the queue is deleted. It is called on each change, and
-   * immediately if the queue exists. Returns a function that stops the calls.
+   * Calls `listener` whenever a shared subscription's queue is created or deleted, and immediately if the queue exists.
+   * The argument identifies that instance of the queue, and is null after a deletion. Returns a function that stops
+   * watching.
    */
   watch(group: SharedGroup, listener: (incarnation: number | null) => void): () => void
   /** Lists the tenant's shared subscriptions that have a stored queue. */
@@ -100,8 +99,8 @@ export interface Route {
   filter: string
   receiver: Receiver
   /**
-   * Orders conflicting changes to a route: the change with the higher number wins. The number is a version of the
-   * route's receiver, and increases when, for example, a node restarts or a session is created again.
+   * A version number that orders conflicting changes to this subscription: the higher one wins. It increases when, for
+   * example, the subscriber's node restarts or its session is created again.
    */
   incarnation: number
 }
@@ -115,8 +114,8 @@ export type Receiver =
   | { kind: 'plugin'; broker: string; receiver: string }
 
 /**
- * A receiver in a shared subscription group. It is either a node with `count` clean-session subscribers, or the group's
- * stored queue (inbox), which exists if a persistent session is in the group.
+ * A destination for a shared subscription's messages: either a node with `count` clean-session subscribers, or the
+ * group's stored queue. That queue exists if a persistent session is in the group.
  */
 export type GroupMember =
   | { kind: 'node'; node: string; count: number }
@@ -131,16 +130,15 @@ export interface SubscriptionOptions {
 }
 
 /**
- * The receivers whose subscriptions match one topic. The arrays are never null and never mutated, so results may share
- * one empty array.
+ * The subscribers that match one topic. The arrays are never null and never mutated, so results may share one empty
+ * array.
  */
 export interface TopicEntry {
   readonly tenant: TenantId
   readonly topic: string
   /**
-   * True while this cached match result is valid. It becomes false when a route that matches the topic changes, and the
-   * caller must then match the topic again. The receiver lists of an invalid result are emptied after the current event
-   * loop turn.
+   * False once a subscription that matches the topic has changed. The caller must then match the topic again, because
+   * this result's subscriber lists are emptied after the current event loop turn.
    */
   alive: boolean
   /** The nodes that have matching clean-session subscribers, each with the filters that matched. */
@@ -154,8 +152,8 @@ export interface TopicEntry {
   readonly groups: readonly MatchedGroup[]
   readonly plugins: readonly MatchedPlugin[]
   /**
-   * A slot in which the MQTT layer caches this topic's receivers, grouped for fast delivery. Null initially, and again
-   * once a subscription change invalidates this entry.
+   * The MQTT layer caches this topic's subscribers here, grouped for fast delivery. Null initially, and after a
+   * subscription change has invalidated this match result.
    */
   derived: unknown
 }
@@ -203,8 +201,8 @@ export interface DistStats {
   cacheMisses: number
   invalidations: number
   /**
-   * A publish may have to wait until this node knows that its copy of the route table is up to date. These fields count
-   * the publishes that are waiting now, those that have ever waited, and those that were rejected.
+   * Counts of publishes that had to wait for this node's routing table to be confirmed as current: waiting now, waited
+   * in total, and rejected.
    */
   publishesWaiting: number
   publishesWaited: number

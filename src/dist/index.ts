@@ -20,8 +20,8 @@ export type { RouteChanged, RouteRanges } from './store-client.ts'
 
 export interface DistOptions extends RouteTableOptions {
   /**
-   * Opens this node's replicas of the ranges that store subscription routes. Before it returns, it must notify
-   * `observer` of each one, so that the routes can be loaded into memory.
+   * Opens this node's replicas of the routing table. It must report each replica to `observer` before returning, so
+   * that the subscriptions can be loaded into memory.
    */
   serve: (
     coprocessor: RouteCoprocessor,
@@ -65,9 +65,8 @@ export interface DistService extends Dist {
  */
 const COMMAND_BYTES = 300
 /**
- * Timeout of one attempt to add or remove a subscription route. After an election, the new leader can hold back its
- * response for 1.5 s. It waits until no node may still route publishes under the previous leader's permission (lease).
- * A shorter timeout would only cause useless retries.
+ * Timeout of one attempt to change the subscription routing table. A newly elected leader can delay its response for
+ * 1.5 s, until its predecessor's leases have expired. A shorter timeout would only cause useless retries.
  */
 const ATTEMPT_MS = 2_000
 

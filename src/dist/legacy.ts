@@ -3,8 +3,8 @@ import type { LegacyAdapter } from '../rpc/index.ts'
 import type { LegacyControl } from '../rpc/legacy-control.ts'
 
 /**
- * The subscribers that match a topic, as a node of an older release returns them for the JSON request `explain`. Only
- * the fields needed to build a `MatchResponse` are declared. Nodes are identified by name instead of by id.
+ * The response of a node on an older release to a request for a topic's subscribers. It identifies nodes by name
+ * instead of by id. Only the fields in use are declared.
  */
 interface Explained {
   complete: boolean
@@ -18,8 +18,8 @@ interface Explained {
 }
 
 /**
- * Adapts the Match RPC, which lists a topic's subscribers, to an older node that has no Dist service. Such a node gets
- * the JSON request `explain` instead.
+ * Lists a topic's subscribers on a node of an older release, which lacks the gRPC call for that. The node is sent its
+ * JSON request `explain` instead.
  * @param idOf converts a node's display name to its id
  */
 export function legacyDist(control: LegacyControl, idOf: (name: string) => string): LegacyAdapter<DistRpc> {

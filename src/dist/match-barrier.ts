@@ -8,8 +8,8 @@ import type { LeasedSpan, MatchLeases } from '../kv/lease-driver/match-leases.ts
 import { LAST_KEY, tenantEnd, tenantStart } from './store/schema.ts'
 
 /**
- * Reports whether this node's replicas of the stored subscriptions are up to date. Each range's leader guarantees that
- * for a limited time, by granting a lease. Publishes may be matched against a replica only while its lease is valid.
+ * The leases by which Raft leaders guarantee that this node's replicas of the subscriptions are up to date. Publishes
+ * may be matched against a replica only while its lease is valid.
  */
 export type RouteLeases = Pick<MatchLeases, 'watch' | 'now' | 'spans' | 'onChange' | 'want'>
 
@@ -29,8 +29,8 @@ export interface MatchBarrierOptions {
  */
 const WAIT_MS = 4_500
 /**
- * Publishes wait while this node's copy of the subscriptions is not known to be current. They are checked again at this
- * interval in ms. Polling is needed because no event reports that a range's subscriptions have finished loading.
+ * How often, in ms, delayed publishes check whether this node's copy of the subscriptions is up to date yet. They must
+ * poll because no event reports that the subscriptions have finished loading.
  */
 const POLL_MS = 50
 const WAITING_MAX = 10_000
@@ -49,11 +49,11 @@ interface Waiting {
 }
 
 /**
- * Holds back QoS 1 and 2 publishes until this node's copy of the subscriptions is known to be up to date. Three
- * conditions must hold:
- * - Every range that stores the tenant's subscriptions has granted a match lease, a time-limited guarantee that the
- * local replica is current.
- * - Those subscriptions are loaded into memory.
+ * Delays QoS 1 and 2 publishes until this node is sure to know all of the tenant's subscriptions. That takes three
+ * things:
+ * - Each Raft group that stores the subscriptions has granted a lease, which guarantees that the local replica is
+ * current.
+ * - The subscriptions are loaded into memory.
  * - No {@link suspend} call is active.
  *
  * Hot path: {@link hasMatchLease} runs once per QoS 1 or 2 publish and costs two clock reads and a comparison.
@@ -67,23 +67,18 @@ export class MatchBarrier {
    */
   refused = 0
   readonly #options: MatchBarrierOptions
-  /**
-   * The monotonic time in ms until which this node's copy of all subscriptions is guaranteed to be up to date. The
-   * guarantee comes from leases on the ranges that store subscriptions.
-   */
+  /** Until this monotonic time in ms, leases guarantee that this node's copy of all subscriptions is up to date. */
   #untilMs = Number.NEGATIVE_INFINITY
   /**
-   * For each tenant, the time until which this node's copy of its subscriptions is guaranteed to be up to date. Each
-   * range that stores subscriptions gives that guarantee separately, as a lease. This map is needed only while some
-   * range has not given it, because tenants stored in other ranges can then still be served.
+   * For each tenant, the time until which leases guarantee that this node's copy of the tenant's subscriptions is
+   * current. Used only while some range's lease is missing, so that tenants stored in other ranges can still publish.
    */
   readonly #tenants = new Map<TenantId, number>()
   readonly #waiting = new Fifo<Waiting>()
   readonly #waitingOf = new Map<TenantId, number>()
   #waitingBytes = 0
   /**
-   * Number of {@link suspend} calls that have not been resumed yet. While it is above zero, QoS 1 and 2 publishes are
-   * not routed, even if this node's copy of the subscriptions is up to date.
+   * Number of {@link suspend} calls that have not been resumed yet. QoS 1 and 2 publishes wait while it is above zero.
    */
   #suspensions = 0
   /**
@@ -109,8 +104,8 @@ export class MatchBarrier {
   }
 
   /**
-   * Whether a publish of this tenant may be matched against this node's copy of the subscriptions now. The copy must be
-   * known to be up to date. No earlier publish of the tenant may be waiting, because it would be overtaken.
+   * Whether a publish of this tenant may be routed now. This node's copy of the subscriptions must be known to be
+   * current. No earlier publish of the tenant may be waiting, because it would be overtaken.
    */
   hasMatchLease(tenant: TenantId): boolean {
     const nowMs = this.#options.leases.now()
@@ -151,8 +146,8 @@ export class MatchBarrier {
   #holds(tenant: TenantId, nowMs: number): boolean {
     if (this.#suspensions > 0) return false
     if (nowMs < (this.#tenants.get(tenant) ?? Number.NEGATIVE_INFINITY) || this.#checkLeases(tenant, nowMs)) return true
-    // This node needs a lease to be sure that its copy of the subscriptions is current, and has none. Request one, then
-    // check again immediately: a range with a single voter grants the lease synchronously.
+    // Request the missing lease that confirms that this node's copy of the subscriptions is current. Check again
+    // immediately, because a Raft group with a single voter grants it synchronously.
     this.#options.leases.want()
     return this.#checkLeases(tenant, nowMs)
   }
@@ -214,9 +209,8 @@ export class MatchBarrier {
 }
 
 /**
- * Returns the time until which this node's copy of the subscription keys from `start` to `end` is guaranteed to be
- * current. Each lease in `held` gives that guarantee for one range of keys. Returns null if some of the keys have no
- * lease.
+ * Returns the earliest expiry time of the leases in `held` that cover the keys from `start` to `end`. Until then, this
+ * node's copy of those subscriptions is current. Returns null if some of the keys have no lease.
  */
 function untilOf(held: readonly LeasedSpan[], start: Uint8Array, end: Uint8Array): number | null {
   const spans = held.filter((span) => overlaps(span, { start, end }))

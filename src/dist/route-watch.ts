@@ -2,17 +2,17 @@ import { BrokerError } from '../base/errors.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { Receiver, RouteChange, RouteWatch } from './contract.ts'
 
-/** Maximum number of route watches (streams of subscription route changes) open on one node. */
+/** Maximum number of open streams on one node that report subscription changes. */
 export const WATCHES_MAX = 64
 /**
- * Maximum bytes of subscription route changes buffered for one watcher that has not read them yet. Above it, the watch
+ * Maximum bytes of unread subscription changes that are buffered for one listener. Above it, that listener's stream
  * fails.
  */
 export const WATCH_BYTES_MAX = 2 * 1024 * 1024
-/** Estimated memory in bytes of one buffered route change, not counting its strings. */
+/** Estimated memory in bytes of one buffered notification that a subscription changed, not counting its strings. */
 const CHANGE_BYTES = 200
 
-/** Notifies watchers of each subscription route change that this node applies. */
+/** Notifies listeners whenever this node applies a change to the cluster's subscriptions. */
 export class RouteWatches {
   readonly #watches = new Set<BufferedWatch>()
 
@@ -34,8 +34,8 @@ export class RouteWatches {
   }
 
   /**
-   * Ends all route watches with an error. Called when a replica of the route table opens or closes, because watchers
-   * could otherwise miss changes.
+   * Ends all streams of subscription changes with an error. Called when a replica of the subscription table opens or
+   * closes, because the streams could otherwise miss changes.
    */
   interrupt(): void {
     for (const watch of this.#watches) {

@@ -13,15 +13,15 @@ export interface PickOptions {
   random: Random
   localNode: string
   /**
-   * Returns how many more of the shared subscription's messages the node can accept. 0 or less means none. Ordered
-   * shared subscriptions (`$oshare`) ignore this limit.
+   * Returns how many more messages of a shared subscription the node can accept; 0 or less means none. Ordered shared
+   * subscriptions (`$oshare`) ignore this limit.
    */
   creditOf: (node: string) => number
 }
 
 /**
- * An unordered shared subscription picks each message's receiver by weighted random choice. A node's weight is its
- * number of group members. The queue that the group's persistent sessions share has this fixed weight.
+ * The weight that all persistent members of a shared subscription have together when a message's receiver is picked at
+ * random. By comparison, a node's weight is its number of group members.
  */
 const INBOX_WEIGHT = 1
 

@@ -20,11 +20,10 @@ const SUBSCRIPTION_ID_MAX = 268_435_455
 const COUNT_MAX = 0xffff_ffff
 
 /**
- * The client of the `dist` service, which stores the subscription routing table. It writes route changes to the ranges,
- * and matches topics against this node's copy of the table.
+ * Adds and removes subscriptions in the cluster's routing table, and matches topics against this node's copy of the
+ * table.
  *
- * Other nodes may also be routing messages from their own copies of the table. The promise for a change therefore
- * resolves only when both its range and all such copies have applied it.
+ * A change resolves only once it is stored and applied to every copy that a node uses to route messages.
  */
 export class DistStoreClient implements Dist {
   readonly #ranges: RouteRanges

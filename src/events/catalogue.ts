@@ -49,7 +49,10 @@ const FILTER = { filter: 'string', qos: 'number' } as const
  * Events about an in-flight message include its packet id, so that the events of the same delivery can be matched up.
  */
 const PACKET_ID = { packetId: 'number' } as const
-/** The event fields of a subscription route. `receiver` is the kind of its target: node, inbox, group or plugin. */
+/**
+ * The fields of an event about a routing table entry. `receiver` says where matching messages go: to a node, a
+ * persistent session (`inbox`), a shared group or a plugin.
+ */
 const ROUTE = { filter: 'string', receiver: 'string' } as const
 const CONNECTION = { address: 'string', listener: 'string', protocol: 'number', user: 'string' } as const
 /**

@@ -41,9 +41,8 @@ interface Cause {
  */
 const TENANTS_MAX = 100
 /**
- * Limits the log output when many tenants have the same kind of event at once. Each tenant may normally log `linesMax`
- * lines per period for one event type and reason. Once all tenants together have logged this multiple of `linesMax`,
- * the limit drops to one line per tenant.
+ * Limits logging when many tenants report the same kind of event. Once they have together logged this many times one
+ * tenant's allowance, each tenant may log only one such line per period.
  */
 const FULL_WINDOWS_MAX = 5
 /** Maximum length of a text field in a log line. A client id, user name or topic can have 65,535 bytes. */
@@ -79,8 +78,8 @@ export class EventLog implements EventPlugin {
   }
 
   /**
-   * Sets the minimum level of logged events, which changes the event types that this log listens for. The event bus
-   * reads those types only when a listener is added, so the caller must add this log to the bus again.
+   * Sets the minimum level of the events to log. The caller must then register this logger with the event bus again,
+   * because the bus reads a listener's event types only at registration.
    */
   setLevel(level: EventLevel): void {
     this.#level = level

@@ -16,8 +16,8 @@ export class ReservedTopics {
   readonly #sinks: readonly TopicSink[]
 
   /**
-   * @param sinks the components that publish broker events to MQTT topics on this node. Even if the list is empty,
-   * clients may not publish to `$events`, because other nodes may publish events there.
+   * @param sinks the components on this node that publish broker events to MQTT topics. `$events` is reserved even if
+   * there are none, because other nodes may publish events there.
    */
   constructor(sinks: readonly TopicSink[] = []) {
     this.#sinks = sinks

@@ -53,8 +53,8 @@ export class InboxClient {
   readonly #inbox: Stub<InboxRpc>
 
   /**
-   * @param standIn replaces the Inbox gRPC service of a node whose older release does not have it. The stand-in sends
-   * its requests directly to the ranges that store the sessions.
+   * @param standIn handles requests about stored sessions locally if the chosen node runs an older release without this
+   * gRPC service
    */
   constructor(host: ServiceHost, standIn: InboxRpc) {
     this.#inbox = host.client(INBOX_SERVICE, () => standIn).any

@@ -18,8 +18,8 @@ import { inboxStart } from './store/schema.ts'
 const PROBE_MS = 100
 
 /**
- * Placeholder limits for the `attach` command, which opens a stored queue. The command has a required field for limits,
- * but ignores it for a connector's queue, which keeps its configured limits.
+ * Placeholder limits for opening a connector's queue. The command requires limits, but a connector's queue ignores them
+ * and keeps its configured ones.
  */
 const UNUSED_LIMITS = { messagesMax: 0, bytesMax: 0, dropPolicy: 'newest', filtersMax: 0 } as const
 
@@ -101,8 +101,8 @@ export class ConnectorInboxClient implements ConnectorInboxes {
   }
 
   async #probe(key: InboxKey): Promise<void> {
-    // This checks whether a connector's full queue has space again. If the check fails, stop treating the queue as
-    // full. The next insert then goes to storage, so its caller gets the real error instead of "queue full".
+    // If the state of the connector's queue cannot be read, stop treating the queue as full. The next insert then goes
+    // to storage, so that its caller gets the real error instead of "queue full".
     const backlog = await this.backlog(key).catch(() => null)
     if (backlog?.refuses) this.#probeLater(key)
     else this.#full.delete(nameOf(key))

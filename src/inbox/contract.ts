@@ -28,9 +28,8 @@ export interface Inbox {
    */
   attach(request: AttachRequest): Promise<Attached>
   /**
-   * Resolves when this node may attach a connection to the client id's session. For that it needs a lease, a
-   * time-limited right to serve sessions, from the range that stores the session. Rejects with UNAVAILABLE if none is
-   * granted within `msMax`.
+   * Resolves when this node may serve the client id's session, which requires a lease from the range that stores the
+   * session. Rejects with UNAVAILABLE if no lease is granted within `msMax`.
    */
   ready(key: InboxKey, msMax: number): Promise<void>
   /**
@@ -97,8 +96,8 @@ export interface Inbox {
   release(owner: SessionHandle, packetId: number): Promise<boolean>
 
   /**
-   * Adds `member` to a shared group's queue, which exists as long as the group has a member with a persistent session.
-   * Joining again only updates the queue limits: the most recently given ones apply.
+   * Adds `member` to a shared subscription's queue, which exists as long as some member has a persistent session.
+   * Joining again only updates the queue's limits.
    */
   joinGroup(
     group: GroupKey,
@@ -112,8 +111,8 @@ export interface Inbox {
    */
   leaveGroup(group: GroupKey, member: InboxKey, incarnation?: number): Promise<GroupLeft>
   /**
-   * Starts delivering a shared subscription's messages to one member, and returns the delivery handle (feed). If the
-   * connection already has a feed for this subscription, that feed is reused and keeps its unacknowledged entries.
+   * Starts delivering a shared subscription's messages to one member. If the connection already receives them, the
+   * existing handle is reused and keeps its unacknowledged messages.
    */
   openGroup(group: GroupKey, member: SessionHandle, options: FeedOptions, sink: FeedSink): Feed
   /**
@@ -123,8 +122,8 @@ export interface Inbox {
    */
   openTransient(group: GroupKey, id: string, options: FeedOptions, sink: FeedSink): Feed
   /**
-   * True once all nodes run a release in which clean-session clients can read from a shared subscription's stored queue
-   * ({@link openTransient}).
+   * True if clean-session clients may receive messages from a shared subscription's stored queue. All nodes must run a
+   * release that supports this.
    */
   readonly acceptsTransientMembers: boolean
 
@@ -154,14 +153,13 @@ export interface Inbox {
   /** Starts the timers for session expiry and wills. Wills that are due are passed to `publisher`. */
   start(publisher: WillPublisher): void
   /**
-   * Reports whether this node still holds its leases, the time-limited rights to serve sessions. A client connection with
-   * a stored session must check this before it processes input.
+   * Reports whether this node may still serve its clients' stored sessions. A connection with a stored session must
+   * check this before it processes input.
    */
   readonly lease: LeaseWatch
   /**
-   * At shutdown, gives up this node's leases (time-limited rights to serve sessions), so that the range leaders need
-   * not wait for them to expire. Call this after detaching all sessions and before {@link close}.
-   *
+   * Releases this node's leases at shutdown, so that the range leaders need not wait for them to expire. Call it after
+   * all sessions are marked offline and before {@link close}.
    * Resolves when the will messages in flight are published, or after `msMax`. Unfinished wills are retried later.
    */
   leave(msMax: number): Promise<void>
@@ -268,7 +266,7 @@ export interface SessionHandle extends InboxKey {
    */
   connection: string
   /**
-   * How many times a connection has attached to the session, so a newer connection has a higher number. A shared
+   * How many times a client has connected to the session, so a newer connection has a higher number. A shared
    * subscription's queue uses it to reject commands from the session's older connections.
    */
   attachment?: number
@@ -292,23 +290,23 @@ export interface AttachRequest extends InboxKey {
   client: { user: string; address: string; protocol: 3 | 4 | 5 }
   limits: InboxLimits
   /**
-   * Called when this node's lease, its time-limited right to serve the session, has ended. Another node can now take
-   * the session over, so the client's connection must be closed immediately.
+   * Called when this node may no longer serve the session because its lease has ended. The client's connection must be
+   * closed immediately, because another node can now take the session over.
    */
   lost?: () => void
   /**
-   * Pauses (true) or resumes (false) the client's connection. This node needs a lease, a time-limited right, to serve
-   * the session. While the lease's renewal is overdue, the connection is paused and must not read or write its socket.
+   * Pauses (true) or resumes (false) all reads and writes on the client's socket. The connection is paused while this
+   * node is overdue in renewing its lease to serve the session.
    */
   suspend?: (isSuspended: boolean) => void
   /**
-   * A signal that is aborted if the client disconnects while it is being attached to its session. Attaching then fails
-   * with CANCELLED, so that another connection can get the session.
+   * Aborted if the client disconnects while its persistent session is being opened. The call then fails with CANCELLED,
+   * so that another connection can get the session.
    */
   left?: AbortSignal
   /**
-   * Time in ms that the CONNECT has already waited for other nodes. It is subtracted from the timeout for attaching the
-   * connection to its session. Default 0.
+   * Time in ms that the CONNECT has already waited for other nodes. It is subtracted from the timeout for opening the
+   * client's session. Default 0.
    */
   waitedMs?: number
 }
@@ -420,9 +418,9 @@ export interface Dedup {
   publisher: InboxId
   number: number
   /**
-   * A queue remembers the numbers of each publisher's messages, to detect duplicates. The publisher will never resend a
-   * number below this one, so lower numbers can be forgotten. If absent, the last 1,024 numbers of each publisher are
-   * kept.
+   * The lowest message number that the publisher might still resend. A subscriber's queue remembers message numbers to
+   * detect duplicates, and can forget those below this one. If absent, the queue keeps the last 1,024 numbers of each
+   * publisher.
    */
   floor?: number
 }
@@ -440,7 +438,7 @@ export interface InsertTarget {
 
 /**
  * The result of inserting a message into one session's queue.
- * - `absent`: the session was deleted or replaced, so the route to it is stale.
+ * - `absent`: the session was deleted or replaced, so its subscription in the routing table is stale.
  * - `dropped`: the queue is full, and its drop policy discarded this message.
  * - `full`: a connector's queue is full and refused the message. The publish must not be acknowledged.
  */
@@ -461,9 +459,9 @@ export interface FeedOptions {
    */
   packetIds?: { take(): number; free(packetId: number): void }
   /**
-   * If a member of a shared subscription has messages in flight and acknowledges none for this many ms, its messages go
-   * to other members until it acknowledges one. 0 or absent means no limit. The value can change during delivery. It
-   * does not apply to a session's own queue.
+   * How many ms a member of a shared subscription may go without acknowledging any in-flight message. After that,
+   * messages go to other members until this member acknowledges one. 0 or absent means no limit. The value can change
+   * during delivery, and applies only to shared subscriptions.
    */
   readonly silenceMs?: number
   /**
@@ -482,10 +480,10 @@ export interface FeedOptions {
 export interface FeedEntry {
   sequence: number
   /**
-   * The MQTT packet id for delivering this entry. It stays the same when the session resumes.
-   * - 1 to 32,767 (1 + sequence mod 32,767): entries of the session's own queue.
+   * The MQTT packet id for delivering this queued message. It stays the same when the session resumes.
+   * - 1 to 32,767 (1 + sequence mod 32,767): messages from the session's own queue.
    * - 32,768 to 65,535: all other messages. The MQTT layer allocates these.
-   * - 0: QoS 0, or a shared group entry that has no id yet ({@link FeedOptions.packetIds}).
+   * - 0: QoS 0, or a message of a shared subscription that has no id yet.
    */
   packetId: number
   qos: QoS
@@ -504,8 +502,8 @@ export interface FeedEntry {
 }
 
 /**
- * The callbacks through which a {@link Feed}, the reader of a stored queue, delivers messages to a client's connection.
- * They are never called synchronously from one of the feed's methods.
+ * The callbacks that deliver a stored queue's messages to a client's connection. They are never called synchronously
+ * from a {@link Feed} method.
  */
 export interface FeedSink {
   entries(entries: readonly FeedEntry[]): void
@@ -543,9 +541,8 @@ export interface PublishNumber {
   /** True if the packet id was already known, which makes the PUBLISH a retransmission. */
   repeated: boolean
   /**
-   * The broker numbers a client's QoS 2 publishes, and subscribers' queues remember the numbers to detect duplicates.
-   * This is the number of the oldest publish that the client might still resend. The queues can forget lower numbers
-   * ({@link Dedup.floor}).
+   * The sequence number of the oldest QoS 2 publish that the client might still resend. Subscribers' queues remember
+   * these numbers to detect duplicates, and can forget lower ones.
    */
   floor: number
 }
@@ -576,7 +573,7 @@ export interface PersistentMembers {
 }
 
 export interface GroupJoined {
-  /** The name of the shared group's stored queue, to which the group's route delivers messages. */
+  /** The name of the queue that stores the shared subscription's messages. */
   inbox: InboxId
   incarnation: number
   /**
@@ -587,8 +584,8 @@ export interface GroupJoined {
 
 export interface GroupLeft {
   /**
-   * Set if the last member has left and the shared group's queue was deleted. The caller then removes the group's
-   * route.
+   * Set if the shared subscription's queue was deleted because its last member left. The caller must then remove the
+   * subscription from the routing table.
    */
   ended: { inbox: InboxId; incarnation: number } | null
 }
@@ -631,7 +628,8 @@ export interface WillPublisher {
    */
   publishWill(owner: WillOwner, message: Message, dedup: Dedup): Promise<void>
   /**
-   * Removes the routes of a session that expired, ended with its connection, or was deleted by {@link Inbox.remove}.
+   * Removes a session's subscriptions from the routing table after the session expired, ended with its connection, or
+   * was deleted.
    */
   sessionEnded(
     key: InboxKey,
@@ -646,14 +644,13 @@ export interface WillPublisher {
    */
   memberLost(key: InboxKey, incarnation: number, group: GroupKey): Promise<void>
   /**
-   * Removes the subscription routes of a node that lost its lease, the time-limited right to serve sessions.
-   * `incarnation` numbers the node's runs, and only routes from runs up to that number are removed.
+   * Removes a node's subscriptions from the routing table after the node has lost its lease. Those that the node added
+   * under a later incarnation than `incarnation` are kept.
    */
   nodeGone(node: string, incarnation: number): Promise<void>
   /**
-   * Called when this node resumes after losing its lease, the time-limited right to serve sessions. The node now has a
-   * new incarnation number, and the cluster removes the subscription routes that it added under the old one. The
-   * callback must add those routes again before it resolves.
+   * Must add this node's subscriptions to the routing table again before it resolves. Called when the node resumes
+   * after losing its lease, because the cluster removes the subscriptions of the node's previous incarnation.
    */
   renewed(incarnation: number): Promise<void>
   /**
@@ -722,12 +719,11 @@ export interface InboxStats {
    * sessions. A lease is lost when it expires or is revoked.
    */
   leaseClosed: number
-  /** How often this node learned that the cluster had revoked its lease, the time-limited right to serve sessions. */
+  /** How often this node learned that the cluster had revoked its right to serve sessions. */
   selfFenced: number
   /**
-   * A range's leader fences a node when the node's lease, its time-limited right to serve the range's sessions, is
-   * lost. `fences` counts how often this node did so as leader. `fencedSessions` counts the sessions that were marked
-   * offline as a result.
+   * How often this node, as a range's leader, revoked a node's right to serve persistent sessions because its lease was
+   * lost. `fencedSessions` counts the sessions that were marked offline as a result.
    */
   fences: number
   fencedSessions: number

@@ -36,8 +36,7 @@ export class InboxExporter {
   }
 
   /**
-   * Reads one page of stored sessions or queues with a linearizable query. An empty page does not mean that it is the
-   * last.
+   * Reads one page of stored sessions or queues, with linearizable consistency. More pages may follow an empty one.
    * @param tenant the tenant to read, or null for all. No other tenant's data is returned, whatever `position` is.
    */
   async page(

@@ -8,8 +8,8 @@ import { FAST_TAKEOVER } from '../kv/lease/index.ts'
 export const QOS0_ORDER = 'qos0-order'
 
 /**
- * Feature gate that lets a client with a clean session read from the stored queue of a shared subscription, as clients
- * with persistent sessions do. See `store/group.ts`.
+ * Feature gate that lets clients with clean sessions receive the messages that are queued on disk for a shared
+ * subscription.
  */
 export const TRANSIENT_MEMBERS = 'transient-members'
 

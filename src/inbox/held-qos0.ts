@@ -36,8 +36,8 @@ export class HeldQos0 {
   }
 
   /**
-   * Releases the QoS 0 messages that were held back behind stored queue entries, by appending them to `batch`.
-   * `pushedUpTo` is the sequence number of the last queue entry sent to the client.
+   * Appends to `batch` the waiting QoS 0 messages that can now be sent without overtaking the session's stored
+   * messages. `pushedUpTo` is the sequence number of the last stored message that was sent to the client.
    */
   release(pushedUpTo: number, batch: FeedEntry[]): void {
     for (let first = this.#held.peek(); first !== undefined; first = this.#held.peek()) {

@@ -69,8 +69,8 @@ export function insertAll(
 }
 
 /**
- * One message can be appended to several session queues, each through a Raft proposal. Returns the options to pass with
- * those proposals. With them, `received` is called once, when a quorum has received every QoS 1 and 2 append.
+ * Returns the options for appending one message to several session queues. They call `received` once, when every QoS 1
+ * and 2 append has reached a Raft quorum.
  */
 function whenAllReceived(targets: readonly InsertTarget[], received: () => void): MutateOptions {
   let open = 1
@@ -118,11 +118,9 @@ export function toCommand(tenant: TenantId, { message, dedup }: Insert, target: 
 }
 
 /**
- * Collects the results of appending one message to several session queues. It reports the first error without waiting
- * for the other results, so that the client's later publishes can be stopped before they overtake the failed one.
- *
- * Its counter of pending appends holds one extra until all appends have started, so that it cannot reach zero too
- * early.
+ * Collects the results of appending one message to several session queues. The first error is reported immediately, so
+ * that the client's later publishes can be stopped before they overtake the failed one. The pending count stays one too
+ * high until all appends have started, so that it cannot reach zero early.
  */
 class PendingInsert {
   readonly #results: InsertResult[]

@@ -4,8 +4,8 @@ import type { InboxQueryResult, InboxRef, Location } from './store/command.ts'
 /** A request to find the nodes that a persistent session's client, or a shared group's members, are connected to. */
 export interface Lookup extends InboxRef {
   /**
-   * Called just before the query for the session's location is sent to the session store. The result will reflect every
-   * write that was acknowledged before this call.
+   * Called just before the session store is queried for the node that the client is connected to. The result will
+   * reflect every write that was acknowledged before this call.
    */
   reading(): void
   /**

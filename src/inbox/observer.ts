@@ -31,9 +31,8 @@ type Claim = Extract<FeedUpdate, { type: 'attached' }>
 type LeaderEffect = Extract<Effect, { type: 'will' | 'ended' | 'dropped' }>
 
 /**
- * Receives notifications from the state machine of persistent sessions (`inbox`) as log entries are applied. The
- * notifications are passed to the objects that deliver queued messages to this node's clients. On the leader, they are
- * also passed to the component that publishes wills.
+ * Reacts to changes of persistent sessions as their Raft log entries are applied. It triggers the delivery of queued
+ * messages to this node's clients and, on the leader, the publishing of wills.
  */
 export class InboxObserver implements RangeObserver<Effect> {
   /** The readers that deliver stored queues to the persistent sessions on this node, by queue name. */
@@ -81,16 +80,16 @@ export class InboxObserver implements RangeObserver<Effect> {
   }
 
   /**
-   * True if no other node has a replica of the session ranges that this node stores. Every acknowledged write to those
-   * ranges is then already applied here, so the local state is never stale.
+   * True if the sessions stored on this node have no replica on any other node. Local reads of them are then never
+   * stale.
    */
   get isOnlyReplica(): boolean {
     return this.#replicated.size === 0
   }
 
   /**
-   * Returns the open reader that delivers a session's stored queue to its client. Returns undefined if there is none,
-   * or if the reader belongs to a different connection than `owner.connection`.
+   * Returns the object that delivers a persistent session's queued messages to the connection `owner.connection`, or
+   * undefined if there is none.
    */
   feedOf(owner: SessionHandle): SessionFeed | undefined {
     const feed = this.feeds.get(nameOf(inboxStart(owner.tenant, owner.inbox)))
@@ -98,10 +97,10 @@ export class InboxObserver implements RangeObserver<Effect> {
   }
 
   /**
-   * Supplies the dependencies of this object after its construction.
-   * @param scheduler runs the readers that deliver stored queues to clients
+   * Supplies the dependencies that are not available at construction.
+   * @param scheduler schedules the delivery of queued messages to clients
    * @param confirm records that a will message was published
-   * @param source forwards queue updates to other nodes
+   * @param source notifies other nodes of newly queued messages
    */
   connect(scheduler: FeedScheduler, confirm: Confirm, source: FeedWatchServer | null = null): void {
     this.#scheduler = scheduler
@@ -117,8 +116,8 @@ export class InboxObserver implements RangeObserver<Effect> {
   }
 
   /**
-   * Called when a replica of the session store opens on this node. Its data may have changed while it was closed. This
-   * recounts its sessions and messages, and resubscribes the readers of its session queues to updates.
+   * Called when a replica that stores sessions opens on this node. Its data may have changed while it was closed, so
+   * its sessions and messages are recounted, and their delivery is resynchronized.
    */
   opened(range: RangeDescriptor, reader: Reader): void {
     this.#open.set(range.id, range)
@@ -129,8 +128,8 @@ export class InboxObserver implements RangeObserver<Effect> {
   }
 
   /**
-   * Handles a range split. The parent range's counts of stored sessions and messages are up to date, but still include
-   * the keys that were split off. Those keys are counted, and their share is moved to the new range.
+   * After a range split, moves the counts of the sessions and messages that were split off from the parent range to the
+   * new range.
    */
   split(parent: RangeDescriptor, child: RangeDescriptor, reader: Reader): void {
     this.#open.set(parent.id, parent)
@@ -142,9 +141,8 @@ export class InboxObserver implements RangeObserver<Effect> {
   }
 
   /**
-   * Handles a range merge by adding up both ranges' counts of stored sessions and messages. Recounting with a scan
-   * would be wrong: the scan could see the writes of later log entries, which are also counted when those entries are
-   * reported.
+   * After a range merge, adds up both ranges' counts of stored sessions and messages. A recount could include the
+   * writes of later Raft log entries, which would then be counted twice.
    */
   merged(left: RangeDescriptor, right: RangeDescriptor, reader: Reader): void {
     this.stored.join(left.id, right.id)
@@ -177,7 +175,7 @@ export class InboxObserver implements RangeObserver<Effect> {
     this.#scheduler?.runWoken()
   }
 
-  /** Whether a replica on this node stores the session's queue, so that the queue's updates are available locally. */
+  /** True if this node has a replica of the session's message queue, and so learns of new messages locally. */
   covers(key: Uint8Array): boolean {
     for (const range of this.#open.values()) if (within(key, range)) return true
     return false
@@ -187,7 +185,10 @@ export class InboxObserver implements RangeObserver<Effect> {
     return this.groups.get(group)?.find(({ member }) => member.connection === connection)
   }
 
-  /** Returns readers for those of `ranges` that are open on this node; by default, for all open ranges. */
+  /**
+   * Returns a storage reader for each of `ranges` that has an open replica on this node. The default is all such
+   * ranges.
+   */
   readers(ranges?: readonly RangeDescriptor[]): { bounds: RangeDescriptor; reader: Reader }[] {
     const open = ranges === undefined ? [...this.#open.values()] : ranges.filter(({ id }) => this.#open.has(id))
     return open.map((bounds) => ({ bounds, reader: this.#readers.get(bounds.id)! }))
@@ -213,8 +214,8 @@ export class InboxObserver implements RangeObserver<Effect> {
   }
 
   /**
-   * Returns the totals of stored sessions and messages. They are too low until the background scans after startup have
-   * finished: see {@link InboxUsageScan}.
+   * Returns the totals of stored sessions and messages. They are too low after startup, until the stored data has been
+   * counted in the background.
    */
   stats(led?: ReadonlySet<string>): StoredStats {
     const { sessions, attached, messages, bytes } = this.stored.sum(led)
@@ -246,8 +247,8 @@ export class InboxObserver implements RangeObserver<Effect> {
   }
 
   /**
-   * Makes the queue readers on this node subscribe again to updates of their queues in `range`. The updates come from
-   * the local replica if there is one, and otherwise from the range leader.
+   * Requests notifications of new messages again, for all queues in `range` that this node delivers to clients. They
+   * come from the local replica if there is one, and otherwise from the Raft leader.
    */
   #resubscribe(range: RangeDescriptor): void {
     for (const feed of [...this.feeds.values()]) if (within(feed.key, range)) this.#scheduler!.listen(feed)
@@ -346,9 +347,8 @@ export class InboxObserver implements RangeObserver<Effect> {
 }
 
 /**
- * Given a notification that a connection has claimed a session, returns whether that connection is newer than `owner`
- * and so takes the session over. A delayed notification may be about an older connection. Older releases do not number
- * connections, so theirs count as newer.
+ * True if the connection that has claimed a session is newer than `owner`, and so takes the session over. A claim can
+ * be outdated because it arrived late. Claims from older releases carry no connection number, and count as newer.
  */
 function displaces({ connection, incarnation, attachment }: Claim, owner: SessionHandle): boolean {
   if (connection === owner.connection) return false

@@ -61,8 +61,8 @@ const MESSAGE_BYTES = 250
 type ResultCallback = (error: Error | null, result: InsertResult | null) => void
 
 /**
- * Lets {@link Qos0Router.whenSent} wait until all earlier QoS 0 messages are sent. A generation is the set of messages
- * accepted between two calls of it. `waiting` counts the unsent ones, and `callbacks` run when all have been sent.
+ * The QoS 0 messages accepted between two calls of {@link Qos0Router.whenSent}. `waiting` counts the unsent ones, and
+ * `callbacks` run when all have been sent.
  */
 interface Generation {
   waiting: number
@@ -88,8 +88,8 @@ interface WaitingInsert {
   type: 'insert'
   publisher: string
   /**
-   * Called when the QoS 0 messages ahead of this message are done, to start writing it to the session's queue. Passing
-   * an error fails the write instead. Null after it has been called.
+   * Starts writing this message to the session's queue, once the QoS 0 messages ahead of it are done. Passing an error
+   * fails the write instead. Null after it has been called.
    */
   start: ((error: Error | null) => void) | null
 }
@@ -98,13 +98,13 @@ interface WaitingInbox extends Lookup {
   name: string
   items: Fifo<WaitingMessage | WaitingInsert>
   /**
-   * QoS 0 messages wait while this node looks up where their session is connected. This is how many of the waiting
-   * items arrived before the current lookup started. Only those may use its result, and later ones need a new lookup.
+   * The number of waiting QoS 0 messages that arrived before this node began to look up where their client is
+   * connected. Only these may use the result. Later messages need a new lookup.
    */
   covered: number
   /**
-   * Of the QoS 0 messages waiting to be delivered to this session, the number that other nodes forwarded here. While it
-   * is above 0, a newly forwarded message must wait too, so that it does not overtake them.
+   * The number of QoS 0 messages from other nodes that are waiting for delivery to this session. While any are waiting,
+   * new ones from other nodes wait too, so that the order is kept.
    */
   forwarded: number
 }
@@ -130,8 +130,8 @@ export class Qos0Router implements InsertLog {
   }
 
   /**
-   * Delivers a QoS 0 message to one persistent session or shared subscription queue. Returns the result, or null if
-   * `done` will be called with it later.
+   * Delivers a QoS 0 message to one persistent session or shared subscription. Returns the result, or null if it will
+   * be passed to `done` later.
    */
   deliverQos0(tenant: TenantId, insert: Insert, target: InsertTarget, done: ResultCallback): InsertResult | null {
     const { observer, scheduler, feedOf } = this.#options
@@ -167,8 +167,8 @@ export class Qos0Router implements InsertLog {
   }
 
   /**
-   * Called when a message could not be stored in a session's queue. The publisher will resend it, and its later
-   * messages must not be stored first. So this fails the publisher's QoS 1 and 2 messages that are still waiting.
+   * Fails a publisher's waiting QoS 1 and 2 messages after an earlier one could not be stored in a session's queue.
+   * Otherwise they would overtake that message, which the publisher will resend.
    */
   failed(tenant: TenantId, message: Message, error: Error): void {
     const publisher = publisherKey(tenant, message)
@@ -186,11 +186,9 @@ export class Qos0Router implements InsertLog {
     const target: InsertTarget = { inbox: key.inbox, incarnation, qos: 0, retain, subscriptionIds }
     const command = toCommand(key.tenant, { message, targets: [target], dedup: null }, target)
     if (!this.#inboxes.get(name)?.forwarded && this.#deliverLocally(name, command, position)) return
-    // This QoS 0 message was forwarded here, but its session may have moved to another node. It is normally not
-    // forwarded again, because the reconnected client may already have received later messages. It is forwarded again
-    // only if:
-    // - it is for a shared subscription, or
-    // - the sender runs an earlier release, which may have used an outdated cached location of the session.
+    // Do not forward this QoS 0 message a second time if its client has moved to another node. The client may already
+    // have received later messages there. There are two exceptions: shared subscriptions, and messages from a node on
+    // an earlier release, which may have been misrouted by a stale cache.
     const follows = position === undefined || key.inbox.startsWith(GROUP_MARK)
     const done: ResultCallback = (error, result) => {
       if (error !== null || result !== 'ok') this.#options.dropped(key)
@@ -247,9 +245,8 @@ export class Qos0Router implements InsertLog {
   }
 
   #located(inbox: WaitingInbox, location: Location | null): void {
-    // A QoS 0 message that cannot be delivered directly is sometimes written to the session's stored queue instead.
-    // Later messages must not overtake it. So `storing` counts such writes, and the later messages continue only when
-    // all have committed.
+    // `storing` counts the QoS 0 messages that are being written to the session's queue because they could not be
+    // delivered directly. Later messages wait until those writes have committed, so that they do not overtake them.
     let storing = 1
     const stored = () => {
       if (--storing === 0) this.#continue(inbox)
@@ -349,8 +346,8 @@ export class Qos0Router implements InsertLog {
   #choose(name: string, { command, hops }: WaitingMessage, receivers: readonly Receiver[]): Receiver | undefined {
     if (receivers.length <= 1) return receivers[0]
     const { forwarder, scheduler, observer } = this.#options
-    // `receivers` can be outdated: it may name a member of the shared subscription on this node that has just
-    // disconnected. So choose this node only if a local client is really reading the subscription's queue.
+    // Choose this node only if one of its clients can really take the shared subscription's message. The list of
+    // subscribers may still name one that has just disconnected.
     const isHere = observer.groups.get(name)?.some(({ acceptsQos0 }) => acceptsQos0) ?? false
     const usable = receivers.filter(({ node }) =>
       node === scheduler.options.node ? isHere : forwarder?.reaches(node as NodeId),
@@ -363,8 +360,8 @@ export class Qos0Router implements InsertLog {
   }
 
   /**
-   * Delivers a QoS 0 message to a client on this node. The message is for the session or shared subscription `name`.
-   * Returns false if none of its local connections accepts the message.
+   * Delivers a QoS 0 message for the session or shared subscription `name` to a client on this node. Returns false if
+   * no such client accepts it.
    */
   #deliverLocally(name: string, command: InsertCommand, position?: ForwardedQos0['position']): boolean {
     const { feeds, groups } = this.#options.observer

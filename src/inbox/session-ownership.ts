@@ -9,10 +9,7 @@ import { nameOf } from './store/schema.ts'
 export interface SessionOwnershipOptions {
   ranges: InboxRanges
   clock: Clock
-  /**
-   * This node's leases from the ranges that store sessions, which permit it to serve those sessions. Null on a
-   * standalone node.
-   */
+  /** The leases that permit this node to serve persistent sessions. Null on a standalone node. */
   leases: InboxLeaseHolder | null
 }
 
@@ -40,8 +37,8 @@ const FREE_MS = 15_000
 const RETRY_MS = 500
 
 /**
- * Makes this node's connections the owners of their stored sessions (attach), and releases them again (detach). If
- * another node still holds a session, it waits for that node to release it.
+ * Takes over a stored session when its client connects to this node, and releases the session on disconnect. If another
+ * node still serves the session, the takeover waits until that node releases it.
  */
 export class SessionOwnership {
   readonly #options: SessionOwnershipOptions
@@ -86,8 +83,8 @@ export class SessionOwnership {
   }
 
   /**
-   * Wakes every connection that is waiting to take over a session from another node. Call this when the cluster has
-   * declared a node failed (fenced it), because that node's sessions may now be free.
+   * Wakes every connection that is waiting to take over a session from another node. Called when the cluster has
+   * declared a node failed, because that node's sessions may now be free.
    */
   fenced(): void {
     for (const name of this.#waiting.keys()) this.freed(name)
@@ -125,8 +122,8 @@ export class SessionOwnership {
     const { ranges } = this.#options
     const { owners, incarnation } = leases
     const nodeIncarnation = owners.remove(command.connection)?.nodeIncarnation ?? incarnation
-    // This node has been declared failed since the connection took the session, and has a new incarnation number. No
-    // command is needed to release the session: the range releases all sessions of a failed incarnation by itself.
+    // The cluster has declared this node failed since the client connected. That releases all of the node's sessions,
+    // so this one needs no command of its own.
     if (nodeIncarnation < incarnation) return 'done'
     try {
       if (leases.holds(command.key)) return await ranges.mutate(command.key, command, { deadlineMs: DEADLINE_MS })
@@ -141,8 +138,8 @@ export class SessionOwnership {
     const { clock } = this.#options
     let deadlineMs = Math.max(DEADLINE_MS_MIN, DEADLINE_MS - waitedMs)
     for (const untilMs = clock.monotonic() + FREE_MS; ; ) {
-      // Another node may still hold the session. Start listening for its release before sending the command that claims
-      // the session. Otherwise a release just after that command's response would be missed.
+      // Another node may still be serving the session. Listen for its release before trying to take the session over,
+      // or a release right after a failed attempt would be missed.
       const free = this.#listen(nameOf(command.key))
       left?.addEventListener('abort', free.fire)
       try {
@@ -189,11 +186,11 @@ export class SessionOwnership {
   }
 
   /**
-   * Ends a client's clean session on another node that appears to be dead, without waiting for the cluster to declare
-   * that node failed. Returns true if the session was ended.
+   * Ends a client's session on a node that refuses TCP connections, without waiting for the cluster to declare that
+   * node failed. Returns true if the session was ended.
    *
-   * The only evidence is that the node refuses TCP connections, so it could still be alive. A session is therefore
-   * ended this way only if no data can be lost: it must have no stored subscriptions and no expiry interval.
+   * The node could still be alive, so this is done only if no data can be lost. The session must have no stored
+   * subscriptions and no expiry interval.
    */
   async #endIfAbandoned(key: Uint8Array): Promise<boolean> {
     const { ranges, leases } = this.#options
@@ -252,8 +249,8 @@ class Signal {
 }
 
 /**
- * Builds the command that undoes a connection's ownership of its stored session and discards its will. It is needed
- * when a CONNECT is rejected after the connection has already become the session's owner.
+ * Builds the command that marks a stored session as offline again and discards the connection's will. It is needed when
+ * a CONNECT is rejected after it has already taken over the session.
  */
 function undoAttach({ key, connection }: Pick<AttachCommand, 'key' | 'connection'>): DetachCommand {
   return { type: 'detach', key, incarnation: 0, connection, expirySeconds: null, discardWill: true, sentUpTo: 0 }

@@ -92,8 +92,8 @@ export interface InboxStoreClientOptions {
 }
 
 /**
- * The session store's access to the other nodes of the cluster. Through it, this node receives the messages of queues
- * whose Raft leader is elsewhere, and forwards QoS 0 messages.
+ * What this node needs to receive its clients' queued messages from the nodes that store them, and to forward QoS 0
+ * messages to other nodes.
  */
 export interface OtherInboxes {
   peers: Peers
@@ -275,9 +275,8 @@ export class InboxStoreClient implements Inbox {
   async detach({ owner, expirySeconds, discardWill, sentUpTo }: DetachRequest): Promise<void> {
     const fence = fenceOf(owner)
     const name = nameOf(fence.key)
-    // Before detaching the session, stop delivering its queued messages. That proposes the client's pending
-    // acknowledgements to Raft. They are then applied before the detach command, because commands for the same key are
-    // applied in order.
+    // Stop delivering queued messages first, because that also stores the client's pending acknowledgements. Commands
+    // for one session are applied in order, so they take effect before the session is marked offline.
     this.#observer.feedOf(owner)?.close()
     this.#confirmer.flush(owner)
     const members = this.#observer.members.get(name)
@@ -414,9 +413,8 @@ export class InboxStoreClient implements Inbox {
   openTransient(group: GroupKey, id: string, options: FeedOptions, sink: FeedSink): Feed {
     const owner: SessionHandle = { tenant: group.tenant, inbox: transientMember(id), incarnation: 0, connection: id }
     const key = inboxStart(group.tenant, groupInbox(group))
-    // A persistent session's shared subscriptions share one {@link PacketIdBarrier}, which delays delivery until each
-    // has reserved the packet ids of the messages that it must resend. This is a clean session, which has nothing to
-    // resend. So the subscription gets its own barrier and does not wait for the others.
+    // A clean session has no messages to resend, so this shared subscription can start delivering immediately. Those of
+    // a persistent session must wait until the packet ids of all messages to resend are reserved.
     return this.#openMember(key, { owner, options, sink, gate: new PacketIdBarrier(owner) })
   }
 
@@ -485,17 +483,16 @@ export class InboxStoreClient implements Inbox {
   }
 
   /**
-   * Removes the subscription routes of a node whose lease (its time-limited right to serve sessions) has expired. Each
-   * start of a node has a higher incarnation number. Only routes with a number up to `incarnation` are removed.
+   * Removes a node's subscriptions from the routing table after the node has lost the right to serve sessions.
+   * Subscriptions from runs of that node later than `incarnation` are kept.
    */
   async nodeGone(node: string, incarnation: number): Promise<void> {
     await this.#publisher?.nodeGone(node, incarnation)
   }
 
   async renewed(incarnation: number): Promise<void> {
-    // This node temporarily lost its lease, the right to serve sessions. The cluster then removed the node's
-    // clean-session clients from their shared subscriptions. Those clients are still connected, so notify their
-    // connections of the removal.
+    // While this node had lost the right to serve sessions, its clean-session clients were removed from their shared
+    // subscriptions. They are still connected, so notify their connections of the removal.
     for (const feed of [...this.#observer.groups.values()].flat()) if (isTransientMember(feed)) feed.lost('removed')
     await this.#publisher?.renewed(incarnation)
   }
@@ -542,8 +539,8 @@ export class InboxStoreClient implements Inbox {
   #confirm(owner: SessionHandle, filters: readonly string[]): void {
     const fence = fenceOf(owner)
     this.#ranges.mutateWith(fence.key, { type: 'confirm', ...fence, filters }, (error) => {
-      // New subscriptions are stored as pending, and marked as active once their routes exist. If that marking fails,
-      // nothing is lost: pending subscriptions are added to the routing table again when the client next connects.
+      // A failure here loses nothing. The subscriptions stay marked as pending in storage, and are added to the routing
+      // table again when the client next connects.
       if (error !== null)
         this.#log.warn(
           { err: error, inbox: owner.inbox },

@@ -12,21 +12,19 @@ interface Waiting {
   owner: SessionHandle
   filters: string[]
   /**
-   * These subscriptions may be confirmed only after the messages acknowledged so far are deleted from the session's
-   * queue. The commands that delete messages are numbered, and this is the number of the one to wait for.
+   * The sequence number of the command that deletes the session's acknowledged messages from its queue. The new
+   * subscriptions are marked as complete only after that command.
    */
   trim: number
 }
 
 /**
- * Makes subscribing crash-safe for persistent sessions. A new subscription is first stored as pending. Once its route
- * is added and its retained messages are sent, this class stores a confirmation. If that confirmation is lost, both
- * steps are repeated when the client next connects. Nothing waits for confirmations, so many are batched into one Raft
- * log entry.
+ * Marks a persistent session's new subscription as complete, once it is in the routing table and its retained messages
+ * are sent. Until then it is stored as pending, and after a crash both steps are repeated when the client reconnects.
+ * Nothing waits for these confirmations, so many share one Raft log entry.
  *
- * A confirmation also waits until the messages acknowledged before it are deleted from the session's queue. One of them
- * may be an old retained message that was skipped in favour of a newer one. After a crash, that old message could be
- * delivered after all. The subscription must then still be pending, so that the newer message is sent again after it.
+ * A confirmation is written only after previously acknowledged messages are deleted from the session's queue. Otherwise
+ * a crash could redeliver an outdated retained message, and the newer one would not be sent again after it.
  */
 export class SubscriptionConfirmer implements DelayedWriter {
   readonly #options: Options
@@ -52,9 +50,8 @@ export class SubscriptionConfirmer implements DelayedWriter {
   }
 
   /**
-   * A new subscription is stored as pending until a later command confirms it, and that command is normally delayed.
-   * This proposes the connection's delayed confirmations immediately. Call it before the connection changes its
-   * subscriptions or detaches from its session.
+   * Immediately writes the delayed commands that mark a connection's new subscriptions as complete in its stored
+   * session. Call it before the connection changes its subscriptions or detaches from the session.
    */
   flush({ connection }: SessionHandle): void {
     const waiting = this.#waiting.get(connection)

@@ -158,9 +158,8 @@ export class InboxUsageScan {
    */
   #range: string | null
   /**
-   * If the range being scanned was just created by a split, the id of the range that it came from. Otherwise null. That
-   * range's per-tenant totals still include the sessions that moved away, so whatever this scan counts is subtracted
-   * from them.
+   * The id of the range from which the scanned range was just split off, or null. The sessions counted here are
+   * subtracted from that range's per-tenant totals, which still include them.
    */
   #from: string | null
   #more: boolean
@@ -185,8 +184,8 @@ export class InboxUsageScan {
   }
 
   /**
-   * Called when `range` ceases to exist while this scan is still counting its sessions.
-   * @param to the range that absorbed `range` in a merge, which now receives the counts; null if `range` was closed
+   * Called when `range` is merged away or closed while its sessions are being counted for the tenants' quotas.
+   * @param to the range that absorbed `range` and now receives its counts; null if `range` was closed
    */
   moved(range: string, to: string | null): void {
     if (this.#range === range) this.#range = to

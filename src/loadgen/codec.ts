@@ -180,9 +180,8 @@ export class PublishRing {
   }
 
   /**
-   * Prepares `count` packets for sending, starting at `slot`. Each gets the send time and a sequence number, counting
-   * up from `sequence`. With QoS 1 or 2, each also gets a packet id, counting up from `packetId`. Returns the next
-   * packet id (1 to 65535).
+   * Writes the send time and consecutive sequence numbers into `count` prebuilt PUBLISH packets, starting at index
+   * `slot`. QoS 1 and 2 packets also get consecutive packet ids. Returns the next packet id (1 to 65535).
    */
   stamp(slot: number, count: number, sequence: number, micros: number, packetId: number): number {
     const view = this.#view

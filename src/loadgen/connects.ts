@@ -34,8 +34,7 @@ export async function runConnect(context: Context): Promise<Measured> {
   meter.enter('warm-up')
   const clients = Promise.all(Array.from({ length: spec.inFlight }, client))
   const stopProgress = meter.progress(context.report)
-  // The promise `clients` rejects as soon as a benchmark client fails, and otherwise stays pending until the run ends.
-  // Racing each sleep against it therefore ends the benchmark on the first error.
+  // Race each sleep against the benchmark clients, so that the first client error ends the run.
   await Promise.race([sleep(spec.warmup * 1000), clients])
   meter.open()
   await Promise.race([sleep(spec.seconds * 1000), clients])

@@ -12,8 +12,8 @@ export interface Tracker {
   outOfOrder: number
   accept(sequence: number, member: number): number
   /**
-   * Gives up on all missing messages with a sequence number less than `below`, and returns their count. This unblocks a
-   * publisher that is waiting for their delivery.
+   * Stops waiting for the benchmark's missing messages with a sequence number less than `below`, and returns their
+   * count. This unblocks a publisher that is waiting for their delivery.
    */
   giveUp(below: number): number
   /**
@@ -100,9 +100,8 @@ export class StridedTracker extends OrderedTracker {
 }
 
 /**
- * Tracks numbered messages that are divided among the members of a shared subscription. Arrival is tracked for all
- * members together, in a window of sequence numbers. Order is checked per member, because a shared subscription
- * guarantees no other order.
+ * Counts the benchmark messages that the members of a shared subscription receive. Losses and duplicates are detected
+ * across all members. Order is checked per member, because a shared subscription guarantees no other order.
  */
 export class SharedTracker implements Tracker {
   received = 0
@@ -181,8 +180,8 @@ export class CopyCounter {
   }
 
   /**
-   * Records that one subscriber has received its next `count` messages, or has counted them as lost. `copy` is that
-   * subscriber's index. Returns how many of those messages all subscribers are now done with.
+   * Records that the benchmark subscriber with index `copy` has received or lost its next `count` messages. Returns how
+   * many of those messages no subscriber is still waiting for.
    */
   settle(copy: number, count: number): number {
     const mask = this.#counts.length - 1

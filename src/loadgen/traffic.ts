@@ -192,9 +192,8 @@ export class Publisher extends Link {
 
   #ackWindowLeft(): number {
     const { qos, inFlight, openLoop } = this.#how
-    // A fixed-rate (open-loop) publisher normally ignores the `inFlight` option, so that only MQTT limits its messages
-    // in flight. The exception is a benchmark that times acknowledgements. If a message then has to wait, its latency
-    // still counts from its scheduled send time.
+    // A fixed-rate publisher is limited only by MQTT's flow control, unless the benchmark times acknowledgements: then
+    // `inFlight` applies too. A message that has to wait still counts its latency from its scheduled send time.
     const window = openLoop && this.#sentAt === null ? 65535 : inFlight
     if (qos === 0) return window
     return Math.min(window, this.receiveMaximum) - (this.sent - this.acked)

@@ -38,7 +38,7 @@ export class MqttServiceClient {
 
   /**
    * Creates a client that calls the `Mqtt` gRPC service on the cluster's nodes.
-   * @param control sends JSON requests instead, to nodes that run an older release without this gRPC service
+   * @param control The fallback for nodes of an older release, which take JSON requests instead of gRPC.
    */
   constructor(host: ServiceHost, control: Pick<LegacyControl, 'request'>) {
     this.#client = host.client(MQTT_SERVICE, legacyMqttAdapter(control))

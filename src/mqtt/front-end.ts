@@ -71,8 +71,8 @@ export class MqttServer implements MetricSource {
   /** Bytes buffered for all clients, as measured at the server's last timer tick. */
   #heldBytes = 0
   /**
-   * The number of timer ticks so far. It labels each tick's scan of all connections, which totals each tenant's memory
-   * use. Every `ROUTE_RETRY_TICKS` ticks, failed routing table updates are also retried.
+   * The number of timer ticks so far. It is used to restart each tenant's memory total at every tick, and to schedule
+   * retries of failed routing table updates.
    */
   #round = 0
   readonly #memory: MemoryGuard
@@ -126,8 +126,7 @@ export class MqttServer implements MetricSource {
 
   /**
    * Closes the listeners, sends DISCONNECT to MQTT 5 clients and marks every persistent session offline. Waits at most
-   * `msMax`. Sessions that are left after that are marked offline by the session store, once this node's right to serve
-   * them (its lease) expires.
+   * `msMax`. The cluster marks any remaining sessions offline when this node's lease expires.
    */
   async stop(msMax = STOP_MS_MAX): Promise<void> {
     this.#stopping = true
@@ -171,7 +170,7 @@ export class MqttServer implements MetricSource {
     driver.whenReleased(this.#connections.add(driver))
   }
 
-  /** Number of connections, including closed ones whose session is still being detached. */
+  /** Number of connections, including closed ones whose session is not yet marked as offline. */
   get connections(): number {
     return this.#connections.size
   }
@@ -213,8 +212,8 @@ export class MqttServer implements MetricSource {
     const ownBytesMax = this.#options.processBytesMax - (this.#offload?.residentBytes ?? 0)
     const { heldBytesMax, heapBytesMax = Number.POSITIVE_INFINITY } = this.#options
     this.#overload = this.#memory.check(ownBytesMax)
-    // Lower the limit on the clients' buffers while the JavaScript heap is full. Buffered messages occupy the heap too.
-    // The normal limit, `heldBytesMax`, is sized for the total memory, which can be much larger than the heap.
+    // Allow less memory for buffered client messages while the JavaScript heap is full. Those messages occupy the heap
+    // too, but the normal limit is sized for the total memory, which can be much larger.
     const budget = this.#memory.heapFull ? Math.min(heldBytesMax, heapBytesMax / 4) : heldBytesMax
     if (heldBytes <= budget) return
     this.#overload ??= 'its buffers for clients are above mqtt.limits.heldBytesMax'

@@ -37,8 +37,8 @@ export interface OpenedEngine {
 /** A storage engine's error is recognized as data loss if its message contains this text. */
 const LOSS = '--accept-loss'
 /**
- * Marker file in the store directory. It exists from the detection of lost writes until the affected replicas are
- * dropped, and so survives a crash in between.
+ * The name of a file that marks the data directory as having lost acknowledged writes. It stays until the affected
+ * replicas are dropped, so that a crash in between cannot hide the loss.
  */
 const LOSSY_FILE = 'lossy'
 

@@ -142,9 +142,8 @@ export async function assemble(assembly: Assembly): Promise<RunningNode> {
   const services = startNodeServices(core, clientsLog)
   stops.push(() => services.stop())
   ranges.start()
-  // `lossy` means that the disk has lost writes. A marker in the data directory remembers this across restarts, and
-  // must stay until the affected replicas have been deleted. The store deletes them in its first synced write, so clear
-  // the marker after that write.
+  // The disk has lost writes, and a marker in the data directory remembers that across restarts. Clear the marker only
+  // after the first synced write, which deletes the affected replicas.
   if (lossy) void ranges.store.flushed().then(settled)
   open(ranges)
   const base = { config, cluster, ranges, services, plugins, clock, log }
@@ -344,9 +343,8 @@ async function startHttp(
   stops: Assembly['stops'],
 ): Promise<Api> {
   const { config, clock, log } = parts
-  // The InfluxDB export sees only the metric sources that exist when it starts. The metrics of the HTTP API's TLS
-  // certificate do not exist yet, because the API starts later. So register a source now that forwards to them once
-  // they do.
+  // Register a placeholder for the metrics of the HTTP API's TLS certificate. The API starts after the InfluxDB export,
+  // which sees only the metric sources that exist when it starts.
   let apiMetrics: MetricSource | null = null
   metrics.push({ collect: (sink) => apiMetrics?.collect(sink) })
   const nodeMetrics = startMetrics({ ...parts, version, health, sources: [...metrics] })

@@ -81,9 +81,8 @@ export class RangeNode implements MetricSource {
   readonly balanceController: BalanceController
   readonly readiness: Readiness
   /**
-   * Carries lease requests and responses between nodes. A lease is a time-limited right that a range leader grants. A
-   * node lease lets a node serve stored sessions, and a match lease lets it match publishes against its local copy of
-   * the subscriptions.
+   * Carries lease requests and responses between nodes. Range leaders grant two kinds of lease: to serve stored
+   * sessions, and to route publishes with a local copy of the subscriptions.
    */
   readonly leaseLinks: LeaseLinks
   readonly matchLeases: MatchLeases
@@ -196,8 +195,8 @@ export class RangeNode implements MetricSource {
   }
 
   /**
-   * A node needs a lease, a time-limited right, to serve the sessions stored in a range. Returns the functions with
-   * which a service sends and receives lease messages and checks the state of other nodes.
+   * Returns the network and membership functions that a service needs to request and grant session leases. Such a lease
+   * is a node's time-limited right to serve the sessions stored in a range.
    */
   leasePorts(service: ServiceName): LeasePorts {
     const { underlay, peers } = this.#options.cluster
@@ -436,8 +435,8 @@ export class RangeNode implements MetricSource {
   }
 
   /**
-   * Returns the balancer rules with their `preSplit` keys adjusted. These keys are range boundaries that the operator
-   * configured. A service's data can be split only at certain keys, so each boundary is moved to a valid key nearby.
+   * Returns the balancer rules with each operator-configured range boundary (`preSplit`) moved to a nearby key at which
+   * the service's data can be split.
    */
   #withValidSplitKeys(rules: Rules): Rules {
     const services = Object.entries(rules.services).map(([service, own]) => {

@@ -10,8 +10,8 @@ export interface ReloadTarget {
   /** Returns why a configuration cannot be used, one line per problem. It changes nothing. */
   check(config: Config): Promise<string[]>
   /**
-   * Applies the reloadable keys of a configuration that has passed {@link check}. This may load files that the
-   * configuration refers to. Resolves with the names of the configuration sections for which it did so.
+   * Applies the settings that can change without a restart, from an already validated configuration. Resolves with the
+   * names of the configuration sections whose referenced files were loaded.
    */
   apply(config: Config, previous: Config): Promise<string[]>
 }

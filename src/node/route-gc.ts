@@ -8,9 +8,8 @@ const RETRY_MS = 1_000
 const SWEEP_MS = 20_000
 
 /**
- * Cleans up the subscription routes that point to nodes in the cluster's routing table. It removes the routes that dead
- * node processes left behind. The cluster also removes a live node's routes if its lease (its time-limited right to
- * serve sessions) expires. When that happens to this node, this class adds them again.
+ * Removes the subscriptions of dead node processes from the cluster's routing table. Also restores this node's own
+ * subscriptions if the cluster removed them because this node's lease expired.
  */
 export class NodeRouteGc {
   readonly #parts: { dist: DistService; table: LocalTable; clock: Clock; log: Logger }
@@ -22,8 +21,8 @@ export class NodeRouteGc {
   }
 
   /**
-   * Periodically removes the subscription routes that this node added before it restarted. The other nodes remove them
-   * too, but can miss one: if a route's range had no leader, the route may be added long after their cleanup.
+   * Periodically removes from the routing table the subscriptions that this node added before it restarted. The other
+   * nodes' cleanup can miss one, because a write to a range without a leader may commit much later.
    */
   sweep(node: string): void {
     const { dist, table, clock, log } = this.#parts
@@ -45,10 +44,7 @@ export class NodeRouteGc {
     this.#stopTimer()
   }
 
-  /**
-   * Removes the subscription routes that a node left behind. Each run of a node has a higher incarnation number, and
-   * only routes from runs up to and including `incarnation` are removed.
-   */
+  /** Removes from the routing table the subscriptions that a node added in `incarnation` or an earlier one. */
   async removeRoutesOf(node: string, incarnation: number): Promise<void> {
     const { dist, log } = this.#parts
     if (!dist.ready())
@@ -65,9 +61,9 @@ export class NodeRouteGc {
   }
 
   /**
-   * Adds this node's subscriptions to the cluster's routing table again, after the cluster has removed them. They are
-   * tagged with `incarnation`, the new number of this run of the node. Until that is done, this node routes no QoS 1 or
-   * 2 publishes, so that its own subscribers miss no acknowledged message.
+   * Restores this node's subscriptions after the cluster has removed them from the routing table. They are registered
+   * under the node's new `incarnation`. Meanwhile this node routes no QoS 1 or 2 publishes, so that its subscribers
+   * miss no acknowledged message.
    */
   async renew(incarnation: number): Promise<void> {
     const { dist, table, clock, log } = this.#parts

@@ -80,14 +80,13 @@ export interface ServiceOptions {
   /** Access to the MQTT servers of the other nodes. Absent if this node runs without a cluster. */
   others?: RemoteMqttServers
   /**
-   * Allocates increasing incarnation numbers for this node (see `StoredIncarnations`). A node holds its leases, the
-   * time-limited rights to serve sessions, under one such number. That tells them apart from leases that it held
-   * earlier.
+   * Allocates increasing incarnation numbers for this node. They let the cluster tell the node's current leases from
+   * those that it held earlier.
    */
   incarnations: Incarnations
   /**
-   * Carries lease messages between nodes and the leaders of the ranges that store persistent sessions. A node needs
-   * such a lease to serve a range's sessions. Absent if this node runs without a cluster.
+   * Carries the messages with which a node obtains leases from range leaders. A node needs a range's lease to serve the
+   * persistent sessions stored there. Absent if this node runs without a cluster.
    */
   leases?: LeasePorts
   /** Schedules a callback for the next event loop iteration. Default setImmediate. */
@@ -153,8 +152,8 @@ export interface RangeLayer extends MetricSource {
    */
   isOpen?(gate: string): boolean
   /**
-   * The leases that let this node match publishes against its local copy of the subscriptions. With each lease, a range
-   * leader confirms for a limited time that the copy is current. Absent if this node runs without a cluster.
+   * The leases that guarantee, for a limited time, that this node's copy of the subscriptions is current enough to
+   * route publishes. Absent if this node runs without a cluster.
    */
   matchLeases?: MatchLeases
   health(): HealthReason[]
@@ -192,8 +191,8 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
     ...(leases === undefined ? {} : { leased: { leases, clock } }),
     changed: routeEventReporter(plugins.events),
   })
-  // The session store allocates an incarnation number, under which this node holds its leases to serve sessions.
-  // Capture that number here, because the ids of this node's subscription routes are derived from it.
+  // Remember the incarnation number that the session store allocates for this node, because this node's routing table
+  // entries are identified by it.
   let nodeIncarnation = 0
   const incarnations: Incarnations = { next: () => (nodeIncarnation = options.incarnations.next()) }
   const inbox = createInbox({

@@ -19,10 +19,7 @@ const LATE_MS = 1_000
 
 type WillAuthorizer = Pick<GuardedAuth, 'mayPublishWill'>
 
-/**
- * Implements the callbacks of the session store (the inbox service): publishes wills and removes the subscription
- * routes of ended sessions.
- */
+/** Publishes wills and removes ended sessions' subscriptions from the routing table, on behalf of the session store. */
 export class Wills implements WillPublisher {
   readonly #router: Router
   readonly #routes: SessionRoutes
@@ -97,8 +94,8 @@ export class Wills implements WillPublisher {
   }
 
   /**
-   * Resolves when the subscription routes of ended sessions are removed, or after `msMax`. Shutdown waits for this,
-   * because no other node would remove those routes.
+   * Resolves when the subscriptions of ended sessions are removed from the routing table, or after `msMax`. Shutdown
+   * waits for this, because no other node would remove them.
    */
   settled(msMax: number): Promise<void> {
     return this.#removals.settled(this.#clock, msMax)

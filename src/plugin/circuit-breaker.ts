@@ -15,8 +15,8 @@ export class CircuitBreaker {
   readonly #failuresMax: number
   readonly #openMs: number
   /**
-   * Each call is made for a subject, such as a user. This set holds the subjects whose calls have failed since the last
-   * successful call, up to `failuresMax` of them.
+   * The subjects (such as users) whose plugin calls have failed since the last successful call. At most `failuresMax`
+   * are kept.
    */
   readonly #failing = new Set<string>()
   #failuresInARow = 0

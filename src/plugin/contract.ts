@@ -12,9 +12,8 @@ export interface PluginContext {
 }
 
 /**
- * Authenticates clients and authorizes their actions. The result of a CONNECT carries the client's tenant and its
- * {@link Permissions}, which the broker checks on the message path. A check is synchronous, or a promise that must
- * settle within `plugins.deadlineMs`.
+ * A plugin that authenticates clients and authorizes their actions. For an accepted CONNECT, it returns the client's
+ * tenant and {@link Permissions}. An asynchronous permission check must settle within `plugins.deadlineMs`.
  */
 export interface AuthPlugin {
   readonly name: string
@@ -29,9 +28,8 @@ export interface AuthPlugin {
    */
   authenticateExtended?(request: ExtendedAuthRequest): Promise<ExtendedAuthResult>
   /**
-   * Decides whether the will of an offline client may still be published when it becomes due. Unlike {@link
-   * Permissions.publish}, this method must be synchronous, and knows only the client's tenant, user name and client id.
-   * If the method is absent or throws, the decision made at CONNECT stands.
+   * Decides whether an offline client's will message may still be published when it becomes due. Must be synchronous.
+   * If this method is absent or throws, the decision made at CONNECT stands.
    */
   mayPublishWill?(client: AwayClient, will: Pick<Message, 'topic' | 'qos' | 'retain'>): boolean
   /**
@@ -218,15 +216,15 @@ export interface BrokerAccess {
   /** Publishes a QoS 0 message. Resolves with the number of receivers. */
   publish(tenant: TenantId, topic: string, payload: Uint8Array): Promise<number>
   /**
-   * Adds or removes a subscription for a plugin that delivers messages to targets other than MQTT clients (a
-   * sub-broker). `incarnation` is a version number: of two changes to the same subscription, the one with the higher
-   * number wins.
+   * Adds or removes a subscription on behalf of a plugin. If two changes to the same subscription conflict, the one
+   * with the higher `incarnation` number wins.
    */
   route(route: ReceiverRoute & { op: 'add' | 'remove' }): Promise<void>
 }
 
 /**
- * A plugin's subscription: it sends messages that match `filter` to `receiver`, a name that only the plugin interprets.
+ * A plugin's subscription. The plugin gets the messages that match `filter`, addressed to `receiver`, a name that only
+ * the plugin interprets.
  */
 export interface ReceiverRoute {
   tenant: TenantId
@@ -241,10 +239,9 @@ export interface ReceiverRoute {
 }
 
 /**
- * Delivers messages to receivers that are not MQTT clients, such as a database or a queue.
- *
- * Routes are cluster-wide, but a message is delivered to the sub-broker on the node where it was published. Every node
- * that accepts clients must therefore load the plugin.
+ * A plugin that delivers messages to targets other than MQTT clients, such as a database. Its subscriptions are
+ * cluster-wide, but each message reaches the plugin on the node where it was published. Every node that accepts clients
+ * must therefore load the plugin.
  */
 export interface SubBrokerPlugin {
   readonly name: string
@@ -282,8 +279,8 @@ export interface Delivery {
 }
 
 /**
- * The outcome of delivering one message to a plugin's receiver. `no-receiver` means that the receiver no longer exists,
- * so the broker removes its subscription.
+ * A plugin's result of delivering one message. `no-receiver` means that the subscriber no longer exists, so the broker
+ * removes its subscription.
  */
 export type DeliveryResult = 'ok' | 'no-receiver' | 'overloaded' | 'failed'
 

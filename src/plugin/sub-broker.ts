@@ -23,8 +23,8 @@ const START_PAUSE_MS_MAX = 60_000
 const RESULTS: readonly unknown[] = ['ok', 'no-receiver', 'overloaded', 'failed'] satisfies DeliveryResult[]
 
 /**
- * A message for one receiver of a sub-broker plugin (a plugin that delivers to receivers other than MQTT clients).
- * `incarnation` is the version of the subscription that the message matched.
+ * A message to deliver through a plugin. `incarnation` is the version of the plugin's subscription that the message
+ * matched.
  */
 export interface RoutedDelivery extends Delivery {
   incarnation: number
@@ -40,9 +40,9 @@ interface Waiting {
 }
 
 /**
- * Passes matched messages to a sub-broker plugin, which delivers them to receivers other than MQTT clients. The router
- * hands over single messages and never gets an exception. The plugin gets them in order and in batches, with only one
- * call in flight. If a call fails or times out, every message in its batch fails.
+ * Passes published messages to a plugin that delivers them to targets other than MQTT clients. Messages are passed in
+ * order, one batch at a time. If the plugin throws or times out, every message in the batch fails, but the caller gets
+ * no exception.
  */
 export class SubBrokerDispatcher implements MetricSource {
   readonly name: string
@@ -160,8 +160,8 @@ export class SubBrokerDispatcher implements MetricSource {
   }
 
   /**
-   * Removes a subscription from the routing table, because its receiver in the sub-broker plugin no longer exists. Only
-   * the given version (`incarnation`) of the subscription is removed, so one that has been added again since is kept.
+   * Removes a plugin's subscription from the routing table, because the plugin reports that the subscriber no longer
+   * exists. If the subscription has been added again in the meantime, it is kept.
    */
   #removeRoute({ tenant, filter, receiver, incarnation }: RoutedDelivery): void {
     const route: ReceiverRoute = { tenant, filter, broker: this.name, receiver, incarnation }

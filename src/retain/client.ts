@@ -33,9 +33,8 @@ export const RETAIN_SERVICE: ServiceDefinition<RetainRpc> = {
 export type RetainClient = Stub<RetainRpc>
 
 /**
- * Creates a client for the gRPC service for retained messages. Its calls go to any node that runs the service.
- * @param standIn handles a call locally, by accessing the storage ranges directly, if the chosen node runs an older
- * release that lacks the service
+ * Creates a gRPC client that sends requests about retained messages to any node that serves them.
+ * @param standIn handles a request locally if the chosen node runs an older release without this service
  */
 export function createRetainClient(host: ServiceHost, standIn: RetainRpc): RetainClient {
   return host.client(RETAIN_SERVICE, () => standIn).any

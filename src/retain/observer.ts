@@ -28,11 +28,9 @@ export class RetainObserver implements RangeObserver<UsageUpdate> {
   }
 
   /**
-   * Called after a range split. Starts tracking the number and size of the retained messages in the new range, `child`.
-   * The original range, `parent`, recounts its messages and reports them later.
-   *
-   * A range stores its counters under keys inside its own key span. If the span of `parent` is now too narrow to
-   * contain such keys, `parent` is no longer tracked.
+   * After a range split, starts tracking the number and size of the retained messages in the new range. Stops tracking
+   * `parent` if its key span is now too narrow to store those counters. Otherwise `parent` recounts its messages and
+   * reports them later.
    */
   split(parent: RangeDescriptor, child: RangeDescriptor, reader: Reader): void {
     if (usageIndexStart(parent) === null) this.closed(parent)
@@ -40,8 +38,8 @@ export class RetainObserver implements RangeObserver<UsageUpdate> {
   }
 
   /**
-   * Called after the range `right` has been merged into its left-hand neighbour. Stops tracking the number and size of
-   * the retained messages in `right`. The merged range recounts its messages and reports the new totals later.
+   * After a range merge, stops tracking the retained messages of `right`, which no longer exists. The merged range
+   * recounts its messages and reports the new totals later.
    */
   merged(_left: RangeDescriptor, right: RangeDescriptor): void {
     this.closed(right)

@@ -18,8 +18,8 @@ interface Calls {
   /** Sequence numbers of the unfinished retained message writes, in ascending order. */
   readonly open: Set<number>
   /**
-   * The reads of retained messages that wait for earlier writes, oldest first. `before` is the sequence number that the
-   * next write had when the read began. `notify` is called once all writes with a lower number have finished.
+   * The reads of retained messages that are waiting for earlier writes, oldest first. `notify` is called once every
+   * write with a sequence number below `before` has finished.
    */
   readonly waiting: Fifo<{ before: number; notify: () => void }>
 }

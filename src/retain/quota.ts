@@ -31,11 +31,11 @@ interface TenantUsage {
 }
 
 /**
- * Computes how much of a tenant's retained message quota one range may use: the limit minus what the tenant stores in
- * other ranges.
+ * Enforces a tenant's retained message quota when its messages are spread over several ranges. Each range may use the
+ * limit minus what the tenant stores in the others.
  *
- * A range counts its own messages exactly, but the counts of other ranges are refreshed only periodically. Concurrent
- * writers can therefore exceed the quota by what they write between two refreshes.
+ * The totals of the other ranges are refreshed only periodically, so concurrent writers can exceed the quota between
+ * two refreshes.
  */
 export class RetainQuota {
   readonly #ranges: RetainRanges
@@ -46,8 +46,8 @@ export class RetainQuota {
   }
 
   /**
-   * Returns how much of the tenant's retained message quota the range that holds `key` may use. The result is a promise
-   * only if the tenant's usage in its other ranges must be queried first.
+   * Returns the tenant's retained message limits, minus what the tenant stores outside the range that contains `key`.
+   * Returns a promise only if that usage must be queried first.
    */
   limitsFor(tenant: TenantId, key: Uint8Array, limits: RetainLimits): RetainLimits | Promise<RetainLimits> {
     if (limits.topicsMax === Infinity && limits.bytesMax === Infinity) return limits
@@ -81,10 +81,7 @@ export class RetainQuota {
     return usages
   }
 
-  /**
-   * Caches how many retained messages and bytes the tenant has in one range, as reported by that range. `key` is any
-   * key in the range.
-   */
+  /** Caches the number and size of a tenant's retained messages in the range that contains `key`. */
   note(tenant: TenantId, key: Uint8Array, usage: Usage): void {
     const known = this.#known.get(tenant)
     if (known === undefined) return
@@ -93,8 +90,8 @@ export class RetainQuota {
   }
 
   /**
-   * Checks whether the range that holds `key` has split or merged, which moves retained messages between ranges. If so,
-   * the tenant's cached per-range totals are stale, and they are marked to be queried again.
+   * Marks a tenant's cached retained message totals as stale if the range that contains `key` has split or merged.
+   * Either moves messages between ranges.
    */
   #checkRange(key: Uint8Array, known: TenantUsage): void {
     const { id, epoch } = this.#ranges.locate(key)

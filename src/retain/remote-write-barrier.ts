@@ -70,9 +70,8 @@ export class RemoteWriteBarrier {
   }
 
   #request(node: NodeId, tenant: TenantId): Promise<void> {
-    // A new subscription need not wait for an unreachable node to finish storing retained messages. The wait only
-    // protects against missing a message that the node has just forwarded here, and an unreachable node cannot forward
-    // any.
+    // A new subscription normally waits for other nodes to finish storing retained messages, so that it misses none
+    // that they just forwarded here. Skip an unreachable node, because it cannot forward any.
     if (this.#peers.linkState(node, STORED.kind) === 'waiting') return Promise.resolve()
     return new Promise((resolve) => {
       this.#peers.request(node, STORED, Buffer.from(tenant), { deadlineMs: WAIT_MS }, () => resolve())

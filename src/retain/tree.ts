@@ -36,12 +36,11 @@ export class RetainedTree {
   }
 
   /**
-   * Lists one page of the topic levels directly below the path `parents`. Only names that begin with `stem` are listed,
-   * starting at the name `from`.
+   * Lists one page of the retained topic tree's levels directly below the path `parents`. Only names that begin with
+   * `stem` are listed, starting at the name `from`.
    *
-   * The storage query asks the range's leader to skip deeper topics (the `levels` flag). A leader of an older release
-   * ignores that flag and returns them too. The result is still the same, because each further query starts after the
-   * last subtree seen. Only top-level topics that begin with `$` may differ.
+   * A Raft leader of an older release ignores the request to skip deeper topics, so they are skipped here instead. Only
+   * top-level topics that begin with `$` may then differ in the result.
    */
   async list(
     tenant: TenantId,
@@ -93,8 +92,7 @@ function cutOff(levels: RetainedLevel[], first: string, reached: string): Retain
   if (compareUtf8(reached, first) > 0) {
     return { levels: levels.filter(({ name }) => compareUtf8(name, reached) < 0), next: reached }
   }
-  // The scan reached its limit of storage queries before it got past the topics below `first`, the first name on this
-  // page of the topic tree. Return only that name and assume that it has children, so that the next page can start
-  // after it.
+  // The query limit was reached while still scanning the subtopics of `first`, the first name on this page of the topic
+  // tree. Return only that name, assumed to have children, so that the next page can start after it.
   return { levels: [{ name: first, message: levels[0]?.message ?? null, hasChildren: true }], next: `${first}\x01` }
 }

@@ -29,11 +29,8 @@ export interface SysParts {
 const PERIODS_KEPT = 3
 
 /**
- * Publishes cluster-wide and per-node statistics to one tenant, as retained messages under `$SYS/broker/`.
- *
- * Of the nodes that have `$SYS` enabled, only the one with the lowest id publishes. Each node therefore first queries
- * the nodes with lower ids. If none of them has `$SYS` enabled, it collects the remaining nodes' statistics and
- * publishes.
+ * Publishes cluster-wide and per-node statistics to one tenant, as retained messages under `$SYS/broker/`. Of the nodes
+ * that have `$SYS` enabled, only the one with the lowest id publishes.
  */
 export class SysPublisher {
   readonly #parts: SysParts

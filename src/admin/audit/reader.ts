@@ -15,9 +15,8 @@ export interface AuditQuery {
 }
 
 /**
- * Reads one page of the audit log from the local replica, newest first. The page may merge several stored logs. The
- * cursor holds one position per log, joined by dots. Each position is the name of the last record returned from that
- * log.
+ * Reads one page of the audit log from the local replica, newest first. A page may combine several logs, so the cursor
+ * lists the last record returned from each, separated by dots.
  */
 export function readAudit(records: RecordReader, { tenant, after, limit }: AuditQuery): AuditPage {
   const logs = tenant === null ? [OPERATORS_LOG, OTHERS_LOG] : [tenant]

@@ -24,8 +24,8 @@ export interface BackupCursor {
   cluster: string
   stage: (typeof STAGES)[number]
   /**
-   * A backup reads one kind of data (stage) after another. This is where to continue within the current stage, or null
-   * at its start. For the stages that read message queues, the `inside` field also gives the position within a queue.
+   * Where the backup continues within the kind of data (`stage`) that it is reading, or null at the start. For message
+   * queues, `inside` also gives the position within a queue.
    */
   position: ExportPosition | null
 }

@@ -109,8 +109,8 @@ export function totalBacklog(backlogs: readonly Backlog[]): Backlog {
 }
 
 /**
- * Returns the status of one share (partition) of a connector's work, as reported by the node that it is assigned to.
- * Other reports are ignored, because the previous node may still report the partition during a handover.
+ * Returns the status of one partition of a connector, as reported by its assigned node. Reports from other nodes are
+ * ignored, because the previous node may still report the partition during a handover.
  */
 function partitionInfo(
   view: ConnectorView,

@@ -14,8 +14,8 @@ export interface RetainedQuery {
 }
 
 /**
- * Adapts the gRPC service for retained messages to the JSON form of the HTTP API. The two differ for a topic that
- * contains a wildcard: the service rejects it, but the API reports that it has no retained message.
+ * The HTTP API's operations on retained messages. Looking up a topic that contains a wildcard finds no message, whereas
+ * the gRPC API rejects such a topic.
  */
 export class RetainedAdmin {
   readonly #retain: RetainClient

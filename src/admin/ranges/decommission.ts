@@ -71,9 +71,9 @@ const EMPTY_CHECKS = 5
  */
 const MEMBERS_MANY = META_LIMITS.membersMax / 2
 /**
- * How long a node that the cluster metadata lists must be unknown to gossip before it is removed from the cluster.
- * Normally it is unknown because it has been dead for a day. But a leader that has just started does not know the live
- * nodes yet either, so it must wait.
+ * A node is removed from the cluster once it has been missing from the gossip member list for this long. Gossip
+ * normally drops a node after it has been dead for a day. The extra wait is needed because a leader that has just
+ * started does not know the live nodes yet.
  */
 const FORGOTTEN_MS = 3_600_000
 /**
@@ -159,9 +159,8 @@ export class Decommissioner {
     if (refusal !== null) throw new BrokerError('CONFLICT', refusal)
     if (info.state === 'leaving') return info
     await this.#write({ type: 'leave', host: id, leaving: true }, info.node)
-    // Repeat the safety check now that this decommission is committed. Two nodes that are decommissioned concurrently
-    // may both have passed the first check, although removing both is unsafe. The decommission that commits last
-    // detects that here.
+    // Check again that removing the node is safe, now that its decommission is committed. Two concurrent decommissions
+    // can both pass the first check and be unsafe together. The one that commits last detects that here.
     await this.#waitWhile(() => this.#state().members.get(id)?.leaving === false)
     const conflict = refusalOf(await this.#afterElections(nameOrId, unreachable), yes)
     if (conflict === null) return { ...info, state: 'leaving' }
@@ -199,9 +198,9 @@ export class Decommissioner {
   }
 
   /**
-   * Polls the cluster metadata while this node has no replica of it. Otherwise a node could miss that it is being
-   * decommissioned. Such a node loses its metadata replica, possibly before it has seen the decommission there, for
-   * example if it lags or restarts.
+   * Polls the cluster metadata while this node has no replica of it, to learn whether this node is being
+   * decommissioned. Decommissioning removes the node's metadata replica, possibly before that replica has applied the
+   * decommission.
    */
   async #pollMetadata(): Promise<void> {
     const { meta, hasMetaReplica, log } = this.#options
@@ -332,8 +331,8 @@ export class Decommissioner {
     const stores = clusterState.stores.map((store) =>
       unreachable.includes(store.id) ? { ...store, alive: false } : store,
     )
-    // Planning a decommission requires the node to be in `stores`. But after `flockmq recover` (recovery from a lost
-    // quorum), a lost node is known only to the cluster metadata, not to gossip or to any range. So add it here.
+    // After `flockmq recover`, a lost node may appear only in the cluster metadata, and neither in gossip nor in any
+    // range. Add it to `stores`, because planning its decommission requires that.
     if (state().members.has(host) && !stores.some(({ id }) => id === host)) stores.push(forgottenStore(host))
     return decommissionPlan({ ...clusterState, stores }, clock.now(), rules(), host)
   }

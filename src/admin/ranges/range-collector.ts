@@ -22,8 +22,8 @@ export interface RangeCollectorOptions {
   nodes: { replicas(node: NodeId, query: RangeQuery): Promise<ReplicaReportPage> }
   members(): readonly Member[]
   /**
-   * Whether a store belongs to a worker process rather than to a node's main process. Workers hold copies of some
-   * ranges (subscription routes and cluster metadata), which are left out of the list of replicas.
+   * Whether a store belongs to a worker process rather than to a node's main process. The copies of ranges in worker
+   * processes are not listed as replicas.
    */
   isWorker?(store: string): boolean
   names: NodeNames

@@ -55,10 +55,9 @@ export function pageOf(stats: readonly RangeStats[], query: RangeQuery): Replica
 }
 
 /**
- * Merges one page of replica reports from each node into one page of ranges. The nodes' pages can end at different
- * ranges. The result is cut at the earliest end among the nodes that have more pages, so that no range appears to lack
- * a replica.
- * @param gossiped the reports that range leaders have gossiped. They also cover ranges whose nodes do not respond.
+ * Combines the nodes' paginated lists of replicas into one page of ranges. The page ends at the last range that all
+ * nodes have listed up to, so that no range appears to lack a replica.
+ * @param gossiped Reports gossiped by the range leaders. They also cover ranges whose nodes do not respond.
  */
 export function mergePages(
   pages: ReadonlyMap<string, ReplicaReportPage>,
@@ -102,8 +101,9 @@ export interface CollectedRange {
 type Shape = Pick<ReplicaReport, 'service' | 'start' | 'end' | 'epoch' | 'replicas' | 'term'>
 
 /**
- * Combines all nodes' reports about one range into the description that operators see. `answered` returns whether a
- * store's node responded, and `nameOf` returns that node's name.
+ * Combines all nodes' reports about one range into the description that operators see.
+ * @param nameOf returns the name of a store's node
+ * @param answered returns whether a store's node responded
  */
 export function rangeOf(
   group: CollectedRange,

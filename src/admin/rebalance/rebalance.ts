@@ -135,8 +135,8 @@ export class Rebalance {
   }
 
   /**
-   * Fetches the connection counts of all nodes with the `mqtt` role. `loads` covers only those that can take part in a
-   * rebalance.
+   * Fetches the connection counts of all nodes that serve MQTT clients. The result's `loads` lists only the nodes that
+   * are ready to take part in rebalancing connections.
    */
   async #loads() {
     const serving = this.#options.members().filter(({ state, roles }) => state !== 'left' && roles.includes('mqtt'))

@@ -38,16 +38,16 @@ export class EventHistory {
     const before = readCursor(after)
     const { answers, silent } = await this.#nodes.all((stub) => stub.listRecentEvents({ ...query, before }))
     const merged = answers.flatMap(({ node, answer: { events, more } }) => {
-      // The event history is read in pages, and the paging cursor holds one position for each node. If it has none for
-      // this node yet, start at the node's newest event. Events recorded after that then stay off the following pages.
+      // If the paging cursor has no position for this node yet, start at the node's newest event, so that later pages
+      // exclude events recorded since.
       before[node.id] ??= (events[0]?.event.sequence ?? -1) + 1
       return events.map(({ tenant, event }, index) => {
         return { node, tenant, event: fromTraceEvent(event), isCut: more && index === events.length - 1 }
       })
     })
     merged.sort((a, b) => b.event.timeMs - a.event.timeMs)
-    // A node may have more events than it returned. The merged page must end at the last event that such a node did
-    // return. Beyond that point, the node's missing events could belong between those of the other nodes.
+    // If a node has more events than it returned, end the merged page at that node's last returned event. Going further
+    // could skip some of that node's events.
     const cut = merged.findIndex(({ isCut }) => isCut)
     const page = merged.slice(0, cut === -1 ? query.limit : Math.min(query.limit, cut + 1))
     const events = page.map(({ node, tenant, event: { sequence, timeMs, ...event } }): HistoryEvent => {

@@ -19,8 +19,8 @@ export interface ExplainOptions {
 }
 
 /**
- * The inputs with which `flockmq explain` describes a topic's subscribers: the topic's tenant, and the status of the
- * ranges that store the subscribers' queues.
+ * What `flockmq explain` needs to describe a topic's subscribers: the tenant, and the status of the ranges that store
+ * their queued messages.
  */
 interface Context {
   tenant: TenantId
@@ -69,8 +69,8 @@ export interface Explanation {
   /** The node that produced this explanation, by matching the topic against its own copy of the subscriptions. */
   node: string
   /**
-   * False if the node has no lease that confirms its copy of the subscriptions is current. Subscriptions may then be
-   * missing, and QoS 1 and 2 publishes wait.
+   * False if the node cannot confirm that its copy of the subscriptions is current. The list of subscribers may then be
+   * incomplete, and QoS 1 and 2 publishes wait.
    */
   complete: boolean
   receivers: Receiver[]
@@ -94,9 +94,8 @@ export class Explain {
 
   constructor(options: ExplainOptions) {
     this.#options = options
-    // For rolling upgrades: a node of an older release forwards an `explain` request to another node if it has no copy
-    // of the subscriptions itself. It does not know the newer Dist gRPC service, so handle its requests on the old
-    // channel.
+    // During a rolling upgrade, nodes of an older release still forward `flockmq explain` requests on this channel
+    // instead of by gRPC.
     options.control.handle('explain', ({ tenant, topic }) => this.topic(tenant as TenantId, String(topic)))
   }
 

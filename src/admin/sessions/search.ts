@@ -180,8 +180,8 @@ class Search {
     const page = await this.#options.sessions.list(this.#tenant, { state, node, after, limit, prefix: '' })
     const listed = firstPage(page.sessions, limit, ({ client }) => client)
     const { queueDrops } = await this.#lookUp(listed, false)
-    // Two requests went to each node: one for its sessions, and one for its counts of dropped messages. Nodes of older
-    // releases do not support the second. So report a node as unreachable only if the first request failed.
+    // Report a node as unreachable only if it failed to list its sessions. Ignore a failed request for its counts of
+    // dropped messages, because older releases do not support that request.
     this.#silent.clear()
     for (const each of page.silent) this.#silent.set(each.node, each)
     const next = listed.length < page.sessions.length ? listed.at(-1)!.client : page.next
@@ -348,9 +348,8 @@ function sumByClient(drops: readonly { clientId: string; count: number }[]): Map
 }
 
 /**
- * Returns a copy of the session's details with the total number of its dropped messages. `queueDrops` counts the
- * messages that did not fit into each client's queue. It is added only for a persistent session, because a clean
- * session's own count (`lost`) already includes those.
+ * Returns a copy of the session's details with the total number of messages dropped for it. Queue overflows
+ * (`queueDrops`) are added only for a persistent session, because a clean session already counts them in `lost`.
  */
 function withDrops(session: SessionInfo, queueDrops: ReadonlyMap<string, number>): FoundSession {
   const overflow = session.persistent ? (queueDrops.get(session.client) ?? 0) : 0

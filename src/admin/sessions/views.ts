@@ -75,11 +75,10 @@ export interface Pages {
 }
 
 /**
- * Merges one page of connected clients from each node with one page of stored sessions. If one of these pages is cut
- * short, its data for later client ids is missing. So the result ends at the earliest point where any page was cut.
+ * Builds one page of the session list from a page of stored sessions and each node's page of connected clients. The
+ * result ends where the first of those pages ends, because data for later client ids could be missing.
  *
- * The pagination cursor is a client id. Clients that connect or disconnect between pages therefore do not cause others
- * to be repeated or skipped.
+ * The cursor is a client id, so that clients that connect or disconnect between pages cause no repeats or gaps.
  */
 export function mergePages({ open, stored }: Pages, limit: number): { known: CollectedSession[]; next: string | null } {
   const known = new Map<string, CollectedSession>()

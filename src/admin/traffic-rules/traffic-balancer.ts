@@ -11,8 +11,8 @@ export interface TrafficBalancerOptions {
 }
 
 /**
- * Redirects clients to the nodes named by their tenant's traffic rule (MQTT 5.0 4.11). Only MQTT 5 clients can be
- * redirected. The rule's `otherwise` decides whether the others are served here or rejected.
+ * Redirects clients to the nodes that the operator has assigned to their tenant in a traffic rule (MQTT 5.0 4.11). MQTT
+ * 3.x clients cannot be redirected, so the rule's `otherwise` decides whether they are served here or rejected.
  */
 export class TrafficBalancer implements BalancerPlugin {
   readonly #options: TrafficBalancerOptions

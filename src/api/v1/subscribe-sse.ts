@@ -31,8 +31,8 @@ export interface LiveParts {
   retain: Retain
   clock: Clock
   /**
-   * Lists the nodes that can serve HTTP subscriptions, which requires the `mqtt` role. Null if this node has that role
-   * itself.
+   * Lists the nodes that can serve subscriptions over HTTP because they have the `mqtt` role. Null if this node has
+   * that role itself.
    */
   elsewhere: (() => readonly { name: string }[]) | null
 }

@@ -62,8 +62,8 @@ export class BanList {
   }
 
   /**
-   * True if gossip reports that the cluster has bans, but this node's replica of the ban records is not loaded yet. If
-   * gossip reports no bans, the node admits clients without waiting for the replica, and checks them once it is loaded.
+   * True if the cluster has bans according to gossip, but this node has not loaded them yet. In a cluster without bans,
+   * clients are admitted immediately and checked once loading is done.
    */
   get missing(): boolean {
     return !this.#records.loaded && this.#gossip.entries(HAS_BANS_KEY).length > 0

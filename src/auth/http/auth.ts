@@ -179,8 +179,8 @@ export class HttpAuth implements AuthPlugin, MetricSource {
         const allowed = readCheck(
           await this.#call(this.#checks!, text, ['check', question.tenant, question.user, question.clientId]),
         )
-        // A decision to allow access is cached here, and each connection then caches it again (see #scheduleExpiry).
-        // The two lifetimes add up, so each cache uses half of `allowedSeconds`.
+        // Cache the webhook's "allow" for only half of `allowedSeconds`, because each connection caches it again for
+        // the other half.
         const freshMs = allowed ? allowedSeconds * 500 : deniedSeconds * 1000
         const freshUntilMs = this.#clock.monotonic() + freshMs
         const keptMs = whenDown === 'remember' ? Math.max(freshMs, rememberSeconds * 1000) : freshMs

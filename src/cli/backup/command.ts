@@ -1,7 +1,10 @@
 import { type Command, Option } from 'commander'
 import { collect, examples, integerFrom, withNode } from '../common-options.ts'
 
-/** Adds `backup` and `backup verify`. Their code is loaded on use, to keep protobuf out of other commands' start-up. */
+/**
+ * Adds the CLI commands `backup` and `backup verify`. Their code is loaded on first use, so that other commands start
+ * without loading protobuf.
+ */
 export function addBackup(program: Command, finish: (exitCode: number) => void): void {
   const command = withNode(program.command('backup'))
     .description('Back up a running cluster, or one tenant, to a file.')

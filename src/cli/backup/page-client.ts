@@ -59,9 +59,8 @@ export class PageClient {
         if (!reported.has(this.#current)) onRetry(`${errorMessage(error)}; retrying`)
         reported.add(this.#current)
       }
-      // Switch to the next node for the retry, but only once the backup's first page has been fetched. From then on,
-      // each request has a cursor that names the cluster. Before that, it would go unnoticed if the next node belonged
-      // to a different cluster.
+      // Retry on the next node only after the backup's first page has been fetched. Later requests carry a cursor that
+      // names the cluster, so a node of a different cluster is detected.
       if (cursor !== null) this.#current = (this.#current + 1) % targets.length
       await delay(RETRY_DELAY_MS, undefined, { signal })
     }

@@ -55,8 +55,8 @@ async function poll(flags: Flags, path: string): Promise<DecommissionInfo | null
 }
 
 /**
- * Ends the decommission command after the node that served its API requests has stopped. That is expected if the
- * command was talking to the node being decommissioned. It is an error if the decommissioned node still had replicas.
+ * Ends `flockmq decommission` when the node that the CLI was connected to has stopped. That node may be the one being
+ * decommissioned, so this is an error only if replicas were still left to move.
  */
 function onApiNodeStopped({ node, plan }: DecommissionInfo): number {
   if ((plan?.replicas ?? 0) > 0)

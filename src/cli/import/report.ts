@@ -6,8 +6,8 @@ import { escapeText } from '../../base/escape.ts'
 export interface ImportReport {
   files: string[]
   /**
-   * An import from another broker writes that broker's data to the file `data.backup`. This is the number of records of
-   * each type in that file, or null if there was no data.
+   * How many records of each type were imported from the other broker into the file `data.backup`. Null if that broker
+   * had no data.
    */
   backup:
     | (Pick<RecordCounts, 'session' | 'subscription' | 'queued' | 'retained'> & { user: number; role: number })

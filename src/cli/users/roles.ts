@@ -8,7 +8,7 @@ import { show } from '../output.ts'
 import { formatTable } from '../table.ts'
 import { formatNext, type PageFlags, pageQuery, withPaging } from './pages.ts'
 
-/** Adds the commands for the roles of `plugins.auth: builtin`. */
+/** Adds the `flockmq roles` commands, which manage the roles of the built-in auth plugin. */
 export function addRoles(program: Command, finish: (exitCode: number) => void): void {
   const roles = withPaging(withTenant(program.command('roles'), 'tenant of the roles'))
     .description('List or change the roles, which say what users may publish and subscribe to.')

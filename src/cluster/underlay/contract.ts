@@ -91,8 +91,8 @@ export interface UnderlayDriverOptions {
   statePath: string
   metadata: Metadata
   /**
-   * True if the node holds user data at start-up; `setUserData()` updates this later. Without user data, a node that
-   * has formed its own cluster may discard it to join an older one. With user data, it never does.
+   * Whether the node holds user data at start-up. Only a node without user data may discard a cluster that it formed
+   * alone, in order to join an older one.
    */
   userData: boolean
   /**

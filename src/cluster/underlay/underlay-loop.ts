@@ -64,7 +64,7 @@ export interface UnderlayRun {
   freshClusterId(): ClusterId
 }
 
-/** The parts of the gossip loop that exist only between `run` and `stop`. */
+/** The state of the SWIM membership driver that exists only while it is running. */
 interface Running {
   core: Underlay
   transport: GossipTransport
@@ -73,11 +73,8 @@ interface Running {
 }
 
 /**
- * Drives the SWIM membership state machine over an injected network, clock and state store. It contains no protocol
- * logic. `UnderlayDriver` adds real sockets and files, and the simulator supplies simulated ones.
- *
- * The loop feeds in datagrams, TCP frames, seed addresses and ticks, and performs the effects in this order: persist a
- * changed cluster id, send packets, notify listeners.
+ * Connects the SWIM state machine to a network, a clock and a state store, which may be real or simulated. It contains
+ * no protocol logic. After each input, it persists a changed cluster id, then sends packets, then notifies listeners.
  */
 export class UnderlayLoop implements UnderlayPort {
   readonly #options: UnderlayLoopOptions
@@ -206,8 +203,8 @@ export class UnderlayLoop implements UnderlayPort {
   }
 
   /**
-   * Reports that this node has finished founding its cluster, which clears the saved flag `cluster.founding`. Call it
-   * after the `formed` event, once the new cluster's data is initialized and on disk.
+   * Records that this node has finished creating a new cluster. Call it after the `formed` event, once the cluster's
+   * initial data is on disk.
    */
   founded(): void {
     this.step({ type: 'founded' })

@@ -130,9 +130,8 @@ class HttpConnection implements RemoteConnection {
   }
 
   /**
-   * Builds the next HTTP request from a batch of outgoing messages. A request has one URL and one set of headers, so it
-   * takes only the messages for which these equal the first message's. A message that cannot be sent at all is marked
-   * as rejected in `results`.
+   * Builds the next HTTP request from the messages that have the same URL and headers as the first one. Messages that
+   * can never be sent are marked as rejected in `results`.
    */
   #nextRequest(messages: readonly OutboundMessage[], results: SendResult[]): BatchRequest | null {
     const { tenant } = this.#context.connector

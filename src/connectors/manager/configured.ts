@@ -73,8 +73,8 @@ export class ConfiguredConnectors {
    */
   pending(): string[] {
     const { records } = this.#catalog
-    // Write each configured connector that has not been written yet, or that has since disappeared from the cluster's
-    // storage. A connector disappears when this node abandons the cluster that it founded and joins an older one.
+    // Store each connector from the configuration file that is not stored in the cluster yet, or has disappeared from
+    // it. That happens when this node abandons a cluster that it founded and joins an older one.
     const unstored = [...this.#declarations].filter(([key, declaration]) => {
       const outcome = this.#outcomes.get(declaration)
       return outcome === undefined || (outcome === 'stored' && !records.has(key))

@@ -33,14 +33,13 @@ export interface ManagerOptions {
  */
 const CHECK_MS = 500
 /**
- * How long this node waits before it takes over a partition (parallel sender) of a connector from another node. The
- * wait lets the previous node notice the change and store which messages were acknowledged. After the takeover it could
- * no longer store that, and those messages would be sent twice.
+ * How long this node waits before it takes over sending a connector's messages from another node. That node needs the
+ * time to record which messages were acknowledged. Otherwise they would be sent twice.
  */
 const HANDOVER_MS = 1_000
 /**
- * The node that changes a connector's definition normally also updates the connector's queues. If that has not happened
- * after this many ms, another node steps in: the one assigned to the connector's first partition.
+ * How long to wait for the node that changed a connector's definition to update the connector's queues. After that,
+ * another node updates them.
  */
 const APPLY_GRACE_MS = 2_000
 const RETRY_MS = 1_000
@@ -90,9 +89,8 @@ export class ConnectorManager {
    */
   readonly #running = new Map<string, Running>()
   /**
-   * Before this node takes over a connector partition, it gives the previous node time to stop it. This maps
-   * `<connector id>/<partition>` to the earliest allowed start time. The time is Infinity while the partition is still
-   * assigned elsewhere.
+   * The earliest time at which this node may start each connector partition, by `<connector id>/<partition>`. The delay
+   * lets the previous node stop it first. Infinity while the partition is assigned to another node.
    */
   #handovers = new Map<string, number>()
   readonly #tasks = new Map<string, Task>()
@@ -119,8 +117,8 @@ export class ConnectorManager {
   }
 
   /**
-   * Starts this node's share of the connectors' work. Also starts the background jobs that store and apply changes to
-   * connector definitions.
+   * Starts the connectors that are assigned to this node, and the background jobs that apply changes to connector
+   * definitions.
    */
   start(): void {
     this.#state = 'running'
@@ -223,9 +221,8 @@ export class ConnectorManager {
   }
 
   /**
-   * Stops one partition (parallel sender) of a connector on this node. It stays in `#running` until it has fully
-   * stopped, so that it is not restarted too early. A new instance would take the message queue away from the one that
-   * is still stopping.
+   * Stops sending the messages of one of a connector's queues. It counts as running until it has fully stopped, because
+   * a restart before then would take the queue away from it.
    */
   #stopRunner(key: string): Promise<void> {
     const running = this.#running.get(key)!
@@ -243,9 +240,8 @@ export class ConnectorManager {
   #wantedTasks(pending: readonly string[], nodes: readonly NodeId[]): Map<string, WantedTask> {
     const { catalog, configured, self } = this.#options
     const wanted = new Map<string, WantedTask>()
-    // Updating or deleting a connector takes several steps, and the node that began them may fail. Returns whether this
-    // node must finish them. That job belongs to the node assigned to the connector's first partition, even while the
-    // connector is paused.
+    // The node that began to update or delete a connector may fail halfway. The node assigned to the connector's first
+    // partition then finishes the change, even if the connector is paused.
     const isResponsible = (record: ConnectorRecord) => (this.#ownersOf(record, nodes)[0] ?? self) === self
     for (const key of pending) wanted.set(`store ${key}`, { delayMs: 0, run: () => configured.store(key) })
     for (const record of catalog.records.values()) {

@@ -24,9 +24,7 @@ export interface ConnectorRecord {
   name: string
   version: number
   paused: boolean
-  /**
-   * True once the connector's queues and routes match its definition. A change of the definition resets it to false.
-   */
+  /** True once the connector's message queues and subscriptions reflect its current definition. */
   applied: boolean
   /** The nodes that declared this connector in their configuration at their last start. */
   declaredBy: readonly NodeId[]

@@ -62,8 +62,8 @@ async function open(context: Context): Promise<RemoteConnection> {
 function connectionOf(context: Context, client: MqttClient): RemoteConnection {
   const sender = new Sender(client, context.connector, context.clock, memoryOf(context).retry)
   let closed = false
-  // Report the lost connection one event loop turn later, because the report triggers its cleanup. The code that
-  // publishes to the remote broker must see the disconnect first, so that it can work out which message caused it.
+  // Report the lost connection one event loop turn later, because the report starts the cleanup. The bridge's sender
+  // needs that turn to work out which message made the remote broker disconnect.
   void client.ended.then((error) => {
     setImmediate(() => {
       if (!closed && error !== null) context.lost(error)

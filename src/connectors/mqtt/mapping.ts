@@ -22,8 +22,8 @@ export class TopicMapping {
    */
   map(source: string): { rule: MqttRule; topic: string } | null {
     for (const { rule, filter, from, to } of this.#entries) {
-      // Check the prefix as well as the filter. The filter `a/#` also matches the topic `a`, which has no prefix `a/`
-      // to replace.
+      // A matching topic may still lack the prefix that the rule replaces: the filter `a/#` matches the topic `a`,
+      // which does not start with `a/`.
       if (!source.startsWith(from) || !topicMatches(filter, source)) continue
       const topic = to + source.slice(from.length)
       if (isValidTopicName(topic)) return { rule, topic }

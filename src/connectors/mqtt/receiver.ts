@@ -57,9 +57,8 @@ export class Receiver {
   /** Converts a PUBLISH from the remote broker to a local message. Returns null if it must be discarded. */
   #toLocal(packet: Publish): InboundMessage | null {
     const { id, definition } = this.#context.connector
-    // The bridge reports whether it is connected on a state topic of the remote broker, partly by its will. After a
-    // reconnect, the remote broker may deliver that outdated will to the bridge itself. So ignore messages on that
-    // topic.
+    // Ignore messages on the topic where the bridge announces whether it is connected. After a reconnect, the remote
+    // broker may send the bridge its own outdated will on that topic.
     if (packet.topic === definition.stateTopic) return null
     const mapped = this.#mapping.map(packet.topic)
     if (mapped === null)

@@ -45,8 +45,8 @@ export class RetryState {
 type Outcome = SendResult | Error
 
 /**
- * The cached settings for forwarding one local topic to the remote broker. `mark` is a text that is attached to each
- * forwarded message as a user property, so that the message is recognized if it comes back in a loop.
+ * How messages on one local topic are published to the remote broker. `mark` is sent as a user property, so that a
+ * message that loops back to this broker is recognized.
  */
 interface Route {
   topic: Buffer
@@ -86,8 +86,8 @@ export class Sender {
     this.#retry = retry
     this.#mapping = new TopicMapping(out, 'out')
     this.#packet.version = protocol === 5 ? 5 : 4
-    // Only `inFlightMax` messages may be unacknowledged at a time. Divide them into several batches, so that sending
-    // continues while the oldest batch waits for its last acknowledgements.
+    // Split the allowance of `inFlightMax` unacknowledged messages into several batches, so that sending continues
+    // while the oldest batch waits for acknowledgements.
     const messagesMax = Math.min(BATCH_MESSAGES_MAX, Math.ceil(inFlightMax / 4), 8 * client.limits.receiveMaximum)
     const window = Math.min(inFlightMax, Math.max(client.limits.receiveMaximum, 2 * messagesMax))
     this.limits = { messagesMax, bytesMax: BATCH_BYTES_MAX, batchesMax: Math.floor(window / messagesMax) }
@@ -158,8 +158,8 @@ export class Sender {
   }
 
   /**
-   * Returns the results of a batch of messages that was sent to the remote broker. If a message failed, saves the state
-   * for a retry and throws that message's error instead. Called only after all earlier batches have succeeded.
+   * Returns one result per message of a batch that was sent to the remote broker. If a message failed, prepares the
+   * batch for a retry and throws that message's error. All earlier batches must have succeeded.
    */
   #finish(batch: readonly OutboundMessage[], outcomes: readonly Outcome[]): SendResult[] {
     const retry = this.#retry
@@ -176,8 +176,8 @@ export class Sender {
   }
 
   /**
-   * Records a failed attempt to send a message. If the error is permanent or no attempts remain, the message is marked
-   * as rejected. When its batch is retried, the message then becomes a dead letter instead of being sent again.
+   * Counts a failed attempt to send a message. After a permanent error or the last allowed attempt, the message becomes
+   * a dead letter and is not sent again.
    */
   #blame(id: string, error: BrokerError): void {
     const retry = this.#retry
@@ -196,8 +196,8 @@ export class Sender {
   }
 
   /**
-   * Fills the reusable PUBLISH packet with `message`, and returns undefined if the packet is ready to send. If the
-   * message must not be sent, for example because it has expired, returns the result to report for it instead.
+   * Builds the PUBLISH for `message` in a reused packet object. Returns undefined if the packet is ready to send.
+   * Otherwise returns the message's final result, for example when it has expired.
    */
   #prepare(message: Message): SendResult | undefined {
     const route = this.#routeOf(message.topic)

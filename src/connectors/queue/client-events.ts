@@ -121,8 +121,8 @@ export class ClientEventFeed {
   #insert(key: InboxKey, message: Message, number: number, floor: number): Promise<boolean> {
     const { inbox } = this.#parts
     if (inbox.connectors.isFull(key)) return Promise.resolve(false)
-    // In a connector's queue, the flag `standing` marks an entry as a client event rather than a published message.
-    // Session queues use the same flag to mark retained messages, a meaning that connectors do not need.
+    // In a connector's queue, `standing: true` means that the entry is a client event, not a published message. The
+    // flag is free for this use because only session queues need it to mark retained messages.
     const target: InsertTarget = {
       inbox: key.inbox,
       incarnation: 0,

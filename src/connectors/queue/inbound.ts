@@ -37,8 +37,8 @@ export class InboundPublisher {
   readonly #throttled = new Fifo<Pending>()
   #throttledSinceMs: number | null = null
   /**
-   * Set when publishing one of the connector's inbound messages fails temporarily. New messages then fail with the same
-   * error, so that they cannot overtake it. That lasts until no publish is pending.
+   * The temporary error with which publishing a message from the remote system failed. New messages fail with the same
+   * error until no publish is pending, so that they cannot overtake the failed one.
    */
   #failure: Error | null = null
   /**
@@ -106,9 +106,8 @@ export class InboundPublisher {
       this.#throttledSinceMs ??= clock.monotonic()
       if (hasCode(error, 'QUOTA_EXCEEDED') && clock.monotonic() - this.#throttledSinceMs < THROTTLE_MS_MAX) return false
       this.#fail(pending, error as Error)
-      // Reject this message in a microtask, not immediately. To keep their order, the messages that the caller
-      // publishes right after it must fail too. An immediate rejection could leave this `InboundPublisher` idle, and
-      // its owner would replace it with one that does not know of the failure.
+      // Reject in a microtask, because messages published right after this one must fail too, to keep their order.
+      // After an immediate rejection, this object could be replaced as idle by one that does not know of the failure.
       queueMicrotask(() => this.#settle())
       return true
     }

@@ -33,8 +33,8 @@ export interface RunnerOptions {
 }
 
 /**
- * Represents one period during which this node is the only reader of one of a connector's queues. Each period gets a
- * new object, so that late callbacks from an earlier period can be recognized and ignored.
+ * One period during which this node is the only reader of a connector's queue. Each period gets a new object, so that
+ * late callbacks from an earlier period can be ignored.
  */
 interface Ownership {
   opened: { queue: PartitionQueue; sender: Sender } | null
@@ -67,9 +67,9 @@ class Runner implements PartitionRunner {
   #ownership: Ownership | null = null
   #attempt: Attempt | null = null
   /**
-   * The connection on which the connector receives messages from the remote system. The field stays set while the
-   * connection closes, so that a final status message can still be published. It is cleared when this node stops
-   * running this part of the connector.
+   * The connection on which the connector receives messages from the remote system. It is kept while closing, so that a
+   * final status message can still be published. It is cleared when this node stops running this partition of the
+   * connector.
    */
   #receiver: Attempt | null = null
   /**

@@ -27,8 +27,8 @@ export interface SenderListener {
   /** Called when the connector's remote system has responded to a batch of messages. */
   progressed(): void
   /**
-   * Called when sending a batch to the remote system fails or times out. The listener must then detach the sender from
-   * its connection.
+   * Called when sending a batch to the remote system fails or times out. The listener must then make the sender stop
+   * using that connection.
    */
   sendFailed(error: unknown): void
   readFailed(error: unknown): void
@@ -110,8 +110,8 @@ export class Sender {
    * false if this sender was closed meanwhile.
    */
   async rejectInbound(message: InboundMessage, reason: string): Promise<boolean> {
-    // The rejected message is republished to the dead letter topic, with its original topic in a user property. That
-    // topic may be too long or contain characters that MQTT forbids, so shorten it and replace them.
+    // Shorten the rejected message's topic and replace characters that MQTT forbids, because the topic is quoted in a
+    // user property of the dead letter.
     const topic = message.topic.slice(0, REJECTED_TOPIC_LENGTH_MAX).replace(/[\p{Cc}\p{Cs}]/gu, ' ')
     const publisher = connectorClientId(this.#options.connector.name)
     await this.#deadLetters.add({ ...message, topic, publisher, timestamp: 0 }, reason)

@@ -82,9 +82,9 @@ export class MatchCache {
   }
 
   /**
-   * Caches the subscribers of a topic that is not cached yet. An entry larger than the whole cache is not stored, and
-   * is marked as stale (`alive` is false).
-   * @param levels the numeric ids of the topic's levels, as just returned by the `Interner`
+   * Caches the subscribers of a topic that is not cached yet. An entry larger than the whole cache is marked as stale
+   * instead.
+   * @param levels the numeric ids of the topic's levels
    */
   add(entry: CachedTopic, levels: LevelBuffer): void {
     if (entry.bytes > this.#bytesMax) {
@@ -110,9 +110,8 @@ export class MatchCache {
   }
 
   /**
-   * Counts `bytes` more towards the size of a cached topic, after the router has attached delivery data to it. At most
-   * a quarter of the cache's limit is counted for one topic. Otherwise a topic with a million subscribers would be
-   * evicted just for its size.
+   * Adds `bytes` to the recorded size of a topic's cache entry. One entry counts as at most a quarter of the cache,
+   * because a topic with a million subscribers would otherwise be evicted just for its size.
    */
   addCost(entry: CachedTopic, bytes: number): void {
     const counted = Math.min(bytes, Math.floor(this.#bytesMax / 4) - entry.bytes)
@@ -181,8 +180,8 @@ export class MatchCache {
 
   #end(entry: CachedTopic): void {
     entry.alive = false
-    // Clear the delivery data that the router attached to this cache entry, because it refers to client connections.
-    // Otherwise a caller that still holds the removed entry would keep those connections in memory.
+    // Drop this cache entry's references to client connections. Otherwise a caller that still holds the removed entry
+    // would keep those connections in memory.
     entry.derived = null
     if (this.#ended.push(entry) > 1) return
     this.#defer(() => {

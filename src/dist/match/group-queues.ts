@@ -4,8 +4,7 @@ import type { GroupQueues, Route, SharedGroup } from '../contract.ts'
 type Listener = (incarnation: number | null) => void
 
 /**
- * An index of the subscription routes whose target is the stored queue of a shared subscription group. The route table
- * keeps it up to date.
+ * Tracks which shared subscriptions store their messages in a queue, so that their members can be notified of changes.
  */
 export class GroupQueueIndex implements GroupQueues {
   readonly #incarnations = new Map<string, number>()
@@ -33,8 +32,8 @@ export class GroupQueueIndex implements GroupQueues {
   }
 
   /**
-   * Records that a subscription route to a shared group's stored queue was added or removed. Routes with other targets
-   * are ignored.
+   * Records that a shared subscription has started or stopped storing its messages in a queue. Changes to other kinds
+   * of subscription are ignored.
    */
   update({ tenant, filter, receiver, incarnation }: Route, exists: boolean): void {
     if (receiver.kind !== 'group' || receiver.member.kind !== 'inbox') return

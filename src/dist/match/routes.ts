@@ -7,8 +7,7 @@ import { HashIndex, mix, Records } from './arena.ts'
 import { Interner } from './interner.ts'
 
 /**
- * Index of the field in a subscription's route record that identifies its list. All routes of one topic filter are in
- * the same list.
+ * Index of the field in a subscription's record that identifies the list of all subscriptions to the same topic filter.
  */
 const LIST = 0
 /**
@@ -17,15 +16,14 @@ const LIST = 0
  */
 const NAME = 1
 /**
- * Index of the field in a subscription's route record that describes its receiver. The low 3 bits hold the type of
- * receiver (a KIND_ constant). The higher bits identify the receiver's shared group or plugin, by the id of its name in
- * the string table.
+ * Index of the field in a subscription's record that says what kind of subscriber it has. The low 3 bits hold a KIND_
+ * constant. The higher bits hold the string table id of the name of the subscriber's shared group or plugin.
  */
 const KIND = 2
 /**
- * Index of the detail field in a subscription's route record. If the receiver is a persistent session, the field holds
- * the packed subscription options. If it is a node, the field holds how many members of the shared subscription are on
- * that node.
+ * Index of the field in a subscription's record whose meaning depends on the subscriber. For a persistent session, it
+ * holds the packed subscription options. For a node, it holds how many members of the shared subscription are on that
+ * node.
  */
 const DETAIL = 3
 const INCARNATION_HIGH = 4
@@ -34,8 +32,8 @@ const NEXT = 6
 const PREVIOUS = 7
 const CHAIN = 8
 /**
- * Index of the field in a subscription's route record that tells when the route was last seen in storage. The scans
- * that load routes from storage are numbered, and the field holds the number of the last scan that found it.
+ * Index of the field in a subscription's in-memory record that tells when the subscription was last seen on disk. It
+ * holds the number of the last storage scan that found the subscription.
  */
 const STAMP = 9
 const STRIDE = 10
@@ -45,10 +43,7 @@ export const KIND_INBOX = 1
 export const KIND_PLUGIN = 2
 export const KIND_GROUP_NODE = 3
 export const KIND_GROUP_INBOX = 4
-/**
- * Added to a KIND_ constant, which gives a route's type of receiver, if the route belongs to an ordered shared
- * subscription (`$oshare`).
- */
+/** Added to a subscriber's KIND_ constant if its shared subscription is ordered (`$oshare`). */
 const ORDERED = 2
 const KIND_BITS = 3
 const KIND_MASK = 7
@@ -229,8 +224,8 @@ function hashOf(list: number, name: number, kind: number): number {
 }
 
 /**
- * True if a subscriber lookup reports a route's version number for this kind of receiver. It does for persistent
- * sessions and plugins, but not for nodes.
+ * True if a matched subscription of this kind includes its subscriber's incarnation number. Persistent sessions and
+ * plugins have one, but nodes do not.
  */
 function carriesIncarnation(kind: number): boolean {
   return kind === KIND_INBOX || kind === KIND_GROUP_INBOX || kind === KIND_PLUGIN
@@ -266,10 +261,7 @@ function nameOf(receiver: Receiver): string {
   }
 }
 
-/**
- * Returns the name of the shared subscription group or the plugin that a route's receiver belongs to, or '' if it
- * belongs to neither.
- */
+/** Returns the name of the shared subscription group or the plugin that a subscriber belongs to, or '' if neither. */
 function ownerOf(receiver: Receiver): string {
   if (receiver.kind === 'group') return receiver.group
   return receiver.kind === 'plugin' ? receiver.broker : ''

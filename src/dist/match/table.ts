@@ -38,8 +38,8 @@ interface OpenRange {
   descriptor: RangeDescriptor
   reader: Reader
   /**
-   * Used to find routes in memory that no longer exist in storage. Each time the range is loaded, it gets a higher
-   * stamp, which is copied to every route found. Afterwards, a route with a lower stamp is known to be deleted.
+   * A number that increases each time the range's subscriptions are loaded, and is copied to every subscription found.
+   * A subscription in memory that still has a lower number afterwards has been deleted from storage.
    */
   stamp: number
   /** The storage key at which loading the range's routes continues, or null once all are loaded. */
@@ -47,14 +47,13 @@ interface OpenRange {
 }
 
 /**
- * A node's in-memory table of subscription routes: one trie for all local `dist` replicas, plus a cache of lookups.
+ * The in-memory routing table: one trie of all subscriptions in this node's replicas, plus a cache of lookups.
  *
- * When a range of routes opens on this node ({@link opened}), its stored routes are loaded in short time slices. Newly
- * committed changes ({@link applied}) take effect immediately, even during loading. Each slice reads the current
- * storage state without yielding, so loading never undoes such a change.
+ * A newly opened replica is loaded in short steps, while committed changes take effect immediately. Each step reads the
+ * current storage state synchronously, so loading never undoes such a change.
  *
- * When a range closes, its routes are removed later, and only if no other open range contains them by then. No route
- * therefore disappears during a split or merge.
+ * The subscriptions of a closed replica are removed later, and only if no other replica here contains them by then. No
+ * subscription therefore disappears during a split or merge.
  */
 export class RouteTable implements RangeObserver<RouteChange> {
   readonly groupQueues = new GroupQueueIndex()
@@ -67,16 +66,16 @@ export class RouteTable implements RangeObserver<RouteChange> {
   readonly #ranges = new Map<string, OpenRange>()
   #stamp = 0
   #loading: OpenRange[] = []
-  /**
-   * True if a range of routes is no longer open on this node, but its routes may not have been removed from memory yet.
-   */
+  /** True if the in-memory trie may still hold subscriptions from a replica that this node has closed. */
   #hasClosedRangeRoutes = false
   /**
-   * True if the in-memory trie may hold subscription routes that no longer exist in storage. A closed range's routes
-   * are removed in the background, so some may be left when another range opens.
+   * True if the in-memory trie may hold subscriptions that no longer exist in storage. This can happen when a replica
+   * opens while the subscriptions of a closed replica are still being removed from the trie.
    */
   #mayHaveStaleRoutes = false
-  /** The id of the subscription route at which the scan for stale routes continues, or 0 if no scan is in progress. */
+  /**
+   * The id at which the background scan for stale subscriptions in the trie continues, or 0 if no scan is in progress.
+   */
   #sweep = 0
   #scheduled = false
 
@@ -85,7 +84,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
     this.#clear()
   }
 
-  /** Returns all receivers of a topic, from the cache or, on a miss, from the trie. */
+  /** Returns all subscribers of a topic, from the cache or, on a miss, from the trie. */
   match(tenant: TenantId, topic: string): TopicEntry {
     return this.#cache.find(tenant, topic) ?? this.#matchNew(tenant, topic)
   }
@@ -98,10 +97,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
     this.#cache.addCost(entry as CachedTopic, bytes)
   }
 
-  /**
-   * True if this in-memory table holds all of the cluster's subscription routes and no stale ones. That requires every
-   * range of routes to be open and fully loaded on this node.
-   */
+  /** True if this node has all of the cluster's subscriptions in memory, and none that were deleted. */
   ready(): boolean {
     if (this.#loading.length > 0 || this.#mayHaveStaleRoutes) return false
     const spans = Array.from(this.#ranges.values(), ({ descriptor: { start, end } }) => ({ start, end, held: true }))
@@ -131,10 +127,9 @@ export class RouteTable implements RangeObserver<RouteChange> {
   }
 
   /**
-   * Finds the subscription routes that `node` left behind in earlier runs: those with an incarnation number below
-   * `incarnation`. Returns up to `limit` routes, scanning from route id `from`. In the result, `next` is the id at
-   * which to continue, or 0 when the scan is complete. The table may have millions of routes, so await {@link
-   * yieldToEventLoop} between calls.
+   * Returns up to `limit` subscriptions that `node` left in the routing table before `incarnation`. The scan starts at
+   * the id `from` and continues at `next`, which is 0 at the end. Yield to the event loop between calls, because the
+   * table may have millions of entries.
    */
   olderRoutes(node: string, incarnation: number, from: number, limit: number): { routes: Route[]; next: number } {
     const { routes } = this.#trie
@@ -161,8 +156,8 @@ export class RouteTable implements RangeObserver<RouteChange> {
   }
 
   /**
-   * Handles a range split without reloading routes that are already in memory. If the original range was still being
-   * loaded from storage, the new range loads only its share of the remaining keys.
+   * Updates the in-memory routing table after a range that stores subscriptions has split. Subscriptions that are
+   * already in memory are not reloaded.
    */
   split(parent: RangeDescriptor, descriptor: RangeDescriptor, reader: Reader): void {
     const from = this.#ranges.get(parent.id)
@@ -176,8 +171,8 @@ export class RouteTable implements RangeObserver<RouteChange> {
   }
 
   /**
-   * Handles a range merge. If the routes of both ranges are fully loaded, they stay in memory. Otherwise the merged
-   * range is loaded again from storage.
+   * Updates the in-memory routing table after two ranges that store subscriptions have merged. The subscriptions are
+   * reloaded from storage unless both ranges were fully loaded.
    */
   merged(left: RangeDescriptor, right: RangeDescriptor, reader: Reader): void {
     const into = this.#ranges.get(left.id)
@@ -264,8 +259,8 @@ export class RouteTable implements RangeObserver<RouteChange> {
   }
 
   /**
-   * Runs one time slice of the route table's background work. It first loads routes from storage, and then removes the
-   * routes of ranges whose local replica has been closed.
+   * Spends a limited time bringing the in-memory routing table up to date. It loads subscriptions from newly opened
+   * replicas, and then removes those of closed replicas.
    */
   #work(): void {
     const until = this.#options.now() + SLICE_MS
@@ -301,8 +296,8 @@ export class RouteTable implements RangeObserver<RouteChange> {
   }
 
   /**
-   * Removes from memory the subscription routes that belong to none of the ranges open on this node. Pauses at the time
-   * `until`. Returns true once all routes have been checked.
+   * Removes from memory the subscriptions for which this node no longer has a replica open. Works until the time
+   * `until`, and returns true once all subscriptions have been checked.
    */
   #sweepUntil(until: number): boolean {
     if (this.#ranges.size === 0) this.#clear()

@@ -77,10 +77,9 @@ export class TopicTrie {
   /** The stack of a trie search: pairs of (trie node, depth) that remain to be visited. */
   readonly #stack: number[] = []
   /**
-   * Lets a search skip ahead at a `+` wildcard, to the literal level later in the filter that is rarest in the trie.
-   *
-   * It has two elements for each level of the filter. The first is the id of the list of trie nodes that equal the
-   * rarest remaining literal, or 0 if only wildcards remain. The second is the depth of those nodes.
+   * For each level of the filter being searched, the rarest literal level that remains, to which the search can skip at
+   * a `+`. Each takes two elements: the id of the list of trie nodes with that text (0 if only wildcards remain), and
+   * their depth.
    */
   readonly #rarest: number[] = []
   /** Number of trie nodes visited by the current search. */
@@ -108,10 +107,10 @@ export class TopicTrie {
   }
 
   /**
-   * Adds a new topic. Returns the trie node at which it ends, which the caller needs to remove it later.
+   * Adds a new topic to the trie. Returns its last trie node, which is needed to remove the topic later.
    *
-   * @param levels the integer ids of the topic's levels, freshly looked up with {@link Interner.levelsOf}
-   * @param name the number that {@link find} reports for this topic
+   * @param levels the integer ids of the topic's levels. They must have just been looked up.
+   * @param name the number by which searches report this topic
    */
   add(root: number, topic: string, levels: LevelBuffer, name: number): number {
     let node = root
@@ -179,11 +178,9 @@ export class TopicTrie {
   }
 
   /**
-   * Prepares a search for the topics that match `filter`. Returns false if the filter has a literal level that occurs
-   * in no topic, so that nothing can match.
-   *
-   * It replaces `+` and `#` with their reserved ids. For each level, it also notes which of the remaining literal
-   * levels is rarest in the trie, because the search can skip ahead to that one.
+   * Prepares a search for the topics that match `filter`. Returns false if none can match, because a literal level of
+   * the filter occurs in no topic. Also finds the filter's rarest literal levels, so that the search can skip ahead to
+   * them.
    */
   #prepare(root: number, filter: string, count: number): boolean {
     const { ids, starts } = this.#buffer
@@ -230,9 +227,8 @@ export class TopicTrie {
   }
 
   /**
-   * Continues the trie search at a `+` wildcard, in the cheaper of two ways. For the filter `a/+/b`, the usual way
-   * visits all children of `a`. If fewer trie nodes are named `b` at that depth, the search starts from those instead,
-   * and checks their ancestors against the filter.
+   * Continues the search for matching topics at a `+` wildcard. For `a/+/b`, it either visits all children of `a` or
+   * starts from all trie nodes for `b` at that depth, whichever are fewer.
    */
   #pushAny(node: number, depth: number): void {
     const nodes = this.#nodes
@@ -248,9 +244,9 @@ export class TopicTrie {
   }
 
   /**
-   * Handles a `+` wildcard by skipping ahead to a later literal level of the filter, such as the `b` of `a/+/b`.
-   * `peers` lists all trie nodes with that text at `peerDepth`. The search continues only from those that are below
-   * `node` and whose ancestors match the skipped levels.
+   * Speeds up matching a filter such as `a/+/b`: starts from all trie nodes for `b` instead of visiting every child of
+   * `a`. `peers` lists those nodes, at level `peerDepth`. Only those whose ancestors match the filter, back to `node`,
+   * are searched further.
    */
   #pushPeers(peers: number, peerDepth: number, node: number, depth: number): void {
     const nodes = this.#nodes

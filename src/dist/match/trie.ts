@@ -13,11 +13,11 @@ const LEVEL = 1
 const CHAIN = 2
 /** Field of a trie node: its child for the `+` wildcard. */
 const PLUS = 3
-/** Field of a trie node: the first route of the filter that ends at this node. */
+/** Offset of the trie node field that holds the first subscription to the filter that ends at this node. */
 const ROUTES = 4
 /**
- * Field of a trie node: the first subscription route of the filter that consists of this node's path followed by `#`.
- * It is stored here because `#` has no trie node of its own.
+ * Offset of the trie node field that holds the first subscription to this node's path followed by `#`. The `#` has no
+ * trie node of its own.
  */
 const HASH_ROUTES = 5
 /** Field of a trie node: the number of its children other than `+`. */
@@ -53,7 +53,7 @@ export class RouteTrie {
   #filters = 0
   /** The stack of a trie search: pairs of (trie node, depth) that remain to be visited. */
   #stack = new Int32Array(256)
-  /** The ids of the route lists whose filters matched in the last call of {@link match}. */
+  /** The result of the last {@link match} call: for each matching filter, the id of its list of subscriptions. */
   matched = new Int32Array(64)
   readonly #buffer = new LevelBuffer()
 
@@ -135,10 +135,10 @@ export class RouteTrie {
   }
 
   /**
-   * Finds all filters that match the topic, and returns their count. For each of them, it stores the id of the filter's
-   * list of subscription routes in {@link matched}.
+   * Finds the subscribed filters that match the topic, and returns their count. {@link matched} then holds the id of
+   * each filter's list of subscriptions.
    *
-   * @param levels the topic's levels, each converted to an integer id by `Interner.levelsOf`
+   * @param levels the topic's levels as integer ids
    */
   match(tenant: TenantId, topic: string, levels: LevelBuffer): number {
     const root = this.#roots.get(tenant)
@@ -180,10 +180,7 @@ export class RouteTrie {
     }
   }
 
-  /**
-   * Returns the id of the list that holds a topic filter's subscription routes. Creates the filter's trie nodes if they
-   * are missing.
-   */
+  /** Returns the id of the list of subscriptions to a topic filter. Adds the filter to the trie if it is missing. */
   #listFor(tenant: TenantId, filter: string): number {
     const levels = this.#buffer
     const count = this.#levels.levelsOf(filter, levels)
@@ -204,7 +201,7 @@ export class RouteTrie {
     return node * 2
   }
 
-  /** Returns the route list of a filter, or 0 if the filter is not in the trie. */
+  /** Returns the id of the list of a tenant's subscriptions to `filter`, or 0 if the filter is not in the trie. */
   #findList(tenant: TenantId, filter: string): number {
     const levels = this.#buffer
     const count = this.#levels.levelsOf(filter, levels)
@@ -242,8 +239,8 @@ export class RouteTrie {
   }
 
   /**
-   * Adds a child node to the trie. `level` is the id of a reference-counted topic level string. The child takes over
-   * the caller's reference, so the caller must not release it.
+   * Adds a trie node for a topic level. The new node takes over the caller's reference to the interned string `level`,
+   * so the caller must not release it.
    */
   #addChild(parent: number, level: number): number {
     const node = this.#nodes.alloc()

@@ -39,12 +39,11 @@ export type RouteCoprocessor = Coprocessor<RouteCommand, RouteOutcome, RouteQuer
 const ANSWER_BYTES_MAX = 256 * 1024
 
 /**
- * The state machine of a `dist` range, which stores the subscription routes: topic filters with their receivers. Each
- * route and each command carries a version number (incarnation), and that number alone resolves conflicts.
+ * The replicated state machine that stores the routing table: topic filters with their subscribers.
  *
- * An add or remove takes effect only if its version is at least that of the stored route. A remove leaves no tombstone.
- * Commands are therefore idempotent. When a route passes to a new owner, the commands of the old and the new owner may
- * be applied in any order.
+ * An add or remove takes effect only if its version (`incarnation`) is at least that of the stored route. A remove
+ * leaves no tombstone. Commands are therefore idempotent. When a route changes owner, the commands of the old and the
+ * new owner may be applied in any order.
  */
 export const routeCoprocessor: RouteCoprocessor = {
   service: 'dist',

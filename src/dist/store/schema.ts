@@ -107,8 +107,8 @@ function memberKey(member: GroupMember): string {
 }
 
 /**
- * Returns the extra 32-bit value that is stored with a route. For a persistent session, that is its subscription
- * options. For a shared subscription, it is the number of members on one node. Other routes have none, and give null.
+ * Returns the 32-bit value that the routing table stores with a subscriber, or null if there is none. For a persistent
+ * session, it is the subscription options. For a shared subscription, it is the number of members on one node.
  */
 export function detailOf(receiver: Receiver): number | null {
   if (receiver.kind === 'inbox') return packOptions(receiver.options)

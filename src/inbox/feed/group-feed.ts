@@ -13,9 +13,8 @@ import type { WatchingFeed } from './remote/watch-client.ts'
 import type { FeedScheduler } from './scheduler.ts'
 
 /**
- * Acknowledged messages are deleted from the queue in batches, normally on a timer. A batch is deleted immediately once
- * it has this many messages and is at least as large as the number still unacknowledged. It is also deleted immediately
- * once it reaches a quarter of the client's in-flight limit.
+ * The number of acknowledged messages at which they are deleted from the queue without waiting for the timer, unless
+ * more are still unacknowledged. They are also deleted early once they reach a quarter of the client's in-flight limit.
  */
 const TRIM_MIN = 64
 
@@ -47,9 +46,9 @@ interface Binding {
 }
 
 /**
- * Delivers to one client the messages that a shared subscription's replicated queue assigns to it. The queue already
- * respects the client's in-flight limit, so this class need not check it. If the MQTT layer provides packet ids, a QoS
- * 2 message is sent only after its id is committed through Raft.
+ * Sends one client its share of the messages queued for a shared subscription. The queue already enforces the client's
+ * in-flight limit. If the MQTT layer provides packet ids, a QoS 2 message is sent only after its id is committed
+ * through Raft.
  */
 export class GroupFeed implements Feed, WatchingFeed {
   readonly member: SessionHandle
@@ -80,8 +79,8 @@ export class GroupFeed implements Feed, WatchingFeed {
   #cancelHold: (() => void) | null = null
   readonly #onOpen: (() => void)[] = []
   /**
-   * Messages that arrived while the request to open this shared subscription (`member-open`) was still in flight. They
-   * must wait, because the response carries older messages that are delivered first.
+   * Messages that arrived while this client was still joining the shared subscription. They wait for the response to
+   * the join, because it carries older messages that must be delivered first.
    */
   #early: FeedEntry[] = []
   /**
@@ -104,9 +103,8 @@ export class GroupFeed implements Feed, WatchingFeed {
    */
   #left = false
   /**
-   * QoS 2 messages whose packet id must be proposed to Raft again, because the outcome of the first proposal is
-   * unknown. A message is sent only after its id is committed, and the id stays reserved until then. Later messages
-   * also wait here, to keep the order.
+   * QoS 2 messages that cannot be sent yet, because it is unknown whether their packet id was committed through Raft.
+   * The id stays reserved and is proposed again. Later messages also wait here, to keep the order.
    */
   #retrying: Binding[] = []
 
@@ -170,8 +168,8 @@ export class GroupFeed implements Feed, WatchingFeed {
       else if (response === 'conflict') this.lost('taken-over')
       else if (response === 'quota') this.lost('removed')
       else {
-        // This shared subscription could not be opened, so mark it as ended. Otherwise the connection's other shared
-        // subscriptions would wait indefinitely for it to load its in-flight messages.
+        // Mark this shared subscription as ended, because its queue could not be opened. Otherwise the client's other
+        // shared subscriptions would wait indefinitely for this one to load its in-flight messages.
         this.#end()
         if (!isTransientMember(this))
           this.#scheduler.refused(this, 'the session is not a member of the shared subscription group')
@@ -215,8 +213,8 @@ export class GroupFeed implements Feed, WatchingFeed {
       if (error !== null && this.#state !== 'closed') {
         return this.#scheduler.retry(this, () => this.received(sequence, packetId, done), error)
       }
-      // For a clean session, it does not matter if the shared subscription's queue refused to record the client's
-      // PUBREC, so report success. When such a client leaves the group, the message is deleted from the queue anyway.
+      // For a clean session, report success even if the PUBREC could not be recorded. The message is deleted from the
+      // shared subscription's queue anyway when the client leaves the group.
       if (error === null && isTransientMember(this)) return done(null)
       done(error === null && response === 'conflict' ? conflict(this.member) : error)
     })
@@ -270,8 +268,8 @@ export class GroupFeed implements Feed, WatchingFeed {
 
   lost(reason: Parameters<FeedSink['lost']>[0]): void {
     if (this.#state === 'closed') return
-    // This client is no longer a member of the shared subscription. A client with a clean session keeps its connection
-    // in that case, so let its messages in flight complete. For other clients, end delivery immediately.
+    // The client is no longer a member of the shared subscription. A clean session stays connected, so let its
+    // in-flight messages complete. For a persistent session, end delivery immediately.
     if (isTransientMember(this) && reason !== 'closed') this.close()
     else this.#end()
     this.#sink.lost(reason)
@@ -350,9 +348,8 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * A QoS 0 message is held back so that it does not overtake earlier messages in the stored queue. This releases the
-   * held messages that no longer have to wait.
-   * @param takenUpTo queued messages up to this sequence number no longer hold back any QoS 0 message
+   * Sends the QoS 0 messages that were delayed so as not to overtake earlier messages in the stored queue.
+   * @param takenUpTo the sequence number up to which queued messages no longer delay them
    */
   #release(takenUpTo: number): void {
     if (this.#held.length === 0 || this.#state !== 'open') return
@@ -404,8 +401,8 @@ export class GroupFeed implements Feed, WatchingFeed {
     const command = { type: 'member-bind', ...this.#names(), sequence, packetId, released: false } as const
     this.#scheduler.ranges.mutateWith(this.key, command, (error, response) => {
       if (error === null && response !== 'done') this.#options.packetIds?.free(packetId)
-      // Delivery to this subscriber may have stopped while the QoS 2 message's packet id was being committed through
-      // Raft. If so, do not send the message now. It is sent with the committed id when delivery resumes.
+      // Do not send the QoS 2 message if delivery to this client stopped while its packet id was being committed. It is
+      // sent with that id when delivery resumes.
       if (this.#state !== 'open') return
       if (error !== null) return this.#retryBinding(binding, error)
       if (response === 'done') {

@@ -5,10 +5,8 @@ interface MemberFeed {
 }
 
 /**
- * Keeps a reconnected client from being sent a packet id that is still in use.
- *
- * The connection has one reader (feed) for each of its shared subscriptions. While a feed opens, it may resend messages
- * with their packet ids from before the reconnect. So no new packet id is allocated until all feeds are open.
+ * Keeps a reconnected client from being sent a packet id that is still in use. Its shared subscriptions may resend
+ * messages with their old packet ids, so no new id is allocated until all of them have resumed.
  */
 export class PacketIdBarrier<Feed extends MemberFeed> {
   readonly owner: SessionHandle
@@ -30,8 +28,8 @@ export class PacketIdBarrier<Feed extends MemberFeed> {
   }
 
   /**
-   * Records that the reader (feed) of one shared subscription has finished opening. Call it only after the feed has
-   * resent its unacknowledged messages, so that their packet ids are not allocated again.
+   * Records that one of the client's shared subscriptions has resent its unacknowledged messages. Do not call it
+   * earlier, because their packet ids could then be allocated again.
    */
   opened(feed: Feed): void {
     this.#opening.delete(feed)
@@ -44,9 +42,8 @@ export class PacketIdBarrier<Feed extends MemberFeed> {
   }
 
   /**
-   * Runs `work` once new packet ids can be allocated safely. Each of the connection's shared subscriptions must first
-   * resume its unacknowledged messages, because their ids are already in use. Callbacks run in the order in which they
-   * were added.
+   * Runs `work` once the client's shared subscriptions have resumed their unacknowledged messages. Before that, a newly
+   * allocated packet id could collide with one of theirs. Callbacks run in the order in which they were added.
    */
   whenOpen(work: () => void): void {
     this.#waiting.push(work)

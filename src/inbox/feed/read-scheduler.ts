@@ -2,23 +2,20 @@ import type { Clock } from '../../base/clock.ts'
 import { TenantFairQueue } from '../../base/fair-queue.ts'
 
 /**
- * Reads of stored queues are throttled by starting them in rounds. This is the budget of queue entries for one round.
- * That many take a few milliseconds to read and send.
+ * Reads of queued messages are throttled by starting them in rounds, each for at most this many messages. That many
+ * take a few milliseconds to read and send.
  */
 const ROUND_ENTRIES = 128
-/**
- * Each read of a stored queue has a fixed cost. To account for it, a read is charged this many extra entries against
- * the budget `ROUND_ENTRIES`.
- */
+/** For throttling, each read of a message queue counts as this many extra messages, to account for its fixed cost. */
 const READ_ENTRIES = 4
 /**
- * Reads of stored queues are started in rounds, and a round normally waits for the previous one to finish. It waits at
- * most this many ms, because one read can be slow if its range is on another node or has no leader.
+ * Maximum time in ms that a round of reads from message queues waits for the previous round to finish. Otherwise one
+ * slow read, for example from a Raft group without a leader, would hold up all others.
  */
 const ROUND_MS = 4
 /**
- * Maximum number of queue entries that may be requested from one node and not yet received. If that node's disk is
- * slow, further reads of its session queues wait locally, instead of being sent and timing out.
+ * Maximum number of queued messages that this node may have requested from one node and not yet received. If that
+ * node's disk is slow, further reads wait here instead of timing out there.
  */
 const OUTSTANDING_ENTRIES_MAX = 2_048
 
@@ -39,16 +36,15 @@ interface Source {
 }
 
 /**
- * Throttles reads of stored session queues. For fairness, the nodes that store the queues take turns, and so do the
- * tenants on each node.
+ * Throttles how fast persistent sessions read their queued messages. The nodes that store the queues take turns, and so
+ * do the tenants on each node.
  *
- * After an outage, thousands of sessions read their queues at the same time. Without throttling, they would overload
- * the event loop, and publishers would wait a second for each acknowledgement until the sessions had caught up (bench:
- * `long`).
+ * After an outage, thousands of sessions catch up at once. Unthrottled, they would overload the event loop and delay
+ * each acknowledgement to a publisher by a second (benchmark `long`).
  */
 export class QueueReadScheduler {
   readonly #clock: Pick<Clock, 'after'>
-  /** The nodes for which reads of stored queues are waiting or in flight, in round-robin order. */
+  /** The nodes from which queued messages are being read or waiting to be read, in round-robin order. */
   readonly #sources = new Map<string, Source>()
   #round = { entries: 0, open: 0 }
   #stopTimer: (() => void) | null = null
@@ -57,10 +53,7 @@ export class QueueReadScheduler {
     this.#clock = clock
   }
 
-  /**
-   * Schedules a read from a stored message queue. To throttle reads, they are started in rounds, each with a budget of
-   * queue entries. The read can start immediately if the current round has budget left.
-   */
+  /** Starts a read of queued messages now, or delays it if too many messages are already being read. */
   add(read: PageRead): void {
     let source = this.#sources.get(read.source)
     if (source === undefined)

@@ -29,8 +29,8 @@ export interface FeedSchedulerOptions {
   undelivered: (key: InboxKey, count: number) => void
   closed: (feed: RunningFeed) => void
   /**
-   * Adds `count`, which may be negative, to the number of members that are leaving a shared subscription's queue. Such
-   * a member has stopped consuming on this node, but Raft has not committed its departure yet.
+   * Adds `count`, which may be negative, to the number of clients that have left a shared subscription but whose
+   * departure is not yet committed through Raft.
    */
   countClosing: (count: number) => void
   /** Whether the connection is consuming from the queue of the given shared subscription. */
@@ -54,8 +54,8 @@ const RETRY_MS = 500
 const AHEAD_BYTES = 32 * 1024 * 1024
 
 /**
- * Schedules the work of all feeds on this node. A feed pushes the entries of one stored queue to a client. All feeds
- * share one deferred callback and one timer.
+ * Schedules the sending of queued messages to all clients of this node, with one shared deferred callback and one
+ * timer.
  */
 export class FeedScheduler {
   readonly ranges: InboxRanges
@@ -83,8 +83,8 @@ export class FeedScheduler {
   }
 
   /**
-   * Subscribes a feed to the updates of its queue. A feed sends one stored queue's messages to a client. The updates
-   * come from the local replica if there is one, and otherwise from the range leader.
+   * Starts watching a stored queue for messages to send to a client. The updates come from this node's replica of the
+   * queue if there is one, and otherwise from the Raft leader.
    */
   listen(feed: WatchingFeed): void {
     const { watches, covers } = this.options
@@ -94,26 +94,23 @@ export class FeedScheduler {
   }
 
   /**
-   * Tells the node that streams a session's queue to this node that it may send entries up to the sequence number
-   * `upTo` (flow control).
+   * Allows the node that stores a session's queue to send this node the messages up to sequence number `upTo` (flow
+   * control).
    */
   allow(feed: WatchingFeed, upTo: number): void {
     this.options.watches?.limit({ feed, upTo })
   }
 
   /**
-   * Schedules a feed (the sender of one stored queue's messages to a client) for the end of the event loop turn. It
-   * runs once, however often it is scheduled.
+   * Schedules sending a client its queued messages at the end of the event loop turn. Repeated calls in one turn have
+   * no further effect.
    */
   wake(feed: RunningFeed): void {
     this.#woken.add(feed)
     this.#runSoon()
   }
 
-  /**
-   * Immediately runs the feeds (senders of queued messages to clients) that are scheduled for the end of the event loop
-   * turn.
-   */
+  /** Sends clients their queued messages now, instead of at the end of the event loop turn. */
   runWoken(): void {
     if (this.#woken.size === 0) return
     const { lease, clock } = this.options
@@ -125,8 +122,8 @@ export class FeedScheduler {
   }
 
   /**
-   * Marks a feed (the sender of one stored queue's messages to a client) as ready to run, without scheduling a
-   * callback. The caller must call {@link runWoken} afterwards.
+   * Marks a client's queue as having messages to send, without scheduling the sending. The caller must call {@link
+   * runWoken} afterwards.
    */
   touch(feed: RunningFeed): void {
     this.#woken.add(feed)

@@ -1,9 +1,8 @@
 /**
- * A session feed reads the stored queue of one persistent session and pushes its entries to the client's connection.
+ * Delivers the queued messages of one persistent session to the client's connection.
  *
- * Hot path: an entry that was just applied on this node is passed on as the object that the state machine created,
- * without a storage read. Acknowledged sequence numbers are collected in an array, and one trim command then deletes
- * their entries (benchmark: `persistent`, online).
+ * Hot path (benchmark: `persistent`, online): a message that was just queued on this node is passed on without a
+ * storage read. Acknowledged messages are deleted in batches.
  */
 import { Fifo } from '../../base/fifo.ts'
 import { type Message, remainingExpirySeconds } from '../../base/message.ts'
@@ -28,8 +27,7 @@ const PAGE_BYTES = 1024 * 1024
  */
 const AHEAD_ENTRIES = 1_024
 /**
- * A session's queue may be stored on another node, which then streams the entries to this one. That stream may be at
- * most this many entries ahead of what the client has been sent.
+ * Maximum number of a session's queued messages that another node may send here ahead of their delivery to the client.
  */
 const PUSHED_ENTRIES = 512
 
@@ -52,14 +50,13 @@ export class SessionFeed implements Feed, WatchingFeed {
   #next = 1
   #tail = 0
   /**
-   * The send window: the highest sequence number of a queue entry that may be sent to the client. It is replicated as
-   * `QueueState.window`.
+   * The sequence number of the last queued message that may be sent to the client. This limit is replicated with the
+   * session, in `QueueState.window`.
    */
   #window = 0
   /**
-   * The stored session limits how far its queue may be sent to the client, and that limit is raised in steps. This is
-   * the number of queue entries that the last step added. It starts small, because most new sessions receive few
-   * messages.
+   * How many queued messages were last cleared for sending to the client in one step. The number starts small, because
+   * most new sessions receive few messages.
    */
   #width = 0
   #floor = 1
@@ -79,10 +76,7 @@ export class SessionFeed implements Feed, WatchingFeed {
   #trim: TrimCommand | null = null
   #trimFailed = false
   #trims = 0
-  /**
-   * Serial number of the last trim command that was committed. A trim command deletes acknowledged entries from the
-   * session's queue.
-   */
+  /** The number of the last committed request to delete acknowledged messages from the session's queue. */
   trimmed = 0
   #batch: FeedEntry[] = []
   /** QoS 0 messages that wait until the session's earlier queued messages have been sent, or null if there are none. */
@@ -117,8 +111,8 @@ export class SessionFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Acknowledged messages are deleted from the session's queue by "trim" commands, which are numbered consecutively.
-   * Returns the number of the trim that will cover all acknowledgements so far. That trim may not have been sent yet.
+   * The number of the deletion request that will remove all messages acknowledged so far from the session's queue.
+   * Requests are numbered consecutively, and this one may not have been sent yet.
    */
   get nextTrim(): number {
     return this.#acknowledged.length > 0 ? this.#trims + 1 : this.#trims
@@ -129,10 +123,8 @@ export class SessionFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Queries the state of the session's stored queue. Called when delivery starts and whenever updates may have been
-   * missed.
-   * @param here true to try this node's replica first. If it lags and does not know of the client's current connection
-   * yet, the query is repeated at the Raft leader.
+   * Reads the state of a persistent session's message queue, when delivery starts or updates may have been missed.
+   * @param here true to try the local replica first. If that replica is out of date, the Raft leader is queried.
    */
   resync(here = !this.remote): void {
     if (this.#state === 'closed') return
@@ -178,8 +170,8 @@ export class SessionFeed implements Feed, WatchingFeed {
   close(): void {
     if (this.#state === 'closed') return
     this.#end()
-    // Delivery is stopping, so delete the queue entries that the client has acknowledged since the last delete command.
-    // There is no need to wait for that command to finish, because a session's commands are applied in order.
+    // Delivery is stopping, so delete the remaining acknowledged messages from the session's queue. An earlier deletion
+    // may still be in flight, which is harmless because a session's commands are applied in order.
     if (this.#acknowledged.length > 0) this.#sendTrim()
   }
 
@@ -200,16 +192,16 @@ export class SessionFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Handles a notice from the range leader on another node that the session queue's last sequence number is now
-   * `sequence`. The notice does not contain the new entries, so they are read from storage.
+   * Records that a persistent session's queue now ends at `sequence`, as reported by the Raft leader on another node.
+   * The new messages themselves are read later.
    */
   tailIs(sequence: number, incarnation: number | undefined): void {
     if (this.#isOwn(incarnation)) this.#tail = Math.max(this.#tail, sequence)
   }
 
   /**
-   * Delivers a QoS 0 message to a persistent session without storing it. To keep the order, it is sent after the queue
-   * entry with sequence number `after`, and after every queue entry known so far.
+   * Delivers a QoS 0 message to a persistent session without storing it. To keep the order, it waits for all stored
+   * messages known so far, and for those up to the sequence number `after`.
    */
   deliverQos0(message: Message, target: Omit<InsertTarget, 'inbox'>, after: number): void {
     const entry = unqueuedEntry(message, target)
@@ -232,9 +224,8 @@ export class SessionFeed implements Feed, WatchingFeed {
     }
     if (this.#state !== 'open') return
     this.#pump()
-    // A QoS 0 message in memory normally waits until the earlier messages of the stored queue have been sent, to keep
-    // the order. If flow control blocks the stored queue, send it without waiting. But keep waiting if the stored queue
-    // may hold QoS 0 messages too, because those must not be overtaken.
+    // Send the waiting QoS 0 messages whose turn has come. If flow control blocks the session's stored messages, QoS 0
+    // messages may overtake them, unless the stored ones may include QoS 0 messages too.
     this.#release(this.#hasCredit() || this.#queuesQos0 ? this.#next - 1 : Number.POSITIVE_INFINITY)
     this.#deliver()
     if (this.remote) this.#allow()
@@ -252,17 +243,17 @@ export class SessionFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * True if a queue update is for this session and not for an earlier one with the same client id, whose queue used the
-   * same sequence numbers. The incarnation number tells such sessions apart. Updates from nodes of earlier releases
-   * lack that number, and are always accepted.
+   * True if a queue notification is for this session, and not for an earlier one with the same client id and sequence
+   * numbers. Nodes of earlier releases send no `incarnation` to tell the two apart, so their notifications are always
+   * accepted.
    */
   #isOwn(incarnation: number | undefined): boolean {
     return incarnation === undefined || incarnation === this.owner.incarnation
   }
 
   /**
-   * Another node streams this session's queue entries to this node. Lets it send more (flow control), up to {@link
-   * PUSHED_ENTRIES} entries beyond the last one sent to the client.
+   * Allows the node that stores the session's queue to send more messages here (flow control). It may be {@link
+   * PUSHED_ENTRIES} messages ahead of the delivery to the client.
    */
   #allow(): void {
     const upTo = this.#next - 1 + PUSHED_ENTRIES
@@ -308,8 +299,8 @@ export class SessionFeed implements Feed, WatchingFeed {
       this.#scheduler.release(first.bytes)
       if (first.entry.sequence === this.#next) this.#push(first.entry, first.bytes)
     }
-    // `#window` is the highest sequence number that may be sent to the client. Raising it takes a Raft commit, so
-    // request that before the limit is reached. Otherwise delivery would pause.
+    // Raise the limit on how many queued messages may be sent to the client before that limit is reached. Otherwise
+    // delivery would pause, because raising it takes a Raft commit.
     const left = this.#window - this.#next + 1
     const isNarrow = this.#width < this.#lookahead && this.#tail > this.#window
     if (isNarrow || left < Math.min(this.#width, this.#lookahead) / 2) this.#trimNow()
@@ -331,8 +322,8 @@ export class SessionFeed implements Feed, WatchingFeed {
     const { sequence, message } = entry
     this.#release(sequence - 1)
     this.#next = sequence + 1
-    // Skip expired messages. The exception is a retained message that was queued for a new subscription (`standing`).
-    // The client's connection is waiting for that message, so pass it on and let the connection drop it.
+    // Skip expired messages, except retained messages for a new subscription. The client's connection is waiting for
+    // those, and drops them itself if they have expired.
     const skips = sequence > this.#sentUpTo && !entry.standing
     if (skips && message !== null && message.expirySeconds >= 0 && this.#isExpired(message)) {
       this.#scheduler.options.expired(this.owner, 1)
@@ -415,9 +406,8 @@ export class SessionFeed implements Feed, WatchingFeed {
     const { incarnation, connection } = this.owner
     const acknowledged = this.#acknowledged
     const first = this.#outstanding.size === 0 ? this.#next : this.#outstanding.keys().next().value!
-    // This command deletes acknowledged queue entries. Its `floor` declares that all entries below that sequence number
-    // are already gone. When the session closes, the previous delete command may still be in flight and could fail, so
-    // keep `floor` at or below that command's first entry.
+    // `floor` tells the store that all queued messages below that sequence number are already deleted. It must not pass
+    // the messages of a deletion that is still in flight, because that deletion could fail.
     const floor = Math.min(first, this.#trim?.ranges[0] ?? first)
     const command: TrimCommand = {
       type: 'trim',
@@ -471,8 +461,8 @@ export class SessionFeed implements Feed, WatchingFeed {
   }
 
   /**
-   * Discards the in-memory copies of the queue entries up to the sequence number `upTo`, because the stored entries may
-   * have been deleted or changed. They are read from storage again if needed.
+   * Discards the cached copies of the session's queued messages up to the sequence number `upTo`, because the stored
+   * ones may have changed. They are read again if needed.
    */
   #forget(upTo: number): void {
     for (let first = this.#ahead.peek(); first !== undefined && first.entry.sequence <= upTo; ) {

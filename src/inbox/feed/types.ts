@@ -13,8 +13,8 @@ export interface DelayedWriter {
 }
 
 /**
- * The scheduler's view of a feed, which delivers the stored messages of a persistent session or shared subscription to
- * a client.
+ * Delivers the queued messages of a persistent session or shared subscription to a client whenever the scheduler runs
+ * it.
  */
 export interface RunningFeed extends DelayedWriter {
   readonly name: string

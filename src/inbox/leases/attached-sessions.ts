@@ -8,8 +8,8 @@ export interface AttachedSession {
   /** The prefix of the persistent session's keys in the session store. */
   key: Uint8Array
   /**
-   * The incarnation number that this node had when the connection attached to the session. The number changes when the
-   * node restarts or the cluster treats it as failed.
+   * This node's incarnation number when the client connected to the session. The number changes when the node restarts
+   * or the cluster treats it as failed.
    */
   nodeIncarnation: number
   /**
@@ -27,26 +27,26 @@ interface PendingDetach {
   nodeIncarnation: number
 }
 
-/** Maximum number of uncommitted session detach commands that are retried concurrently. */
+/**
+ * Maximum number of concurrent retries of the command that marks a disconnected client's persistent session as offline.
+ */
 const DETACHES_MAX = 256
 
 /**
- * Tracks which persistent sessions are in use by (attached to) this node's connections.
- *
- * When a connection closes, a command detaches it from its session. If that command cannot be committed, it is kept
- * here and retried, until it succeeds or this node loses its right to serve sessions (is fenced).
+ * Tracks the persistent sessions whose clients are connected to this node.
+ * When a client disconnects, its session must be marked as offline in storage. If that write fails, it is retried until
+ * it succeeds or this node loses its lease.
  */
 export class AttachedSessions {
   readonly #here = new Map<string, AttachedSession>()
   /**
-   * Commands that detach a closed connection from its persistent session and are not committed yet, by session, oldest
-   * first.
+   * The uncommitted writes that mark a disconnected client's persistent session as offline, by session, oldest first.
    */
   readonly #pendingDetaches = new Map<string, PendingDetach[]>()
   #sending = 0
   /**
-   * Number of commands in flight that attach a connection to a session or detach it. Until they complete, it is unknown
-   * whether this node holds those sessions.
+   * Number of in-flight writes that mark a persistent session as connected to this node or as offline. Until they
+   * complete, it is unknown whether this node serves those sessions.
    */
   changing = 0
 
@@ -61,7 +61,10 @@ export class AttachedSessions {
     return owner
   }
 
-  /** True if this node certainly holds no persistent session: none is attached, and no attach or detach is pending. */
+  /**
+   * True if this node certainly serves no persistent session: no client is using one, and none is being opened or
+   * closed.
+   */
   get none(): boolean {
     return this.#here.size + this.#pendingDetaches.size + this.changing === 0
   }
@@ -72,8 +75,8 @@ export class AttachedSessions {
   }
 
   /**
-   * Calls `isSuspended` with each connection's session key. Suspends the connection's reads and writes if the result is
-   * true, and resumes them otherwise.
+   * Pauses reads and writes on each client connection whose session key satisfies `isSuspended`, and resumes them on
+   * all other connections.
    */
   suspendWhere(isSuspended: (key: Uint8Array) => boolean): void {
     for (const owner of this.#here.values()) {
@@ -91,9 +94,9 @@ export class AttachedSessions {
   }
 
   /**
-   * When a connection closes, a command detaches it from its stored session. This retries the commands that have not
-   * been committed yet. It drops those from before this node lost its lease (its right to serve sessions), because the
-   * session store has then detached all of the node's sessions anyway.
+   * Retries the uncommitted commands that mark the persistent sessions of disconnected clients as offline. Commands
+   * from before this node lost its lease are dropped, because that loss marks all of the node's sessions as offline
+   * anyway.
    */
   settle(ranges: InboxRanges, nodeIncarnation: number): void {
     if (this.#sending > 0) return
@@ -104,11 +107,9 @@ export class AttachedSessions {
   }
 
   /**
-   * Retries the uncommitted commands that detach closed connections from one persistent session.
-   *
-   * These commands must be applied before the client reconnects. Otherwise the session store would consider the old
-   * connection still open, and treat the reconnect as a takeover. It would then publish the old connection's will, even
-   * after a clean disconnect.
+   * Retries the uncommitted writes that mark one persistent session as offline. They must be applied before the client
+   * reconnects. Otherwise the reconnect would count as a takeover and publish the old connection's will, even after a
+   * clean disconnect.
    */
   settleSession(name: string, ranges: InboxRanges, nodeIncarnation: number): void {
     for (const owed of this.#pendingDetaches.get(name) ?? []) {

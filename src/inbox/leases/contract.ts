@@ -12,17 +12,15 @@ export interface LeasePorts {
    */
   gossipedRanges(): readonly RangeDescriptor[]
   send(store: string, range: string, message: MatchMessage): void
-  /** Registers the receiver of lease messages from other nodes. */
+  /** Registers the handler for messages from other nodes about leases, the time-limited rights to serve sessions. */
   attach(receiver: (from: string, range: string, message: MatchMessage) => void): void
   /**
-   * True if this node is the only one that the cluster has ever had. In that case no other node can revoke its lease
-   * (its right to serve sessions).
+   * True if the cluster has never had another node, so that no node can revoke this node's right to serve its sessions.
    */
   lonely(): boolean
   /**
-   * Whether the feature gate `fast-takeover` is enabled. A crashed node keeps the right to serve its sessions until its
-   * lease expires. With this feature, a client with a clean session can reconnect to another node without waiting for
-   * that.
+   * Whether the feature gate `fast-takeover` is enabled. It lets a clean-session client of a crashed node reconnect
+   * elsewhere without waiting for that node's lease to expire.
    */
   fastTakeover(): boolean
   /**
@@ -46,9 +44,8 @@ export interface Incarnations {
  */
 export interface LeaseWatch {
   /**
-   * The monotonic time until which a connection can process input without calling {@link check}, or Infinity if no
-   * check is due. After this time, one of the node's leases (its time-limited rights to serve sessions) may be overdue
-   * for renewal.
+   * The monotonic time up to which this node is sure to keep the right to serve its clients, or Infinity if no check is
+   * due. After that time, a connection must call {@link check} before it processes input.
    */
   untilMs: number
   /**

@@ -15,9 +15,8 @@ export interface InboxLeaseGrantorOptions {
   defer: (callback: () => void) => void
   log: Logger
   /**
-   * Removes a node's subscriptions from the routing table, after the node has lost its right to serve sessions (its
-   * lease). `incarnation` identifies the run of the node that lost it. Subscriptions made by later runs are kept. See
-   * `WillPublisher`.
+   * Removes the subscriptions of a node whose lease has expired from the routing table. Subscriptions from later
+   * incarnations of that node are kept.
    */
   nodeGone: (node: string, incarnation: number) => Promise<void>
   /**
@@ -33,15 +32,11 @@ interface Leadership {
   readonly takeovers: Takeovers
   ready: boolean
   version: number
-  /**
-   * The commands that this leader has proposed to revoke a node's right to serve sessions (its lease), and whose result
-   * is still pending.
-   */
+  /** The revocations of other nodes' leases that this leader has proposed, and whose results are still pending. */
   readonly proposed: Set<string>
   /**
-   * The nodes whose subscriptions must still be removed from the routing table, because they have lost their right to
-   * serve sessions (their lease). `incarnation` identifies the last run of the node that lost its lease. Only one
-   * leader does this cleanup: that of the first of the ranges that store sessions.
+   * The nodes whose leases have expired and whose subscriptions must still be removed from the routing table, each with
+   * its last affected incarnation. Only the leader of the first range that stores sessions does this cleanup.
    */
   readonly owed: Map<string, { incarnation: number; inFlight: boolean; retryAtMs: number }>
 }
@@ -52,15 +47,15 @@ interface Replica {
 }
 
 /**
- * An event loop pause longer than this many ms counts as a stall. During a stall, this node cannot read other nodes'
- * requests to renew their leases. So after one, it restarts the expiry timers of those leases.
+ * The longest event loop pause, in ms, that counts towards the expiry of other nodes' leases. A longer pause restarts
+ * their expiry timers, because this node could not receive renewals in the meantime.
  */
 const STALL_MS = 2_000
 const RETRY_MS = 1_000
 
 /**
- * Grants leases to the nodes that serve persistent sessions, for the session ranges (`inbox`) that this node leads. A
- * node whose lease has expired is fenced: its further requests are rejected.
+ * Grants the leases that nodes need in order to serve persistent sessions, for the ranges that this node leads. Once a
+ * node's lease has expired, its further requests are rejected.
  */
 export class InboxLeaseGrantor {
   fences = 0
@@ -84,8 +79,8 @@ export class InboxLeaseGrantor {
   }
 
   /**
-   * The store calls this for each local replica of a range that stores sessions (`inbox`). Returns the handlers for
-   * that replica's leader changes, splits and merges.
+   * Starts watching a local replica of a range that stores sessions. Returns the callbacks for its leader changes,
+   * splits and merges.
    */
   readonly watch: WatchReplicas = (watched) => {
     const replica: Replica = { watched, led: null }
@@ -122,7 +117,7 @@ export class InboxLeaseGrantor {
   }
 
   /**
-   * Reacts to changes of range leadership, and to nodes whose right to serve sessions (lease) has expired. Called
+   * Handles changes of Raft leadership, and the expiry of nodes' leases to serve persistent sessions. Called
    * periodically and after each change.
    */
   poll(): void {
@@ -175,7 +170,7 @@ export class InboxLeaseGrantor {
 
   /**
    * Called when a client is waiting to take over its session from another node. If that node is unresponsive, its lease
-   * (its right to serve sessions) may be revoked early, so that the client need not wait for the lease to expire.
+   * may be revoked early, so that the client need not wait for it to expire.
    */
   contended(range: string, { node, incarnation }: ContendedEffect): void {
     if (!this.#options.fastTakeover()) return
@@ -204,8 +199,8 @@ export class InboxLeaseGrantor {
   }
 
   /**
-   * Updates this node's record of the leases (rights to serve sessions) that it grants as the leader of a range. That
-   * is needed after the range's leader or key boundaries have changed.
+   * Updates the leases that this node grants for serving a range's sessions, after the range's leader or key boundaries
+   * have changed.
    */
   #syncReplica(replica: Replica, nowMs: number): void {
     const { group, range } = replica.watched
@@ -232,9 +227,8 @@ export class InboxLeaseGrantor {
       .map(({ node, record }) => ({ host: node, incarnation: record.fenced }))
     if (!led.ready) led.machine.ready(attached, fenced, version)
     else {
-      // This range has absorbed another one in a merge, and the leader does not know which leases (rights to serve
-      // sessions) the other range had granted. To be safe, assume that every node that is recorded as serving sessions
-      // still holds a valid lease.
+      // After a range merge, the leader does not know which leases the absorbed range had granted. To be safe, assume
+      // that every node that serves sessions of this range still holds a valid lease.
       led.machine.bounded(version)
       for (const { host, incarnation } of fenced) led.machine.fenced(host, incarnation)
       led.machine.adopt(attached, version, nowMs)
@@ -255,9 +249,8 @@ export class InboxLeaseGrantor {
       const name = `${node} ${incarnation}`
       if (led.proposed.has(name)) continue
       led.proposed.add(name)
-      // The revocation of a node's lease must fail if this replica is no longer the leader, because a new leader may
-      // have renewed that lease. So propose it directly on this replica. The range client would retry it at the new
-      // leader.
+      // Propose the revocation of the node's lease directly on this replica, so that it fails if leadership was lost.
+      // It must not be retried at a new leader, which may have renewed that lease.
       watched.propose({ type: 'fence', key, node, incarnation } satisfies Command, () => led.proposed.delete(name))
     }
     for (const [node, owed] of led.owed) {

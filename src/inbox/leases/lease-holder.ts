@@ -20,23 +20,19 @@ export interface InboxLeaseHolderOptions {
   here: () => RangeDescriptor[]
   /** Called as soon as this node notices that the machine was suspended. */
   slept: () => void
-  /**
-   * Requests this node's right to serve a range's sessions (a lease) from the range's replica on this same node,
-   * without using the network.
-   */
+  /** Asks this node's own replica of a range for a lease to serve the range's sessions, without using the network. */
   requestLocally: (range: string, request: LeaseRequest, reply: (answer: LeaseResponse) => void) => void
 }
 
-/** Which of a range's replicas (by store id) last renewed this node's lease to serve the range's sessions, and when. */
+/** The store that last renewed this node's lease to serve a range's sessions, and the time of that renewal. */
 interface LastGrant {
   store: string
   ms: number
 }
 
 /**
- * This node must keep renewing its lease, the right to serve a range's sessions. It normally sends the request only to
- * the replica that last granted the lease. After this many ms without a grant, it sends the request to all of the
- * range's voters.
+ * After this many ms without a lease renewal, this node sends its renewal requests to all of the range's voters. Until
+ * then it sends them only to the replica that last granted the lease.
  */
 const LAST_GRANT_MS = 750
 /**
@@ -61,9 +57,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   /** Number of times that this node learned that the cluster had treated it as failed (fenced it). */
   fenced = 0
   /**
-   * Counts how often clients were disconnected because this node could not prove that it may still serve their
-   * sessions. That happens if the range that stores the sessions splits or merges repeatedly while the node's lease
-   * from it is overdue for renewal.
+   * How often clients were disconnected because the range that stores their sessions split or merged repeatedly while
+   * this node's lease was overdue. The node then cannot prove that it may still serve them.
    */
   discontinuities = 0
   readonly owners = new AttachedSessions()
@@ -79,20 +74,18 @@ export class InboxLeaseHolder implements LeaseWatch {
   #spans: readonly RangeDescriptor[] = []
   readonly #lastGrants = new Map<string, LastGrant>()
   /**
-   * This node registers its incarnation number with each range that stores sessions, by sending the `enter` command.
-   * This maps each range's id to the registered number, or to null while the command is in flight.
+   * This node's incarnation as registered with each range that stores sessions, by range id. Null while the
+   * registration is in flight.
    */
   readonly #entered = new Map<string, number | null>()
   /**
-   * The ranges whose leases this node has not renewed in time. Clients whose sessions are stored in these ranges are
-   * suspended. The list is reset to null after a range split or merge, which forces all connections to be checked
-   * again.
+   * The ranges whose clients are suspended because this node did not renew its right to serve them (its lease) in time.
+   * Null after a range split or merge, so that every connection is checked again.
    */
   #suspended: readonly RangeDescriptor[] | null = null
   /**
-   * The key spans of ranges that split or merged while this node's lease from them was overdue for renewal. The node
-   * cannot be sure that it may still serve the sessions in these spans. Their clients stay suspended until the range
-   * that kept the old id grants a new lease.
+   * The ranges that split or merged while this node's lease to serve their sessions was overdue. Their clients stay
+   * suspended until the range that kept the old id grants a new lease.
    */
   #unconfirmed: RangeDescriptor[] = []
   #waiting: { key: Uint8Array; done: () => void }[] = []
@@ -131,8 +124,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * A node needs a lease (a time-limited permission) from a range to serve the sessions stored in it. Returns whether
-   * this node has a valid one for the session stored at `key`.
+   * Whether this node may currently serve the session stored at `key`, because it has a valid lease from that session's
+   * range.
    */
   holds(key: Uint8Array): boolean {
     if (this.#options.ports.lonely()) return true
@@ -141,8 +134,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Starts tracking a connection that has just become the owner of its persistent session. This node needs a current
-   * lease to serve that session. If the lease is overdue for renewal, the connection is suspended immediately.
+   * Starts tracking a connection that has just taken ownership of its persistent session. The connection is suspended
+   * immediately if this node's lease to serve the session is overdue.
    */
   addOwner(connection: string, owner: Omit<AttachedSession, 'isSuspended'>): void {
     const isSuspended = this.#isSuspended(owner.key)
@@ -194,8 +187,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Called when a range with a replica on this node may have a new leader. Leaders grant the leases that let this node
-   * serve sessions, so any overdue lease is requested again immediately.
+   * Call this when a range with a local replica may have a new leader. Any overdue lease to serve sessions is then
+   * requested again immediately.
    */
   onLeaderChange(): void {
     const nowMs = this.#nowMs()
@@ -208,14 +201,14 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Renews this node's leases, its time-limited rights to serve sessions. Suspends or closes the connections whose
-   * lease was not renewed in time, and retries the commands that detach closed connections from their sessions.
+   * Renews this node's leases to serve sessions, and suspends or closes the connections whose lease is overdue. Also
+   * retries marking the sessions of closed connections as offline.
    */
   tick(): void {
     if (this.#ranges === null) return
     const nowMs = this.#nowMs()
-    // Start by suspending the connections whose lease (this node's right to serve the session) is overdue. The code
-    // below may close them, and a suspended connection does not flush its buffered output to the client when it closes.
+    // First suspend the clients whose session lease is overdue. If they are closed below, their buffered output is then
+    // not sent.
     this.#updateSuspended()
     this.#learnRanges()
     if (this.#slept() && this.#machine.clockStalled().length > 0) this.#closeLost()
@@ -228,8 +221,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Called at shutdown. If no connection uses a stored session any more, sends the `exit` command to every range that
-   * stores sessions. Without that command, the ranges would take the node's silence for a failure.
+   * Announces this node's shutdown to every range that stores sessions, so that its silence is not taken for a failure.
+   * Sends nothing if a connection still uses a stored session.
    */
   async leave(): Promise<void> {
     const ranges = this.#ranges
@@ -242,8 +235,8 @@ export class InboxLeaseHolder implements LeaseWatch {
       const key = range.start ?? FIRST_KEY
       return ranges.mutate(key, { type: 'exit', key, node, incarnation }, { deadlineMs: 1_000 })
     })
-    // Ignore failures of the `exit` commands, which tell the ranges that this node is shutting down. A range stops
-    // accepting this process's commands anyway once the node restarts or its lease expires.
+    // Ignore failures to announce this node's shutdown to the ranges. They stop accepting this process's commands
+    // anyway once the node restarts or its lease expires.
     await Promise.allSettled(exits)
   }
 
@@ -257,8 +250,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Suspends each connection whose lease (this node's right to serve its session) is overdue for renewal, and resumes
-   * the others. Also sets the time of the next check.
+   * Suspends the clients whose sessions this node may not serve because its lease is overdue, and resumes the others.
+   * Also sets the time of the next check.
    */
   #updateSuspended(): void {
     const nowMs = this.#nowMs()
@@ -281,13 +274,11 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * Handles a range that split or merged while this node's lease from it (the right to serve its sessions) was overdue
-   * for renewal. The affected clients are suspended, and may resume only if the range has not revoked the lease
-   * meanwhile.
+   * Decides whether suspended clients can still resume after the range that stores their sessions has split or merged.
+   * They were suspended because this node's lease was overdue, and may resume only if it was not revoked.
    *
-   * Only the left-hand range of a split or merge remembers such a revocation. After one split or merge, the clients
-   * therefore wait until that range grants a new lease. After several, a revocation cannot be ruled out, so the clients
-   * are disconnected.
+   * Only the left-hand range of a split or merge remembers a revocation. After one split or merge, the clients wait for
+   * a new lease from that range. After several, a revocation cannot be ruled out, so they are disconnected.
    */
   #carryOver(before: readonly RangeDescriptor[], after: readonly RangeDescriptor[]): void {
     const nowMs = this.#nowMs()
@@ -327,8 +318,8 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   /**
-   * A lease is this node's time-limited right to serve the sessions stored in one range. After one is gained or lost,
-   * this resumes or suspends the affected connections. It also continues the CONNECTs that were waiting for that lease.
+   * Resumes or suspends clients after this node has gained or lost the right to serve their sessions (a lease). Also
+   * continues the CONNECTs that were waiting for that right.
    */
   #settle(): void {
     this.#updateSuspended()
@@ -371,9 +362,8 @@ export class InboxLeaseHolder implements LeaseWatch {
       const known = before.find(({ id }) => id === span.id)
       if (known?.epoch.version === span.epoch.version) continue
       changed = true
-      // If this range was just created by a split, it inherits this node's lease (the right to serve sessions) from the
-      // original range. That is safe because the lease was granted before the split, when it covered the keys of both
-      // halves.
+      // After a split, this node's lease to serve the original range's sessions is also valid for the new range. That
+      // is safe because the lease covered the keys of both halves when it was granted.
       const from = known === undefined ? parentOf(span, before) : null
       this.#machine.enter(span.id, span.epoch.version, from)
     }

@@ -9,11 +9,8 @@ export type NodeLeasesOptions = Omit<InboxLeaseGrantorOptions, 'fastTakeover'> &
 const TICK_MS = 250
 
 /**
- * Manages node leases. A node lease is the time-limited right to serve the sessions that are stored in one range
- * (shard).
- *
- * This node has two roles. It grants leases for the ranges that it leads, and it requests leases for the sessions of
- * its own clients.
+ * Manages the leases that let nodes serve the sessions stored in a range. This node grants them for the ranges that it
+ * leads, and requests them for its own clients.
  */
 export class NodeLeases {
   readonly leaders: InboxLeaseGrantor

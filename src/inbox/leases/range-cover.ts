@@ -3,9 +3,8 @@ import { compareEpochs } from '../../kv/range/boundary.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 
 /**
- * Selects, from range descriptors of different ages, a set that covers the key space, in key order. Where two overlap,
- * the newer one wins. Returns null if there is a gap, which means that only one side of a range split or merge is known
- * yet.
+ * Returns the newest known ranges that together cover the whole key space, in key order. Returns null if there is a
+ * gap, which means that only one side of a range split or merge is known yet.
  */
 export function coveringRanges(descriptors: readonly RangeDescriptor[]): RangeDescriptor[] | null {
   const newest = new Map<string, RangeDescriptor>()

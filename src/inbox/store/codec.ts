@@ -497,8 +497,8 @@ function readOptional(reader: RecordReader): number | null {
 }
 
 /**
- * A special value of the `discardWill` byte, which is otherwise 0 or 1, in the command that takes a session offline. It
- * means that the client's node has died. It is sent only once the feature gate `fast-takeover` is enabled.
+ * Marks a session as disconnected because its client's node has died. Stored in the `discardWill` byte, which is
+ * otherwise 0 or 1, and used only once the feature gate `fast-takeover` is enabled.
  */
 const DETACH_ABANDONED = 2
 

@@ -38,9 +38,8 @@ export type Command =
   | (Fenced & { type: 'received'; sequence: number })
   | (Fenced & { type: 'receive'; packetId: number })
   /**
-   * Records that the client has resent a QoS 2 PUBLISH with DUP set. If the broker has rejected a message with this
-   * packet id, the client may have reused the id since. `digest`, a hash of the message, shows whether this is the
-   * rejected message again or a new one.
+   * Records that the client has resent a QoS 2 PUBLISH with DUP set. `digest`, a hash of the message, distinguishes a
+   * resend of a rejected message from a new message that reuses the packet id.
    */
   | (Fenced & { type: 'again'; packetId: number; digest: number })
   /**
@@ -166,9 +165,9 @@ export interface NodeCommand {
 }
 
 /**
- * Identifies the connection that sends a command, which fails with `conflict` unless that connection owns the session.
- * `incarnation` distinguishes the session from earlier ones of the same client id, and must match too. `connection` is
- * {@link NO_CONNECTION} for an offline session.
+ * Identifies the session and the connection that a command comes from. The command fails with `conflict` if either has
+ * been replaced since. `incarnation` tells apart successive sessions of one client id. `connection` is {@link
+ * NO_CONNECTION} for an offline session.
  */
 export interface Fenced {
   key: Uint8Array
@@ -192,8 +191,8 @@ export interface AttachCommand {
   connection: string
   node: string
   /**
-   * The incarnation number of the node that the client is connecting to. The command is rejected if that incarnation
-   * has been fenced (barred from serving sessions).
+   * Identifies the current run of the node that the client is connecting to. The command is rejected if that run has
+   * lost the right to serve sessions.
    */
   nodeIncarnation: number
   cleanStart: boolean
@@ -206,16 +205,16 @@ export interface AttachCommand {
 }
 
 /**
- * Detaches a connection from its stored session. The connection id alone identifies the session uniquely. So
- * `incarnation`, which normally distinguishes a client's successive sessions, may be 0 to match any of them.
+ * Records in a stored session that its connection has ended. `incarnation` may be 0 to match any session of the client
+ * id, because the connection id already identifies the session.
  */
 export interface DetachCommand extends Fenced {
   type: 'detach'
   expirySeconds: number | null
   discardWill: boolean
   /**
-   * Set if the client's node has died, so that another node detaches the session instead. The dead node could not
-   * recheck the client's permission to publish its will, so that is done just before the will is published.
+   * Set if another node is marking the session offline because the client's node has died. The client's permission to
+   * publish its will must then still be checked, since the dead node could not do so.
    */
   abandoned?: true
   sentUpTo: number
@@ -234,8 +233,8 @@ export interface InsertCommand {
 }
 
 /**
- * Deletes the messages that the client has acknowledged from its session's queue. It also advances the send window: the
- * highest sequence number in the queue that may be sent to the client.
+ * Deletes the messages that the client has acknowledged from its session's queue, and reserves further ones for
+ * sending.
  */
 export interface TrimCommand extends Fenced {
   type: 'trim'
@@ -257,18 +256,16 @@ export interface TrimCommand extends Fenced {
   bytes: number
   /** The client has acknowledged all queue entries below this sequence number. */
   floor: number
-  /**
-   * The requested end of the send window. Queued messages up to this sequence number may then be sent to the client.
-   */
+  /** The sequence number up to which the connection asks to reserve queued messages for sending to the client. */
   window: number
 }
 
 export interface MemberOpenCommand extends Member {
   type: 'member-open'
   /**
-   * `incarnation` and `attachment` order a client's connections, so that an older one cannot replace a newer one as the
-   * member. `incarnation` increases with each new session of the client id. `attachment` increases with each connection
-   * to that session.
+   * Together with `attachment`, orders a client's connections, so that an older one cannot take a newer one's place in
+   * the shared subscription. `incarnation` increases with each new session, and `attachment` with each connection to
+   * that session.
    */
   incarnation: number
   attachment: number
@@ -289,8 +286,8 @@ export interface JoinCommand {
   incarnation: number
   options: SubscriptionOptions
   /**
-   * The new limits of the shared subscription's queue. The type is shared with sessions, where `filtersMax` limits
-   * topic filters. Here that field limits the number of members instead, and 0 means no limit.
+   * The new limits of the shared subscription's queue. Despite its name, `filtersMax` here limits the number of
+   * members; 0 means no limit.
    */
   limits: InboxLimits
 }
@@ -310,7 +307,7 @@ export interface DueCommand {
 export type Response =
   | InsertResult
   /**
-   * The command succeeded. The deleting commands `release` and `remove` return this only if they found something to
+   * The command succeeded. A command that deletes (`release`, `remove`) returns this only if there was something to
    * delete.
    */
   | 'done'
@@ -366,10 +363,7 @@ export interface InboxRef {
  * subscription.
  */
 export interface Receiver {
-  /**
-   * If the QoS 0 message is for a shared subscription, the name of the member that this receiver stands for. Otherwise
-   * empty.
-   */
+  /** The shared subscription member that should get the QoS 0 message. Empty for an ordinary subscription. */
   inbox: string
   node: string
   /**
@@ -387,17 +381,16 @@ export type Location = 'absent' | { receivers: Receiver[]; queue: boolean }
 
 export type Query =
   /**
-   * Reads a session's state. A caller that must wait for the client's will message sets `wills`. It then gets the
-   * response `will-pending` as long as that will is being published. Nodes of older releases ignore `wills`.
+   * Reads a session's state. If `wills` is set, the response is `will-pending` for as long as the client's will is
+   * being published. Older releases ignore `wills`.
    */
   | { type: 'head'; key: Uint8Array; wills?: true }
   | (Fenced & { type: 'open' })
   /** Reads up to `limit` queue entries in [from, to]. The result exceeds `bytesMax` by at most one entry. */
   | { type: 'entries'; key: Uint8Array; incarnation: number; from: number; to: number; limit: number; bytesMax: number }
   /**
-   * Looks up the nodes to which a session's QoS 0 messages must be forwarded. To look up several sessions at once, list
-   * the additional ones in `others`: the response then has the type `locations`. Nodes of older releases ignore
-   * `others`.
+   * Looks up the nodes to which a session's QoS 0 messages must be forwarded. `others` lists further sessions to look
+   * up, and changes the response type to `locations`. Older releases ignore `others`.
    */
   | { type: 'qos0'; key: Uint8Array; incarnation: number; others?: InboxRef[] }
   /**
@@ -422,8 +415,8 @@ export type InboxQueryResult =
   | InboxHead
   | FeedStart
   /**
-   * A page of a session's queued messages, encoded. `examined` is the sequence number up to which the queue was read,
-   * so the page lacks no requested message up to that number.
+   * A page of a session's queued messages, encoded. It contains every requested message up to the sequence number
+   * `examined`.
    */
   | { type: 'entries'; sequences: number[]; values: Uint8Array[]; examined: number }
   | 'absent'
@@ -436,8 +429,8 @@ export type InboxQueryResult =
    */
   | { type: 'locations'; locations: (Location | null)[] }
   /**
-   * The nodes to which the session's client, or a shared subscription's members, are connected. `queue` says what
-   * happens to a QoS 0 message that none of these nodes can deliver: true stores it, and false drops it.
+   * The nodes to which the session's client, or a shared subscription's members, are connected. If none of them can
+   * deliver a QoS 0 message, it is stored when `queue` is true and dropped otherwise.
    */
   | { type: 'online'; nodes: string[]; queue: boolean }
   /**
@@ -466,8 +459,8 @@ export interface FeedStart {
 }
 
 /**
- * An event that results from applying a Raft log entry of the session store, reported to the observer on this node.
- * `name` identifies the session or shared subscription: it is its key prefix as a string (`nameOf`).
+ * An event that is emitted on this node when applying a Raft log entry changes a stored session or shared subscription.
+ * `name` identifies which one: it is the storage key prefix as a string.
  */
 export type Effect =
   /** A message was appended to the queue of a connected session and can be sent to its client. */
@@ -478,9 +471,8 @@ export type Effect =
    */
   | { type: 'assigned'; name: string; member: string; connection: string; entry: FeedEntry }
   /**
-   * A new connection has taken over the session, or is waiting to do so, and older connections must release the
-   * session. `attachment` is the new connection's number, which increases with each connection to the session. A
-   * connection with a higher number is newer and ignores this event.
+   * Tells a client's older connections to release its session, because a new connection is taking it over. `attachment`
+   * numbers the session's connections in order, so that one that is newer still can ignore this event.
    */
   | { type: 'attached'; name: string; incarnation: number; attachment: number; connection: string }
   /** The session was detached from its connection and is now offline. */
@@ -511,15 +503,14 @@ export interface NodeEffect {
   type: 'node'
   node: string
   /**
-   * The incarnation (restart counter) under which the node may currently serve this range's sessions, or 0 if the node
-   * may not serve them.
+   * Identifies the run of the node that may currently serve this range's sessions, or 0 if the node may not serve them.
    */
   present: number
   fenced: number
   owesRoutes: boolean
   /**
-   * True if this log entry took away the node's right to serve sessions (fenced it). That happens when the range's
-   * leader revokes the right, or when a newer run of the same node registers.
+   * True if this log entry revoked the node's right to serve sessions. That happens on the Raft leader's decision, or
+   * when the node registers again after a restart.
    */
   isFence: boolean
   /**
@@ -529,8 +520,8 @@ export interface NodeEffect {
 }
 
 /**
- * A connection could not attach to a session, because another node still holds that session. `node` and `incarnation`
- * identify the holder.
+ * Reports that a client cannot resume its session yet, because another node still has the right to serve that session.
+ * `node` and `incarnation` identify that node and its run.
  */
 export interface ContendedEffect {
   type: 'contended'

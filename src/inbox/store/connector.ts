@@ -15,10 +15,10 @@ import type { InboxTxn } from './transaction.ts'
  * Creates a connector's queue, or updates its limits and subscriptions. Does nothing if a later version of the
  * configuration is stored.
  *
- * The queue must know every route that may point to it, so changing its subscriptions takes two commands:
- * 1. Before the routing table is updated, the first command marks the added, changed and removed subscriptions as
- *    pending.
- * 2. Afterwards, the second command (with `routed` set) confirms the wanted subscriptions and deletes the rest.
+ * Changing subscriptions takes two commands, because the queue must know every subscription that the routing table may
+ * hold for it:
+ * 1. Before the routing table is updated, the first marks the affected subscriptions as pending.
+ * 2. Afterwards, the second (with `routed` set) confirms the wanted subscriptions and deletes the rest.
  */
 export function configure(txn: InboxTxn, command: ConfigureCommand): Response {
   const inbox = txn.inbox(command.key)

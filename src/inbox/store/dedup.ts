@@ -8,9 +8,8 @@ import { after, PART_MARKS, partStart, textKey } from './schema.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
 /**
- * To detect duplicates, a session's queue remembers this many of each publisher's most recent message sequence numbers.
- * Some publishers report the lowest number that they may still resend. For those, {@link OUTSTANDING_MAX} is the limit
- * instead.
+ * To detect duplicates, a session's queue remembers this many recent sequence numbers per publisher. {@link
+ * OUTSTANDING_MAX} applies instead to publishers that report the lowest number they may still resend.
  */
 const SEEN_MAX = 1_024
 /**

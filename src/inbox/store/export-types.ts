@@ -12,8 +12,8 @@ export interface ExportPosition {
   /** The storage key at which this page of the export starts. */
   from: Uint8Array
   /**
-   * The position inside a session or queue at which the export continues, if the previous page ended partway through
-   * one. The field `from` then identifies that session or queue by its key prefix. Otherwise null.
+   * Where the next backup page continues inside the session or queue named by `from`. Null if the previous page did not
+   * end partway through one.
    */
   inside: InboxPosition | null
 }

@@ -103,9 +103,8 @@ class PageReader {
       if (this.#cost >= PAGE_COST_MAX || this.#bytes >= PAGE_BYTES_MAX) return { from: key, inside: null }
       const isShared = isGroupStart(key) || isConnectorStart(key)
       if (isShared !== (kind === 'shared')) {
-        // An export reads either sessions or shared subscription queues. This key is of the kind that is not wanted, so
-        // seek past all the tenant's keys of that kind. Within a tenant, shared subscription queues sort before
-        // sessions.
+        // A backup exports sessions and shared subscriptions in separate passes, so skip this tenant's keys of the kind
+        // not being exported. Within a tenant, shared subscriptions sort before sessions.
         const tenant = key.subarray(0, key.indexOf(0) + 1)
         found = this.#seek(isShared ? withKind(tenant, 2) : after(tenant))
         continue
@@ -146,8 +145,8 @@ class PageReader {
   }
 
   /**
-   * Starts exporting one inbox (a stored session or shared queue) into `part`. Returns null if the inbox does not
-   * belong in a backup.
+   * Starts adding one stored session or shared subscription queue to a backup. Returns null if it does not belong in a
+   * backup, such as an expired session.
    */
   #begin(part: InboxPart, session: Session | null, queue: QueueState): InboxPosition | null {
     const { key } = part

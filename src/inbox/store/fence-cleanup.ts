@@ -7,15 +7,12 @@ import { setSweeping } from './timer-head.ts'
 import type { InboxTxn } from './transaction.ts'
 
 /**
- * When a node loses its right to serve sessions (its lease), cleanup commands search the stored sessions for those of
- * that node. One command scans at most this many.
+ * Maximum number of stored sessions that one command scans when it looks for the sessions of a node whose lease has
+ * expired.
  */
 const SWEEP_SLICE = 256
 
-/**
- * Cleans up after a node whose right to serve sessions (its lease) has expired, by marking its sessions as offline.
- * Each call handles a limited number of sessions.
- */
+/** Marks the sessions of a node whose lease has expired as offline. Each call handles a limited number of sessions. */
 export function sweep(txn: InboxTxn): Response {
   const nodes = allNodes(txn)
   const next = nodes.find(({ record }) => record.swept !== null)
@@ -23,9 +20,8 @@ export function sweep(txn: InboxTxn): Response {
     setSweeping(txn, false)
     return 'none'
   }
-  // The scan below finds the sessions of the node whose lease has expired. It reads only stored data, so it would miss
-  // writes made earlier in this batch of commands. If this batch has changed that node's lease record, postpone the
-  // scan to a later batch.
+  // Postpone the search for the sessions of a node whose lease expired if this batch has changed that node's lease
+  // record. The search reads only stored data, so it would miss this batch's writes.
   if (isChanging(txn, next.node)) return 'none'
   const { node, record } = next
   const { start, end } = txn.context.boundary
@@ -51,9 +47,8 @@ function detachFenced(txn: InboxTxn, key: Uint8Array, node: string, fenced: numb
   }
   const session = inbox.session.get()
   if (!session?.attached || session.node !== node || session.nodeIncarnation > fenced) return false
-  // The node that served this session lost its lease (its right to serve it), and never reported which queued messages
-  // it had sent to the client. Treat all of them as possibly sent, so that they carry the DUP flag when they are
-  // delivered again.
+  // Treat all of the session's queued messages as possibly sent, so that they are redelivered with the DUP flag. The
+  // node that served the session lost its lease without reporting which ones it had sent.
   detachSession(txn, inbox, session, { expirySeconds: null, moment: 'abandoned', sentUpTo: Number.MAX_SAFE_INTEGER })
   return true
 }

@@ -1,17 +1,15 @@
 /**
- * Tracks which nodes are allowed to serve the sessions in a range of the session store. A node must keep renewing that
- * right (its lease) with the range's leader. If the lease expires, the node is fenced: the range no longer lets it
- * attach clients to sessions.
+ * Tracks which nodes may serve the persistent sessions stored in a range. A node must keep renewing a lease with the
+ * range's leader. If the lease expires, the node is fenced: its clients can no longer open those sessions.
  *
- * Fencing a node takes one small Raft log entry. The range's leader then marks the node's sessions as disconnected, a
- * few at a time. The node cannot attach them again, so each session is detached once and its will is handled once.
+ * Fencing takes one small Raft log entry. The leader then marks the node's sessions as disconnected, a few at a time.
+ * The node cannot reopen them, so each will is handled exactly once.
  *
- * Each range keeps its own record about each node. A node may therefore be fenced in only some ranges, until it notices
- * and registers again with a higher incarnation number.
+ * Each range decides on its own. A node may therefore be fenced in only some ranges, until it notices and registers a
+ * higher incarnation number.
  *
- * After a split, the new right range has no node records. It recreates them while it scans its sessions to build its
- * timer index. In a merge, a node that was fenced only in the right range is no longer fenced, because it may still be
- * serving sessions of the left range.
+ * A range created by a split rebuilds this state by scanning its sessions. After a merge, a node that was fenced only
+ * in the right range is no longer fenced, because it may still serve sessions of the left range.
  */
 
 import { BinaryWriter } from '../../base/binary.ts'
@@ -26,23 +24,23 @@ import type { InboxTxn } from './transaction.ts'
 
 export interface NodeRecord {
   /**
-   * The run of the node that is currently allowed to serve this range's sessions, or 0 if none is. A run is identified
-   * by its incarnation number, which increases each time the node restarts.
+   * The incarnation of the node that may currently serve the sessions stored in this range, or 0 if none may. A node's
+   * incarnation increases at each restart.
    */
   present: number
   /**
-   * The incarnation number of the node's latest run that is treated as failed, or 0 if there is none. The range rejects
-   * commands from that run and from all earlier ones.
+   * The node's highest incarnation that may no longer serve sessions, or 0 if there is none. Commands from that
+   * incarnation and all earlier ones are rejected.
    */
   fenced: number
   /**
-   * When a node fails, the range scans its sessions in key order and marks those connected through that node as
-   * disconnected. This is the key at which the scan continues, or null once it is complete.
+   * After a node fails, the sessions of its clients are marked as disconnected in key order. This is the key at which
+   * that scan continues, or null once it is complete.
    */
   swept: Uint8Array | null
   /**
-   * True if subscriptions from an earlier run of this node still have to be removed from the routing table. That must
-   * happen only once for the whole cluster, so only the session store's first range in key order is responsible for it.
+   * True if the routing table still holds subscriptions of an earlier incarnation of this node. Only the first range of
+   * the session store removes them, so that this happens once per cluster.
    */
   owesRoutes: boolean
 }
@@ -51,9 +49,8 @@ const FROM_START = Buffer.alloc(0)
 const VERSION = 1
 
 /**
- * Returns whether this run of a node is allowed to serve the range's sessions. Each restart gives a node a higher
- * incarnation number. A higher number than the recorded one is accepted and replaces it, and the earlier run is
- * rejected from then on.
+ * Returns whether this incarnation of a node may serve the sessions stored in this range. A restarted node has a higher
+ * incarnation. Once that one is accepted, all earlier incarnations are rejected.
  */
 export function admit(txn: InboxTxn, node: string, incarnation: number): boolean {
   const record = readNode(txn, node)
@@ -74,8 +71,8 @@ export function enter(txn: InboxTxn, { node, incarnation }: NodeCommand): Respon
   const before = readNode(txn, node)
   if (!admit(txn, node, incarnation)) return 'fenced'
   const record = readNode(txn, node)
-  // Earlier runs of the node may have left subscriptions in the routing table, even after a clean shutdown, so schedule
-  // their removal. That is needed only once, so only the session store's first range in key order does it.
+  // Schedule the removal of subscriptions that the node's earlier incarnations left in the routing table, as even a
+  // clean shutdown can. Only the first range of the session store does this, so that it happens once.
   if (before.present === incarnation || !isFirst(txn) || record.owesRoutes) return 'done'
   record.fenced = Math.max(record.fenced, incarnation - 1)
   record.owesRoutes = true
@@ -93,8 +90,8 @@ export function fence(txn: InboxTxn, { node, incarnation }: NodeCommand): Respon
 }
 
 /**
- * Records that a node has shut down cleanly. The range rejects any further commands from that run of the node (its
- * incarnation). A clean shutdown leaves no sessions attached, so the range has none to detach.
+ * Records that a node has shut down cleanly, so that further commands from that incarnation are rejected. No session
+ * needs to be marked offline, because the node did that before it stopped.
  */
 export function exit(txn: InboxTxn, { node, incarnation }: NodeCommand): Response {
   const record = readNode(txn, node)
@@ -115,8 +112,8 @@ export function routed(txn: InboxTxn, { node, incarnation }: NodeCommand): Respo
 }
 
 /**
- * Records that a node is serving sessions of this range. A range that a split has just created has no such records. It
- * rebuilds them by scanning its data, and calls this for each connected session and shared subscription member.
+ * Records that a node serves sessions stored in this range. A range created by a split lacks these records, and
+ * rebuilds them from its connected sessions and shared subscription members.
  */
 export function recordHolder(txn: InboxTxn, node: string, incarnation: number): void {
   const record = readNode(txn, node)
@@ -133,8 +130,8 @@ export function recordHolder(txn: InboxTxn, node: string, incarnation: number): 
 }
 
 /**
- * Returns the writes that combine the node records of two merging ranges, and store them in the left range. A node
- * record says which run of a node is allowed to serve the range's sessions.
+ * When two ranges merge, combines their records of which node incarnations may serve sessions. Returns the writes that
+ * store the result in the left range.
  */
 export function mergeNodes(
   reader: Reader,
@@ -162,8 +159,8 @@ function joined(left: NodeRecord, right: NodeRecord): NodeRecord {
 }
 
 /**
- * Returns the records that a range of the session store keeps about nodes, one per node. A record says which run of the
- * node (its incarnation) is allowed to serve the range's sessions, so that a failed run can be locked out.
+ * Returns, for each node, the record of which incarnation may serve the sessions stored in this range. These records
+ * lock out a node process that was declared failed.
  */
 export function readNodes(reader: Reader, rangeStart: Uint8Array | undefined): { node: string; record: NodeRecord }[] {
   const prefix = nodesStart(rangeStart)
@@ -195,8 +192,7 @@ function keyOf(txn: InboxTxn, node: string): Uint8Array {
 }
 
 /**
- * Whether an earlier command in the current batch has changed the range's record about `node`. That record says which
- * run of the node is allowed to serve the range's sessions.
+ * Whether an earlier command in this batch has written the record of which incarnation of `node` may serve sessions.
  */
 export function isChanging(txn: InboxTxn, node: string): boolean {
   return txn.hasWritten(keyOf(txn, node))

@@ -57,8 +57,8 @@ function assignAny(txn: InboxTxn, opened: GroupContext, online: readonly GroupMe
     group.returned--
     if (assignEntry(txn, opened, member, sequenceOf(key))) left--
   }
-  // When a member of the shared subscription leaves messages unacknowledged, they go back to the queue. To keep the
-  // order, assign no new message until all of those have been assigned to a member again.
+  // Messages that a member of the shared subscription left unacknowledged must be redelivered before any new message,
+  // to keep the order.
   if (group.returned > 0) return
   if (queue.tail - queue.window > 1) loadBacklog(opened, online, left)
   while (left > 0 && queue.window < queue.tail) {

@@ -137,10 +137,9 @@ export function dropOldestFromBacklog(txn: InboxTxn, opened: GroupContext): bool
 }
 
 /**
- * Makes space in the full queue of an ordered shared subscription whose drop policy is `newest`. It drops the newest
- * message that waits for the member with the longest backlog.
- * Returns false if the incoming message should be dropped instead. That is the case if its recipient's backlog would
- * become at least as long as any other.
+ * Makes space in the full queue of an ordered shared subscription by dropping the newest message of the member with the
+ * longest backlog. Used for the drop policy `newest`. Returns false if the incoming message should be dropped instead,
+ * because its recipient's backlog would be the longest or equal to it.
  */
 export function dropNewestFromBacklog(txn: InboxTxn, opened: GroupContext, publisher: string): boolean {
   const longest = longestBacklog(opened.group)

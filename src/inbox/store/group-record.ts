@@ -8,8 +8,8 @@ export interface SharedGroupRecord {
   /** Index in `members` of the member whose turn it is to receive a message (round robin). */
   turn: number
   /**
-   * The number of messages in the shared subscription's queue that are set aside for later delivery. These are the
-   * messages that a member gave back unacknowledged and, in an ordered group, those reserved for a particular member.
+   * The number of a shared subscription's queued messages that are set aside for later delivery. A subscriber left them
+   * unacknowledged or, with `$oshare`, they are reserved for one particular subscriber.
    */
   returned: number
 }
@@ -17,7 +17,7 @@ export interface SharedGroupRecord {
 export interface GroupMember {
   /** The client id of the shared subscription member, which also names its stored session. */
   inbox: string
-  /** The incarnation of the member's session, which distinguishes it from earlier sessions with the same client id. */
+  /** Distinguishes this subscriber's session from earlier sessions with the same client id. */
   incarnation: number
   /** The member's subscription options. The granted QoS is applied at delivery [MQTT-4.8.2-3]. */
   options: SubscriptionOptions
@@ -33,21 +33,20 @@ export interface GroupMember {
   attachment: number
   /** The id of the node to which this shared subscription member is connected. */
   node: string
-  /** Identifies the run (incarnation) of the node to which this shared subscription member is connected. */
+  /** The incarnation of the node to which this subscriber is connected. It changes when that node restarts. */
   nodeIncarnation: number
   credit: number
   /** Number of queued messages assigned to this shared subscription member and not yet acknowledged. */
   assigned: number
   /**
-   * The member's backlog in an ordered shared subscription: queue entries that are reserved for this member but not yet
-   * delivered. `waiting` is their count, and `waitsFrom` is a lower bound of their sequence numbers.
+   * `waiting` counts the queued messages of an `$oshare` subscription that are reserved for this subscriber but not yet
+   * delivered. None of them has a sequence number below `waitsFrom`.
    */
   waiting: number
   waitsFrom: number
   /**
-   * Speeds up dropping the newest messages that wait for this member of an ordered shared subscription. It is the
-   * sequence number of the last message dropped, so the search for the next one can start below it. It lasts for one
-   * command batch and is not stored.
+   * The sequence number of the last queued `$oshare` message that was dropped for this subscriber. Messages are dropped
+   * newest first, so the search for the next one starts below it. Not stored: it lasts for one command batch.
    */
   waitsBefore?: number | undefined
 }

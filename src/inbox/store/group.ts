@@ -1,22 +1,20 @@
 /**
- * Shared subscriptions that have persistent sessions as members. Each such group has one stored queue, and the state
- * machine assigns each queue entry (message) to one member. While a member's client is consuming, the member has an
- * open *feed*, through which it receives its entries.
+ * Shared subscriptions that have persistent sessions as members. Each has one stored queue, whose messages are assigned
+ * to members that are consuming and below their in-flight limit. The code calls a consuming member's stream of messages
+ * its *feed*.
  *
- * An entry is assigned to a member that has an open feed and is below its in-flight limit. If the feed closes before
- * the entry is acknowledged, the entry returns to the group. The exception is an entry whose QoS 2 delivery has begun:
- * it waits for the same member [MQTT-4.8.2-4] and goes to no other [MQTT-4.8.2-5].
+ * If a member stops consuming, its unacknowledged messages go back to the queue. A QoS 2 message whose delivery has
+ * begun is the exception: it waits for the same member [MQTT-4.8.2-4] and goes to no other [MQTT-4.8.2-5].
  *
- * In an ordered group, each publisher is mapped to one member. The publisher's entries are reserved for that member,
- * even while the member is at its limit: see `group-ordered.ts`.
+ * In an ordered shared subscription, all messages of one publisher are reserved for one member, even while that member
+ * is at its limit.
  *
- * The queue's `window` is the last sequence number considered for assignment. Entries above it were never assigned and
+ * The queue's `window` is the last sequence number considered for assignment. Later messages were never assigned and
  * may be dropped when the queue is full.
  *
- * A client with a clean session can join as a *transient* member. It is added when its feed opens. It is removed when
- * its feed closes, or when its node loses the right to serve sessions (is fenced). It never creates a queue, and keeps
- * one alive only until the queue is empty. Replicas of earlier releases cannot apply the commands for transient
- * members, so nodes send them only once the feature gate `transient-members` is enabled.
+ * A client with a clean session is a *transient* member, only while it is consuming and its node is not fenced. It
+ * never creates a queue, and keeps one alive only until the queue is empty. Earlier releases do not support such
+ * members, so they require the feature gate `transient-members`.
  */
 import { BinaryWriter } from '../../base/binary.ts'
 import type { FeedEntry } from '../contract.ts'
@@ -53,8 +51,8 @@ const TRANSIENT_MEMBERS_MAX = 1_000
 const READ_ENTRIES_MAX = 256
 const READ_BYTES = 1024 * 1024
 /**
- * The subscription options that are stored for a clean session in a shared subscription. They leave a message's QoS and
- * flags unchanged, because the client's node applies the client's real options when it delivers the message.
+ * Placeholder subscription options for a clean session in a shared subscription, which leave a message's QoS and flags
+ * unchanged. The client's node applies the real options on delivery.
  */
 const UNCHANGED = { qos: 2, noLocal: false, retainAsPublished: true, subscriptionId: 0 } as const
 
@@ -99,8 +97,8 @@ export function leave(txn: InboxTxn, command: Extract<Command, { type: 'leave' }
 }
 
 /**
- * Removes a member from a shared subscription group. Returns null if the group still exists afterwards. If the group
- * was deleted, returns its incarnation number, which tells it from later groups of the same name.
+ * Removes a member from a shared subscription. If that deletes the subscription, returns its incarnation number, which
+ * distinguishes it from later ones of the same name. Otherwise returns null.
  */
 function removeMember(txn: InboxTxn, opened: GroupContext, member: GroupMember): number | null {
   returnEntries(txn, opened, member)
@@ -111,9 +109,8 @@ function removeMember(txn: InboxTxn, opened: GroupContext, member: GroupMember):
 }
 
 /**
- * Assigns the waiting messages of a shared subscription to its members, and returns null. If no member needs the queue
- * any more, it deletes the group instead. It then returns the group's incarnation number, which tells the group from
- * later ones of the same name.
+ * Assigns a shared subscription's waiting messages to its members and returns null. If no member needs the queue any
+ * more, deletes the subscription instead and returns its incarnation number.
  */
 function assignOrEnd(txn: InboxTxn, opened: GroupContext): number | null {
   const { members } = opened.group
@@ -201,8 +198,8 @@ export function trimMember(txn: InboxTxn, command: MemberTrimCommand): Response 
 }
 
 /**
- * Records the delivery progress of a message in a shared subscription's queue. It stores the packet id before the
- * message is sent to a client, and later that the client has sent PUBREC.
+ * Stores how far the delivery of a shared subscription's queued message has got. Called with the packet id before the
+ * PUBLISH is sent, and again once the client has sent PUBREC.
  */
 export function bind(txn: InboxTxn, command: Extract<Command, { type: 'member-bind' }>): Response {
   const found = findMember(txn, command)

@@ -9,8 +9,8 @@ import type { InboxTxn } from './transaction.ts'
 import { numbersOf } from './will.ts'
 
 /**
- * A rejected QoS 2 publish is remembered, so that a resend of it is recognized. It is forgotten after this many further
- * publishes. A small number suffices, because a client resends old messages before it sends new ones.
+ * How many further publishes a session remembers a rejected QoS 2 publish for, in order to recognize a resend. A small
+ * number suffices, because a client resends old messages before it sends new ones.
  */
 const REFUSED_MAX = 256
 
@@ -60,8 +60,8 @@ export function refuse(txn: InboxTxn, command: Extract<Command, { type: 'refuse'
 }
 
 /**
- * Each QoS 2 publish and will of a client gets a sequence number, which is used to drop duplicates. Returns the lowest
- * number that may still be sent again, because the delivery of its message has not finished.
+ * Returns the sequence number of the client's oldest QoS 2 publish or will message whose delivery has not finished.
+ * Messages with lower numbers will not be sent again.
  */
 function floorOf(numbers: PublishNumbers): number {
   const received = numbers.received[0]?.number ?? numbers.next

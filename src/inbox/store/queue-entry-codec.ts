@@ -83,8 +83,8 @@ export class EntryCache {
   }
 
   /**
-   * Decodes a queued message that has no packet id yet. If `value` is the buffer that this cache encoded last, the
-   * cached message object is reused.
+   * Decodes a queued message that has no packet id yet. If `value` is the buffer that was encoded last, the original
+   * message object is reused instead of being parsed again.
    */
   decode(sequence: number, value: Uint8Array): FeedEntry {
     if (value !== this.#value) return decodeEntry(sequence, 0, false, value)

@@ -16,8 +16,8 @@ import { type QueueState, refusesMessages } from './records.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
 /**
- * Maximum number of entries that one new message evicts from a full queue. It bounds the work per Raft log entry. The
- * limit is exceeded only if the evicted entries together are smaller than the new message.
+ * Maximum number of messages dropped from a full queue to make space for one new message. It bounds the work per Raft
+ * log entry. More are dropped only if the dropped messages together are still smaller than the new one.
  */
 const DROPS_MAX = 1_024
 
@@ -31,9 +31,8 @@ const REFUSING_MS = 250
 export function insert(txn: InboxTxn, command: InsertCommand): Response {
   const inbox = txn.inbox(command.key)
   const queue = inbox.queue.get()
-  // A queue can be deleted and created again under the same name, and its `incarnation` number tells the two apart.
-  // Reject a message that was addressed to the old queue. Connector queues need no such check, because their names are
-  // never reused.
+  // Reject a message that was meant for an earlier, deleted queue with the same name. Connector queues need no such
+  // check, because their names are never reused.
   if (queue === null || (queue.incarnation !== command.incarnation && !inbox.isConnector)) return 'absent'
   const { message, qos, retain, standing, subscriptionIds } = command
   if (qos === 0 && !queue.limits.queueQos0) return 'dropped'
@@ -84,9 +83,8 @@ function makeSpace(txn: InboxTxn, inbox: InboxState, bytes: number, publisher: s
   let dropped = 0
   let fits = bytes <= bytesMax
   while (fits && (queue.messages >= messagesMax || queue.bytes + bytes > bytesMax)) {
-    // Limit how many entries one new message evicts from a full queue: stop after DROPS_MAX, provided that they freed
-    // as many bytes as the message needs. A queue whose size limit was just lowered therefore shrinks gradually, over
-    // several inserts.
+    // Stop dropping old messages after DROPS_MAX, provided that they freed enough bytes for the new one. A queue whose
+    // size limit was just lowered therefore shrinks gradually.
     if (dropped >= DROPS_MAX && queue.bytes + bytes <= bytesBefore) break
     const gone = dropOne(txn, inbox, queue, publisher)
     if (gone === null) fits = false
@@ -115,8 +113,8 @@ function dropOne(txn: InboxTxn, inbox: InboxState, queue: QueueState, publisher:
   const opened = group === null ? null : { inbox, queue, group }
   if (queue.limits.dropNewest) return (opened !== null && dropNewestFromBacklog(txn, opened, publisher)) || null
   if (opened !== null && dropReturned(txn, opened)) return true
-  // Drop the oldest entry that cannot be in flight. Entries with a sequence number up to `queue.window` may already
-  // have been sent to the client, so they are never dropped.
+  // Drop the oldest message that cannot be in flight. Those numbered up to `queue.window` may already have been sent to
+  // the client.
   const oldest = Math.max(queue.window, queue.droppedTo) + 1
   if (oldest <= queue.tail) return dropEntry(txn, inbox, queue, oldest)
   return (opened !== null && dropOldestFromBacklog(txn, opened)) || null

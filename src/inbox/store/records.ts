@@ -97,9 +97,8 @@ export function decodeSession(bytes: Uint8Array): Session {
 }
 
 /**
- * The positions, counters and limits of a stored message queue. Every append and deletion of messages reads and writes
- * this record, so it is small and has a fixed size. It holds everything that an append needs, so appends never read the
- * session record.
+ * The header of a stored message queue: its positions, counters and limits. It is small and of fixed size because every
+ * append and deletion rewrites it. It holds all that an append needs, so that appends never read the session record.
  */
 export interface QueueState {
   incarnation: number
@@ -110,15 +109,13 @@ export interface QueueState {
   /** The sequence number of the last entry added to the queue, or 0 if none was added yet. */
   tail: number
   /**
-   * The send window: the highest sequence number that may be sent to the client. The connection raises the window
-   * before it sends more. Entries within the window may be in flight, so they are never dropped. Entries above it have
-   * never been sent.
+   * The highest sequence number in this queue that may be sent to the client. The connection raises it before sending
+   * more. Messages up to it may be in flight and are never dropped. Later messages have never been sent.
    */
   window: number
   /**
-   * A full queue drops its oldest unsent messages, and this is the highest sequence number dropped so far. Only the
-   * entries above `window` and up to this number are dropped. Entries up to `window` are kept, because they may already
-   * have been sent to the client.
+   * The highest sequence number that was dropped because the queue was full. Only unsent messages are dropped. Messages
+   * numbered up to `window` are kept, because the client may already have received them.
    */
   droppedTo: number
   /**
@@ -240,8 +237,7 @@ export interface ConnectorRecord {
    */
   refusingUntilMs: number
   /**
-   * True if the connector was deleted. Its queue's other data is then removed, and only this record remains to mark the
-   * deletion.
+   * True if the connector was deleted. Its queued messages are then removed, and this record remains as a tombstone.
    */
   retired: boolean
 }
@@ -338,9 +334,8 @@ export interface ReceivedId {
 }
 
 /**
- * The counters that number a client's QoS 2 publishes and wills, so that subscribers' queues can detect duplicates. A
- * new session starts counting at its creation timestamp. The numbers of one client id therefore keep increasing across
- * sessions.
+ * The sequence numbers of a client's QoS 2 publishes and wills, by which subscribers' queues detect duplicates. Each
+ * session starts counting at its creation timestamp, so that a client id's numbers keep increasing across sessions.
  */
 export interface PublishNumbers {
   /**
@@ -393,15 +388,15 @@ export function decodeNumbers(bytes: Uint8Array): PublishNumbers {
  */
 export interface DedupMarks {
   /**
-   * A publisher numbers its messages so that a queue can detect duplicates. This is the lowest number that the queue
-   * still tracks individually. A message with a lower number is treated as a duplicate.
+   * A queue detects duplicates by the sequence number that the publisher gives each message. Any message numbered below
+   * this value counts as a duplicate.
    */
   floor: number
   /** Unix time in ms of the publisher's last message. */
   lastMs: number
   /**
-   * A publisher numbers its messages, so that a queue can detect duplicates. These are the numbers that this queue has
-   * already received, in ascending order. Numbers below `floor` are not kept.
+   * The publisher's sequence numbers that this queue has already received, in ascending order, to detect duplicates.
+   * Numbers below `floor` are not kept.
    */
   seen: number[]
 }

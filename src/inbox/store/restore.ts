@@ -159,8 +159,8 @@ function addSubscriptions(txn: InboxTxn, inbox: InboxState, session: Session, co
 }
 
 /**
- * Returns those of the command's queue entries that an earlier restore command has not already stored. `mark` tracks
- * the restore's progress as the last stored sequence number, and is advanced past the returned entries.
+ * Returns the queued messages in a restore command that have not been restored yet. `mark` holds the last restored
+ * sequence number, and is advanced past the returned messages.
  */
 function takeNew(mark: RestoreMark, { entries }: RestoreCommand): RestoredEntry[] {
   const fresh = entries.filter(({ sequence }) => sequence > mark.sequence)
@@ -207,9 +207,8 @@ function store(txn: InboxTxn, inbox: InboxState, queue: QueueState, value: Uint8
 }
 
 /**
- * Restores messages from a backup into the queue of a shared subscription or a connector. Restoring the connector, or a
- * member of the subscription, first sends a command with `isFirst` set. If no such command has arrived for this backup,
- * the messages are skipped.
+ * Restores messages from a backup into the queue of a shared subscription or a connector. The messages are skipped
+ * unless the connector, or a member of the subscription, has been restored from the same backup.
  */
 function restoreShared(txn: InboxTxn, inbox: InboxState, command: RestoreCommand): RestoreOutcome {
   const queue = inbox.queue.get()
@@ -242,9 +241,8 @@ function appendToGroup(txn: InboxTxn, opened: GroupContext, entries: readonly Re
       continue
     }
     ids.add(packetId)
-    // This entry was in flight when the backup was taken, so it is restored as assigned to a group member. That moves
-    // the queue's assignment cursor (`queue.window`) past any earlier entries that are still unassigned. Mark those as
-    // returned to the group, or they would never be delivered.
+    // This message is restored as already sent to a member of the shared subscription, so delivery will resume after
+    // it. Mark earlier unsent messages for redelivery, or they would be skipped permanently.
     for (let sequence = Math.max(queue.window, queue.droppedTo) + 1; sequence <= queue.tail; sequence++) {
       const waiting = txn.entry(inbox, queue.incarnation, sequence)
       if (waiting !== undefined) putReturned(txn, opened, sequence, publisherIn(waiting))

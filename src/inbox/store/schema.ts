@@ -94,8 +94,8 @@ export function parseStart(start: Uint8Array): InboxKey {
 }
 
 /**
- * Returns the key prefix of the stored session or shared subscription queue that `key` belongs to. Returns null for the
- * metadata keys at the very start of the key space, which have no such prefix.
+ * Returns the prefix that `key` shares with all other storage keys of the same session or shared subscription. Returns
+ * null for a metadata key, which belongs to neither.
  */
 export function startOf(key: Uint8Array): Buffer | null {
   const bytes = asBuffer(key)
@@ -105,9 +105,9 @@ export function startOf(key: Uint8Array): Buffer | null {
 }
 
 /**
- * Returns a key near `key` at which a range of stored sessions may be split. The result always looks like the key
- * prefix of a session, even if no such session exists. A range stores its own metadata under its start key, and with
- * any other kind of key that metadata could be mistaken for session data.
+ * Returns a key near `key` at which a range of stored sessions may be split. The result always has the form of a
+ * session's key prefix. Otherwise the metadata that the new range stores under its start key could be mistaken for
+ * session data.
  */
 export function cutNear(key: Uint8Array): Buffer | null {
   const [tenant, inbox] = nameOf(key).split('\0')
@@ -198,9 +198,9 @@ function incarnationStart(start: Uint8Array, incarnation: number, extraBytes: nu
 }
 
 /**
- * The kinds of inbox timer:
- * - `expiry`: a session expires.
- * - `will`: a will's delay has elapsed.
+ * The kinds of timer that a stored session can have:
+ * - `expiry`: the session expires.
+ * - `will`: the will's delay has elapsed.
  * - `firing`: the publication of a will was not confirmed and is retried.
  */
 export const TIMERS = ['expiry', 'will', 'firing'] as const
@@ -248,16 +248,16 @@ export function readTimer(key: Uint8Array, timersStart: Uint8Array): Timer {
 }
 
 /**
- * Returns the first key after the metadata at the start of a range that stores sessions. That metadata consists of the
- * timer index and, for each node, a record of whether it may serve the range's sessions.
+ * Returns the key at which a range's metadata ends and its stored sessions begin. The metadata is the index of timers
+ * and the list of nodes that may serve the sessions.
  */
 export function rangeMetadataEnd(rangeStart: Uint8Array | undefined): Buffer {
   return Buffer.from([...(rangeStart ?? NO_BYTES), KIND_INDEX + 1])
 }
 
 /**
- * Returns the key prefix of the records that a range keeps about nodes. They track which nodes may serve the range's
- * sessions, and which are barred because they are treated as failed: see `fencing.ts`.
+ * Returns the key prefix under which a range records which nodes may serve its sessions, and which are barred as
+ * failed.
  */
 export function nodesStart(rangeStart: Uint8Array | undefined): Buffer {
   return Buffer.from([...(rangeStart ?? NO_BYTES), KIND_INDEX, NODE])

@@ -1,7 +1,6 @@
 /**
- * This file is on the hot path (benchmark: `persistent-shared`). A row is cached once the current batch of commands has
- * read or written it, so another lookup allocates nothing. {@link SequenceTable.load} reads many rows with one call to
- * the storage engine.
+ * Reads and writes stored rows by sequence number, such as the messages of a queue. Hot path (benchmark:
+ * `persistent-shared`): rows are cached for one batch of commands, so a repeated lookup allocates nothing.
  */
 import type { Write } from '../../kv/engine/engine.ts'
 import { getMany } from '../../kv/range/boundary.ts'
@@ -9,9 +8,8 @@ import type { Reader } from '../../kv/range/coprocessor.ts'
 import { after, sequenceKey, sequenceOf } from './schema.ts'
 
 /**
- * A table of stored rows that are numbered in sequence, such as a queue's entries. Each key is a fixed prefix plus a
- * sequence number. Reads see the stored values and the writes of the current batch of commands, provided that all those
- * writes go through the same table object.
+ * Stored rows, such as queued messages, whose keys are a fixed prefix plus a sequence number. Reads also see the
+ * uncommitted writes of the current command batch, provided that those were made through this object.
  */
 export class SequenceTable {
   readonly #reader: Reader

@@ -17,8 +17,8 @@ import type { InboxState, InboxTxn } from './transaction.ts'
 import { fireAgain, numbersOf, settleWill, type WillMoment } from './will.ts'
 
 /**
- * A new connection has not yet told the session store how many queued messages it can take. Until it does, the store
- * assumes that the client allows this many unacknowledged messages.
+ * The number of unacknowledged messages that a newly connected client is assumed to allow, until its connection reports
+ * the real limit.
  */
 const FIRST_CREDIT = 32
 
@@ -303,9 +303,8 @@ export function endSession(
   disarmExpiry(txn, inbox, session)
   const numbers = inbox.numbers.get()
   if (numbers !== null) {
-    // The session is being deleted, but its will may still be being published. Keep the will's sequence number until
-    // that is confirmed. If the will has to be published again, the subscribers' queues recognize the duplicate by this
-    // number.
+    // Keep the sequence number of an unconfirmed will, even though its session is being deleted. The will may be
+    // published again, and the subscribers' queues recognize the duplicate by that number.
     const firing = numbersOf(inbox, incarnation).firing
     inbox.numbers.set(firing.length === 0 ? null : { ...numbers, received: [] })
   }

@@ -11,8 +11,8 @@ const NO_KEY = Buffer.alloc(0)
  */
 export interface IndexHead {
   /**
-   * Each new session gets a higher incarnation number, which distinguishes it from earlier sessions with the same
-   * client id. This is the highest number that this range has issued.
+   * The highest incarnation number that this range has given to a session. These numbers distinguish a session from
+   * earlier ones with the same client id.
    */
   incarnation: number
   /**
@@ -20,7 +20,7 @@ export interface IndexHead {
    * this is the key of the next one. Null once the index is complete.
    */
   covered: Uint8Array | null
-  /** True while this range is marking the sessions of a failed node as offline. See `fencing.ts`. */
+  /** True while the sessions of a failed node are being marked as offline in this range. */
   sweeping: boolean
 }
 
@@ -39,8 +39,8 @@ export function setSweeping(txn: InboxTxn, sweeping: boolean): void {
 }
 
 /**
- * Each range keeps an index of its session timers, and this is the format version of the index's header. Version 1
- * indexes are rebuilt on upgrade, because they lack the records needed to mark a failed node's sessions as offline.
+ * The format version of the header of the stored index of session timers. An index of version 1 is rebuilt on upgrade,
+ * because it lacks the records needed to mark a failed node's sessions as offline.
  */
 const HEAD_VERSION = 2
 const COMPLETE = 1

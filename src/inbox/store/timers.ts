@@ -88,8 +88,8 @@ export function indexSlice(txn: InboxTxn): 'done' {
 }
 
 /**
- * Each range has an index of its session timers. Returns the writes that update these indexes when this range absorbs
- * the range `right` in a merge. The index of `right` is deleted, and its timers are added to this range's index later.
+ * Returns the writes that update the index of session timers when this range absorbs the range `right`. The index of
+ * `right` is deleted, and its timers are added to this range's index later.
  */
 export function mergeIndexes(reader: Reader, { start }: Bounds, right: Bounds): Write[] {
   const [own, other] = [start, right.start].map((each) => {
@@ -162,8 +162,8 @@ export function nextDue(reader: Reader, boundary: Bounds): number | null {
 }
 
 /**
- * Each range stores an index of its session timers at the start of its keys. Returns the range's start key and that
- * index's header (`head`), which is null if the index has not been created yet. Returns null if the range is empty.
+ * Locates a range's index of session timers, such as expiries and will delays. Returns the range's start key and the
+ * index's header, which is null if the index does not exist yet. Returns null if the range is empty.
  */
 function findIndex(reader: Reader, { start }: Bounds): { rangeStart: Uint8Array; head: IndexHead | null } | null {
   // First try to read the header of the timer index directly by its key, because that read is cached. Opening a cursor

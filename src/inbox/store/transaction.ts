@@ -111,8 +111,8 @@ export class InboxState {
   /** True if this is the queue of a connector's partition. */
   readonly isConnector: boolean
   /**
-   * The sequence number at which to start searching for messages that members have returned to a shared subscription
-   * for reassignment. None has a lower number, so later commands in the same batch skip that part of the queue.
+   * A shared subscription reassigns messages that its members left unacknowledged. No such message has a sequence
+   * number below this one, so later commands in the same batch start their search here.
    */
   returnedFrom = 0
   readonly #reader: Reader
@@ -124,8 +124,8 @@ export class InboxState {
   #connector: Slot<ConnectorRecord> | null = null
   #restoreMark: Slot<RestoreMark> | null = null
   /**
-   * Identifies the queue that `#entries` and `#assignments` were read from. A queue that is deleted and created again
-   * gets a new incarnation number, which makes both outdated.
+   * The incarnation number of the session queue whose contents are cached here. If the queue is deleted and created
+   * again, the number changes and the cache is outdated.
    */
   #incarnation = 0
   #entries: SequenceTable | null = null
@@ -203,8 +203,8 @@ export class InboxState {
   }
 
   /**
-   * A queue gets a new incarnation number when it is deleted and created again. If that has happened, this discards the
-   * cached entries and member assignments of the old queue, whose keys are never read again.
+   * Discards the cached data of a session's queue if the queue has been deleted and created again, which changes its
+   * `incarnation`. The old queue's keys are never read again.
    */
   #select(incarnation: number): void {
     if (this.#incarnation === incarnation) return
@@ -234,15 +234,12 @@ export class InboxTxn {
   readonly context: MutateContext
   readonly effects: Effect[] = []
   readonly cache = new EntryCache()
-  /**
-   * The usage counters of the tenant whose session is being processed, which is the session that {@link inbox} returned
-   * last.
-   */
+  /** The usage counters of the tenant that owns the session currently being processed. */
   count = noCount('' as TenantId)
   readonly #uncounted = this.count
   /**
-   * The storage key prefix of the tenant that `count` belongs to. It shows quickly whether the next session has the
-   * same tenant.
+   * The storage key prefix of the tenant whose usage is being counted. It gives a quick test of whether the next
+   * session belongs to the same tenant.
    */
   #tenantStart = '\0'
   readonly #counts = new Map<string, CountEffect>()
@@ -434,8 +431,7 @@ export class InboxTxn {
   #countFor(name: string): void {
     const tenant = name.slice(0, name.indexOf('\0'))
     let count = this.#counts.get(tenant)
-    // `tenant` is part of a storage key that was decoded as latin1. Tenant names are ASCII, so it is already the
-    // correct name.
+    // The tenant name was decoded from a storage key as latin1. It needs no conversion, because tenant names are ASCII.
     if (count === undefined) this.#counts.set(tenant, (count = noCount(tenant as TenantId)))
     this.count = count
     this.#tenantStart = `${tenant}\0`

@@ -91,8 +91,8 @@ interface InboxRecords {
   assigned: Map<string, number>
   returned: number
   /**
-   * The incarnation numbers found in the storage keys of this session or shared subscription. An incarnation number
-   * distinguishes a session from earlier ones with the same name.
+   * The incarnation numbers found while checking the stored data of one session or shared subscription. A session that
+   * is created again under the same name gets a new number.
    */
   incarnations: Set<number>
 }
@@ -180,8 +180,8 @@ class Verifier {
   }
 
   /**
-   * Checks one entry of a session store index, such as the index of timers by due time. A timer that is no longer
-   * needed does not count as corruption, because it has no effect when it fires.
+   * Checks one index entry in the stored session data, such as a timer's due time. A timer that is no longer needed is
+   * not corruption, because it has no effect when it fires.
    */
   #visitIndex(key: Buffer, value: Uint8Array): void {
     const { start } = this.#boundary
@@ -244,10 +244,9 @@ class Verifier {
   }
 
   /**
-   * Checks a record that belongs to one particular session of a client id. Its key ends in `0x10 | incarnation u64 |
-   * part | name`.
+   * Checks one stored record of a session. Its key ends in `0x10 | incarnation u64 | part | name`.
    * - `incarnation` distinguishes the session from earlier ones with the same client id.
-   * - `part` is the kind of record, such as a queue entry.
+   * - `part` is the kind of record, such as a queued message.
    * - `name` identifies the record within that kind.
    */
   #visitPart(records: InboxRecords, rest: Buffer, value: Uint8Array): void {

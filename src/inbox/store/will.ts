@@ -17,8 +17,8 @@ export type WillMoment =
    */
   | 'abandoned'
   /**
-   * Session takeover: the client has connected again while its earlier connection, which set the will, is still
-   * attached to the session.
+   * Session takeover: the client has connected again while the connection that set the will is still registered as
+   * open.
    */
   | 'taken-over'
   /**
@@ -99,8 +99,8 @@ export function settleWill(
   }
   inbox.will.set(null)
   if (decision !== 'fire') return
-  // Just before a will is published, the permissions of its `user` are normally checked again. If the connection was
-  // lost, the client's node has already made that check. Pass a null user in that case, which skips it.
+  // A null `user` skips the permission check before the will is published. After a lost connection, the node that
+  // served the client has already made that check.
   const user = given.moment === 'lost' ? null : inbox.session.get()!.user
   fire(txn, inbox, incarnation, { user, ...will })
 }
@@ -112,8 +112,8 @@ export function settleWill(
 const FIRING_MS = 30_000
 
 /**
- * Starts publishing a will message. The state machine does no I/O, so it only emits a request for the node to publish
- * it. The will stays stored until the node confirms the publication with a `fired` command.
+ * Asks the node to publish a will message, because this state machine does no I/O itself. The will stays stored until
+ * the node confirms the publication.
  */
 function fire(
   txn: InboxTxn,
@@ -158,9 +158,8 @@ export function fired(txn: InboxTxn, inbox: InboxState, number: number): 'done' 
   const numbers = inbox.numbers.get()
   if (numbers !== null) {
     numbers.firing = numbers.firing.filter((each) => each !== number)
-    // Each client id has a counter that numbers its publishes for deduplication. Delete the counter once the client id
-    // has no session and no will being published. That is safe, because a later session starts counting at a higher
-    // number.
+    // Delete the counter that numbers this client's publishes once it has no session and no will being published.
+    // Duplicate detection stays correct, because a later session starts counting at a higher number.
     const idle = numbers.firing.length === 0 && inbox.session.get() === null
     inbox.numbers.set(idle ? null : numbers)
   }
@@ -169,8 +168,7 @@ export function fired(txn: InboxTxn, inbox: InboxState, number: number): 'done' 
 
 /**
  * Returns the counter that numbers a client's QoS 2 publishes and wills, so that duplicates can be detected. A new
- * counter must start above every number that this client id has used before. It therefore starts at `incarnation`, the
- * ever-increasing number that a session gets when it is created.
+ * counter starts at the session's `incarnation`, which is above every number that this client id has used before.
  */
 export function numbersOf(inbox: InboxState, incarnation: number): PublishNumbers {
   return inbox.numbers.get() ?? { next: incarnation, received: [], firing: [] }

@@ -221,7 +221,10 @@ export class ClusterView implements MergeView {
     return this.ready(range) && range.changedForMs >= coolDownMs && this.hasTargetReplicas(range)
   }
 
-  /** True if the range has the right number of voters, all on stores that may keep them, and no pending learner. */
+  /**
+   * True if the range's replicas need no change: it has the right number of voters, none of them must move, and no
+   * learner awaits promotion or removal.
+   */
   isSettled(range: RangeView): boolean {
     const voters = storesOf(range, 'voter')
     return (
@@ -304,9 +307,9 @@ export class ClusterView implements MergeView {
   }
 
   /**
-   * True if a voter (or a leader) should move from the store `from` to the store `to`, because `from` has too many more
-   * of them. It first compares the counts for the ranges of `service`, and then those for all ranges. Each such move
-   * lowers the sum of the squared counts, so balancing terminates.
+   * True if a voter or leader should move from the store `from` to the store `to`, to even out their counts. The counts
+   * for `service` decide first, then those for all ranges. Each such move lowers the sum of the squared counts, so
+   * balancing terminates.
    */
   uneven(replicaCounts: ReplicaCounts, service: string, from: string, to: string): boolean {
     const byService = replicaCounts.of(from, service) - replicaCounts.of(to, service)
@@ -364,9 +367,8 @@ export class ClusterView implements MergeView {
   }
 
   /**
-   * Chooses the stores that should hold each range's voters. Ranges that need no change keep their stores. The others
-   * are placed one by one, so an early choice cannot take the later ones into account. A second pass therefore revisits
-   * each choice. Otherwise the next planning round might undo it.
+   * Chooses the stores that should hold each range's voters. Ranges that must move are placed one by one, and each
+   * choice is then revisited in the light of the later ones. Otherwise the next planning round might undo it.
    */
   #setGoals(): void {
     const moving: RangeView[] = []

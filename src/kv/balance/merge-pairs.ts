@@ -38,11 +38,10 @@ function peakWrites({ writeLoad, peakWriteLoad = 0 }: RangeView): number {
 }
 
 /**
- * Finds pairs of adjacent ranges that can be merged, in key order. Returns a map from the id of each right range to its
- * left range.
- * A merge needs both ranges on the same stores. The right range's replicas are therefore moved to the left range's
- * stores, and neither range is rebalanced meanwhile.
- * Returns no pairs if the `range-spread` balancer is off, because the operator then places the replicas.
+ * Finds pairs of adjacent ranges that can be merged. Returns a map from each right range's id to its left neighbour.
+ *
+ * A merge needs both ranges on the same stores, so the right range's replicas are moved, and neither range is
+ * rebalanced meanwhile. No pairs are returned if automatic replica placement (`range-spread`) is off.
  */
 export function mergePairs(view: MergeView): Map<string, RangeView> {
   const pairs = new Map<string, RangeView>()
@@ -67,9 +66,8 @@ function canFollow(view: MergeView, left: RangeView, right: RangeView): boolean 
 }
 
 /**
- * Two ranges can merge only if their replicas are on the same stores. This function plans one step towards that: moving
- * a replica of `right` to a store that holds `left`. Returns the stores that hold the voters of `right` after the move.
- * The leader's replica is moved last.
+ * Plans to move one replica of the range `right` to a store that holds `left`, because ranges can merge only on the
+ * same stores. Returns the stores of the voters of `right` after the move. The leader's replica is moved last.
  */
 export function votersTowards(view: MergeView, left: RangeView, right: RangeView): readonly string[] {
   const [target, now] = [storesOf(left, 'voter'), storesOf(right, 'voter')]

@@ -58,9 +58,9 @@ export function leastCrowding(voters: number, zones: number): number {
 }
 
 /**
- * Chooses a range's next voter set. It keeps the current voters that the placement rules allow, and drops any surplus.
- * Vacancies are filled with learners first, and then with new stores. A learner that was added in order to move a
- * replica takes the place of a voter.
+ * Chooses a range's next set of Raft voters. Current voters stay if the placement rules allow them and they are not
+ * surplus. Vacancies go to learners first, then to nodes without a replica. When a replica is being moved, its learner
+ * replaces a voter.
  */
 export function chooseVoters(view: PlacementView, range: RangeView): VoterTarget {
   const now = storesOf(range, 'voter')
@@ -171,18 +171,17 @@ function exchange(view: PlacementView, range: RangeView, chosen: readonly string
 }
 
 /**
- * Measures how busy `store` is, as a candidate for holding `range`. The measure is the write load that other ranges of
- * the same service put on that store. Returns 0 if load plays no part in placing `range`, which is then placed by voter
- * counts.
+ * Returns the write load that other ranges of the same service put on `store`, for deciding whether to place `range`
+ * there. Returns 0 if `range` is placed by voter counts instead of by load.
  */
 function competingLoad(view: PlacementView, range: RangeView, store: string): number {
   return view.weight(range) > 0 ? view.voterLoads.of(store, range.descriptor.service) : 0
 }
 
 /**
- * True if `store` is more loaded than `other`, not counting `range` itself. If `range` is balanced by write load, this
- * compares the stores' write loads from ranges of the same service (such as retained messages). Otherwise it compares
- * their numbers of voters: first within that service, then in total.
+ * True if `store` is more loaded than `other`, not counting `range` itself. For a range that is balanced by write load,
+ * only the load of the same service counts. Otherwise the store with more voters is fuller: first within that service,
+ * then in total.
  */
 function isFuller(view: PlacementView, range: RangeView, store: string, other: string): boolean {
   if (view.weight(range) > 0) return competingLoad(view, range, store) > competingLoad(view, range, other)

@@ -13,8 +13,8 @@ export interface Step {
 const CONCURRENT_LEARNERS_MAX = 3
 
 /**
- * Returns the name of the balancer that must make the next change to the range's set of replicas, such as `replacement`
- * for a replica on a dead store. Returns null if no change is needed.
+ * Returns which balancing policy must change the range's replicas next, or null if no change is needed. For example,
+ * `replacement` replaces a replica on a dead node.
  */
 export function responsibleBalancer(view: ClusterView, range: RangeView): BalancerName | null {
   const stores = range.descriptor.replicas.map(({ store }) => store)
@@ -46,8 +46,8 @@ export function membershipStep(view: ClusterView, range: RangeView): Step | null
 }
 
 /**
- * Returns the Raft membership change that adjusts a range's learners. It adds a learner on each store that is to become
- * a voter, and wherever a placement rule requires one. It removes the learners that are no longer needed.
+ * Returns the Raft membership change that gives a range the learners it needs and removes the others. A learner is
+ * needed on each node that is to become a voter, and wherever a placement rule requires one.
  * @param fresh the stores that will become voters and have no replica yet
  */
 function setLearners(

@@ -27,9 +27,9 @@ export interface Rules {
    */
   loadAware: boolean
   /**
-   * The writes per second at which a service is spread across the nodes: it is split into more ranges, depending on the
-   * number of nodes, and these are placed by load. It applies to the session store (`inbox`) and the retained message
-   * store (`retain`). 0 disables spreading.
+   * The writes per second at which the storage of sessions (`inbox`) or retained messages (`retain`) is spread across
+   * the nodes. That storage is then split into more ranges, depending on the number of nodes, and these are placed by
+   * load. 0 disables spreading.
    */
   spreadLoad: number
   /** Per-service overrides of the default rules for replication, splits and merges ({@link SERVICE_RULES}). */

@@ -14,13 +14,13 @@ const SPREAD_SERVICES: readonly string[] = ['inbox', 'retain']
  */
 const RANGE_SHARE_MAX = 0.85
 /**
- * A range is never split for load while its write rate is below this fraction of the balancer setting `spreadLoad`.
- * This lower bound holds however many nodes the cluster has.
+ * A range is never split for load while its write rate is below this fraction of `spreadLoad`, the rate at which a
+ * service counts as busy. This holds however many nodes the cluster has.
  */
 const SPLIT_FRACTION_MIN = 1 / 8
 /**
- * A range is cold, and may be merged, if its write rate is below this fraction of the balancer setting `spreadLoad`.
- * The threshold for a split is at least four times as high, so that splits and merges do not undo each other.
+ * A range may be merged if its write rate is below this fraction of `spreadLoad`, the rate at which a service counts as
+ * busy. The threshold for a split is at least four times as high, so that splits and merges do not undo each other.
  */
 const COLD_FRACTION = 1 / 32
 
@@ -72,11 +72,10 @@ export class ServiceLoads {
   }
 
   /**
-   * Returns the weight of a range for placing it on a node, which is its write load. Returns 0 if the range should be
-   * placed by replica count instead.
+   * Returns the write load by which the range is balanced across nodes, or 0 to balance it by replica count instead.
    *
-   * Weights apply until the service's total load falls below half of `spreadLoad`, the load at which a service counts
-   * as busy. This margin keeps the balancer from alternating between the two methods.
+   * Balancing by load continues until the service's total load is below half of `spreadLoad`, the threshold for a busy
+   * service. The margin keeps the balancer from alternating between the two methods.
    */
   weight({ descriptor: { service }, writeLoad }: RangeView): number {
     if (!this.covers(service) || this.total(service) < this.#spreadLoad / 2) return 0

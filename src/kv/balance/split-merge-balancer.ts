@@ -33,8 +33,8 @@ export function loadSplitStep(view: ClusterView, range: RangeView): Step | null 
 }
 
 /**
- * Plans the split of a range that gets too large a share of the writes of a busy service, such as the session store.
- * One range's writes cannot be spread over all nodes, but those of several ranges can.
+ * Plans to split a range that takes too large a share of a busy service's writes, so that they can be spread over more
+ * nodes.
  */
 function shareSplitStep(view: ClusterView, range: RangeView): Step | null {
   const { service } = range.descriptor

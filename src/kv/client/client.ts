@@ -1,13 +1,11 @@
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 
 /**
- * The interface through which a service sends commands and queries to its ranges (Raft-replicated shards), local or
- * remote.
+ * Sends a service's commands and queries to the Raft group (range) that stores their key, on any node. It follows
+ * redirects and splits. The caller gets a response, or a BrokerError after the deadline.
  *
- * The commands of one event loop iteration are sent as one batch per range. Each instance of this client numbers its
- * commands to a range consecutively. The range stores the last number that it applied and rejects gaps, so a retry is
- * never applied twice or out of order. The client handles redirects, splits and other changes of a range. The caller
- * gets a response, or a BrokerError after the deadline.
+ * The commands of one event loop iteration form one batch per range. Each client numbers its commands to a range
+ * consecutively, and the range rejects gaps. A retry is therefore never applied twice or out of order.
  */
 export interface RangeClient<Command, Response, Query, QueryResult> {
   /** Runs `command` on the range that contains `key`. Commands for the same key are applied in call order. */

@@ -50,16 +50,13 @@ export interface ProposalStreamLimits {
 }
 
 /**
- * The commands that this node has submitted to one range and that still await a response, in sequence number order.
- * This class only keeps state; its caller decides when to send.
- *
- * `sent` counts the commands sent in the current attempt. The amount in flight is limited, because further commands
- * would only queue elsewhere and make each retry larger. After an error or timeout, a new attempt resends from the
- * first pending command (go-back-N). The range drops duplicates, which it recognizes by the queue's id (`stream`) and
- * the sequence number.
- *
- * After a range split or merge, commands that now belong to another range move to a separate queue (a fork), which
- * accepts no new commands. They keep their stream id and sequence numbers, so duplicates are still recognized.
+ * The queue of commands that this node has submitted to one range and that still await a response. The caller decides
+ * when to send.
+ * After an error or timeout, all pending commands are resent in order (go-back-N). The range drops duplicates by stream
+ * id and sequence number. The amount in flight is limited, because more would only queue elsewhere and make each retry
+ * larger.
+ * After a range split or merge, commands that belong to another range move to a separate queue, which accepts no new
+ * commands. They keep their stream id and sequence numbers, so duplicates are still recognized.
  */
 export class ProposalStream<Command, Response> {
   descriptor: RangeDescriptor
@@ -75,8 +72,8 @@ export class ProposalStream<Command, Response> {
   /** Whether a retry is waiting for its backoff timer. */
   waiting = false
   /**
-   * True if the client already waited for a backoff delay before its current attempt to send the commands. If that
-   * attempt is redirected to another leader, the client resends immediately instead of waiting again.
+   * True if the current attempt to send the pending commands followed a backoff delay. A redirect to another leader is
+   * then followed immediately, without a second delay.
    */
   waited = false
   /**
@@ -102,15 +99,14 @@ export class ProposalStream<Command, Response> {
    */
   refusals = 0
   /**
-   * After a split or merge, several queues can hold commands for the same range, and `age` decides their order. Queues
-   * left over from a split or merge have a positive age and are sent first, lowest age first. The queue that takes new
-   * commands has age 0 and is sent last.
+   * The order in which several command queues for the same range are sent. Queues left over from a range split or merge
+   * have a positive age and go first, lowest first. The queue for new commands has age 0 and goes last.
    */
   age = 0
   closed = false
   /**
-   * All queues that share this queue's stream id and command numbering, including this queue. Null if there are no
-   * others. There are several after a range split or merge has moved some pending commands to new queues.
+   * The queues over which a range split or merge has spread this queue's pending commands, including this queue. They
+   * share one stream id and command numbering. Null if there are no others.
    */
   #forks: Set<ProposalStream<Command, Response>> | null = null
   #next = 1
@@ -331,9 +327,8 @@ export class ProposalStream<Command, Response> {
   }
 
   /**
-   * Commands are numbered consecutively, but a range split can move some of them to another range, which leaves gaps.
-   * This notes in the outgoing batch which of the missing numbers are still pending elsewhere. Otherwise the receiving
-   * range would assume that those commands were abandoned or acknowledged.
+   * Notes in an outgoing batch which command numbers are missing because a range split moved those commands to another
+   * range. Otherwise the receiving range would assume that they were abandoned or acknowledged.
    */
   #markPendingElsewhere(run: Run, family: ReadonlySet<ProposalStream<Command, Response>>): void {
     const apart: [number, number][] = []

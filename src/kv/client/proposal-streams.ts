@@ -3,12 +3,9 @@ import type { Call, ProposalStream } from './proposal-stream.ts'
 import type { RangeCache } from './range-cache.ts'
 
 /**
- * The queues (streams) through which a client proposes its numbered commands to ranges. Each range has one open stream,
- * which takes new commands. After a split or merge it may also have draining streams, which only finish sending the
- * commands that were pending then.
- *
- * To keep each key's commands in order, the streams of a range send one after another: the draining ones from oldest to
- * newest, and then the open one.
+ * A storage client's queues (streams) of commands to be proposed to ranges. Each range has one open queue for new
+ * commands. After a split or merge, it may also have older queues that are still draining. A range's queues send one at
+ * a time, oldest first, so that each key's commands stay in order.
  */
 export class ProposalStreams<Command, Response> {
   /** For each range id, the ordered stream through which this client proposes new commands to that range. */
@@ -50,8 +47,8 @@ export class ProposalStreams<Command, Response> {
   }
 
   /**
-   * Returns the command queues that must wait until `stream` is empty. After a split or merge, a client can have
-   * several queues for one range. To keep commands in order, each waits for all older ones.
+   * Returns the newer command queues for the same range, which must wait until `stream` is empty so that commands stay
+   * in order. A range has several queues only after a split or merge.
    */
   behind(stream: ProposalStream<Command, Response>): ProposalStream<Command, Response>[] {
     if (stream.age === 0) return []
@@ -90,9 +87,8 @@ export class ProposalStreams<Command, Response> {
       arrived.push(...this.#moved(stream, rangeCache, age))
       if (own === undefined && stream.length === 0 && stream.age === 0) this.#close(stream)
     }
-    // A split or merge has redirected pending commands to other ranges, and newer commands must not overtake them
-    // there. So stop adding to the current queue of each such range. Newer commands go into a new queue, which is sent
-    // after the redirected commands.
+    // After a split or merge, newer commands must not overtake the pending ones that were redirected to another range.
+    // So close that range's current queue. Newer commands go into a new queue, which is sent after the redirected ones.
     for (const { descriptor } of arrived) {
       const taking = this.#open.get(descriptor.id)
       if (taking === undefined || taking.length === 0) continue

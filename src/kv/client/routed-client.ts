@@ -17,8 +17,8 @@ export interface RoutedClientOptions<Command, Response, Query, QueryResult> {
   service: ServiceName
   transport: RangeTransport<Command, Response, Query, QueryResult>
   /**
-   * A globally unique id for this client. Ranges detect duplicate commands by a stream id and a sequence number. This
-   * client's stream ids all start with this id, so that they never collide with another client's.
+   * A globally unique id for this storage client. It prefixes the ids by which ranges detect duplicate commands, so
+   * that different clients never collide.
    */
   incarnation: string
   clock: Clock
@@ -195,9 +195,9 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   /**
-   * Whether a new command must be rejected because too many commands are pending for the range. Once one is rejected,
-   * later commands are rejected too until its caller has received the error. Otherwise a smaller command could still
-   * fit, and overtake the retry of the rejected one.
+   * Whether to reject a new write because too many are pending for the range. After one rejection, all writes are
+   * rejected until that error has reached the caller. Otherwise a smaller write could overtake the retry of the
+   * rejected one.
    */
   #isFull(stream: ProposalStream<Command, Response>, bytes: number): boolean {
     const { commandsMax, bytesMax } = this.#limits
@@ -215,8 +215,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   /**
-   * Tries again to queue the commands that had to wait because their range was unknown or its queue was full. They keep
-   * their order, and go ahead of newer commands. All that wait for the same range time out together.
+   * Retries the commands that are waiting because their range was unknown or had too many pending. They keep their
+   * order and precede newer commands. Commands that wait for the same range time out together.
    */
   #routeUnrouted(nowMs: number): void {
     if (this.#unrouted.length === 0) return
@@ -366,15 +366,14 @@ export class RoutedClient<Command, Response, Query, QueryResult>
       for (const call of failed) this.#finish(call, error, null)
       this.#release(stream)
     } else if (error.code === 'SEQUENCE_GAP') {
-      // To detect duplicates, commands are numbered within a stream, and the range remembers the last number that it
-      // applied. The error reports that number. If it is lower than one that the range has already acknowledged, the
-      // range has forgotten this stream. It has then applied none of the pending commands, so resend them in a new
-      // stream.
+      // The error reports the last sequence number that the range has applied for this sender. If that is lower than an
+      // acknowledged one, the range has lost its deduplication state for this sender. None of the pending commands was
+      // then applied, so resend them under a new stream id.
       const { applied } = (error.hint ?? {}) as { applied?: number }
       if (applied !== undefined && applied < answered) stream.renew(this.#newStream())
     }
-    // Resend without backoff in two cases. Either the error says where to send the commands instead, or the disk is
-    // full. In the second case, the commands that need space were failed above, and the others can succeed.
+    // Resend without backoff if the error names where to send the commands, or if the disk is full. The commands that
+    // need disk space have already been failed, and the rest can succeed.
     const learned = this.#learn(error) || growth
     if (!learned) this.#leaders.tryNextReplica(stream.descriptor, error)
     this.#retry(stream, learned)
@@ -434,8 +433,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
 
   #reroute(): void {
     this.#proposalStreams.reroute(this.#rangeCache)
-    // A range's responses are returned in call order, so one unanswered call blocks all later ones. After a split or
-    // merge, that call may have moved to another range's queue. Return the responses that it no longer blocks.
+    // Responses are delivered in request order per range, so a pending request holds up later ones. A split or merge
+    // may have moved that request to another range, so deliver the responses that are now unblocked.
     for (const stream of [...this.#proposalStreams.all()]) this.#release(stream)
     for (const stream of this.#proposalStreams.all()) this.#markDirty(stream)
   }
@@ -479,9 +478,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   /**
-   * Handles a timeout of a range's command queue by failing every command that has no response yet. After a split or
-   * merge, a range can have further queues with newer commands. Those fail too, because they could otherwise overtake
-   * the retries of the failed commands.
+   * Fails all unanswered commands in a range's queue after a timeout. Newer queues for the same range, left by a split
+   * or merge, fail too. Their commands could otherwise overtake the retries of the failed ones.
    */
   #expire(stream: ProposalStream<Command, Response>, code: ErrorCode): void {
     const message = `A command on range "${stream.descriptor.id}" timed out: ${stream.lastError?.message ?? 'no response'}`

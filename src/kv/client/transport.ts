@@ -13,7 +13,10 @@ import type { Run } from '../range/entry.ts'
 export interface RangeTransport<Command, Response, Query, QueryResult> {
   propose(store: string, batch: CommandBatch<Command>, answer: BatchCallback<Response>): void
   query(store: string, request: QueryRequest<Query>, answer: QueryCallback<QueryResult>): void
-  /** The id of this node's store. Absent if there are no other stores. */
+  /**
+   * The id of this node's store, which is the set of all replicas on this node. Absent if the cluster has only one
+   * store.
+   */
   readonly here?: string
   /** Returns all ranges of the service that this node knows. The result may be stale. */
   knownRanges(): readonly RangeDescriptor[]
@@ -23,9 +26,9 @@ export interface RangeTransport<Command, Response, Query, QueryResult> {
    */
   reachesMajority?(range: RangeDescriptor): boolean
   /**
-   * Discards the commands for this range that have timed out but have not been delivered yet. Delivered late, they
-   * could be applied after newer commands, which the caller may by then have sent from another node. An implementation
-   * that never delays commands can omit this method.
+   * Discards this range's commands that have timed out and are still undelivered. Otherwise they could be applied after
+   * newer commands that the caller has since sent from another node. A transport that never delays commands can omit
+   * this method.
    */
   abandon?(range: RangeDescriptor): void
   /**
@@ -51,7 +54,7 @@ export function refusesGrowth({ code, hint }: BrokerError): boolean {
 
 export interface CommandBatch<Command> {
   range: string
-  /** The version of the range's key boundaries that the sender used to route this batch of commands. */
+  /** The version of the range's key boundaries as the sender knew them. It increases with each split or merge. */
   epochVersion: number
   run: Run
   /** The routing key of each command in the batch. */
@@ -75,9 +78,8 @@ export interface QueryRequest<Query> {
 }
 
 /**
- * Receives the result of a batch of commands sent to a range: an error, or one response per command. If the batch set
- * `early`, there may be one extra call first, in which `responses` is null. That call means that a quorum has received
- * the batch and will apply it.
+ * Receives the result of a batch of Raft commands: an error, or one response per command. If the batch set `early`, an
+ * earlier call with null `responses` may report that a quorum has received the batch.
  */
 export type BatchCallback<Response> = (
   error: BrokerError | null,

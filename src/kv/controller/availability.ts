@@ -59,9 +59,8 @@ export interface FailureTolerance {
 const LISTED_MAX = 10
 
 /**
- * Scores for how well a node can use a range: not at all, partly or fully. Partly means that a full disk rejects the
- * writes that need space. The readiness probe compares nodes by the sum of their scores over all ranges that hold
- * client data.
+ * Scores for a node's access to a range. `rejectsGrowth` means that a full disk rejects the writes that need space. The
+ * readiness probe compares nodes by their total score over all ranges with client data.
  */
 const ACCESS = { none: 0, rejectsGrowth: 1, full: 2 } as const
 

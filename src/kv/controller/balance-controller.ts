@@ -46,7 +46,10 @@ export interface BalanceControllerOptions {
 }
 
 const ROUND_MS = 1_000
-/** The delay before an extra balancing round, which follows a completed action or a new report from another node. */
+/**
+ * Replica balancing runs again this many ms after it completes an action or another node reports new status, instead of
+ * waiting for its regular interval.
+ */
 const EARLY_ROUND_MS = 100
 /**
  * Maximum time to wait for one balancing action, such as a range split. After a timeout, the next balancing round plans
@@ -179,9 +182,9 @@ export class BalanceController {
   }
 
   /**
-   * Returns the ranges that this node leads. A replica is marked as unreachable if the RPC connection to its node is
-   * down, which shows a failure seconds before Raft or gossip do. Leadership is then not transferred to a node that has
-   * just died, which would block writes for an election timeout.
+   * Returns the statistics of the ranges that this node leads. A replica counts as unreachable if the RPC connection to
+   * its node is down, which is known seconds before Raft or gossip notice. This avoids transferring leadership to a
+   * dead node, which would block writes for an election timeout.
    */
   #led(): RangeStats[] {
     const { store, isLinked } = this.#options
@@ -224,8 +227,8 @@ export class BalanceController {
   #unknownStoreView(id: string, deadForMs: number, ranges: readonly RangeDescriptor[]): StoreView {
     const decommissioning = this.#options.meta().members.get(id as NodeId)?.leaving ?? false
     const dead = { id, zone: '', alive: false, deadForMs, decommissioning, draining: false }
-    // This store's node is unknown, so its roles cannot be looked up. Assume that it runs each service of which it
-    // holds a replica.
+    // Nothing is known about this node, including its roles. Assume that it runs each service of which it holds a
+    // replica.
     const held = ranges.filter(({ replicas }) => replicas.some(({ store }) => store === id))
     return { ...dead, roles: held.map(({ service }) => service), freeBytes: 0, diskBytes: 0, full: false }
   }
@@ -343,8 +346,8 @@ function transferTargetOf({ descriptor, lag, leads }: RangeStats): string | null
 }
 
 /**
- * Returns a planned split of a busy range, with its split key replaced by the one that the range currently suggests.
- * The planned key may be outdated: it comes from gossip, which is not updated when only the suggested key changes.
+ * Updates a plan to split a busy range with the split key that the range now suggests. The plan's key may be outdated,
+ * because a change of that key alone is not gossiped.
  */
 function withCurrentHint(proposal: Proposal, { splitHint }: RangeStats): Proposal {
   if (proposal.balancer !== 'load-split' || splitHint === null) return proposal

@@ -32,9 +32,8 @@ const RETRY_MS = 1_000
 const ANY_KEY = new Uint8Array(1)
 
 /**
- * Registers a starting node in the cluster metadata, by writing the number that identifies this start (its
- * incarnation). The node that founds the cluster also writes the cluster's identity and first ranges. The writes are
- * retried until they succeed, because a node cannot work without the cluster metadata.
+ * Writes a starting node's incarnation number to the cluster metadata. The founding node also writes the cluster's
+ * identity and first ranges. The writes are retried until they succeed, because the node cannot work without them.
  */
 export class MetaBootstrap {
   readonly #options: MetaBootstrapOptions
@@ -84,8 +83,8 @@ export class MetaBootstrap {
   }
 
   /**
-   * Writes this node's startup records to the cluster metadata. Every node writes its incarnation number, and the node
-   * that founds the cluster also writes the cluster's identity and first ranges. Returns false if this must be retried.
+   * Writes this node's incarnation number to the cluster metadata at startup. The node that founds the cluster also
+   * writes the cluster's identity and first ranges. Returns false if this must be retried.
    */
   async #write(clusterId: string): Promise<boolean> {
     const { underlay, services, clusterName, features, incarnation, log } = this.#options

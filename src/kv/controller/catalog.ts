@@ -41,9 +41,9 @@ const ELECTION_MS = 3_000
 const ADVERTISED_MAX = 256
 
 /**
- * Finds out which ranges have no leader. Only a leader advertises its range by gossip, so a leaderless range shows up
- * just as keys that no range covers. This class identifies the missing range from its last advertisement, from this
- * node's replicas, and from what replicas on other nodes report.
+ * Identifies the ranges that have no leader. Only leaders gossip their ranges, so a leaderless one appears merely as a
+ * gap in the key space. The gap is identified from earlier gossip, from this node's replicas, and from reports by other
+ * nodes' replicas.
  */
 export class RangeCatalog {
   readonly #options: CatalogOptions

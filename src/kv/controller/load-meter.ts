@@ -112,9 +112,8 @@ export class LoadMeter {
     const own = this.#histories.get(id)
     if (own !== undefined) return scaled(own, end !== undefined && within(end, own.descriptor) ? 0.5 : 1)
     if (start === undefined) return IDLE
-    // A range that was just split off has no load history, so give it half the load that its parent had before the
-    // split. The parent's last report may predate the split: its boundaries then still contain `start`, the new range's
-    // first key, and its load is halved here. A report whose boundaries end at `start` already shows the halved load.
+    // Assume that a range that was just split off has half of its parent's load. If the parent's recorded key interval
+    // still contains the new range, that record predates the split and must be halved. Otherwise it is already halved.
     for (const other of this.#histories.values()) {
       const { descriptor } = other
       if (descriptor.service !== service) continue

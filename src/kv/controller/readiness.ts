@@ -96,9 +96,8 @@ export class Readiness implements MetricSource {
     const living = liveMembers(this.#options.underlay).map(identityOf)
     for (const service of STATEFUL_ROLES) {
       if (living.some(({ roles }) => roles.includes(service))) continue
-      // No live node is configured to run this service. In a new cluster the service can have a quorum anyway, because
-      // the founding node hosts its ranges temporarily. Even so, a node that is still starting reports that it is not
-      // ready.
+      // No live node is configured to run this service. A starting node then reports that it is not ready, even if the
+      // service has a quorum because the cluster's first node runs it temporarily.
       const reasons = this.#starting && availability.hasQuorum(service) ? blocking : impairing
       reasons.push({ part: service, message: `No live node has "${service}" in its node.roles: start one` })
     }
@@ -138,9 +137,9 @@ export class Readiness implements MetricSource {
   }
 
   /**
-   * Debounces `reason`, which says why another node would serve clients better than this one. Returns null until there
-   * has been a reason for {@link GOSSIP_DELAY_MS}, so that gossip has time to show whether the other node has a fault
-   * too. While this node is starting, returns `reason` without delay.
+   * Delays reporting this node as not ready, because gossip may soon show that the other nodes have a fault too.
+   * Returns `reason` once there has been one for {@link GOSSIP_DELAY_MS}, and null until then. There is no delay during
+   * startup.
    */
   #lasting(reason: string | null): string | null {
     if (reason === null) {

@@ -22,8 +22,8 @@ import type { MetaRanges } from './bootstrap.ts'
 /** The meta range is never split, so any key routes to it. */
 const ANY_KEY = new Uint8Array(1)
 /**
- * Maximum time in ms that a read or write of the record store waits for this node to be ready. It may have to wait for
- * the node to register with the cluster, or for the local replica to catch up with the leader.
+ * Maximum time in ms that a read or write of users, roles or similar records waits for this node to be ready. The node
+ * may still be registering with the cluster or catching up with the leader.
  */
 const CATCH_UP_MS_MAX = 5_000
 
@@ -74,9 +74,9 @@ export class MetaRecordStore implements RecordStore {
 
   async sync(): Promise<void> {
     const { meta, local } = this.#options
-    // Older releases do not support the `records-revision` query below, so it is sent only once all nodes do (feature
-    // gate `users`). If the gate looks disabled, this node's replica may just be behind. So first catch up with the
-    // leader, using a query that all releases support, and then check the gate again.
+    // During a rolling upgrade, older nodes do not understand the `records-revision` query. The feature gate `users` is
+    // enabled once all nodes do. A lagging replica may still show the gate as disabled, so catch up with the leader and
+    // check again.
     if (!this.writable) {
       const { revision } = await meta.query(ANY_KEY, { type: 'setting', section: USERS_GATE, name: USERS_GATE })
       if (!(await this.#until(() => this.loaded && local.state.revision >= revision))) throw lagging()
@@ -96,9 +96,8 @@ export class MetaRecordStore implements RecordStore {
 
   async #run(command: RecordCommand): Promise<RecordWriteResult> {
     checkRecordCommand(command)
-    // Propose the command only once all nodes support it (feature gate `users`), because a replica of an older release
-    // would halt on it. A new cluster enables the feature shortly after startup, when its first node registers, so wait
-    // for that.
+    // Wait until all nodes support this command (feature gate `users`), because a replica on an older release would
+    // halt on it. Even a new cluster enables that gate only shortly after startup.
     if (!this.writable) await this.#until(() => this.writable || this.#options.isRegistered())
     if (!this.writable) throw gateClosed()
     const response = await this.#options.meta.mutate(ANY_KEY, command)

@@ -12,7 +12,7 @@ export interface RangeSize {
 
 interface Scan {
   descriptor: RangeDescriptor
-  /** The key at which the next time slice of the range size scan starts. */
+  /** The key at which the scan that measures a range's size continues. */
   from: Uint8Array | undefined
   bytes: number
   /**
@@ -24,9 +24,8 @@ interface Scan {
 }
 
 /**
- * Measuring a range's size takes a scan, which is skipped if the whole column family is smaller than this. The family's
- * size then serves as the size of each range in it. That overestimate is harmless: two such ranges together are still
- * small enough to merge under the default `mergeBytes`.
+ * If a column family is smaller than this many bytes, its ranges are not scanned, and each is assumed to be as large as
+ * the family. The overestimate is harmless, because two such ranges can still merge under the default `mergeBytes`.
  */
 const SCAN_BYTES_MIN = 32 * 2 ** 20
 const UNMEASURED: RangeSize = { bytes: 0, middle: null }
@@ -88,9 +87,8 @@ export class SizeEstimator {
   }
 
   /**
-   * Returns an upper bound on a range's size, for deciding on merges. A range that has not been scanned yet is assumed
-   * to be as large as its whole column family. By contrast, {@link of} returns 0 for such a range, which could make the
-   * balancers merge a large range as if it were empty.
+   * Returns an upper bound on a range's size, for deciding on merges. An unscanned range counts as its whole column
+   * family, so that a large range is never merged as if it were empty.
    */
   upperBoundOf(descriptor: RangeDescriptor): RangeSize {
     const size = this.of(descriptor)
@@ -147,7 +145,7 @@ export class SizeEstimator {
     this.#stopTimer = this.#clock.after(PAUSE_MS, () => this.#slice())
   }
 
-  /** Scans the range's keys for one time slice. Returns true at the end of the range. */
+  /** Continues scanning the range's keys for a short, bounded time. Returns true at the end of the range. */
   #step(scan: Scan): boolean {
     const { service, end } = scan.descriptor
     const untilMs = this.#clock.monotonic() + SLICE_MS

@@ -12,8 +12,8 @@ import {
 } from './store-report-codec.ts'
 
 /**
- * A leader's report on its range, plus the time in ms since this node last saw the range's descriptor change
- * (`changedForMs`) and its leader change (`ledForMs`).
+ * The status that a range's leader has gossiped, with two ages in ms as seen by this node. `changedForMs` is the time
+ * since the range's boundaries or replicas changed, and `ledForMs` since its leader changed.
  */
 export interface ReportedRange extends RangeLeaderReport {
   leader: NodeId
@@ -151,8 +151,8 @@ export class StoreReports {
   }
 
   /**
-   * Returns the reported state of every range, as input for the balancers. Call it regularly: the age of a change in a
-   * range's descriptor or leader is measured from the call that first sees the change.
+   * Returns the gossiped status of every range, for the balancers. Call it regularly, because the age of a change of
+   * leader, boundaries or replicas counts from the first call that sees it.
    */
   ranges(): ReportedRange[] {
     const nowMs = this.#clock.monotonic()

@@ -1,7 +1,7 @@
 /**
- * Tracks stores (nodes with replicas) that ranges still list but gossip has forgotten, because they have been dead for
- * a day or died before all other nodes restarted. Their replicas still count towards quorums, so the balancers must see
- * them as dead in order to replace them.
+ * Tracks nodes that still hold replicas but are missing from the gossip membership. Their replicas count towards
+ * quorums, so these nodes must be treated as dead for the replicas to be replaced. Gossip forgets a node that has been
+ * dead for a day, or that died before all other nodes restarted.
  */
 export class UnknownStores {
   /** The monotonic time at which each store was first found to be unknown to gossip, by store id. */

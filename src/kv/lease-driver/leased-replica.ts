@@ -11,22 +11,18 @@ import type { WatchedReplica } from '../store/replica-observer.ts'
  * provides them.
  */
 export interface LeasedReplicaContext {
-  /**
-   * The id of the local store, which holds all of this node's replicas. They identify themselves by it in their
-   * messages to replicas on other nodes.
-   */
+  /** The id of this node's store, by which its replicas identify themselves to replicas on other nodes. */
   readonly name: string
   readonly lease: LeaseOptions
   /**
-   * Returns the monotonic time in ms. That clock may not have counted a suspension of the machine. So after one, this
-   * first invalidates the local replicas' leases, which are time-limited guarantees that their subscriptions are
-   * current.
+   * Returns the monotonic time in ms. If the machine has been suspended, this first invalidates the local replicas'
+   * leases, because the clock may have missed their expiry.
    */
   now(): number
   send(to: string, range: string, message: MatchMessage): void
   /**
-   * Called when a local replica gains the right to route publishes (its lease becomes valid), and when a range's key
-   * boundaries change.
+   * Called when this node becomes allowed to route publishes with its copy of a range's subscriptions. Also called when
+   * a range splits or merges.
    */
   changed(): void
   /**
@@ -44,22 +40,20 @@ interface Held {
 }
 
 /**
- * The leader responds to a subscription change only after every replica that routes publishes has applied it. This is
- * the maximum number of a range's log entries whose responses may be waiting for that. One entry can carry many
- * changes.
+ * Maximum number of a range's log entries whose subscription changes may be waiting for acknowledgement. They wait
+ * until every replica that routes publishes has applied them. One entry can carry many changes.
  */
 const HELD_MAX = 10_000
 /**
- * Replicas ask the leader for permission to route publishes (a lease). The leader grants it only after a quorum has
- * confirmed that it still leads. At most this many requests may wait for that confirmation. Each replica sends only a
- * few.
+ * Maximum number of lease requests that may wait while the Raft leader confirms its leadership with a quorum. Each
+ * replica sends only a few.
  */
 const PENDING_REQUESTS_MAX = 1_024
 
 /**
- * Maintains the "match lease" of one replica of the routing table. The lease guarantees for a limited time that the
- * replica has all subscriptions, so that publishes can be matched against it locally. A separate state machine makes
- * the decisions. This class passes Raft events to it and performs its I/O.
+ * Keeps one replica of the routing table supplied with a lease, a time-limited guarantee that the replica has all
+ * subscriptions. This class only passes Raft events to {@link MatchReplica}, which makes the decisions, and performs
+ * its I/O.
  */
 export class LeasedReplica implements ReplicaWatcher {
   readonly #replica: WatchedReplica
@@ -81,8 +75,7 @@ export class LeasedReplica implements ReplicaWatcher {
   #closed = false
 
   /**
-   * Starts maintaining a replica's lease. The lease is the time-limited right to route publishes from that replica's
-   * copy of the subscriptions.
+   * Starts renewing the lease that lets this node route publishes with the subscriptions in `replica`.
    * @param incarnation a number that distinguishes this replica from all earlier ones on this node
    */
   constructor(replica: WatchedReplica, context: LeasedReplicaContext, incarnation: number) {
@@ -104,9 +97,8 @@ export class LeasedReplica implements ReplicaWatcher {
   }
 
   /**
-   * While this range is being merged into its left neighbour, the id of that neighbour. Otherwise null. The neighbour
-   * may already have taken over this range's subscriptions and changed them. So publishes may be routed from this
-   * replica only while both ranges are guaranteed to be current here (have a lease).
+   * The id of the left neighbour into which this range is being merged, or null. The neighbour may already have changed
+   * this range's subscriptions, so routing publishes from this replica requires a lease on both ranges.
    */
   get left(): string | null {
     return this.#frozen?.left ?? null
@@ -125,9 +117,8 @@ export class LeasedReplica implements ReplicaWatcher {
   }
 
   /**
-   * Returns the time at which {@link tick} must next run, to renew this replica's right to route publishes (its lease).
-   * Returns Infinity if this is the only replica that the range has ever had. Such a replica needs no timer, because it
-   * grants itself a lease whenever it needs one.
+   * Returns when {@link tick} must next run to renew this replica's lease to route publishes. Returns Infinity if the
+   * range has never had another replica, because this one then grants itself a lease on demand.
    */
   nextMs(nowMs: number): number {
     return isOnlyReplicaEver(this.#replica.group) ? Number.POSITIVE_INFINITY : this.#machine.nextMs(nowMs)
@@ -188,9 +179,8 @@ export class LeasedReplica implements ReplicaWatcher {
   }
 
   /**
-   * Does the timer-driven work. When due, it renews this replica's time-limited right to route publishes (its lease). A
-   * leader also waits for other replicas to apply a subscription change before it responds, and this sends the
-   * responses whose wait has timed out.
+   * Renews this replica's lease to route publishes, if that is due. On the leader, also acknowledges the subscription
+   * changes that have waited too long for other replicas to apply them.
    */
   tick(nowMs: number): void {
     const { group } = this.#replica
@@ -219,9 +209,8 @@ export class LeasedReplica implements ReplicaWatcher {
   }
 
   /**
-   * On the leader, handles a replica's request for a lease, the time-limited right to route publishes from its own
-   * copy. The lease's duration is counted from when a quorum last confirmed this leader. If that was too long ago, the
-   * request waits for a new confirmation.
+   * On the leader, handles a replica's request for a lease to route publishes. A lease runs from the time at which a
+   * quorum last confirmed the leadership. If that was too long ago, the request waits for a new confirmation.
    */
   #onLeaseRequest(grant: (nowMs: number) => void, nowMs: number): void {
     if (nowMs - this.#confirmedMs < this.#context.lease.renewMs) {
@@ -232,8 +221,8 @@ export class LeasedReplica implements ReplicaWatcher {
   }
 
   /**
-   * Asks a quorum to confirm that this replica is still the leader, which it must know in order to grant leases to
-   * other replicas. It asks twice per lease renewal interval. The request also serves as the Raft heartbeat.
+   * Asks a quorum to confirm that this replica is still the Raft leader, because only a confirmed leader may grant
+   * leases. The request is sent twice per lease renewal interval, and also serves as the Raft heartbeat.
    */
   #confirm(sentMs: number): void {
     if (this.#confirming || sentMs - this.#confirmedMs < this.#context.lease.renewMs / 2) return
@@ -278,8 +267,8 @@ export class LeasedReplica implements ReplicaWatcher {
 }
 
 /**
- * True if the range has never had another replica. In that case, no other node can be routing publishes from its own
- * copy of the range (holding a lease).
+ * True if the range has never had another replica, so that no other node can be routing publishes with a copy of its
+ * subscriptions.
  */
 function isOnlyReplicaEver({ singleReplica, nextReplica, replica }: RaftGroup): boolean {
   return singleReplica && replica === 1 && nextReplica === 2

@@ -17,8 +17,8 @@ export interface MatchLeasesOptions {
 }
 
 /**
- * A span of subscription keys covered by a lease. Until the monotonic time `untilMs`, this node may route QoS 1 and 2
- * publishes using its local copy of those subscriptions.
+ * A key interval of the subscription table whose local copy is guaranteed to be current until the monotonic time
+ * `untilMs`. Until then, this node may route QoS 1 and 2 publishes with it.
  */
 export interface LeasedSpan {
   range: string
@@ -54,13 +54,10 @@ const WARN_MS = 10_000
 const HELD_SECONDS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 1.6]
 
 /**
- * Ensures that publishes are routed only with up-to-date subscriptions. Each replica of the subscription table needs a
- * match lease: a time-limited guarantee that the replica is current. This class manages those leases for one service's
- * replicas on this store, by driving the state machines in `kv/lease`.
- *
- * It decides whether this node may route publishes with its local replicas, and when a range's leader may acknowledge a
- * subscription change.
- *
+ * Ensures that publishes are routed only with up-to-date subscriptions. Each local replica of the subscription table
+ * needs a lease, which guarantees for a limited time that the replica is current.
+ * This class decides whether this node may route publishes, and when a range's leader may acknowledge a subscription
+ * change.
  * A range that has always had a single replica grants itself leases, without messages or timers.
  */
 export class MatchLeases implements MetricSource {
@@ -103,8 +100,8 @@ export class MatchLeases implements MetricSource {
   }
 
   /**
-   * Called when a replica of the subscription table opens on this node. Starts managing its lease, the time-limited
-   * guarantee that it is current enough to route publishes with.
+   * Starts managing the lease of a newly opened replica of the subscription table. The lease guarantees for a limited
+   * time that the replica is current enough to route publishes.
    */
   readonly watch: WatchReplicas = (replica) => {
     const leased = new LeasedReplica(replica, this.#context, ++this.#incarnation)
@@ -132,7 +129,10 @@ export class MatchLeases implements MetricSource {
     this.#replicas.get(range)?.received(from, message)
   }
 
-  /** Returns the key span and lease expiry of every local replica. */
+  /**
+   * Returns the key interval of each local replica of the subscription table, and the time until which it may be used
+   * to route publishes.
+   */
   spans(): LeasedSpan[] {
     return Array.from(this.#replicas.values(), (replica) => {
       const { start, end } = replica.boundary
@@ -141,9 +141,8 @@ export class MatchLeases implements MetricSource {
   }
 
   /**
-   * This node may route publishes only from those parts of its subscription table that a lease confirms to be current.
-   * Calls `listener` when that set changes: when a lease becomes valid, or comes to cover fewer keys. Merely renewing a
-   * lease does not call it.
+   * Calls `listener` when the part of the subscription table that this node may route publishes with changes. That
+   * happens when a lease becomes valid or comes to cover fewer keys, but not when one is merely renewed.
    */
   onChange(listener: () => void): void {
     this.#listeners.push(listener)

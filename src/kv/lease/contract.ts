@@ -9,14 +9,11 @@ export interface LeaseRequest {
    * A number that identifies the current run of the requesting node. It changes with every start of the node's process.
    */
   incarnation: number
-  /**
-   * A node numbers its lease requests, and this is the number of this one. Numbering restarts when the node's process
-   * restarts.
-   */
+  /** The sequence number of this lease request. It starts over when the requesting node restarts. */
   sequence: number
   /**
-   * The last log index that the requesting replica has applied. It is set only when the replica requests the right to
-   * route publishes with its local copy of the subscriptions (a match lease), and is 0 otherwise.
+   * The applied index of the requesting replica, if it asks for a lease to route publishes from its local copy of the
+   * subscriptions. 0 in other lease requests.
    */
   applied: number
   /**
@@ -46,11 +43,10 @@ export interface LeaseRefused {
   incarnation: number
   sequence: number
   /**
-   * Why the range's leader refused to grant the requested lease:
+   * Why the Raft leader refused the lease:
    * - `not-ready`: it cannot grant one yet. Retry, possibly with another leader.
    * - `version`: the range's boundaries have changed, so look the range up again.
-   * - `fenced`: the cluster has revoked the rights of this incarnation (run) of the node. It must never serve sessions
-   * in this cluster again.
+   * - `fenced`: the requesting node was declared failed. This incarnation of it must never serve sessions again.
    */
   reason: 'not-ready' | 'version' | 'fenced'
 }
@@ -58,9 +54,8 @@ export interface LeaseRefused {
 export type LeaseResponse = LeaseGranted | LeaseRefused
 
 /**
- * Tells a range's leader how far a replica has applied the log. It is sent by replicas that route publishes with their
- * local copy of the subscriptions (holders of a match lease). The leader waits for it before acknowledging a
- * subscription change.
+ * A replica's report of its applied index to the leader. Replicas that route publishes from their local copy of the
+ * subscriptions send it. The leader acknowledges a subscription change only after they have applied it.
  */
 export interface AppliedReport {
   holder: string

@@ -25,8 +25,8 @@ const GRANTS_MAX = 16
 export class LeaseGrants {
   readonly options: LeaseOptions
   /**
-   * The latest time at which another Raft leader may have granted a lease to a node. That leader is a predecessor of
-   * this one, or led a range that was merged into this range.
+   * The latest time at which a lease may have been granted by an earlier Raft leader of this range, or of a range
+   * merged into it.
    */
   #othersMs: number
   readonly #byHolder = new Map<string, Grant[]>()
@@ -61,9 +61,9 @@ export class LeaseGrants {
   }
 
   /**
-   * Call this when the leader's clock may have stalled. A lease is timed from when a heartbeat was sent, and the times
-   * recorded so far are now unreliable. So new leases must wait for a heartbeat sent after `nowMs`. Existing leases
-   * need no correction: the leader merely waits longer than necessary for them to expire.
+   * Call this when the Raft leader's clock may have stalled. Leases are timed from heartbeats, so no new lease is
+   * granted until a heartbeat sent after `nowMs` is acknowledged. Existing leases need no correction: the leader merely
+   * waits longer than necessary for them to expire.
    */
   clockStalled(nowMs: number): void {
     this.#confirmedMs = Number.NEGATIVE_INFINITY
@@ -84,27 +84,30 @@ export class LeaseGrants {
     if (grants.length === 0 && !this.#byHolder.has(holder) && this.#byHolder.size >= this.options.holdersMax)
       return null
     const grant = { index, endMs: nowMs + onLeadersClock(forMs, this.options) }
-    // To keep the holder's list of leases short, drop those that the new lease fully covers. The new lease covers
-    // another if it expires no earlier, and takes effect at the same or a lower Raft log index.
+    // Keep the node's list of leases short by dropping those that the new lease makes redundant. These expire no later
+    // than the new one, and take effect no earlier in the Raft log.
     const kept = grants.filter((other) => other.index < index || other.endMs > grant.endMs)
     this.#byHolder.set(holder, bounded([...kept, grant]))
     return forMs
   }
 
-  /** Returns the lease holders whose leases may not have expired yet. */
+  /** Returns the nodes that may still hold an unexpired lease from this Raft leader. */
   holders(nowMs: number): string[] {
     return [...this.#byHolder.keys()].filter((holder) => this.#unexpired(holder, nowMs).length > 0)
   }
 
   /**
-   * Returns the lowest Raft log index that the node `holder` must have applied before it can use any of its unexpired
-   * leases. Returns Infinity if it has no such lease.
+   * A node may use a lease only after applying the Raft log up to the lease's index. Returns the lowest such index
+   * among the unexpired leases of the node `holder`, or Infinity if it has none.
    */
   countsFrom(holder: string, nowMs: number): number {
     return this.#unexpired(holder, nowMs).reduce((least, { index }) => Math.min(least, index), Number.POSITIVE_INFINITY)
   }
 
-  /** Returns the time at which the node `holder` loses its last lease from this leader, or null if it holds none. */
+  /**
+   * Returns the time by which all leases that this Raft leader has granted to the node `holder` expire, or null if
+   * there are none.
+   */
   endMs(holder: string, nowMs: number): number | null {
     const ends = this.#unexpired(holder, nowMs).map(({ endMs }) => endMs)
     return ends.length === 0 ? null : Math.max(...ends)
@@ -121,8 +124,8 @@ export class LeaseGrants {
   }
 
   /**
-   * True while a node might still hold a valid lease from another Raft leader. That is an earlier leader of this range,
-   * or the leader of a range that was merged into this one.
+   * True while a lease granted by an earlier Raft leader may still be valid. That includes the leaders of ranges that
+   * were merged into this range.
    */
   mayHaveEarlierLeases(nowMs: number): boolean {
     return nowMs < this.oldEndMs
@@ -133,8 +136,8 @@ export class LeaseGrants {
   }
 
   /**
-   * Call this after another range was merged into this one. The other range's leader may have granted leases to nodes
-   * until `nowMs`. This leader must wait for those to expire, as it does for the leases of its own predecessors.
+   * Call this after another range was merged into this one. That range's leader may have granted leases until `nowMs`,
+   * and this leader must wait for them to expire.
    */
   adopt(nowMs: number): void {
     this.#othersMs = Math.max(this.#othersMs, nowMs)
@@ -152,8 +155,8 @@ export class LeaseGrants {
 }
 
 /**
- * Limits how many leases are remembered for one node, by merging the two oldest into one. The merged lease covers both:
- * it starts at the lower Raft log index and expires at the later time.
+ * Limits the number of leases remembered for one node by merging the two oldest. The merged lease is valid whenever
+ * either of them would have been.
  */
 function bounded(grants: Grant[]): Grant[] {
   if (grants.length <= GRANTS_MAX) return grants

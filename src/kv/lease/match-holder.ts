@@ -3,18 +3,18 @@ import { type LeaseOptions, MATCH_LEASE } from './options.ts'
 import { PendingLeaseRequests } from './pending-requests.ts'
 
 /**
- * Tracks the match lease of one replica of the subscription table. The lease guarantees for a limited time that the
- * replica is up to date. Only then may it be used to find the subscribers of QoS 1 and 2 messages.
+ * Tracks the lease that guarantees, for a limited time, that this replica of the routing table is up to date. Only then
+ * may the replica be used to find the subscribers of QoS 1 and 2 messages.
  *
- * The caller must follow this order: receive the message, read the clock, pass that time to {@link holds}, and look up
- * the subscribers in the same event loop iteration. A process stall between these steps is then harmless.
+ * The caller must receive the message, read the clock, pass that time to {@link holds} and look up the subscribers, in
+ * this order and in one event loop iteration. A process stall between these steps is then harmless.
  */
 export class MatchHolder {
   readonly #requests: PendingLeaseRequests
   #applied: number
   /**
-   * Leases (time-limited rights to route publishes) that the leader has granted, but that this replica cannot use yet.
-   * The replica must first apply the Raft log up to the lease's `index`.
+   * Leases to route publishes that this replica has been granted, but cannot use until it has applied the Raft log up
+   * to their `index`.
    */
   #pending: { index: number; untilMs: number }[] = []
   #untilMs = Number.NEGATIVE_INFINITY
@@ -25,8 +25,8 @@ export class MatchHolder {
   }
 
   /**
-   * Returns a request for a lease, to be sent to the range's leader, or null if none is due yet. {@link
-   * PendingLeaseRequests.nextMs} says when the next one is due.
+   * Returns a request to the Raft leader for a lease to route publishes with the local routing table, or null if none
+   * is due yet.
    */
   tick(nowMs: number): LeaseRequest | null {
     return this.#requests.tick(nowMs, this.#applied)
@@ -50,9 +50,9 @@ export class MatchHolder {
   }
 
   /**
-   * Records that this replica has applied the Raft log up to `index`, and returns a report of that for the leader. The
-   * leader acknowledges a subscription change only after all replicas with a lease to route publishes have applied it.
-   * A replica with no valid or pending lease therefore need not report, and the result is null.
+   * Returns a report for the leader that this routing table replica has applied the Raft log up to `index`. The leader
+   * acknowledges a subscription change only after every replica that may route publishes has applied it. Returns null
+   * if this replica has no valid or pending lease to route them.
    */
   applied(index: number, nowMs: number): AppliedReport | null {
     this.#applied = Math.max(this.#applied, index)
@@ -68,17 +68,14 @@ export class MatchHolder {
     return nowMs < this.#untilMs
   }
 
-  /**
-   * When this replica's lease (its time-limited right to route publishes) expires. The time is in the past if it has no
-   * valid lease.
-   */
+  /** When this replica's lease to route publishes expires. The time is in the past if it has no valid lease. */
   get untilMs(): number {
     return this.#untilMs
   }
 
   /**
-   * Drops this replica's leases (time-limited rights to route publishes). Called when the monotonic clock may have
-   * stalled, as during a machine suspend, because the leases may then have expired unnoticed.
+   * Drops this replica's leases to route publishes, because they may have expired unnoticed. Called when the monotonic
+   * clock may have stalled, as during a machine suspend.
    */
   clockStalled(): void {
     this.#untilMs = Number.NEGATIVE_INFINITY

@@ -3,24 +3,24 @@ import { LeaseGrants } from './grants.ts'
 import { type LeaseOptions, MATCH_LEASE } from './options.ts'
 
 /**
- * The range leader's record of match leases for one Raft term. A match lease lets a replica match publishes against its
- * local route table for a limited time. The record determines which route changes may be acknowledged.
+ * Decides when a range's leader may acknowledge a subscription change, during one Raft term. Once a SUBACK is sent, no
+ * node may route publishes without the new subscription.
  *
- * A change is acknowledged only when every lease holder has applied it, or has no unexpired lease from before the
- * change. So once a SUBACK is sent, no node matches against a table that lacks the route.
+ * A replica routes publishes only while it holds a lease from the leader. A change is therefore acknowledged once every
+ * replica has applied it or has no unexpired lease from before it.
  */
 export class MatchLeader extends LeaseGrants {
   /**
-   * For each replica that may route publishes from its local subscriptions (that holds a lease), the highest applied
-   * log index that it has reported. The value is kept even if the replica restarts and reports a lower one.
+   * The highest applied log index reported by each replica that may currently route publishes with its copy of the
+   * subscriptions. The value never decreases, even if the replica restarts and reports a lower one.
    */
   readonly #applied = new Map<string, number>()
 
   /**
-   * Creates the range leader's record of the leases that it grants. A lease lets a replica route publishes from its
-   * local copy of the subscriptions for a limited time.
-   * @param electedMs when this replica became leader. Leases granted by an earlier leader may still be valid for a
-   * while after that. Pass -Infinity if there can be none.
+   * Tracks the leases that a range's leader grants. A lease lets a replica route publishes with its copy of the
+   * subscriptions for a limited time.
+   * @param electedMs when this replica became leader, or -Infinity if no lease from an earlier leader can still be
+   * valid
    */
   constructor(electedMs: number, options: LeaseOptions = MATCH_LEASE) {
     super(electedMs, options)
@@ -49,17 +49,16 @@ export class MatchLeader extends LeaseGrants {
   }
 
   /**
-   * Some replicas hold a lease (a time-limited right) to route publishes from their local copy of the subscriptions. A
-   * subscription change is acknowledged only after all of them have applied it. Returns the log index up to which
-   * changes can be acknowledged: -1 for none, Infinity for all.
+   * Returns the log index up to which subscription changes may be acknowledged, because every replica that may route
+   * publishes has applied them. -1 means none, and Infinity means all.
    */
   releasable(nowMs: number): number {
     if (this.mayHaveEarlierLeases(nowMs)) return -1
     let least = Number.POSITIVE_INFINITY
     for (const holder of [...this.#applied.keys()]) {
       const from = this.countsFrom(holder, nowMs)
-      // `from` was the commit index when this replica got its lease to route publishes. Treat the replica as having
-      // applied at least that index, because it cannot use the lease before it has.
+      // Count the replica as having applied at least `from`, the commit index at which its lease was granted. It cannot
+      // route publishes before it has applied that index.
       least = Math.min(least, Math.max(from, this.#applied.get(holder)!))
       if (from === Number.POSITIVE_INFINITY) this.#applied.delete(holder)
     }

@@ -22,9 +22,8 @@ export interface MatchReplicaOptions {
   /** The last Raft log index that has been applied to the local route table. */
   applied: number
   /**
-   * The leader delays acknowledging a subscription change until the other replicas have applied it. This is the maximum
-   * number of changes that can wait at a time. Further ones are reported in {@link MatchReady.abandoned}, and must be
-   * retried.
+   * Maximum number of subscription changes whose acknowledgement is waiting for the other replicas to apply them.
+   * Further changes are reported in {@link MatchReady.abandoned} and must be retried.
    */
   heldMax: number
   lease?: LeaseOptions
@@ -42,21 +41,20 @@ export interface MatchReady<Held> {
    */
   released: Held[]
   /**
-   * Subscription changes that are committed, but that this replica will never acknowledge. Either it is no longer the
-   * leader, or its limit of delayed acknowledgements was reached. The requester of these changes must retry them with
-   * the current leader.
+   * Committed subscription changes that this replica will never acknowledge, because it is no longer the leader or too
+   * many were waiting. The requesters must retry them with the current leader.
    */
   abandoned: Held[]
 }
 
 /**
- * Ensures that after a SUBACK, QoS 1 and 2 publishes on any node see the subscription. A replica routes such publishes
- * with its local copy of the subscriptions only while it holds a time-limited lease (a match lease) from the leader.
- * The leader acknowledges a subscription change only after every lease holder has applied it. This class is one
- * replica's part: it holds a lease and, as leader, also grants them.
+ * Ensures that after a SUBACK, QoS 1 and 2 publishes on any node see the subscription. A replica of the routing table
+ * may route such publishes only while it holds a lease from the leader. The leader acknowledges a subscription change
+ * only after every replica with a lease has applied it.
  *
- * The caller passes in Raft's state changes (see the README) and the lease messages. It calls {@link holds} before
- * routing each publish, with a time that was read after the publish arrived.
+ * This class holds one replica's lease and, on the leader, grants leases. The caller passes in lease messages and
+ * Raft's state changes (see the README). Before routing each publish it calls {@link holds}, with a time read after the
+ * publish arrived.
  */
 export class MatchReplica<Held> {
   readonly #options: MatchReplicaOptions
@@ -64,8 +62,8 @@ export class MatchReplica<Held> {
   readonly #holder: MatchHolder
   #leader: MatchLeader | null = null
   /**
-   * Subscription changes that the leader does not acknowledge yet, because some replica may still route publishes
-   * without them. In log index order.
+   * Subscription changes whose acknowledgement is delayed because some replica may still route publishes without them,
+   * in log order.
    */
   readonly #held = new Fifo<{ index: number; held: Held }>()
   #ready: MatchReady<Held> = { messages: [], released: [], abandoned: [] }
@@ -103,18 +101,16 @@ export class MatchReplica<Held> {
   }
 
   /**
-   * Returns true while a lease that this replica granted as leader may still be valid. A lease lets a replica route
-   * publishes with its local copy of the subscriptions. While this is true, the Raft group must keep sending heartbeats
-   * even if it is idle.
+   * True while a replica may still be routing publishes under a lease that this leader granted. The Raft group
+   * must then keep sending heartbeats even if it is idle.
    */
   leasesOut(nowMs: number): boolean {
     return this.#leader?.held(nowMs) ?? false
   }
 
   /**
-   * Call this when this replica becomes the Raft leader in a new term. Earlier leaders may have granted leases
-   * (time-limited rights to route with a local copy of the subscriptions) that are still valid, and the new leader must
-   * respect them.
+   * Call this when this replica becomes the Raft leader. It must then respect unexpired leases from earlier leaders,
+   * which let other nodes route publishes with their copy of the subscriptions.
    * @param electedMs the current time, or -Infinity if the range has never had another replica, so that no such lease
    * can exist
    */
@@ -152,12 +148,11 @@ export class MatchReplica<Held> {
   }
 
   /**
-   * Call this after this range has absorbed its right neighbour in a merge. The neighbour had granted leases, which let
-   * nodes route publishes with their local copy of the subscriptions, and some may still be valid. The leader therefore
-   * delays acknowledging subscription changes, as it does after an election.
+   * Call this after this range has absorbed its right neighbour in a merge. The leader then delays acknowledging
+   * subscription changes, as after an election. The reason is that nodes may still route publishes with their copy of
+   * the neighbour's subscriptions, under leases that have not expired.
    *
-   * Once the merge has begun, a replica may use the neighbour's subscriptions only if it also has a valid lease on this
-   * range.
+   * Once the merge has begun, using such a copy also requires a valid lease on this range.
    */
   adopt(nowMs: number): void {
     this.#leader?.adopt(nowMs)
@@ -207,8 +202,8 @@ export class MatchReplica<Held> {
   }
 
   /**
-   * Renews this replica's lease (its time-limited right to route publishes) when that is due. On the leader, it also
-   * acknowledges the subscription changes that were waiting only for another replica's lease to expire.
+   * Renews this replica's lease to route publishes, if that is due. On the leader, also acknowledges the subscription
+   * changes that were waiting only for another replica's lease to expire.
    */
   tick(nowMs: number): void {
     if (this.#leaderName !== null) {
@@ -226,8 +221,8 @@ export class MatchReplica<Held> {
   }
 
   /**
-   * Call this before any other method if the monotonic clock may have stopped, as during a machine suspend. Leases are
-   * time-limited, so this replica's may have expired unnoticed. They are therefore dropped.
+   * Drops this replica's leases, because they may have expired unnoticed. Call it before any other method if the
+   * monotonic clock may have stopped, as during a machine suspend.
    */
   clockStalled(nowMs: number): void {
     this.#holder.clockStalled()

@@ -8,13 +8,13 @@ export type NodeState =
   /** The normal state: this node serves client sessions and acknowledges their requests. */
   | 'serving'
   /**
-   * The leader of a range now rejects all requests from this node (it has fenced the node). To be accepted again, the
-   * node must identify itself with a new incarnation number.
+   * A range's leader has revoked this node's right to serve sessions, and rejects all its requests. The node needs a
+   * new incarnation number to be accepted again.
    */
   | 'fenced'
   /**
-   * The node is recovering after it was barred from serving sessions (fenced). It has taken a new incarnation number,
-   * and is registering its sessions and subscription routes with the cluster again.
+   * The node is recovering after it lost the right to serve sessions. It is registering its sessions and subscriptions
+   * with the cluster again, under a new incarnation number.
    */
   | 'registering'
 
@@ -33,22 +33,19 @@ interface RangeLease {
   /** The time at which this node's lease on the range expires. */
   untilMs: number
   /**
-   * True if clients whose sessions are stored in this range might be connected to this node. If so, they must be
-   * disconnected when this node's lease (its right to serve those sessions) expires.
+   * True if clients whose sessions are stored in this range might be connected to this node. They must be disconnected
+   * when this node's lease on the range expires.
    */
   open: boolean
 }
 
 /**
- * Tracks this node's leases. A lease is the time-limited right to serve the sessions that are stored in one range, and
- * is granted by that range's leader.
- *
- * If a lease is not renewed, the node stops serving those sessions `closeMs` before it expires, which leaves time to
- * close their connections. Only after the expiry does the leader fence the node, that is, reject its requests. A fenced
- * node is therefore never still serving.
- *
- * Once the leader of any range has fenced it, the node closes all its sessions and takes a new incarnation number. It
- * acknowledges no client request until it has registered its sessions and subscription routes again.
+ * Tracks this node's leases. Each is granted by a range's leader, and lets the node serve the sessions stored in that
+ * range for a limited time.
+ * If a lease is not renewed, the node starts disconnecting those clients `closeMs` before the expiry. The leader starts
+ * rejecting the node's requests only after the expiry, so a rejected node is never still serving.
+ * Once any leader rejects it, the node closes all its sessions and takes a new incarnation number. It acknowledges no
+ * client request until it has registered its sessions and subscriptions again.
  */
 export class NodeHolder {
   readonly #host: string
@@ -72,18 +69,17 @@ export class NodeHolder {
   }
 
   /**
-   * Whether this node may acknowledge client requests. This becomes false when the node learns that it has lost the
-   * right to hold sessions (is fenced). It becomes true again once the node has registered its sessions and
-   * subscription routes again.
+   * Whether this node may acknowledge client requests. False from when the node learns that it has lost its lease until
+   * it has registered its sessions and subscriptions again.
    */
   get mayAcknowledge(): boolean {
     return this.#state === 'serving'
   }
 
   /**
-   * Starts requesting a lease on `range`, which is the right to serve the sessions stored there.
-   * @param from if a split or merge has moved the sessions to `range`, the range that stored them before. The lease
-   * that this node holds on that range carries over.
+   * Starts requesting the lease that lets this node serve the sessions stored in `range`.
+   * @param from the range that stored these sessions before a split or merge, if any. This node's lease on that range
+   * carries over.
    */
   enter(range: string, version: number, from: string | null = null): void {
     const known = this.#ranges.get(range)
@@ -139,8 +135,8 @@ export class NodeHolder {
   }
 
   /**
-   * This node may serve a range's sessions only while it holds a lease on that range. Returns the earliest time at
-   * which it must close client connections unless a lease is renewed, or Infinity if no connection is open.
+   * Returns the earliest time at which this node must disconnect clients unless its lease to serve them is renewed.
+   * Returns Infinity if no connection is open.
    */
   endsMs(): number {
     let first = Number.POSITIVE_INFINITY
@@ -151,11 +147,9 @@ export class NodeHolder {
   }
 
   /**
-   * This node has requested a lease (the right to serve the sessions stored in `range`), and this handles the response
-   * of the range's leader. Returns the ids of the ranges whose sessions must now be disconnected.
-   *
-   * Check {@link state} afterwards. The leader may have rejected this node altogether (fenced it), and the node must
-   * then stop serving all sessions.
+   * Handles a leader's response to this node's request for a lease to serve the sessions stored in `range`. Returns the
+   * ids of the ranges whose clients must now be disconnected.
+   * Check {@link state} afterwards, because a refusal can force the node to stop serving all sessions.
    */
   handleResponse(range: string, answer: LeaseResponse, nowMs: number): string[] {
     const held = this.#ranges.get(range)
@@ -169,9 +163,8 @@ export class NodeHolder {
   }
 
   /**
-   * Called when the leader of a range has fenced this node, which means that it rejects the node's requests under
-   * `incarnation`. The node must then stop serving all sessions. Returns the ids of the ranges whose sessions must be
-   * disconnected.
+   * Stops serving all sessions, because a range's leader now rejects this node's requests under `incarnation`. Returns
+   * the ids of the ranges whose clients must be disconnected.
    */
   fence(incarnation: number): string[] {
     if (incarnation !== this.#incarnation || this.#state === 'fenced') return []
@@ -180,8 +173,8 @@ export class NodeHolder {
   }
 
   /**
-   * Lets this node start over under a new incarnation number, after the cluster has barred (fenced) the old one from
-   * serving sessions. The caller must first close all existing client connections.
+   * Lets this node start over with a new incarnation number after it has lost the right to serve sessions. The caller
+   * must first close all client connections.
    */
   reincarnate(incarnation: number): void {
     assert(this.#state === 'fenced', 'Only a fenced node changes its incarnation without a restart')
@@ -192,8 +185,8 @@ export class NodeHolder {
   }
 
   /**
-   * Called when this node has recovered from being barred from serving sessions (fenced). It has registered all its
-   * sessions and subscription routes again under the new `incarnation`, and may now serve clients.
+   * Lets this node serve clients again after it lost its lease. Call it once all sessions and subscriptions are
+   * registered under the new `incarnation`.
    */
   registered(incarnation: number): void {
     if (incarnation === this.#incarnation && this.#state === 'registering') this.#state = 'serving'
@@ -210,9 +203,8 @@ export class NodeHolder {
 
   /**
    * Returns the time until which this node may exchange packets with the clients whose sessions are stored in `range`.
-   *
-   * This node's right to serve those sessions (its lease) lasts longer, but the range's leader may revoke it early: see
-   * `takeover.ts`. From the returned time until the lease expires, the connections stay open but are paused.
+   * This is before the node's lease expires, because the range's leader may revoke the lease early. Between the two
+   * times, the connections stay open but are paused.
    */
   activeUntilMs(range: string): number {
     const untilMs = this.#ranges.get(range)?.untilMs ?? Number.NEGATIVE_INFINITY
@@ -220,8 +212,8 @@ export class NodeHolder {
   }
 
   /**
-   * Called after the clock was stalled, as during a machine suspend. This node's leases to serve sessions may have
-   * expired unnoticed, so all are dropped. Returns the ids of the ranges whose sessions must be disconnected.
+   * Drops this node's leases after a clock stall, such as a machine suspend, because they may have expired unnoticed.
+   * Returns the ids of the ranges whose clients this node must now disconnect.
    */
   clockStalled(): string[] {
     for (const held of this.#ranges.values()) held.requests.forget()

@@ -5,14 +5,11 @@ import { type LeaseOptions, NODE_LEASE } from './options.ts'
 interface Tracked {
   incarnation: number
   /**
-   * True if a client on this node is using a session stored in this range. If the node then fails to renew its lease in
-   * time, the range's leader rejects its further requests and marks its sessions as offline.
+   * True if a client connected to the tracked node uses a session stored in this range. If that node lets its lease
+   * expire, the range's leader rejects its requests and marks its sessions as offline.
    */
   attached: boolean
-  /**
-   * An earlier range leader may have granted this node a lease that the current leader does not know about. This is the
-   * time by which any such lease has expired.
-   */
+  /** The time by which any lease that an earlier leader may have granted to the tracked node has expired. */
   untilMs: number
   /**
    * True once the range's leader has decided to bar this node from serving the range's sessions. The decision cannot be
@@ -22,16 +19,15 @@ interface Tracked {
 }
 
 /**
- * Grants leases: time-limited rights for nodes to serve the persistent sessions stored in one range. It runs on the
- * range's leader, for one Raft term.
+ * Grants nodes leases to serve the persistent sessions stored in one range. It runs on the range's leader, for one Raft
+ * term.
  *
- * A node that loses its lease is "fenced": its sessions are marked as offline, their wills are published and its
- * subscription routes are removed. This happens once all of the node's leases have expired on the leader's clock. By
- * then, the node has closed the affected connections. When a node restarts, its previous run (incarnation) is fenced
- * immediately.
+ * A node is fenced once all its leases have expired on the leader's clock, by which time it has closed the affected
+ * connections. A restarted node's previous incarnation is fenced immediately. Fencing marks the node's sessions as
+ * offline, publishes their wills and removes the node's subscription routes.
  *
- * Fencing is recorded in a Raft entry, so that later leaders know of it. The caller proposes an entry for each node
- * that {@link toFence} returns, and calls {@link fenced} once that entry is applied.
+ * Fencing goes through the Raft log, so that later leaders know of it. The caller proposes an entry for each node in
+ * {@link toFence}, and calls {@link fenced} once that entry is applied.
  */
 export class NodeLeader {
   readonly #options: LeaseOptions
@@ -43,8 +39,8 @@ export class NodeLeader {
    */
   #replaced: NodeIncarnation[] = []
   /**
-   * For each node, the latest of its runs (by incarnation number) that is barred from serving the range's sessions. All
-   * of its earlier runs are barred too.
+   * For each node, the highest incarnation that may no longer serve the range's sessions. Lower incarnations may not
+   * either.
    */
   readonly #fenced = new Map<string, number>()
   #ready = false
@@ -62,10 +58,10 @@ export class NodeLeader {
   }
 
   /**
-   * Lets this leader start granting leases: time-limited rights for nodes to serve the range's sessions. Call it once
-   * the first Raft entry of its term is applied.
+   * Lets this leader start granting nodes leases to serve the range's sessions. Call it once the first Raft entry of
+   * its term is applied.
    * @param attached the nodes that serve sessions of the range
-   * @param fenced for each node, the latest of its runs that is barred from serving sessions
+   * @param fenced each node's latest incarnation that may no longer serve sessions
    * @param version the version of the range's key boundaries
    */
   ready(attached: readonly NodeIncarnation[], fenced: readonly NodeIncarnation[], version: number): void {
@@ -81,9 +77,8 @@ export class NodeLeader {
   }
 
   /**
-   * Call this when the leader may have stalled, so that its clock is unreliable or nodes' requests are waiting unread.
-   * Every node then gets a full lease period to renew its right to serve the range's sessions, as it does after an
-   * election.
+   * Gives every node a full lease period to renew its lease, as after an election. Call this when the leader may have
+   * stalled, because its clock may be unreliable or renewal requests may be waiting unread.
    */
   clockStalled(nowMs: number): void {
     this.#grants.clockStalled(nowMs)
@@ -91,8 +86,8 @@ export class NodeLeader {
   }
 
   /**
-   * Takes over the nodes that serve the sessions of a range that was just merged into this one. Their leases from the
-   * other range's leader may still be valid, so each node is assumed to hold one for a full lease period from `nowMs`.
+   * After a merge, starts tracking the nodes that serve the absorbed range's sessions. Their leases from that range may
+   * still be valid, so each is assumed to last a full lease period from `nowMs`.
    */
   adopt(attached: readonly NodeIncarnation[], version: number, nowMs: number): void {
     this.#version = version
@@ -171,9 +166,8 @@ export class NodeLeader {
   }
 
   /**
-   * Returns the nodes that have lost the right to serve this range's sessions, for example because their lease has
-   * expired. The leader must propose a Raft entry for each, which bars (fences) the node. A node stays in the result
-   * until that entry is applied.
+   * Returns the nodes that may no longer serve this range's sessions, for example because their lease has expired. The
+   * leader must fence each through a Raft entry. A node stays in the result until that entry is applied.
    */
   toFence(nowMs: number): NodeIncarnation[] {
     if (!this.#ready) return []
@@ -191,8 +185,8 @@ export class NodeLeader {
   }
 
   /**
-   * Records that one run (incarnation) of a node, and all earlier runs, may no longer serve the range's sessions. Call
-   * it once the Raft entry that says so has been applied.
+   * Records that a node's `incarnation`, and all earlier ones, may no longer serve the range's sessions. Call it once
+   * the Raft entry that fences the node has been applied.
    */
   fenced(host: string, incarnation: number): void {
     this.#fenced.set(host, Math.max(incarnation, this.#fenced.get(host) ?? incarnation))
@@ -229,15 +223,15 @@ export class NodeLeader {
   }
 
   /**
-   * Starts tracking one run (incarnation) of a node. If an earlier run of that node still has sessions in this range,
-   * it is scheduled to be barred from serving them, which takes them offline.
+   * Starts tracking a node's incarnation. If its previous incarnation still has sessions in this range, that one is
+   * queued for fencing, which marks those sessions as offline.
    */
   #track(host: string, incarnation: number): void {
     const node = this.#nodes.get(host)
     if (node?.incarnation === incarnation) return
     if (node?.attached) this.#replaced.push({ host, incarnation: node.incarnation })
-    // An earlier leader may have given this node a time-limited right (lease) to serve the range's sessions. We cannot
-    // know, so assume that it holds one until a full lease period after our election.
+    // The previous leader may have granted this node a lease to serve the range's sessions. Assume that it did, and
+    // that the lease lasts for a full lease period after our election.
     const untilMs = this.#electedMs + this.#options.leaseMs
     this.#nodes.set(host, { incarnation, attached: false, untilMs, fencing: false })
   }

@@ -1,47 +1,47 @@
 import type { NodeIncarnation } from './contract.ts'
 
 /**
- * The feature gate that lets clients take over their sessions quickly from an unresponsive node. Once it is enabled, a
- * node that has had no confirmation from a range's leader for {@link ACTIVE_MS} stops serving that range's sessions.
- * The leader can therefore safely declare the node failed after the longer {@link SILENT_MS}.
+ * The feature gate that lets clients quickly resume their sessions elsewhere when their node stops responding. With it,
+ * a node stops serving sessions after {@link ACTIVE_MS} without confirmation from their Raft leader. That leader can
+ * thus safely declare the node failed after the longer {@link SILENT_MS}.
  */
 export const FAST_TAKEOVER = 'fast-takeover'
 
 /**
- * How long in ms a node may go without renewing its session lease before it is fenced (treated as failed). Applies only
- * while a client on another node is waiting to take over one of its sessions.
+ * How long in ms a node may go without renewing its right to serve sessions before it is treated as failed. Applies
+ * only while one of its clients is waiting to reconnect through another node.
  */
 export const SILENT_MS = 3_000
 /**
- * How long in ms a node may serve a range's sessions after sending a lease request that the range's leader grants.
- * Without a further grant, the node then suspends those clients' connections.
+ * How long in ms a node may keep serving its clients after it sent its last successful lease renewal. After that, it
+ * suspends their connections.
  *
- * The value must be below {@link SILENT_MS}, after which the leader may declare the node failed. The difference allows
+ * This must be below {@link SILENT_MS}, after which the Raft leader may declare the node failed. The difference allows
  * for 2 % of clock drift and 500 ms of undetected machine sleep.
  */
 export const ACTIVE_MS = 2_400
 /**
- * After a client asks to take over its session from an unresponsive node, the range's leader waits at least this many
- * ms before it declares that node failed. The wait starts when the client's request is committed.
+ * How many ms a Raft leader waits before it declares an unresponsive node failed, counted from the commit of a client's
+ * takeover request.
  *
- * The reason is that the node may be healthy, and only looked unresponsive because the leader itself was cut off. The
- * commit proves that the leader is connected again. A healthy node then renews its lease within this time.
+ * The node may only have seemed unresponsive because the leader itself was cut off. The commit proves that the leader
+ * is connected again, and a healthy node then renews its lease within this time.
  */
 const GRACE_MS = 750
 
 /**
- * Decides when a range's leader declares a node failed (fences it), so that the node's clients can resume their
- * sessions elsewhere. A node must keep renewing a lease from that leader in order to serve the range's sessions.
+ * Decides when a Raft leader declares a node failed, so that the node's clients can resume their sessions elsewhere.
  *
- * If a node stops renewing and a client wants to take over one of its sessions, it is fenced before the lease expires.
- * Otherwise it has until the lease expires to recover, and then loses no connection.
+ * To serve sessions, a node must keep renewing a lease from that leader. A node that stops renewing normally has until
+ * the lease expires to recover. It is declared failed sooner if one of its clients is reconnecting through another
+ * node.
  *
  * An instance covers one Raft term. Times are monotonic ms.
  */
 export class Takeovers {
   /**
-   * The leader declares a node failed if the node does not renew its lease for too long. That silence is counted from
-   * this monotonic time at the earliest, because the leader may have missed renewals before it.
+   * The earliest monotonic time from which a node's failure to renew its lease is counted. The Raft leader may have
+   * missed renewals before this time.
    */
   #startMs: number
   readonly #lastRequestMs = new Map<string, number>()
@@ -52,9 +52,8 @@ export class Takeovers {
   }
 
   /**
-   * The leader measures how long each node has gone without renewing its lease, in order to detect failed nodes. This
-   * restarts the measurement for all nodes. Call it when the range's boundaries have changed, or when this leader could
-   * not receive requests.
+   * Restarts the timeouts after which nodes that do not renew their leases are declared failed. Call it when the
+   * range's boundaries have changed, or when this Raft leader could not receive requests.
    */
   restart(nowMs: number): void {
     this.#startMs = nowMs
@@ -70,8 +69,8 @@ export class Takeovers {
   }
 
   /**
-   * Records that a client is waiting for the node `host` to release its session, because the client has reconnected to
-   * a different node. `incarnation` identifies the run of `host` that holds the session.
+   * Records that a client has reconnected to another node and is waiting for its previous node, `host`, to release its
+   * session. `incarnation` identifies that run of `host`.
    */
   wanted(host: string, incarnation: number, nowMs: number): void {
     if (this.#wanted.get(host)?.incarnation !== incarnation) this.#wanted.set(host, { incarnation, sinceMs: nowMs })

@@ -10,7 +10,7 @@ export interface ClusterRecord {
   foundedMs: number
 }
 
-/** Names the one store that may create a service's first range, so that two stores never both create it. */
+/** Records which node may create a service's first range, so that two nodes never both create it. */
 export interface Origin {
   service: string
   store: NodeId
@@ -35,8 +35,7 @@ export interface Setting {
 export interface MetaMember {
   host: NodeId
   /**
-   * The incarnation number that the node last registered. It takes a higher one at each restart, and its requests with
-   * an earlier number are rejected.
+   * The node's latest incarnation number, which grows at each restart. Requests from earlier incarnations are rejected.
    */
   incarnation: number
   /**
@@ -86,8 +85,8 @@ export type MetaCommand =
   /** Records the identity of a new cluster. This is the first command that any cluster applies. */
   | { type: 'found'; id: string; name: string; founder: NodeId; services: readonly string[] }
   /**
-   * Chooses `store` as the one store that may create a service's first range. This is a compare-and-set: it fails if
-   * the current choice is not `expected`, or if the range already exists.
+   * Elects the node (`store`) that creates a service's first range, so that only one node does. Fails if the current
+   * choice is not `expected`, or if the range already exists.
    */
   | { type: 'assign'; service: string; store: NodeId; expected: NodeId | null }
   | { type: 'created'; service: string; store: NodeId }
@@ -108,8 +107,8 @@ export type MetaCommand =
   /** Completes the decommissioning of a node that has no replicas left. */
   | { type: 'gone'; host: NodeId }
   /**
-   * A write to the stored users, roles and similar records (see `kv/records`). It may be proposed only once every node
-   * supports it, which the feature gate `users` indicates.
+   * A command that writes a user, a role or a similar record. It must not be proposed until every node supports it
+   * (feature gate `users`).
    */
   | RecordCommand
 
@@ -143,8 +142,8 @@ export type MetaQuery =
   | { type: 'snapshot'; from: Uint8Array | null; bytesMax: number; unless: number | null }
   | { type: 'setting'; section: string; name: string }
   /**
-   * Requests the revision of the record store (users, roles, tokens and so on). It is counted separately from the
-   * revision of the other cluster metadata.
+   * Queries the revision of the stored users, roles, tokens and similar records. The other cluster metadata has a
+   * separate revision.
    */
   | { type: 'records-revision' }
 

@@ -48,9 +48,8 @@ export class MetaState {
   }
 
   /**
-   * True if the cluster rejects the node `host` when it runs under this incarnation number. That is so if the
-   * incarnation was explicitly barred (fenced), if the node has registered a newer one, or if the node was
-   * decommissioned.
+   * True if the cluster rejects this incarnation of the node `host`. That is so if the incarnation was explicitly
+   * barred, a newer one has registered, or the node was decommissioned.
    */
   isFenced(host: string, incarnation: number): boolean {
     if (this.gone.has(host)) return true

@@ -2,10 +2,10 @@ import type { ConfigChange, ConfState, ReplicaId } from './contract.ts'
 import { Quorum } from './quorum.ts'
 
 /**
- * An immutable group configuration, with the rules for deriving the next one.
+ * The immutable membership configuration of a Raft group, with the rules for changing it.
  *
  * A change of a single voter takes one step, because the old and new majorities overlap. A larger change goes through a
- * joint configuration. On every replica, a change takes effect when its committed entry is returned in a Ready.
+ * joint configuration. A change takes effect on a replica when its committed entry is handed out to be applied.
  *
  * Source: Ongaro, thesis, 4.1 and 4.3.
  */

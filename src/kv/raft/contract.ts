@@ -152,12 +152,9 @@ export interface HeartbeatResponse extends Envelope {
 }
 
 /**
- * Vote requests and responses carry the sender's commit index, so that the recipient can learn that a voter's removal
- * is committed.
- *
- * Without this, elections could deadlock. Suppose that replica A knows that the removal is committed, but is no longer
- * eligible to lead. Replica B is eligible but does not know, so it still needs a majority of the old voters. B cannot
- * get that majority if it lacks some of their uncommitted entries.
+ * Vote requests and responses carry the sender's commit index, because elections could otherwise deadlock after a voter
+ * is removed. The only eligible candidate may not know that the removal is committed, and so still needs a majority of
+ * the old voters. It cannot get that majority if it lacks some of their uncommitted entries.
  */
 interface VoteEnvelope extends Envelope {
   commit: number
@@ -261,8 +258,8 @@ export type Input =
    */
   | { type: 'committed'; index: number; term: number }
   /**
-   * Tells Raft whether the leader must keep sending heartbeats even when the group is idle. That is needed while a
-   * lease (a time-limited right) that the leader has granted to a node is still valid, and during a range merge.
+   * Tells Raft whether the leader must keep sending heartbeats even when the group is idle. That is needed during a
+   * range merge, and while a lease that the leader has granted is still valid.
    */
   | { type: 'lease'; held: boolean }
 

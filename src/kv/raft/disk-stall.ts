@@ -1,7 +1,6 @@
 /**
- * Maximum length of the list that tracks the age of pending disk writes, with one element per Raft tick. When the list
- * is full, new writes are added to its last element, which overstates their age. A disk stall may then be detected
- * early, but never late.
+ * Maximum number of Raft ticks for which the start of pending disk writes is recorded separately. Further writes count
+ * as started in the last recorded tick, so a disk stall may be detected early but never late.
  */
 const TICKS_KEPT_MAX = 64
 

@@ -126,12 +126,11 @@ export function learnCommit(
 }
 
 /**
- * Tells the leader the highest log position that this replica knows to be committed. That includes the position of a
- * snapshot whose install was interrupted.
+ * Tells the leader the highest log position that this replica knows to be committed, counting a partly installed
+ * snapshot.
  *
- * Without this report, the two could deadlock. The replica rejects any snapshot older than the interrupted one. The
- * leader can make a newer snapshot only after it commits further entries, and that may need this replica's
- * acknowledgement.
+ * This prevents a deadlock. The replica rejects snapshots older than the partly installed one. To make a newer
+ * snapshot, the leader must commit more entries, which may need this replica's acknowledgement.
  */
 export function reportFloor(replica: RaftState, to: ReplicaId): void {
   const { id: from, out, term } = replica

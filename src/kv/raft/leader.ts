@@ -33,8 +33,8 @@ export class Leader {
   readonly #transfer: Transfer
   readonly #quiesceTimer: QuiesceTimer
   /**
-   * The total bytes of the entries that this leader has appended and not yet handed to the driver as committed.
-   * Proposals are rejected when it reaches `uncommittedBytesMax`.
+   * The total size in bytes of this leader's uncommitted log entries. Proposals are rejected when it reaches
+   * `uncommittedBytesMax`.
    */
   #uncommittedBytes = 0
   /**
@@ -118,7 +118,7 @@ export class Leader {
   }
 
   /**
-   * Returns the highest log index that a quorum has received in memory, for {@link Ready.received}. The leader's own
+   * Returns the highest log index that a quorum has received, whether or not it is on disk yet. The leader's own
    * entries count as soon as they are appended.
    */
   received(): number {

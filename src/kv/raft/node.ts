@@ -132,9 +132,8 @@ export class RaftNode {
     const persisted = hardState === null ? null : this.#startWrite(votes)
     const leadership = this.#takeLeadership()
     const { messages, afterPersist, accepted, refused, reads } = out.take()
-    // `more` tells the caller to call `ready` again immediately, because further committed entries wait to be applied.
-    // It is false if this call could not read any of them from the log storage yet. The caller then calls `ready` once
-    // they have been loaded.
+    // `more` asks the caller to call `ready` again immediately, because further committed entries wait to be applied.
+    // It stays false while those entries are still being loaded from disk; the caller calls again once they are.
     const more = committed.length > 0 && log.hasToApply()
     return {
       snapshot,
@@ -235,10 +234,9 @@ export class RaftNode {
   }
 
   /**
-   * An idle Raft group stops its heartbeats (it is quiesced). This resumes them when an input arrives, with two
-   * exceptions:
-   * - Ticks and completed disk writes.
-   * - A report that a follower may be down, which needs no action because every follower already has the whole log.
+   * Resumes the heartbeats of a Raft group that had stopped them because it was idle. Ticks and completed disk writes
+   * do not resume them. Nor does a report that a follower may be down, because every follower already has the whole
+   * log.
    */
   #wake(input: Input): void {
     const replica = this.#replica
@@ -330,9 +328,8 @@ export class RaftNode {
   #resolvePreVoteConflict(rival: VoteRequest, own: Campaign): void {
     const lags = !this.#replica.log.isUpToDate(rival.lastIndex, rival.lastTerm)
     if (yieldsToRival(this.#replica, rival)) this.#preVote = null
-    // The rival candidate rejected our pre-vote earlier, while it still followed a leader. It is now campaigning
-    // itself, so it has lost that leader, and its log is behind ours. It would therefore vote for us now, so restart
-    // our pre-vote.
+    // Restart our pre-vote, because the rival candidate that rejected it would now grant it. The rival no longer
+    // follows a leader, and its log is behind ours.
     else if (lags && own.isRefusedBy(rival.from)) this.#startCampaign(true, false)
   }
 

@@ -57,12 +57,11 @@ export interface RaftOptions {
    */
   config: ConfState
   /**
-   * Set if this replica had deleted its old data to install a snapshot, but did not finish the installation. The value
-   * is that snapshot's log position.
+   * The log position of a snapshot whose installation was interrupted after this replica had deleted its old data.
    *
-   * Such a replica starts with an empty log, {@link NO_CONFIG}, and its last hard state with the commit index reset to
-   * 0. It accepts no older snapshot. In elections it acts as if its log ended at this position, because with an empty
-   * log it could help to elect a candidate from an obsolete configuration.
+   * The replica restarts with an empty log, {@link NO_CONFIG}, and its last hard state with commit index 0. It accepts
+   * no older snapshot. It votes as if its log ended at this position, because otherwise it could help to elect a
+   * candidate from an obsolete configuration.
    */
   emptiedFor?: { index: number; term: number } | null
   limits?: Partial<RaftLimits>

@@ -36,8 +36,8 @@ export class ReceivedIndexTracker {
   }
 
   /**
-   * Whether the leader should ask a follower to confirm these entries as soon as it has them in memory. That is needed
-   * if they may include a proposal that wants to be acknowledged before it is on disk.
+   * Whether a follower should confirm receiving these log entries before it has persisted them. True if they may
+   * include a write that is to be acknowledged once it is replicated in memory.
    */
   needsReceipt(first: number, last: number): boolean {
     return this.waits && first <= this.#to && last >= this.#from
@@ -56,8 +56,8 @@ export class ReceivedIndexTracker {
   }
 
   /**
-   * Returns the highest log index that a quorum has in memory, so that proposals up to it can be acknowledged before
-   * they are on disk. Returns 0 if that would not acknowledge any new proposal.
+   * Returns the highest log index that a quorum has in memory, or 0 if it covers no new proposal. Proposals up to that
+   * index may be acknowledged before they are on disk.
    * @param stored returns a replica's match index
    */
   takeQuorumIndex(quorum: Quorum, stored: (id: ReplicaId) => number): number {

@@ -6,8 +6,8 @@ import type { RaftState } from './state.ts'
 /** A follower's log write counts as slow if it takes longer than this fraction of the minimum election timeout. */
 const LATE_SHARE = 0.25
 /**
- * A leader whose disk stalls prefers to transfer leadership to a follower with a fast disk. A disk counts as fast after
- * this many election timeouts without a slow log write. `LATE_SHARE` defines what is slow.
+ * A follower's disk counts as fast after this many election timeouts without a slow log write. A leader whose own disk
+ * stalls prefers such a follower as its successor.
  */
 const FAST_TIMEOUTS = 2
 

@@ -23,8 +23,8 @@ export class RaftState {
   quiescent = false
   leaseHeld = false
   /**
-   * A replica clears its log before it installs a snapshot. If that installation has not finished, this is the
-   * snapshot's index and term. Otherwise both are 0. See {@link RaftOptions.emptiedFor}.
+   * The index and term of a snapshot for which this replica has cleared its log, but which it has not finished
+   * installing. Both are 0 if there is none.
    */
   readonly floor: { index: number; term: number }
 

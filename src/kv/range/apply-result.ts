@@ -33,7 +33,8 @@ export interface ApplyResult<Response, Effect> {
   writes: readonly Write[]
   metaWrites: Write[]
   /**
-   * The state machine's side effects. They are passed to the service's observer once the entry's writes are readable.
+   * The side effects of applying the log entry. The service that owns the range is notified of them once the entry's
+   * writes are readable.
    */
   effects: readonly Effect[]
   /**

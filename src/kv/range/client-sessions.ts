@@ -43,10 +43,7 @@ export interface CachedResponses {
 }
 
 interface Stream {
-  /**
-   * The storage key of `mark`, which records the highest sequence number that has been applied for this sender of
-   * commands.
-   */
+  /** The storage key under which the highest applied sequence number of this sender's commands is saved. */
   readonly key: Uint8Array
   mark: Mark
   answers: CachedResponses[]
@@ -60,17 +57,14 @@ interface Stream {
 export type RunAdmission = { repeated: number; error: null } | { repeated: 0; error: BrokerError }
 
 /**
- * Records which commands a range has applied, so that a retried command is not applied twice. This is the client
- * session table of the Raft thesis, section 6.3, and is part of the replicated state. A client here is a sender of
- * commands, not an MQTT client.
+ * Records which commands a range has applied, so that a retried command is not applied twice. This is the replicated
+ * client session table of the Raft thesis, section 6.3. It is unrelated to MQTT sessions.
  *
- * Each client numbers its commands. That sequence is called its stream, and the highest applied number is called its
- * mark. A command at or below the mark is a duplicate and gets the cached response. A command above the mark is applied
- * if its predecessor was, and is otherwise rejected.
+ * Each sender numbers its commands. A duplicate gets the cached response, and a command whose predecessor has not been
+ * applied is rejected.
  *
- * A range split copies the table to both halves, but each pending command goes to only one of them. Each half records
- * the numbers that went to the other as `open` intervals. A later merge can therefore combine the two tables, however
- * the boundaries have changed in between.
+ * A split copies the table to both ranges, and each records which pending commands went to the other. A later merge can
+ * therefore combine the tables, however the boundaries have changed in between.
  */
 export class ClientSessions {
   readonly #service: string
@@ -97,8 +91,8 @@ export class ClientSessions {
   }
 
   /**
-   * Restores a client's cached command responses from disk at startup. `first` is the sequence number of the first
-   * response, and calls must come in ascending order of it.
+   * Restores from disk the responses that are kept in case a sender retries its commands. `first` is the sequence
+   * number of the first response, and must increase from call to call.
    */
   loadAnswers(stream: string, first: number, bytes: Uint8Array): void {
     const known = this.#streams.get(stream)
@@ -124,8 +118,8 @@ export class ClientSessions {
   admit(run: Run, nowMs: number, writes: Write[]): RunAdmission {
     const known = this.#streams.get(run.stream)
     const applied = known?.mark.number ?? 0
-    // Check for a missing command before changing any state. A rejected batch writes nothing to disk, so a change in
-    // memory would be lost when this replica restarts, and it would then differ from the other replicas.
+    // Check for a gap in the sender's sequence numbers before changing any state. A rejected batch writes nothing to
+    // disk, so an in-memory change would make this replica differ from the others after a restart.
     if (!this.has(run.stream, run.previous)) {
       const message = `Cannot apply command ${run.first} of stream "${run.stream}": command ${run.previous} is missing; resend from ${applied + 1}`
       return { repeated: 0, error: new BrokerError('SEQUENCE_GAP', message, { hint: { applied } }) }
@@ -257,7 +251,8 @@ function countApplied(mark: Mark, run: Run): number {
 }
 
 /**
- * Adds a batch to the record of which of a sender's commands have been applied, and returns the new record.
+ * Records that a batch of a sender's commands has been applied, so that a retry is recognized. Returns the updated
+ * record.
  * @param mark the record before this batch
  * @param run the batch of commands
  * @param repeated how many commands at the start of the batch had already been applied
@@ -267,9 +262,8 @@ function advanced(mark: Mark, run: Run, repeated: number, nowMs: number): Mark {
   const number = Math.max(mark.number, last)
   if (mark.open === undefined && run.apart === undefined) return { number, nowMs }
   const from = repeated === 0 ? run.previous + 1 : run.first + repeated
-  // The sender may have skipped sequence numbers before this batch. Normally it has abandoned those commands, so they
-  // are recorded as applied. The exception is the numbers in `run.apart`: the sender is still sending those commands to
-  // another range, so they are recorded as not applied.
+  // Commands whose sequence numbers the sender skipped count as applied, because it has abandoned them. Those in
+  // `run.apart` do not, because the sender is still sending them to another range.
   const apart = repeated === 0 ? intersect(run.apart ?? NO_INTERVALS, [[from, run.first - 1]]) : NO_INTERVALS
   const between = intersect(apart, notApplied(mark, number))
   const open = join(without(without(mark.open ?? NO_INTERVALS, from, last), 0, run.answered), between)

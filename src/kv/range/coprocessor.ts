@@ -28,14 +28,15 @@ export interface Coprocessor<Command, Response, Query, QueryResult, Effect> {
    */
   grows?(command: Command): boolean
   /**
-   * Returns a valid split key near `key` (which may be arbitrary bytes): the start of a group of keys that must stay in
-   * one range, or null if there is none. Must be idempotent. If omitted, a range can be split at any key.
+   * Adjusts a proposed split key so that the split does not separate keys that must stay in one range. Returns null if
+   * there is no such key near `key`, which may be arbitrary bytes. Must be idempotent. Without this method, a range can
+   * be split at any key.
    */
   cutNear?(key: Uint8Array): Uint8Array | null
   /**
-   * Lowers timestamps in the commands that lie too far in the future, because the node that sent them may have a fast
-   * clock. `nowMs` is the timestamp of their log entry. The leader calls this before proposing, so all replicas get the
-   * same values. If a service does not define this method, its commands are proposed unchanged.
+   * Caps timestamps in the commands that are too far ahead of `nowMs`, because the sender's clock may be fast. `nowMs`
+   * is the timestamp of the commands' Raft log entry. Only the leader calls this, before proposing, so that all
+   * replicas apply the same values.
    */
   clampTimestamps?(commands: readonly Command[], nowMs: number): readonly Command[]
   mutate(commands: readonly Command[], reader: Reader, context: MutateContext): Mutation<Response, Effect>
@@ -52,9 +53,8 @@ export interface Coprocessor<Command, Response, Query, QueryResult, Effect> {
    */
   due(reader: Reader, nowMs: number, limit: number, boundary: Bounds): Command[]
   /**
-   * Called when the range has merged with its right neighbour `right`. Returns the writes that update the service's
-   * per-range metadata. `boundary` is the key span after the merge. Must be deterministic, like {@link mutate}. If
-   * omitted, a merge writes nothing.
+   * Returns the writes that update the service's own metadata when this range absorbs its right neighbour `right`.
+   * `boundary` is the key span after the merge. Must be deterministic.
    */
   merge?(reader: Reader, boundary: Bounds, right: Bounds): Write[]
   /**
@@ -88,8 +88,8 @@ export interface MutateContext {
   index: number
   boundary: Bounds
   /**
-   * The version of the state machine's logic with which the log entry must be applied. It is never above this node's
-   * own version, {@link Coprocessor.version}, and defaults to that.
+   * The version of the state machine's behaviour that must be used to apply this log entry. It defaults to the newest
+   * version that this node supports, and is never higher.
    */
   logic?: number
 }
@@ -103,14 +103,16 @@ export interface Mutation<Response, Effect> {
   writes: Write[]
   /** The state machine's response to each command of the log entry, in order. */
   responses: Response[]
-  /** Side effects that are passed to the {@link RangeObserver} once the log entry is applied. */
+  /**
+   * The changes to report to the service's in-memory state ({@link RangeObserver}) once the Raft log entry is applied.
+   */
   effects: Effect[]
 }
 
 /**
- * Lets a service react on this node to the changes in its ranges. An observer performs side effects and maintains
- * in-memory state, such as the subscription trie or the clients waiting on each session queue. It is called for each
- * log entry in order, after the entry's writes are readable and before the client gets its response.
+ * Notifies a service of changes to its replicas on this node, so that it can update in-memory state such as the
+ * subscription trie. It is called for each Raft log entry in order, after the writes are readable and before the client
+ * gets its response. Unlike the state machine, it may have side effects.
  */
 export interface RangeObserver<Effect> {
   /**
@@ -120,15 +122,13 @@ export interface RangeObserver<Effect> {
   opened(range: RangeDescriptor, reader: Reader): void
   applied(range: RangeDescriptor, applied: Applied<Effect>): void
   /**
-   * Called when the range `parent` was split at the key `child.start`. Both descriptors show the state after the split.
-   * It lets an observer keep its in-memory state instead of rebuilding it. If this method is not defined,
-   * `opened(child)` is called.
+   * Called after the range `parent` was split at the key `child.start`, so that in-memory state need not be rebuilt.
+   * Both descriptors show the state after the split. Without this method, `opened(child)` is called.
    */
   split?(parent: RangeDescriptor, child: RangeDescriptor, reader: Reader): void
   /**
-   * Called when the range `right` was merged into the range `left`; `reader` reads the merged range. It lets an
-   * observer keep its in-memory state instead of rebuilding it. If this method is not defined, `closed(right)` and then
-   * `opened(left)` are called.
+   * Called after the range `right` was merged into the range `left`, so that in-memory state need not be rebuilt.
+   * `reader` reads the merged range. Without this method, `closed(right)` and then `opened(left)` are called.
    */
   merged?(left: RangeDescriptor, right: RangeDescriptor, reader: Reader): void
   /** Called when the local replica of the range was closed or moved to another node. */

@@ -92,18 +92,16 @@ export interface ThawEntry extends EntryHead {
 }
 
 /**
- * A batch of commands from one client. A client numbers its commands, and this batch holds the numbers `first` to
- * `first + count - 1`.
+ * A batch of consecutively numbered commands from one sender, starting at `first`.
  *
- * To keep commands in order, the range accepts the batch only after it has applied the command numbered `previous`.
- * That is the client's preceding pending command or, if there is none, its last acknowledged one. Numbers between
- * `previous` and `first` belong to commands that were abandoned, or that went to another range after a split.
+ * To keep the order, a range applies the batch only after the command `previous`: the sender's preceding pending
+ * command, or else its last acknowledged one. Any commands numbered in between were abandoned, or went to another range
+ * after a split.
  */
 export interface Run {
   /**
-   * The globally unique id of the sequence in which the client numbers its commands. It combines an id of the client's
-   * current run with a counter. It is empty for commands that the range schedules itself, such as expiries, because
-   * those are not numbered.
+   * A globally unique id for one sender's sequence of numbered commands. It changes when the sender restarts. Empty for
+   * unnumbered commands that the range issues itself, such as expiries.
    */
   stream: string
   previous: number
@@ -115,8 +113,8 @@ export interface Run {
    */
   answered: number
   /**
-   * The numbers of the client's commands between `previous` and `first` that a range split sent to another range. Those
-   * commands are still pending, and may yet arrive here if the two ranges merge again.
+   * The sequence numbers of the sender's earlier commands that went to another range after a split. They lie between
+   * `previous` and `first`. These commands are still pending, and may arrive here if the two ranges merge again.
    */
   apart?: Intervals
 }
@@ -268,9 +266,8 @@ function decodeAdminEntry(
 }
 
 /**
- * A range split moves some of a client's numbered commands to the other range, which leaves gaps in the numbers that
- * this range sees. Each batch of commands lists these gaps in `apart`. They are rare, so this function writes them as
- * an optional trailer of the log entry.
+ * Appends an optional trailer to the Raft log entry. For each batch of commands, it lists the sequence numbers that are
+ * missing because a range split sent those commands elsewhere. Such gaps are rare.
  */
 function encodeApart(writer: BinaryWriter, runs: readonly Run[]): void {
   runs.forEach(({ apart }, i) => {

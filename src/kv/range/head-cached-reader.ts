@@ -18,8 +18,8 @@ export class HeadCachedReader implements Reader {
   readonly below: Reader
   #start: Uint8Array | undefined
   /**
-   * The first key that the previous scan found, or undefined if unknown. That scan began at `#start`. Storage has no
-   * keys between the two, so the next scan can skip ahead to this one.
+   * The first key that the previous scan of the index found, or undefined if unknown. The next scan can start at this
+   * key, because storage has no key between `#start` and it.
    */
   #head: Uint8Array | undefined
   /** True if `#head`, the first key that the previous scan found, is known to still exist in storage. */
@@ -34,9 +34,8 @@ export class HeadCachedReader implements Reader {
   }
 
   /**
-   * Opens a cursor that starts with the first key remembered from the previous scan. The cursor takes its storage
-   * snapshot only when it moves past that key, so it may see writes made after this call. Use it only within one event
-   * loop iteration.
+   * Opens a cursor that takes its first key from a cache instead of from storage. It reads storage only when it moves
+   * past that key, so it may see writes made after this call. Use it only within one event loop iteration.
    */
   cursor(bounds: Bounds = {}): Cursor {
     const { start, end } = bounds
@@ -81,8 +80,8 @@ export class HeadCachedReader implements Reader {
   }
 
   /**
-   * Returns the first key before `end` as remembered from the previous scan, without reading storage. Returns null if
-   * there is no such key, and undefined if storage must be read to find out.
+   * Returns the cached first key of the index, if it is before `end`. Returns null if no key is before `end`, and
+   * undefined if only a storage read can tell.
    */
   #known(end: Uint8Array): Uint8Array | null | undefined {
     if (this.#head === undefined) return undefined

@@ -23,8 +23,8 @@ export class PendingWritesReader implements Reader {
   /** The writes of applied log entries that are not in the storage engine yet, grouped by entry, oldest first. */
   #entries: { index: number; writes: readonly Write[] }[] = []
   /**
-   * The writes of Raft entries are added to the lookup table `#pending` only when a read needs them. This is the number
-   * of entries in `#entries` that have been added so far.
+   * How many of the unwritten Raft entries have had their writes added to the lookup table. They are added only when a
+   * read needs them.
    */
   #indexed = 0
   /** The writes that are not in the storage engine yet, by the hash of their key. */

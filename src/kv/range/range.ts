@@ -103,8 +103,8 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
    */
   #published: Published
   /**
-   * Changes to the range descriptor that requests do not see yet, oldest first. Each takes effect once the log entry at
-   * its `index` is written to the storage engine.
+   * Pending changes to the range's boundaries or replica set, oldest first. Requests see each change only once its log
+   * entry, at `index`, has been written to the storage engine.
    */
   #unpublished: { index: number; published: Published }[] = []
   /**
@@ -146,9 +146,9 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
   }
 
   /**
-   * Whether the next log entry may be applied before it is committed, an optimization for ranges with a single voter.
-   * To hide that entry's writes, queries then read only the storage engine and ignore all writes that are pending in
-   * memory. So this is allowed only if no committed write is still pending.
+   * Whether a range with a single voter may apply its next log entry before it is committed. That is allowed only if
+   * all committed writes have reached the storage engine, because queries then read only the engine, to hide the
+   * uncommitted writes.
    */
   get mayApplyAhead(): boolean {
     return this.settled || this.#aheadIndex === this.#applied.index
@@ -255,10 +255,9 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
   }
 
   /**
-   * Applies a log entry. Each entry must be applied once, in log order.
-   *
+   * Applies a Raft log entry to the range. Each entry must be applied once, in log order.
    * @param ahead true if the entry is not committed yet; see {@link mayApplyAhead}
-   * @param right the range to absorb, if the entry is a `merge-commit` for which {@link takes} is true
+   * @param right the right-hand neighbour to absorb, if this entry completes a merge of two ranges ({@link takes})
    */
   apply(entry: Entry<Command>, ahead = false, right: FrozenRange | null = null): ApplyResult<Response, Effect> {
     if (ahead) this.#markAppliedAhead()
@@ -269,9 +268,8 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
     if (this.#halted !== null) return this.#emptyOutcome(runs, this.#haltedError())
     const isOld = entry.epochVersion !== this.#descriptor.epoch.version
     if (this.#merge.frozen !== null && (isOld || entry.type !== 'thaw')) {
-      // This range is frozen, because its neighbour is about to absorb it in a merge. Reject the log entry without
-      // changing anything, not even the range's timestamp. All replicas then have the same state at the merge, even if
-      // some have applied more entries than others.
+      // This range is about to be merged into its neighbour, so reject the entry without changing even the range's
+      // timestamp. All replicas then merge the same state, even if some have applied more entries than others.
       return this.#advance(this.#emptyOutcome(runs, this.#frozenError()), this.#applied.nowMs)
     }
     const nowMs = Math.max(entry.nowMs, this.#applied.nowMs)
@@ -497,7 +495,7 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
     return outcome
   }
 
-  /** Returns the result of an entry that writes nothing and fails each of its client batches with `error`. */
+  /** Returns the result of applying a log entry that writes nothing, and whose commands all get `error`. */
   #emptyOutcome(runs: readonly Run[], error: BrokerError | null): ApplyResult<Response, Effect> {
     const { index, nowMs } = this.#applied
     const answers = runs.map(() => ({ error, responses: [] }))

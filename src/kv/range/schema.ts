@@ -115,9 +115,8 @@ export interface Mark {
   /** When this range last applied a command from this sender, taken from the timestamp of the log entry. */
   nowMs: number
   /**
-   * Each sender numbers its commands, so that a range can detect duplicates. This lists the gaps: numbers below the
-   * highest applied one that this range has not applied. Gaps arise after a range split, when some of the sender's
-   * commands go to the other half.
+   * The sequence numbers of a sender's commands that this range has not applied, although it has applied later ones.
+   * Such gaps arise when a split sends some of the commands to the other range.
    */
   open?: Intervals
 }

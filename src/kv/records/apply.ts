@@ -8,8 +8,8 @@ import { countKey, numberValue, readNumber, recordKey, recordValue, revisionKey 
 const SEQUENCE_DIGITS = 16
 
 /**
- * Applies one command to the store of records such as users and bans. It is deterministic, and returns the storage
- * writes without performing them.
+ * Computes the storage writes for one Raft command that changes users, bans or similar records. It is deterministic and
+ * performs no writes itself.
  */
 export function applyRecordCommand(
   command: RecordCommand,
@@ -65,11 +65,11 @@ function append(
 }
 
 /**
- * Collects the storage writes of one command that changes records such as users or bans. It also updates the stored
- * number of records and the store's revision number to match.
+ * Collects the storage writes of one Raft command that changes users, bans or similar records. It also keeps the stored
+ * record counts and the revision number up to date.
  */
 class RecordBatch {
-  /** The record store's revision number before this command is applied. */
+  /** The revision of the stored users, bans and similar records before this command is applied. */
   readonly revision: number
   readonly #reader: Reader
   readonly #writes: Write[] = []

@@ -1,6 +1,6 @@
 /**
- * The tables of the record store, a replicated key-value store for administrative data. `markers` remembers which
- * one-time actions have been done. A table's position in this list is part of its keys on disk.
+ * The tables in which administrative data is stored and replicated. `markers` records which one-time actions have been
+ * done. The order must not change, because a table's position is part of its keys on disk.
  */
 export const RECORD_TABLES = ['users', 'roles', 'tokens', 'bans', 'audit', 'markers'] as const
 export type RecordTable = (typeof RECORD_TABLES)[number]
@@ -24,7 +24,10 @@ export interface RecordKey extends RecordPosition {
 
 export interface StoredRecord extends RecordKey {
   value: Uint8Array
-  /** The revision of the record store that last wrote this record. It is positive and never reused for this key. */
+  /**
+   * The value of the store-wide revision counter when this record was last written. It is positive and never reused for
+   * this key.
+   */
   version: number
 }
 
@@ -90,9 +93,9 @@ export interface RecordPage {
 }
 
 /**
- * Called with the keys of the records that were just written or deleted on this node's replica. `changed` is null if
- * the whole replica was opened, replaced by a snapshot or removed. Any record may then have changed, and so may the
- * reader's `loaded` flag. The listener must not throw.
+ * Called with the keys of the administrative records, such as users, that were just written or deleted on this node.
+ * Null means that any record, and `loaded`, may have changed: the local replica was opened, replaced or removed. The
+ * listener must not throw.
  */
 export type RecordListener = (changed: readonly RecordKey[] | null) => void
 
@@ -106,7 +109,7 @@ export interface RecordReader {
   scan(scan: RecordScan): RecordPage
   /** Returns the number of records in a table, for one tenant or for all. It does not scan. */
   count(table: RecordTable, tenant?: string): number
-  /** Reports every later change to `listener`. Returns a function that unsubscribes. */
+  /** Calls `listener` whenever a record changes from now on. Returns a function that unsubscribes. */
   watch(listener: RecordListener): () => void
 }
 

@@ -25,8 +25,8 @@ const RECORD = 0x12
 export const revisionKey = Buffer.from([REVISION])
 
 /**
- * Returns what a key of the record store (users, tokens and so on) holds: the store's revision, a count of records, or
- * a record. Returns null for other keys, such as those of the cluster metadata in the same range.
+ * Classifies a storage key of the users, tokens and similar records: it holds their revision number, a count, or one
+ * record. Returns null for any other key.
  */
 export function kindOfKey(key: Uint8Array): 'revision' | 'count' | 'record' | null {
   return key[0] === RECORD ? 'record' : key[0] === COUNT ? 'count' : key[0] === REVISION ? 'revision' : null
@@ -71,8 +71,8 @@ export function recordValue(version: number, value: Uint8Array): Uint8Array {
 }
 
 /**
- * Reads the number at the start of a stored value. Depending on the key, that is the record store's revision, a count
- * of records, or one record's version. Returns 0 if the key does not exist.
+ * Reads the varint at the start of the value under `key`: a revision, a record count or a record's version. Returns 0
+ * if the key does not exist.
  */
 export function readNumber(reader: Pick<Reader, 'get'>, key: Uint8Array): number {
   const value = reader.get(key)

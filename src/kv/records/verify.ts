@@ -11,9 +11,8 @@ export class RecordVerifier {
   readonly #reader: Reader
   readonly #report: VerifyReport
   /**
-   * Checks the stored record counters against the records that exist. Each map value is a counter's stored value minus
-   * the number of records found so far, and must be 0 at the end. The map key is the counter's storage key as latin1
-   * text.
+   * For each stored count of records, that count minus the records found so far. All values must be 0 when verification
+   * ends. The map key is the count's storage key as latin1 text.
    */
   readonly #unmatched = new Map<string, number>()
   #revision: number | null = null

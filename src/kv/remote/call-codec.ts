@@ -115,8 +115,8 @@ export function decodeRequest<Query>(cursor: BinaryReader, values: ResponseCodec
 }
 
 /**
- * Encodes the responses to a batch of commands. A retried command is not applied again, and its original response may
- * no longer be available (`LOST`). The positions of such commands in the batch are listed separately.
+ * Encodes the responses to a batch of commands. `LOST` marks a retried command that was already applied and whose
+ * response is no longer available. The positions of those commands are encoded separately.
  */
 export function encodeResponses(responses: readonly unknown[], values: ResponseCodec): Uint8Array {
   const lost: number[] = []

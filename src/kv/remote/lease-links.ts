@@ -17,8 +17,8 @@ const LEASE: MessageChannel<Uint8Array> = {
 }
 
 /**
- * The kinds of lease. A `match` lease proves that a replica of the routing table is current, and a `node` lease lets a
- * node serve persistent sessions. Both use the same message format.
+ * What a lease allows a node to do: `match` to route publishes with its own replica of the routing table, and `node` to
+ * serve persistent sessions. Both kinds use the same message format.
  */
 export type LeaseKind = 'match' | 'node'
 
@@ -59,8 +59,7 @@ export class LeaseLinks {
   }
 
   /**
-   * Registers the handler for incoming messages about one kind of lease. A `match` lease confirms that a node's routing
-   * table is current, and a `node` lease allows a node to serve sessions. Messages that arrive before their handler is
+   * Registers the handler for incoming requests and responses about one kind of lease. Those that arrive before it is
    * registered are dropped.
    */
   attach(kind: LeaseKind, receiver: LeaseReceiver): void {

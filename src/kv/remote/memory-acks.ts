@@ -2,8 +2,8 @@ import type { NodeId } from '../../base/ids.ts'
 import { CHANNEL, type Codec, type MessageChannel, type Peers } from '../../rpc/index.ts'
 
 /**
- * Identifies the batch of commands that an early acknowledgement refers to. `stream` is the globally unique id of the
- * command stream that sent the batch. `number` is the number that the sending node gave the batch.
+ * Identifies a batch of commands that a quorum has received in memory. `stream` is the globally unique id of the
+ * sender's command queue, and `number` is the sender's number for the batch.
  */
 interface Receipt {
   stream: string
@@ -48,9 +48,8 @@ export class MemoryAcks {
   }
 
   /**
-   * Registers a batch of commands whose sender wants to know as soon as a quorum has it in memory. `received` is called
-   * at that point. Returns a number for the batch, which the caller must pass to {@link forget} when the batch
-   * completes.
+   * Calls `received` as soon as a quorum has a batch of commands in memory, before the batch is on disk. Returns an id
+   * that the caller must pass to {@link forget} when the batch completes.
    */
   expect(stream: string, received: () => void): number {
     this.#expected.set(++this.#last, { stream, received })

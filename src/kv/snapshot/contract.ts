@@ -3,8 +3,8 @@ import type { ReplicaId, SnapshotMeta } from '../raft/index.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 
 /**
- * The field that all messages of a snapshot transfer share: `stream` is the number that the sending store gave the
- * transfer. A transfer is aborted if its messages arrive out of order.
+ * Every message of a snapshot transfer carries the transfer's id, `stream`, which the sender chooses. A transfer is
+ * aborted if its messages arrive out of order.
  */
 interface InStream {
   stream: number
@@ -42,8 +42,8 @@ export interface SnapshotEnd extends InStream {
    */
   checksum: number
   /**
-   * The range's metadata records, such as its descriptor. The receiver writes them last, because they mark the snapshot
-   * as completely installed.
+   * The range's metadata records, such as its descriptor. The node that installs the snapshot writes them last, because
+   * they mark the installation as complete.
    */
   last: readonly { key: Uint8Array; value: Uint8Array }[]
 }

@@ -55,8 +55,8 @@ export interface ReceiverOptions {
  */
 export class SnapshotReceiver {
   /**
-   * The result of installing the snapshot, or null while that is in progress. After `installed`, the caller opens the
-   * replica from disk. After `failed`, the caller opens it as an uninitialized replica.
+   * The result of installing the Raft snapshot, or null while that is in progress. After `failed`, the replica must be
+   * reopened as an empty, uninitialized one. After `installed`, it is reopened from disk.
    */
   outcome: 'installed' | 'failed' | null = null
   /** Why the snapshot install failed, if it did. */

@@ -95,10 +95,10 @@ export function findMarker(engine: Engine, service: string, range: string): Mark
 }
 
 /**
- * Returns the first writes of a snapshot install, which are synced to disk. They delete the range's data and store a
- * marker that the install is unfinished.
- * @param boundaries the key spans to delete. After a crash, the deletion is repeated, and the spans must then exclude
- * any keys that another range has taken over since.
+ * Returns the synced writes that begin installing a Raft snapshot: they delete the range's data and mark the install as
+ * unfinished.
+ * @param boundaries the key spans to delete. When the deletion is repeated after a crash, they must exclude keys that
+ * another range has taken over since.
  */
 export function emptyRange(
   { id, service }: Pick<RangeDescriptor, 'id' | 'service'>,

@@ -98,7 +98,10 @@ export class SnapshotSender {
     this.#finish('failed', reason)
   }
 
-  /** Returns the next message to send, or null. Call it again after {@link receive} or after {@link waitMs}. */
+  /**
+   * Returns the next message for the replica that is receiving the snapshot, or null if none is due. Call it again
+   * after a response arrives or {@link waitMs} has elapsed.
+   */
   next(nowMs: number): SnapshotMessage | null {
     if (this.outcome === null && nowMs - this.#lastActivityMs >= this.#silenceMsMax)
       this.cancel('timed out waiting for the receiver')
@@ -112,10 +115,7 @@ export class SnapshotSender {
     return this.#stage === 'chunks' && this.waitMs(nowMs) === 0 ? this.#nextChunk(nowMs) : null
   }
 
-  /**
-   * Returns the time until {@link next} should be called if no message arrives. It is at most the time left until the
-   * timeout.
-   */
+  /** Returns how long the snapshot transfer can wait, in ms, before it must send more data or time out. */
   waitMs(nowMs: number): number {
     const left = this.#silenceMsMax - (nowMs - this.#lastActivityMs)
     // Round the delay up to whole ms. A timer for a fraction of a ms could fire before the deadline and be rescheduled

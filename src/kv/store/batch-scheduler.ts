@@ -12,7 +12,7 @@ import { emptyWriteBatch, hasWrites, mayWait, type WriteBatch } from './write-ba
  */
 const LAZY_MS = 20
 
-/** Receives the result of each write batch. `StoreLoop` implements this interface. */
+/** Is notified when a batch of storage writes has reached the disk or failed. */
 export interface BatchListener {
   /**
    * Called when a batch of storage writes is on disk. `callbacks` are the functions that were waiting for those writes.

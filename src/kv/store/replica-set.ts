@@ -48,14 +48,13 @@ import { RESPONSE_CODEC } from './transport/response-codec.ts'
 const LOSS = 'the disk has lost writes'
 const FULL: Bounds = {}
 /**
- * An interrupted snapshot install leaves partial data in a key span, which the next install must clear. At most this
- * many such spans are remembered, because the on-disk record that lists them has little space.
+ * Maximum number of remembered key spans in which interrupted snapshot installs have left partial data for the next
+ * install to clear. The limit is low because the on-disk record that lists them has little space.
  */
 const BOUNDARIES_KEPT_MAX = 3
 
 /**
- * The replicas of one service on this store. This class opens, creates and destroys them, and keeps their key spans
- * from overlapping.
+ * Opens, creates and destroys this node's replicas of one service's ranges, and ensures that their keys never overlap.
  */
 export class ReplicaSet implements ReplicaOwner {
   readonly coprocessor: ErasedCoprocessor
@@ -163,9 +162,8 @@ export class ReplicaSet implements ReplicaOwner {
   }
 
   /**
-   * Handles another store's description of a range and its replicas. If it lists a replica on this store that does not
-   * exist yet, creates that replica without data. Returns 0, unless this store has already destroyed the listed
-   * replica: then it returns that replica's id.
+   * Creates an empty replica of a range if another node reports that this node should have one. Returns the replica's
+   * id if this node has already destroyed that replica, and 0 otherwise.
    */
   handleDescriptor(descriptor: RangeDescriptor): ReplicaId | 0 {
     const { engine, storeId } = this.#context
@@ -173,8 +171,8 @@ export class ReplicaSet implements ReplicaOwner {
     if (own === undefined) return 0
     const here = this.replica(descriptor.id)
     if (here !== undefined) {
-      // If the received range descriptor lists this store with a newer replica id, the store's existing replica must
-      // have been removed from the Raft group.
+      // If the range now lists this node under a newer replica id, the existing local replica must have been removed
+      // from the Raft group.
       if (here.group.replica < own.replica) this.remove(here)
       return 0
     }
@@ -242,12 +240,9 @@ export class ReplicaSet implements ReplicaOwner {
   }
 
   /**
-   * In a merge, the replica `by` absorbs its right-hand neighbour. That neighbour must first stop accepting writes, by
-   * applying a freeze entry from its own Raft log. This method looks up the neighbour's replica on this store.
-   *
-   * - Returns the neighbouring range once its replica has applied the freeze entry.
-   * - Returns 'waits' until then. `by` is woken whenever that replica makes progress.
-   * - Returns null if this store has no replica of the neighbour.
+   * Returns the right-hand range that the replica `by` is absorbing in a merge, once that range has stopped accepting
+   * writes on this node. Until then, returns 'waits' and wakes `by` whenever the other replica makes progress. Returns
+   * null if this node has no replica of that range.
    */
   rightOf(by: ReplicaHandle, { right, index, term }: MergeCommitEntry): FrozenRange | 'waits' | null {
     const localReplica = this.#initialized.get(right.id)
@@ -255,12 +250,12 @@ export class ReplicaSet implements ReplicaOwner {
       return this.replica(right.id) === undefined && !this.#isInstalling(right.id) ? null : 'waits'
     const isFrozen = localReplica.range.merge.frozen?.index === index
     if (isFrozen && localReplica.applier.settled && localReplica.range.settled) return localReplica.range
-    // The range being absorbed must apply its freeze entry (which stops its writes) before the merge can finish. Its
-    // local replica may not know yet that this entry is committed, so tell it. That is safe, because a merge commits
-    // only after every replica has persisted the freeze entry.
+    // To finish a merge, the absorbed range must first apply the log entry that stops its writes. Tell its local
+    // replica that this entry is committed, because it may not know yet. That is safe: a merge commits only after every
+    // replica has persisted the entry.
     localReplica.group.step({ type: 'committed', index, term })
-    // Wake the replica of the range being absorbed only when this wait begins. When it runs, it wakes the absorbing
-    // replica, which calls this method again. Waking it on every call would therefore loop forever.
+    // Wake the replica that is being merged away only once. When it runs, it makes the absorbing replica call this
+    // method again, so waking it every time would loop forever.
     if (localReplica.awaitedBy !== by) this.#context.runQueue.wake(localReplica)
     localReplica.awaitedBy = by
     return 'waits'
@@ -303,16 +298,15 @@ export class ReplicaSet implements ReplicaOwner {
       return { refused: 'the snapshot predates the target replica' }
     }
     if (!localReplica.group.wants(snapshot, term)) {
-      // Raft has declined the offered snapshot, so normally tell the sender that none is needed. The exception is a
-      // replica without data, which may have deleted its data to install a newer snapshot. It does need a snapshot, so
-      // tell the sender that this one is too old.
+      // Raft has declined the snapshot, which normally means that the replica needs none. An empty replica does need
+      // one, as it may have deleted its data for a newer snapshot. In that case, report this snapshot as too old.
       return localReplica instanceof UninitializedReplica ? { refused: 'the snapshot is too old' } : 'needless'
     }
     if (localReplica instanceof Replica && !localReplica.applier.settled)
       return { refused: 'the replica is still writing applied entries' }
-    // Refuse a snapshot whose keys overlap another local replica, as happens if it was taken before a range split.
-    // There is one exception: if the other replica's range has been merged into this range, that replica is obsolete
-    // and the overlap is allowed.
+    // Refuse a Raft snapshot whose keys overlap another range on this node, as they do if the snapshot predates a
+    // split. Overlap is allowed only with a range that has been merged into the snapshot's range, and is therefore
+    // obsolete.
     if (isOutgrown(descriptor, this.#uninitialized.values())) return { refused: 'the snapshot predates a split' }
     const absorbed = absorbedBy(this.#initialized.values(), descriptor, [localReplica])
     if (this.#covering(descriptor, [localReplica, ...absorbed]).length > 0) {
@@ -450,8 +444,8 @@ export class ReplicaSet implements ReplicaOwner {
   }
 
   /**
-   * Returns the key intervals whose old data must be deleted before a snapshot is installed. For a working replica,
-   * that is its own key interval. Otherwise they are the intervals in which an interrupted install left partial data.
+   * Returns the key intervals whose old data must be deleted before a Raft snapshot is installed. That is the replica's
+   * own interval or, if it has no usable data, wherever an interrupted install left partial data.
    */
   #spansToClear(localReplica: ReplicaHandle, descriptor: RangeDescriptor): Bounds[] {
     if (localReplica instanceof Replica) return [this.#boundsOf(localReplica)]

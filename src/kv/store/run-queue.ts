@@ -12,8 +12,9 @@ export class RunQueue {
   #scheduled = false
 
   /**
+   * Creates the work queue of the loop that runs this node's Raft replicas.
    * @param defer runs a callback in a later event loop iteration
-   * @param iterate runs one iteration of the loop that drives the store's replicas
+   * @param iterate runs one iteration of the replicas' loop
    */
   constructor(defer: (callback: () => void) => void, iterate: () => void) {
     this.#defer = defer
@@ -54,7 +55,7 @@ export class RunQueue {
   }
 
   /**
-   * Adds a replica to those that the store's Raft loop processes in its next iteration. This does not wake the loop.
+   * Queues a replica for the next iteration of the loop that runs this node's Raft replicas, without waking that loop.
    */
   add(replica: ReplicaHandle): void {
     this.#replicas.add(replica)

@@ -60,9 +60,9 @@ export class Store implements MetricSource {
       clock,
       random,
       log,
-      // `incarnation` identifies this range client, and must never be reused. It combines the store id, the disk's
-      // write sequence number, the time and a random part. It therefore stays unique even if the clock is set back or a
-      // random seed repeats.
+      // A unique id for this sender of Raft commands, which must never be reused. It combines the store id, the disk's
+      // write sequence number, the time and a random part. It stays unique even if the clock is set back or a random
+      // seed repeats.
       incarnation: `${storeId}/${engine.durable()}-${clock.now()}-${randomName(random, 10)}`,
       commandBytes: options.commandBytes,
       grows,

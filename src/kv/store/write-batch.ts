@@ -12,10 +12,7 @@ export interface WriteBatch {
   raft: Write[]
   meta: Write[]
   data: Write[]
-  /**
-   * Says which column family each write in `data` belongs to. In each element, the writes from index `from` until index
-   * `until` go to `family`.
-   */
+  /** Maps the writes in `data` to column families: those from index `from` until index `until` go to `family`. */
   families: { family: Family; from: number; until: number }[]
   /**
    * The storage writes that create or destroy an entire range replica. They are applied after all other writes of this
@@ -34,9 +31,8 @@ export interface WriteBatch {
   /** Callbacks that run in order once the batch is readable and, if it was synced, durable. */
   onPersisted: (() => void)[]
   /**
-   * The callbacks of the log entries that this batch applies. They run once the batch's writes are readable. First all
-   * `observe` callbacks run, to notify the services of the changes. Then all `answer` callbacks run, to respond to the
-   * clients.
+   * The callbacks to run once the log entries applied in this batch are readable. All services are notified (`observe`)
+   * before any client gets its response (`answer`).
    */
   completions: Completion[]
 }
@@ -66,8 +62,8 @@ export function hasWrites({ raft, meta, data, last, onPersisted }: WriteBatch): 
 }
 
 /**
- * Whether writing this batch to the storage engine can be deferred. It can if the batch holds only the results of
- * applying committed Raft entries. Reads do not need that write, because they already see those results in memory.
+ * Whether writing this batch to disk can be deferred. That is allowed if it holds only the results of committed Raft
+ * entries, because reads already see those in memory.
  */
 export function mayWait({ sync, urgent, last, data }: WriteBatch): boolean {
   return !sync && !urgent && last.length === 0 && data.length < LAZY_WRITES_MAX

@@ -13,14 +13,14 @@ export interface ClaimantOptions {
    */
   digestMs: number
   /**
-   * To detect duplicates, each client id is registered at the node that it hashes to. After a membership change, some
-   * ids hash to a different node and must be moved. This is how many registrations are checked for that per tick.
+   * How many connected client ids are checked per tick after a membership change. Each id is registered at the node
+   * that it hashes to, so some must then move to another node.
    */
   sweepSlice: number
 }
 
 /**
- * Summarizes the client ids that this node has registered at the node `owner`, as a count and a checksum. The two nodes
+ * The count and checksum of the connected client ids that this node has registered at the node `owner`. The two nodes
  * compare these to detect lost registrations.
  */
 interface Claims {
@@ -59,15 +59,14 @@ export interface ClaimantOutcome<Token> {
 type Emit = (to: string, message: ClientMessage) => void
 
 /**
- * Maximum retries of a CONNECT's client id registration, each with a later timestamp. The first retry covers clock
- * skew: an older connection looks newer if its node's clock is ahead. Further retries happen only when other CONNECTs
- * compete for the same client id.
+ * How often a CONNECT retries, with a later timestamp, to take its client id from a connection that appears newer. One
+ * retry covers clock skew between nodes. More are needed only when several CONNECTs compete for the id.
  */
 const RESTAMPS_MAX = 8
 
 /**
- * Registers (claims) the client ids of this node's connections, so that the cluster has only one connection per client
- * id. Each id is registered at the node that it hashes to, which detects duplicates.
+ * Ensures that each client id on this node has only one connection in the whole cluster. It registers the id with the
+ * node that the id hashes to, and that node detects duplicates.
  */
 export class ClientClaimant<Token> {
   members = new Rendezvous([])
@@ -179,9 +178,9 @@ export class ClientClaimant<Token> {
   }
 
   #restamp(key: string, own: LocalClaim<Token>, by: number): void {
-    // Our connection's client id could not be registered, because another connection with that id has a later CONNECT
-    // timestamp. If our client still waits for its CONNACK, it is the newer one, so retry with a later timestamp. If it
-    // was already accepted because the registration timed out, it may really be the older one, so disconnect it.
+    // Another connection with the same client id has a later CONNECT timestamp. If our client still waits for its
+    // CONNACK, it is really the newer one, so retry with a later timestamp. If it was already accepted after a timeout,
+    // it may be the older one, so disconnect it.
     if (!own.awaitsGrant || ++own.restamps > RESTAMPS_MAX) return this.#close(key, own)
     this.#withdraw(key, own)
     own.time = by + 1
@@ -213,9 +212,8 @@ export class ClientClaimant<Token> {
   #withdraw(key: string, own: LocalClaim<Token>): void {
     const { at } = own
     own.at = null
-    // The connection's client id was registered at another node, to detect duplicates. Ask that node to remove the
-    // registration, unless it is already gone: the node may have left the cluster, or discarded all our registrations
-    // after a `reset` message.
+    // Tell the node that tracks this client id to unregister it. Skip that if the node has left the cluster, or has
+    // already discarded all of this node's registrations.
     if (at === null || this.#claims.get(at.owner) !== at) return
     at.count--
     at.hash = (at.hash ^ hashClaim(key, own.time)) >>> 0

@@ -31,9 +31,9 @@ interface Claimant {
   count: number
   hash: number
   /**
-   * The number of client ids that this remote node registered here but that were not recorded, because the registry was
-   * full (`claimsMax`). While it is above zero, that node's checksum of its registered ids cannot match ours, so a
-   * mismatch is ignored.
+   * How many of this remote node's client ids could not be recorded, because the registry of connected clients was full
+   * (`claimsMax`). While above zero, that node's checksum of its client ids cannot match ours, so a mismatch is
+   * ignored.
    */
   unstored: number
   /**
@@ -47,9 +47,8 @@ interface Claim {
   readonly claimant: Claimant
   readonly time: number
   /**
-   * True if this connection has already been allowed to use its client id, by this node or by a node that was
-   * responsible for the id earlier. A new CONNECT with the same id then takes over from this connection, whatever their
-   * timestamps are.
+   * True if this connection has already been granted its client id. A new CONNECT with the same id then always takes
+   * over from it, regardless of their timestamps.
    */
   settled: boolean
   /** True while this connection's CONNECT waits for other connections with the same client id to close. */
@@ -63,11 +62,9 @@ interface Claim {
 type Emit = (to: string, message: ClientMessage) => void
 
 /**
- * Enforces one connection per client id across the cluster. One node is responsible for each client id. On that node,
- * this class records every connection that uses the id, which is called a claim.
- *
- * If there are several, the connection with the latest CONNECT timestamp wins, and the node id breaks ties. The nodes
- * of the losing connections are asked to close them, repeatedly, until they withdraw those claims.
+ * Enforces one connection per client id across the cluster. Each client id is assigned to one node, where this class
+ * records every connection that claims the id. The latest CONNECT timestamp wins, and the node id breaks ties. The
+ * nodes of the losing connections are repeatedly asked to close them, until they confirm.
  */
 export class ClientDirectory {
   claims = 0
@@ -165,9 +162,8 @@ export class ClientDirectory {
     }
     const latest = this.#latest(key)!
     if (latest !== claim && fresh && latest.settled) {
-      // A new CONNECT must take over from an established connection with the same client id. But this one has the older
-      // timestamp, for example because of clock skew, and would lose. So tell its node to register it again with a
-      // later timestamp.
+      // This new CONNECT must take over from the established connection with the same client id, but has an older
+      // timestamp, perhaps because of clock skew. Ask the new connection's node to retry with a later timestamp.
       claim.notifiedMs = nowMs
       this.#emit(claimant.node, { type: 'behind', key, time, by: latest.time })
       return

@@ -8,9 +8,8 @@ import { ReachableMembers } from './reachable-members.ts'
 import { ClientRegistry, REGISTRY, type RegistryOptions, TICK_MS } from './registry.ts'
 
 /**
- * The RPC channel of the client registry, which allows one connection per client id in the cluster. It uses the
- * node-to-node link that carries Raft traffic, so that a CONNECT never waits behind message deliveries. That link's
- * heartbeats also detect a failure within 3 s.
+ * The RPC channel over which nodes enforce one connection per client id. It shares the TCP link of Raft traffic, so
+ * that a CONNECT never waits behind forwarded messages. That link's heartbeats also detect a failure within 3 s.
  */
 const CLIENTS: MessageChannel<Uint8Array> = {
   type: 'message',
@@ -26,8 +25,8 @@ const CLIENTS: MessageChannel<Uint8Array> = {
  */
 export interface ClaimedConnection {
   /**
-   * True once the client has published a message that may have been forwarded to another node. After a disconnect, its
-   * client id then stays reserved until those messages have arrived, so that its next connection cannot overtake them.
+   * True once the client has published a message that may have been forwarded to another node. After a disconnect, a
+   * new connection with this client id must wait for such messages, so that it cannot overtake them.
    */
   readonly hasForwarded: boolean
   /**
@@ -80,8 +79,8 @@ export interface ClientRegistryDriverOptions {
 export interface Token {
   key: string
   /**
-   * The connection that holds this client id in the cluster-wide registry, or null once it has closed. The id stays
-   * registered after that while the connection's last publishes are still in flight to other nodes.
+   * The connection that uses this client id, or null once it has closed. The id stays reserved cluster-wide until the
+   * closed connection's last publishes have reached the other nodes.
    */
   connection: ClaimedConnection | null
   respond: ((granted: boolean) => void) | null
@@ -93,8 +92,8 @@ export interface Token {
 }
 
 /**
- * Drives the {@link ClientRegistry} state machine with RPC and timers. {@link setMembers} supplies the live nodes,
- * including this one.
+ * Enforces one connection per client id in the cluster, by connecting the {@link ClientRegistry} state machine to RPC
+ * and timers. {@link setMembers} supplies the live nodes, including this one.
  */
 export class ClientRegistryDriver implements ClusterClients, MetricSource {
   evicted = 0

@@ -1,8 +1,8 @@
 import { hashText, murmurFinish, pickByRendezvous } from '../../base/hash.ts'
 
 /**
- * Hashes one record (claim) of the registry of connected clients: the client `key` connected at `time`. The checksum of
- * a set of records is the XOR of their hashes, so their order does not matter.
+ * Hashes the fact that the client `key` connected at `time`. The checksum of a set of connected clients is the XOR of
+ * these hashes, so their order does not matter.
  */
 export function hashClaim(key: string, time: number): number {
   return murmurFinish(hashText(key) ^ murmurFinish(time % 0x1_0000_0000) ^ Math.floor(time / 0x1_0000_0000))
@@ -31,8 +31,8 @@ export class Rendezvous {
   }
 
   /**
-   * The registry of connected clients is divided among the nodes. Returns the node that is responsible for `key`, or
-   * null if there are no nodes.
+   * Returns the node that tracks where the client `key` is connected, chosen by rendezvous hashing. Returns null if
+   * there are no nodes.
    */
   ownerOf(key: string): string | null {
     return pickByRendezvous(this.#hashed, hashText(key), scoreOf)?.id ?? null

@@ -9,8 +9,8 @@ export type ClientMessage =
   // Each client id is tracked by one node, its owner. The node that a client is connected to sends the following
   // messages to that owner.
   /**
-   * Registers a connection as the holder of the client id `key` in the cluster-wide registry. `fresh` is true for a new
-   * connection, whose CONNACK waits for the registry's response.
+   * Claims the client id `key` for a connection, so that it has only one connection in the cluster. `fresh` is true for
+   * a new connection, whose CONNACK waits for the response.
    */
   | { type: 'claim'; key: string; time: number; fresh: boolean }
   /** Removes a client id from the cluster-wide registry of connected clients, because its connection has closed. */
@@ -32,8 +32,8 @@ export type ClientMessage =
   /** A later CONNECT with the same client id has taken over, so this connection must be closed. */
   | { type: 'close'; key: string; time: number }
   /**
-   * The latest CONNECT normally wins a client id, but clock skew has given an older connection a later timestamp, `by`.
-   * The node with the new connection must request the client id again, with a timestamp after `by`.
+   * Rejects a new connection's claim to a client id, because clock skew gave an older connection the later timestamp
+   * `by`. The latest timestamp wins, so the new connection's node must claim the id again with one after `by`.
    */
   | { type: 'behind'; key: string; time: number; by: number }
   /**

@@ -1,14 +1,13 @@
 /**
- * The client registry records where each client is connected, and each node manages a part of it. Other nodes take over
- * a node's part once the RPC connection to it has been down for this many ms. That allows three reconnect attempts, so
- * a single connection reset reassigns nothing.
+ * If the RPC connection to a node is down for this many ms, other nodes take over its share of the registry of
+ * connected clients. That allows three reconnect attempts, so a single connection reset moves nothing.
  */
 const BROKEN_MS = 400
 
 /**
- * Tracks which nodes can be reached for the client registry, the record of where each client is connected. Gossip takes
- * seconds to declare a failed node dead, but the RPC connection to it breaks immediately. This class therefore watches
- * both. Times are monotonic milliseconds.
+ * Tracks which nodes are reachable for looking up where a client is connected. It watches RPC connections as well as
+ * gossip, because a connection breaks immediately while gossip takes seconds to declare a node dead. Times are
+ * monotonic ms.
  */
 export class ReachableMembers {
   #members: readonly string[] = []

@@ -7,9 +7,8 @@ export interface RegistryOptions extends ClaimantOptions, ClientDirectoryOptions
 export const REGISTRY: RegistryOptions = {
   responseTimeoutMs: 3_000,
   digestMs: 1_000,
-  // Each connected client id is managed by one node, chosen by hashing. After a membership change, this many ids are
-  // checked per tick to see whether their managing node has changed. At ten ticks per second, up to 25,000 ids per
-  // second can move.
+  // How many connected client ids are checked per tick after a membership change, which can make another node
+  // responsible for an id. At ten ticks per second, up to 25,000 ids per second can move.
   sweepSlice: 2_500,
   claimsMax: 2_000_000,
   closeMs: 1_500,

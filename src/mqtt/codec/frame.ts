@@ -64,7 +64,10 @@ export class FrameReader {
     return this.#packetBytesMax
   }
 
-  /** After {@link FRAME_MORE}: the first byte of the incomplete frame, or -1 if none has begun. */
+  /**
+   * The first byte of the MQTT packet that has only partly arrived, or -1 if there is none. Valid after {@link
+   * FRAME_MORE}.
+   */
   get incompleteFirst(): number {
     return this.#carried > 0 ? this.#carry[0]! : -1
   }
@@ -74,14 +77,17 @@ export class FrameReader {
     return this.#carry.length + this.#chunk.length - this.#at
   }
 
-  /** True while pushed bytes are unconsumed. The caller must then call {@link next} again, or {@link retain}. */
+  /**
+   * True while received bytes have not been split into packets yet. The caller must then call {@link next} again, or
+   * {@link retain}.
+   */
   pending(): boolean {
     return this.#at < this.#chunk.length
   }
 
   /**
-   * Adds input. The reader borrows `chunk` until `next` returns {@link FRAME_MORE} or `retain` is called. Pushing while
-   * bytes are pending is allowed, but copies both.
+   * Adds bytes received from the client. The caller must not reuse `chunk` until `next` returns {@link FRAME_MORE} or
+   * `retain` is called. If earlier bytes are still unread, both they and `chunk` are copied.
    */
   push(chunk: Buffer): void {
     if (this.#failure !== 0) return

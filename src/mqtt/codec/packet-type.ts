@@ -17,7 +17,7 @@ export const PACKET = {
   AUTH: 15,
 } as const
 
-/** The name of a packet type for messages, such as `PUBLISH`. */
+/** Returns a packet type's name, such as `PUBLISH`, for use in error messages. */
 export function packetName(type: number): string {
   return Object.keys(PACKET)[type - 1] ?? 'reserved'
 }

@@ -137,9 +137,8 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
     this.#services = services
     this.output = new WriteBuffer(transport, services.flushQueue, client.traffic)
     this.#reader = new FrameReader(services.limits.packetBytesMax)
-    // Assign these handlers with `bind`, not as arrow functions. V8 allocates an arrow function that is assigned to a
-    // property in the heap's old generation. From there it would keep this connection from being garbage collected for
-    // minutes.
+    // Use `bind`, not arrow functions. V8 allocates an arrow function that is assigned to a property in the old
+    // generation, where it would keep a closed connection in memory for minutes.
     transport.onData = this.#onData.bind(this)
     transport.onDrain = this.#drained.bind(this)
     transport.onClose = this.#onClose.bind(this)
@@ -242,9 +241,9 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
       transport.onClose = () => done(false)
       scan()
       if (this.#transportClosed) done(false)
-      // No DISCONNECT was found so far, but one may still be unread in the socket. If reads were not paused, the next
-      // I/O poll delivers all remaining input, so search one last time after it (two `defer` calls wait for that poll).
-      // If reads were paused, much more input may be waiting, so keep searching as it arrives.
+      // A DISCONNECT may still be unread in the socket. If reads were not paused, the next I/O poll delivers all
+      // remaining input, so search once more after it (two `defer` calls). If they were paused, keep searching as input
+      // arrives.
       else if (!this.paused) defer(() => defer(() => done(this.#skipToDisconnect() ?? false)))
     })
   }

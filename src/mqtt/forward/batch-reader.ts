@@ -19,8 +19,8 @@ export class BatchReader {
   /** The incarnation number of the node that forwarded this batch. It increases with every start of that node. */
   incarnation = 0
   /**
-   * The start and end offsets in `batch` of the current record's content: a topic description, a message payload or raw
-   * packets.
+   * The start and end offsets of the current record's content in a batch of messages forwarded by another node. The
+   * content is a topic description, a message payload or raw packets.
    */
   start = 0
   end = 0

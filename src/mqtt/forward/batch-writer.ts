@@ -42,8 +42,8 @@ const COUNT_MAX = 65_535
 export interface BatchTopic {
   readonly block: Uint8Array
   /**
-   * A batch of forwarded messages contains each topic only once, and messages refer to it by index. `batch` is the id
-   * of the last batch that contained this topic, and `number` is the topic's index in it.
+   * The id of the last batch of forwarded messages that contained this topic. `number` is the topic's index in that
+   * batch, by which messages refer to it instead of repeating it.
    */
   batch: number
   number: number
@@ -87,7 +87,10 @@ export class BatchWriter {
     return this.#topicBytes(topic) + MESSAGE_BYTES + publisher.length * 3 + properties.length + publication.payloadBytes
   }
 
-  /** Returns the most bytes that consecutive QoS 0 PUBLISH packets of `bytes` in total can take in this batch. */
+  /**
+   * Returns an upper bound on the space that consecutive QoS 0 PUBLISH packets need in this batch. `bytes` is their
+   * total size.
+   */
   sizeOfPackets(topic: BatchTopic, publisher: string, bytes: number): number {
     return this.#topicBytes(topic) + PACKETS_BYTES + publisher.length * 3 + bytes
   }
@@ -98,9 +101,9 @@ export class BatchWriter {
   }
 
   /**
-   * Appends a message to the batch.
-   * @param force set for a shared subscription's message when all members are at capacity. The destination node must
-   * then deliver it to one of its members anyway. If it has no member, the message is not offered to another node.
+   * Appends a message to the batch for another node.
+   * @param force true if every member of the message's shared subscription is at capacity. The receiving node then
+   * delivers to one of its members anyway, and never passes the message on to a third node.
    */
   add(topic: BatchTopic, publication: Publication, force = false): void {
     this.#reserve(this.sizeOf(topic, publication))

@@ -36,8 +36,8 @@ const GROUP: RequestChannel<Uint8Array, Uint8Array> = {
 /** Interval in ms between attempts to forward messages that wait because the link to their node is full. */
 const RETRY_MS = 10
 /**
- * An unacknowledged message of a shared subscription is redelivered to another member. If that fails, it is retried
- * after this many ms. It can fail, for example, while this node cannot confirm that its routing table is current.
+ * Delay in ms before retrying a failed redelivery of a shared subscription's unacknowledged message to another member.
+ * Redelivery can fail, for example, while this node's routing table may be out of date.
  */
 const REDELIVERY_RETRY_MS = 1_000
 /** Timeout for a node's response to a batch of shared-group messages. */
@@ -49,8 +49,8 @@ export interface ForwarderOptions {
   incarnation: number
   table: LocalTable
   /**
-   * Returns the cached result of matching a topic against the subscriptions (`dist.match`). Its `alive` field turns
-   * false when the result becomes outdated, because a matching subscription has changed.
+   * Returns a handle to the cached list of a topic's subscribers. Its `alive` field turns false when a matching
+   * subscription changes.
    */
   matchOf: (tenant: TenantId, topic: string) => { readonly alive: boolean }
   events: Pick<EventBus, 'drop'>
@@ -68,11 +68,8 @@ export interface ForwarderOptions {
 }
 
 /**
- * Forwards messages between this node and the others. It connects {@link PeerSender}, {@link SharedDispatcher} and
- * {@link Receiver} to the RPC layer.
- *
- * The owner must report membership: {@link joined} once RPC knows a node's address, and {@link left} when the node is
- * dead or has left.
+ * Forwards published messages between this node and the others over RPC. The caller must call {@link joined} once RPC
+ * knows a node's address, and {@link left} when that node is dead or has left.
  */
 export class Forwarder implements OtherNodes, MetricSource {
   readonly receipts: Receipts
@@ -199,9 +196,9 @@ export class Forwarder implements OtherNodes, MetricSource {
   }
 
   /**
-   * Returns the handler for message batches that other nodes forward to this one. This node's time-limited right to
-   * serve its sessions (its lease) may have expired while the process was stalled. So check it first, which closes the
-   * affected connections before any message reaches them.
+   * Returns the handler for messages that other nodes forward to this node. It first checks that this node may still
+   * serve its clients, because its lease may have expired during a process stall. If the lease has expired, the
+   * affected clients are disconnected before any message reaches them.
    */
   #receiving(): Receiver {
     const { lease, clock } = this.#options

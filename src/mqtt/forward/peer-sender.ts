@@ -64,8 +64,8 @@ export interface NodeLink {
   /** Schedules a flush of the batch of messages for the target node, at the end of this event loop turn. */
   pending(sender: PeerSender): void
   /**
-   * Reports that forwarded messages are waiting for space in the RPC link. The implementation must then call {@link
-   * PeerSender.tick}, which retries them.
+   * Called when messages for another node must wait because the connection to it is full. The implementation must call
+   * {@link PeerSender.tick} later to retry them.
    */
   waiting(): void
   dropped(reason: DropReason, tenant: TenantId, topic: string, qos: QoS, count: number): void
@@ -77,9 +77,9 @@ export interface NodeLink {
 }
 
 /**
- * What the sender knows about the node that it forwards messages to. `unknown`: the node's address is not known yet,
- * and QoS 1 and 2 messages wait for it. `gone`: the node is dead or has left, so it has no subscribers and publishers
- * do not wait for it.
+ * The state of a node to which messages are forwarded.
+ * - `unknown`: its address is not known yet, so QoS 1 and 2 messages wait.
+ * - `gone`: it is dead or has left, so it has no subscribers and publishers do not wait for it.
  */
 export type NodeState = 'unknown' | 'joined' | 'gone'
 
@@ -112,8 +112,8 @@ export class PeerSender {
   readonly #waiting = new Fifo<Waiting>()
   #waitingBytes = 0
   /**
-   * The bytes in the RPC link's send buffer, read once at the start of each batch. It is used to check the buffer
-   * limits without querying the link for every message.
+   * The number of bytes waiting to be sent to the target node. It is read once per batch, so that checking the buffer
+   * limits needs no call for each message.
    */
   #linkBytes = 0
   #flushScheduled = false

@@ -11,8 +11,8 @@ export interface ReceiptPorts {
    */
   isFlowing(node: string): boolean
   /**
-   * Sends an RPC request on the same ordered link as the message batches, so that its response proves that they have
-   * arrived.
+   * Sends a request to `node` on the same ordered connection as the forwarded publishes. Its response therefore proves
+   * that all earlier publishes have arrived.
    */
   request(node: string, batch: Uint8Array, deadlineMs: number, onResponse: (error: Error | null) => void): void
   /**
@@ -23,14 +23,14 @@ export interface ReceiptPorts {
 }
 
 /**
- * Obtains receipts, which confirm that another node has passed forwarded messages on to its subscribers. A PUBACK waits
- * for them. Otherwise the publisher's next message could take another path through the cluster and overtake this one.
+ * Delays a PUBACK until other nodes confirm that they have passed the forwarded message to their subscribers. Otherwise
+ * the publisher's next message could take another path through the cluster and overtake this one.
  *
- * To request a receipt, this node sends an empty batch after the messages. The connection preserves order, so the
- * response to that batch proves that the messages have arrived. At most one is sent to each node per event loop turn.
+ * The confirmation is the response to an empty batch, sent after the messages on the same ordered connection. At most
+ * one such batch goes to each node per event loop turn.
  *
- * If a node misses the deadline for a receipt, PUBACKs stop waiting for it until it responds in time again. A stalled
- * node therefore delays publishers only once.
+ * A node that misses the deadline is not awaited until it responds in time again, so a stalled node delays publishers
+ * only once.
  */
 export class Receipts implements DeliveryReceipts {
   readonly #ports: ReceiptPorts

@@ -172,8 +172,8 @@ export class SharedDispatcher {
   }
 
   /**
-   * Used when no member of the shared subscription had capacity for this message. Returns a reachable node that can be
-   * forced to take it: one that declined it or was skipped as full. Returns null if there is none.
+   * Picks a node that must accept a shared subscription's message even though all subscribers are at capacity. Returns
+   * a reachable node that declined the message or was skipped as full, or null if there is none.
    */
   #findFullNode({ groupMessage, tried, full }: Offer): string | null {
     for (const member of groupMessage.group.members) {

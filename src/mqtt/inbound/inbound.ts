@@ -49,8 +49,8 @@ import { RefusedPublishes } from './refused-publishes.ts'
 const REMOTE_RUN_BYTES_MAX = 16 * 1024
 
 /**
- * Each client may have only a limited number of bytes in unacknowledged publishes. If all clients together exceed that
- * per-client limit times this factor, the node is backlogged and lowers the limit for every client.
+ * A node is backlogged when the unacknowledged publishes of all its clients exceed this multiple of the byte limit for
+ * one client. It then lowers that limit for every client.
  */
 const NODE_BACKLOG_FACTOR = 4
 
@@ -102,8 +102,8 @@ export class Inbound implements PublishHandler, PublishOrder {
   /** Tracks the client's failed publishes, to keep later ones in order. Allocated when the first publish fails. */
   #refusals: RefusedPublishes | null = null
   /**
-   * Set if a publish waited in vain for confirmation that this node's routing table is current (a lease). Until
-   * `untilMs`, later publishes fail immediately with the same `error` instead of waiting too.
+   * Set if a publish timed out waiting for this node's routing table to be confirmed as current. Until `untilMs`, later
+   * publishes fail immediately with the same `error` instead of waiting too.
    */
   #noLease: { error: Error; untilMs: number } | null = null
   /** The topic aliases that the client has set. An alias maps to null if its topic name was refused. */
@@ -213,8 +213,8 @@ export class Inbound implements PublishHandler, PublishOrder {
       const allowed = this.#authorizer.check(slot.entry.topic, view.qos as QoS, view.retain)
       if (allowed !== true) return this.#denyOrAwait(slot, allowed)
     }
-    // A node that has just started may still be loading the subscriptions. Hold a QoS 0 publish until they are loaded.
-    // To keep the hot path fast, check this only for a topic whose subscribers are not cached yet.
+    // A node that has just started may still be loading the subscriptions, so a QoS 0 publish must wait for them. To
+    // keep the hot path fast, this is checked only when a topic's subscribers are not cached.
     if (slot.entry.derived === null && view.qos === 0 && this.#services.dist.isStarting?.(this.#client.tenant)) {
       return this.#awaitFirstRoutes(slot)
     }
@@ -323,9 +323,9 @@ export class Inbound implements PublishHandler, PublishOrder {
     const { qos, packetId } = view
     const { router } = this.#services
     const type = qos === 1 ? PACKET.PUBACK : PACKET.PUBREC
-    // A QoS 1 or 2 publish waits until this node's routing table is guaranteed to be current, and is refused if that
-    // wait fails. The exception is a QoS 2 publish that a persistent session resends. Its first attempt may have stored
-    // a record for detecting duplicates, and after a refusal that record would never be deleted.
+    // A QoS 1 or 2 publish must wait until this node's routing table is known to be current, and is refused if that
+    // fails. A QoS 2 publish that a persistent session resends is exempt. Refusing it could leave the
+    // duplicate-detection record of its first attempt in storage permanently.
     const isNumbered = qos === 2 && view.dup && this.#client.persistent
     if (qos > 0 && !isNumbered && !router.hasMatchLease(this.#client.tenant)) return this.#awaitRoutes(slot)
     if (qos > 0 && this.#refusals?.affects(packetId, slot.entry.topic)) {
@@ -390,8 +390,8 @@ export class Inbound implements PublishHandler, PublishOrder {
   }
 
   /**
-   * Returns true if a QoS 2 publish is new and from a clean session, in which case the caller must route it. Otherwise
-   * this method handles the publish itself and returns false.
+   * Checks an incoming QoS 2 publish, and returns true if the caller must route it. Returns false for a duplicate or a
+   * publish from a persistent session, which this method handles itself.
    */
   #isNewQos2(slot: TopicSlot, packetId: number): boolean {
     if (this.#client.owner !== null && this.#client.persistent) {
@@ -469,8 +469,7 @@ export class Inbound implements PublishHandler, PublishOrder {
   }
 
   /**
-   * Routes a publish that could not be routed when it arrived. It was waiting for authorization, for an up-to-date
-   * routing table, or for the session store to record that an earlier publish was refused.
+   * Routes a publish that had to wait, for example for authorization or for an up-to-date routing table.
    * @param hasLease true if this node's routing table has just been confirmed as current
    */
   #publishLate(message: Message, packetId: number, dup: boolean, hasLease: boolean): void {
@@ -677,8 +676,8 @@ export class Inbound implements PublishHandler, PublishOrder {
     const client = this.#client
     if (packetIds.length === 0 || client.session.state !== 'open') return
     if (client.version === 5) return this.#ensureRefusals().inherit(packetIds)
-    // The session has stored the packet ids of publishes that were refused over MQTT 5. The client has now resumed it
-    // with MQTT 3.x, which has no way to refuse a publish. The stored ids are of no use there, so delete them.
+    // Delete the stored packet ids of publishes that were refused over MQTT 5. The client has resumed its session with
+    // MQTT 3.x, which cannot refuse a publish, so the ids are of no use.
     const store = refusalStore(this.#services.inbox, client.owner!)
     for (const packetId of packetIds) store.remove(packetId).catch((error: unknown) => client.closeOnError(error))
   }
@@ -700,9 +699,8 @@ export class Inbound implements PublishHandler, PublishOrder {
   }
 
   /**
-   * After a publish fails, the client's later publishes on the same topic normally fail too, so that they cannot
-   * overtake its retry. This returns false for the one exception: an MQTT 5 client that exceeded a quota may continue
-   * with messages that fit the quota.
+   * Whether the client's later publishes on a topic must fail after this error, so that they cannot overtake the failed
+   * one's retry. False only for an MQTT 5 client that exceeded a quota, which may continue with messages that fit it.
    */
   #blocksLaterPublishes(error: Error): boolean {
     return this.#client.version < 5 || !(error instanceof BrokerError && error.code === 'QUOTA_EXCEEDED')

@@ -49,15 +49,15 @@ interface Failure extends PendingPublish {
 }
 
 /**
- * Handles the QoS 2 publishes that a client with a persistent session sends. Each publish gets a number, which is
- * committed before the message is routed. Subscribers' queues use that number to drop a retransmission as a duplicate.
+ * Handles QoS 2 publishes from a client with a persistent session. Each publish gets a number that is committed before
+ * routing, so that subscribers' queues can drop a retransmission as a duplicate.
  *
- * A publish may have to wait until this node's routing table is confirmed to be current. If the connection closes
- * meanwhile, that publish and all later ones are abandoned, and their numbers are released. This is safe because no
- * subscriber has seen them, and the client retransmits them in order.
+ * If the connection closes while a publish waits for an up-to-date routing table, that publish and all later ones are
+ * abandoned. Their numbers can be released, because no subscriber has seen them and the client retransmits them in
+ * order.
  *
- * If a publish fails, an MQTT 5 client gets a PUBREC with an error code. `refused-publishes.ts` then keeps that
- * client's later publishes in order.
+ * If a publish fails, an MQTT 5 client gets a PUBREC with an error code. `refused-publishes.ts` keeps its later
+ * publishes in order.
  */
 export class Qos2Inbound {
   readonly #client: ClientInfo
@@ -101,24 +101,23 @@ export class Qos2Inbound {
             message,
             { publisher: owner.inbox, ...assigned },
             (error, matched) => {
-              // Some subscribers may have received the message even though routing failed. So keep the publish's
-              // deduplication number. If the client retransmits, their queues then recognize the duplicate and drop it.
+              // Routing failed, but some subscribers may have the message. Keep the publish's deduplication number, so
+              // that their queues drop a retransmission.
               if (error !== null) fail(error, true)
               else settle(null, matched)
             },
           )
         })
       },
-      // Despite the error, the session may already store a number that identifies this publish for deduplication. Keep
-      // that number, so that a retransmission gets the same one and is recognized as a duplicate.
+      // Despite the error, the session may have stored this publish's deduplication number. Keep the number, so that a
+      // retransmission is recognized as a duplicate.
       (error: Error) => fail(error, true),
     )
   }
 
   /**
-   * Records that a QoS 2 publish is being refused with a negative PUBREC. If that PUBREC is lost, the client
-   * retransmits the publish. The session therefore stores a hash of the message, so that a retransmission is recognized
-   * and gets the same sequence number for deduplication.
+   * Call this when a QoS 2 publish is refused with a negative PUBREC. The client retransmits if that PUBREC is lost.
+   * The session therefore stores a hash of the message, so that the retransmission gets the same deduplication number.
    */
   refusalSent(owner: SessionHandle, packetId: number): void {
     const failure = this.#failed.get(packetId)

@@ -36,9 +36,9 @@ interface Refusal {
   /** The sequence number of the refused publish among all publishes of its connection. */
   readonly position: number
   /**
-   * True if later publishes on this refused publish's topic must fail too, so that they cannot overtake it. It is
-   * cleared once the negative acknowledgement is sent. It is never set for a publish that failed only because of this
-   * rule.
+   * True while later publishes on the same topic must be refused too, so that they cannot overtake this refused
+   * publish. That lasts until the negative acknowledgement is sent. A publish that is refused only for this reason does
+   * not block others.
    */
   blocksNew: boolean
   /**
@@ -100,18 +100,17 @@ export class RefusedPublishes {
   }
 
   /**
-   * A new publish must sometimes fail because the broker refused an earlier one, so that messages stay in order.
-   * Returns true if such an earlier publish had this packet id or topic. The caller must then call {@link store} and
-   * {@link errorFor} before routing the new one.
+   * True if the broker refused an earlier publish with this packet id or topic, so that the new publish might break
+   * message order. The caller must then call {@link store} and {@link errorFor} before routing it.
    */
   affects(packetId: number, topic: string): boolean {
     return this.#retransmitted.has(packetId) || this.#blocking.has(topic)
   }
 
   /**
-   * Saves the packet ids of the refused publishes on `topic` to the stored session. The next publish on the topic must
-   * wait for the returned promise. Returns null if there is nothing to save. The promise never rejects. If the write
-   * fails, publishes on the topic keep failing.
+   * Saves the packet ids of the publishes refused on `topic` in the persistent session, so that their retransmissions
+   * cannot arrive out of order. The next publish on the topic must wait for the returned promise, which never rejects.
+   * Returns null if there is nothing to save. If the write fails, publishes on the topic keep failing.
    */
   store(topic: string): Promise<void> | null {
     const store = this.#store
@@ -122,8 +121,8 @@ export class RefusedPublishes {
       await store.add(refusal.packetId)
       this.#unblock(refusal)
     })
-    // While these packet ids are being written to the session, the broker may refuse more publishes on the topic. So
-    // call `store` again afterwards, to save their ids too.
+    // Repeat after the write, because the broker may have refused more publishes on this topic in the meantime. Their
+    // packet ids must be saved too.
     return Promise.all(writes).then(() => this.store(topic) ?? undefined, ignore)
   }
 
@@ -163,9 +162,8 @@ export class RefusedPublishes {
   }
 
   /**
-   * Forgets the refused publishes that the client will not retransmit. Called for each incoming PUBLISH, because a
-   * PUBLISH can prove that the client has received earlier negative acknowledgements, for example by reusing a packet
-   * id.
+   * Forgets the refused publishes that the client will not retransmit. An incoming PUBLISH can prove that the client
+   * has received the refusal, for example by reusing the packet id.
    */
   #forgetReceived(packetId: number, dup: boolean, position: number): void {
     if (dup && this.#inherited.delete(packetId)) this.#retransmitted.add(packetId)

@@ -49,8 +49,8 @@ export interface AttachingClient extends Client, LocalClient, ClaimedConnection 
   /** Registers an AbortController to abort when the client's connection closes. Null removes it. */
   abortOnClose(controller: AbortController | null): void
   /**
-   * Stops or resumes all reads from and writes to the client. A node's right to serve a stored session (its lease) must
-   * be renewed regularly. The client is suspended while that renewal is overdue.
+   * Stops or resumes all reads from and writes to the client. A client is suspended while this node is late in renewing
+   * its lease to serve the client's session.
    */
   suspend(isSuspended: boolean): void
 }
@@ -129,9 +129,8 @@ export async function attach(
     }
     const connect = dropsWill ? { ...packet, will: null } : packet
     const key = { tenant: client.tenant, inbox: agreement.clientId as InboxId }
-    // Wait for the session's storage to be available before doing anything else. On a node that is cut off from the
-    // cluster, this refuses the client after one timeout. Without it, each of the following steps would time out in
-    // turn.
+    // First wait until the range that stores the session is reachable. A node that is cut off from the cluster then
+    // refuses the client after one timeout, instead of one per step.
     if (needsStoredSession(agreement, connect)) await services.inbox.ready(key, READY_MS)
     if (client.session.state === 'closed') return CLIENT_LEFT
     // There is no await between checking the connection quota and registering the client, so concurrent CONNECTs cannot

@@ -25,8 +25,8 @@ export interface SweptClient extends Pick<ClientInfo, 'traffic' | 'quota'> {
 export type SweepServices = Services<'clock' | 'defer'>
 
 /**
- * One pass over all connections that checks deadlines and adds up buffered bytes. It runs in slices and yields to the
- * event loop between them: in a single step, 15,000 idle clients would delay all messages by 5 ms (bench: `isolation`).
+ * Checks the deadlines of all connections and adds up their buffered bytes. The work is spread over several event loop
+ * turns, because 15,000 idle clients would otherwise delay all messages by 5 ms (bench: `isolation`).
  */
 export class ConnectionSweep {
   readonly #services: SweepServices
@@ -38,8 +38,8 @@ export class ConnectionSweep {
   #heldBytes = 0
 
   /**
-   * @param round the number of this pass over all connections. Each pass sums up the memory use of every tenant, and a
-   * new number starts a new sum.
+   * @param round numbers this periodic check of all connections, so that each check totals the tenants' memory use from
+   * zero
    */
   constructor(connections: Pick<SlotList<SweptClient>, 'slots' | 'size'>, services: SweepServices, round: number) {
     this.#services = services
@@ -50,9 +50,9 @@ export class ConnectionSweep {
   }
 
   /**
-   * Checks the next slice of connections, and schedules the rest for later event loop turns.
-   * @param done receives the total of bytes buffered for all clients; called synchronously if one slice covers all
-   * connections
+   * Checks the keep-alive of some connections now, and schedules the rest for later event loop turns.
+   * @param done receives the total of bytes buffered for all clients; called synchronously if no connections are left
+   * for later
    */
   run(done: (heldBytes: number) => void): void {
     const due = (this.#size * (this.#services.clock.monotonic() - this.#beganMs)) / SWEEP_MS

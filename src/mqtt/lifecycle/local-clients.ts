@@ -8,8 +8,9 @@ export interface LocalClient {
 }
 
 /**
- * The clients connected to this node, with at most one connection per tenant and client id. A new connection replaces
- * the entry immediately, so the last of several wins, and then waits until the previous one has detached its session.
+ * The clients connected to this node, with at most one connection per tenant and client id. In a session takeover, the
+ * new connection is listed immediately, so that the latest always wins. It then waits for the previous connection to
+ * release the session.
  */
 export class LocalClients<Entry extends LocalClient = LocalClient> {
   readonly #tenants = new Map<TenantId, Map<string, Slot<Entry>>>()

@@ -146,10 +146,9 @@ export class Redirector {
   }
 
   /**
-   * Yields the connections that were accepted before the redirect request began, in the order in which to redirect
-   * them. Clients whose will has no delay come last, because disconnecting them publishes the will. Within each of
-   * these two groups, MQTT 5 clients come first. A null value means that the scan should pause until the next timer
-   * tick.
+   * Yields the connections to redirect to other nodes: those accepted before the request began. Clients whose will has
+   * no delay come last, because disconnecting them publishes the will. Otherwise, MQTT 5 clients come first. Yields
+   * null to pause the scan until the next timer tick.
    */
   *#candidatesInOrder(): Generator<Redirectable | null> {
     let seen = 0

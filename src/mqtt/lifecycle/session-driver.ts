@@ -43,10 +43,9 @@ const SETTLE_MS = 1000
  */
 const RATE_WAIT_MS = 1_000
 /**
- * A CONNECT that exceeds the tenant's connection rate first waits `RATE_WAIT_MS`. It then waits up to this much longer,
- * at lower priority, before it is refused. A refused client would retry, and a retry costs as much as an accepted
- * CONNECT, so waiting is cheaper (bench: `isolation`). The total stays below a typical client timeout of 10 s, so the
- * client still receives the reason code.
+ * The extra time that a CONNECT over the tenant's rate limit waits at low priority, after `RATE_WAIT_MS`, before it is
+ * refused. Waiting is cheaper than refusing, because a refused client retries (benchmark `isolation`). The total stays
+ * below a typical client timeout of 10 s, so that the client still receives the reason code.
  */
 const STANDBY_MS = 7_000
 
@@ -74,11 +73,11 @@ export type DriverServices = Services<
   SubscriptionServices & { clientEvents: ClientEvents }
 
 /**
- * Runs one client connection from accept to close. It feeds inputs to the session state machine, and does the I/O that
- * the state machine requests: authenticating the client, and attaching, opening and detaching its session.
+ * Runs one client connection from accept to close. It feeds inputs to the MQTT session state machine and performs the
+ * I/O that this requests, such as authentication and opening the stored session.
  *
- * When the session opens, it creates the handlers for publishes, deliveries and subscriptions. These handlers see this
- * class only through the `Client` interface, whose getters are called for every packet.
+ * The handlers for publishes, deliveries and subscriptions see this class only as a `Client`. They call its getters for
+ * every packet.
  */
 export class SessionDriver implements SessionHandler, AttachingClient {
   readonly socket: ConnectionInfo
@@ -266,9 +265,8 @@ export class SessionDriver implements SessionHandler, AttachingClient {
   step(input: Input): void {
     const session = this.#session
     const effects = session.step(input, this.#services.clock.monotonic())
-    // Output to a client is held back while this node's lease to serve the session is overdue for renewal. If the
-    // connection closes in that state, another connection may already own the session. So drop the held output and send
-    // only the DISCONNECT.
+    // Packets for a client are held back while this node cannot confirm that it still owns the client's session. On
+    // close, drop them and send only the DISCONNECT, because another connection may own the session by now.
     if (session.state === 'closed') this.#connection.output.discardSuspended()
     for (const effect of effects) {
       if (effect.type !== 'send') this.#perform(effect)
@@ -278,7 +276,7 @@ export class SessionDriver implements SessionHandler, AttachingClient {
     }
   }
 
-  /** Sets the callback for the last step of closing, after the client's session is detached. */
+  /** Sets the callback that runs when the connection has closed and no longer owns the client's session. */
   whenReleased(callback: () => void): void {
     this.#onReleased = callback
   }
@@ -450,9 +448,9 @@ export class SessionDriver implements SessionHandler, AttachingClient {
   }
 
   /**
-   * Calls `proceed` once the tenant's connection rate limit allows it, or refuses the client. Waiting connections
-   * resume one per event loop turn, even when all are refused together. Hundreds may be waiting, so this uses
-   * callbacks: promises would add objects for every garbage collection to copy.
+   * Calls `proceed` once the tenant's connection rate limit allows it, or refuses the client. Only one waiting
+   * connection resumes per event loop turn. It uses callbacks because promises for hundreds of waiting connections
+   * would slow down garbage collection.
    */
   #withinConnectRate(proceed: () => void): void {
     const { clock, readScheduler } = this.#services
@@ -473,8 +471,8 @@ export class SessionDriver implements SessionHandler, AttachingClient {
   }
 
   /**
-   * Binds an authenticated client to its session, and passes the outcome to the session state machine. No packets are
-   * read from the client meanwhile.
+   * Creates or resumes the session of an authenticated client, and passes the outcome to the session state machine. No
+   * packets are read from the client meanwhile.
    * @param generation the version of the ACL rules at the time the client authenticated
    */
   #attach({ agreement, packet }: Extract<Effect, { type: 'attach' }>, generation: number): void {
@@ -526,9 +524,8 @@ export class SessionDriver implements SessionHandler, AttachingClient {
   }
 
   /**
-   * Flushes and closes the socket. The client may have sent a DISCONNECT that is still unread and that discards its
-   * will. So if it has a will, this also searches the unread input, and resolves with true if it finds such a
-   * DISCONNECT.
+   * Flushes and closes the client's socket. If the client has a will, resolves with true when the unread input contains
+   * a DISCONNECT that discards the will.
    */
   #endSocket(effect: Close): Promise<boolean> | null {
     const connection = this.#connection
@@ -583,7 +580,10 @@ export class SessionDriver implements SessionHandler, AttachingClient {
     this.#onReleased?.()
   }
 
-  /** Detaches the stored session of a closed connection, and decides whether its will is discarded. Never rejects. */
+  /**
+   * Marks the stored session of a closed connection as offline, and decides whether its will is discarded. Never
+   * rejects.
+   */
   async #detach(owner: SessionHandle, effect: Close, unreadDisconnect: Promise<boolean> | null): Promise<void> {
     const { inbox, log } = this.#services
     const { expirySeconds, discardWill } = effect.detach

@@ -3,9 +3,8 @@ import type { MetricSource } from '../../base/metrics.ts'
 import type { Handle } from './node-internals.ts'
 
 /**
- * A byte stream to a client, independent of TCP, TLS or WebSocket. The handlers are plain fields instead of an event
- * emitter. The connection must assign them in the call that gives it the transport, because reading starts after that
- * call.
+ * A byte stream to a client, independent of TCP, TLS or WebSocket. Its handlers are plain fields, which must be
+ * assigned synchronously on receiving the transport, because reading starts right afterwards.
  */
 export interface Transport {
   /**

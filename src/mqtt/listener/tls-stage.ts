@@ -100,9 +100,8 @@ export class TlsStage {
   }
 
   /**
-   * Admits a TLS handshake under the limit on concurrent handshakes. Once its ClientHello arrives, it is queued for a
-   * second limit, on the handshakes started per event loop turn. That limit applies only then because the CPU work
-   * begins with the ClientHello.
+   * Counts a TLS handshake against the limit on concurrent handshakes. A second limit, on handshakes started per event
+   * loop turn, applies only once the ClientHello arrives, because the CPU work begins then.
    */
   #acquireSlot(handshake: Handshake): void {
     const { socket } = handshake

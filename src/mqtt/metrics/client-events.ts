@@ -172,15 +172,14 @@ export interface PublishedMessage {
 }
 
 /**
- * The reason that a disconnect event reports when the client or the network ended the connection. The reason code in a
- * client's DISCONNECT is ignored, because it does not describe a decision of the broker.
+ * The reason reported in a disconnect event when the client or the network ended the connection. It does not depend on
+ * the reason code in the client's DISCONNECT.
  */
 const REASON_BY_INITIATOR = { client: 'by-client', network: 'connection-lost' } as const
 
 /**
- * Returns the reason to show in a disconnect event when the broker closed the connection. Events normally show reason
- * code 0x80 as `connection-lost`. If the broker itself chose that code, the cause was an internal error, so the event
- * shows `internal`.
+ * Returns the reason for a disconnect event when the broker closed the connection. `connection-lost` (0x80) becomes
+ * `internal`, because from the broker that code means an internal error.
  */
 function brokerReason<Reason extends string>(reason: Reason): Reason | 'internal' {
   return reason === 'connection-lost' ? 'internal' : reason

@@ -4,7 +4,9 @@ import { REASON } from '../codec/index.ts'
 type Refused = EventDetail<'client.refused'>['reason']
 type Ended = EventDetail<'client.disconnected'>['reason']
 
-/** Event reasons shared by `client.refused` and `client.disconnected`, by MQTT 5 reason code. */
+/**
+ * Maps MQTT 5 reason codes to the reasons reported in both the `client.refused` and the `client.disconnected` event.
+ */
 const COMMON = [
   [REASON.UNSPECIFIED_ERROR, 'connection-lost'],
   [REASON.MALFORMED_PACKET, 'malformed'],

@@ -33,9 +33,8 @@ export class TenantTraffic implements MetricSource {
   }
 
   /**
-   * Returns the object that holds a tenant's traffic counters. If the tenant has its own metrics label, the object
-   * stays the same while the tenant has clients. All other tenants share one object, but may get their own on a later
-   * call.
+   * Returns a tenant's traffic counters. A tenant with its own metrics label keeps the same object for as long as it
+   * has clients. All other tenants share one object, but may get their own on a later call.
    */
   of(tenant: TenantId): TrafficCounters {
     if (tenant !== this.#lastTenant) {

@@ -107,8 +107,8 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   }
 
   deliver(message: Publication, target: LocalTarget): void {
-    // Check the ACL here only for shared subscriptions, whose receiver is chosen per message. Ordinary subscriptions
-    // were already checked when the topic's list of receivers was built.
+    // Check the ACL here only for shared subscriptions, because their subscriber is chosen per message. Other
+    // subscriptions were checked when the topic's subscribers were looked up.
     if (this.filtersDeliveries && target.group !== null && !this.mayReceive(message.topic)) {
       return this.#reportDenied(message.topic, message.qos)
     }
@@ -123,9 +123,8 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   }
 
   /**
-   * Removes a queued message if the client's ACL denies its topic. A QoS 2 message is special if an earlier connection
-   * may have sent it, because the client may still hold its packet id. A PUBREL is then sent instead, which frees the
-   * id without revealing the message.
+   * Drops a queued message if the client's ACL denies its topic. If it has QoS 2 and may have been sent before, a
+   * PUBREL is sent instead. That frees the packet id at the client without revealing the message.
    */
   #filterEntry(feed: Feed, entry: FeedEntry, queue: 'own' | 'shared'): FeedEntry | [] {
     const { message, qos, dup, packetId, sequence } = entry
@@ -190,8 +189,8 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   }
 
   /**
-   * Call this when a SUBSCRIBE begins. It prepares and returns the object that sends retained messages to the client.
-   * When the SUBSCRIBE is finished, call that object's `settled` method.
+   * Returns the stream that sends retained messages for the client's new subscriptions. Call this when a SUBSCRIBE
+   * begins, and call the stream's `settled` method when the SUBSCRIBE is finished.
    */
   expectRetained(filters: SubscribedFilters): RetainedStream {
     if (this.#retained === null) {

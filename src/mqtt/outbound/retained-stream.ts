@@ -21,8 +21,8 @@ const PAGE_BYTES = 128 * 1024
  */
 const QUEUED_MAX = 128
 /**
- * While a client receives retained messages, the broker tracks its live messages by topic, so that an older retained
- * message never follows a newer live one. This is the maximum number of tracked topics.
+ * Maximum number of topics on which newly published messages are tracked while a client receives retained messages. The
+ * tracking keeps an older retained message from following a newer message on its topic.
  */
 const LIVE_TOPICS_MAX = 10_000
 /**
@@ -39,9 +39,8 @@ export interface RetainedTarget {
   readonly output: Readonly<Pick<WriteBuffer, 'waitingBytes' | 'queued'>>
   readonly outputBytesMax: number
   /**
-   * Called when the sending of retained messages to the client starts or ends. In between, every newly published
-   * message for the client must be reported to {@link RetainedStream.noteLive}. That keeps an older retained message on
-   * the same topic from being sent after it.
+   * Called when the sending of retained messages to the client starts or ends. In between, newly published messages
+   * must be reported to {@link RetainedStream.noteLive}, so that no older retained message follows them.
    */
   setStreaming(streaming: boolean): void
 }
@@ -127,8 +126,8 @@ export class RetainedStream {
   }
 
   /**
-   * Marks the end of a SUBSCRIBE whose start was reported with {@link expect}. Call it after adding the filters of that
-   * SUBSCRIBE.
+   * Reports that a SUBSCRIBE is finished, so no further filters of it will need retained messages. Call it once for
+   * each call of {@link expect}.
    */
   settled(): void {
     this.#expected--
@@ -164,10 +163,10 @@ export class RetainedStream {
   }
 
   /**
-   * Filters the messages that were read from a persistent session's queue. It removes a retained message in two cases:
-   * - It is outdated, because the client is getting a newer message on the same topic.
-   * - An earlier connection queued it, but closed before it had sent all retained messages. This connection fetches
-   *   them all again, so it would be a duplicate.
+   * Removes unwanted retained messages from those read from a persistent session's queue. A retained message is removed
+   * if:
+   * - the client is getting a newer message on the same topic, or
+   * - an earlier connection queued it, and this connection fetches all retained messages again anyway.
    */
   filterEntries(feed: Feed, entries: readonly FeedEntry[]): readonly FeedEntry[] {
     const { tailAtAttach = 0 } = this.#client.owner!
@@ -183,19 +182,18 @@ export class RetainedStream {
       if (isSkipped) feed.acknowledge(sequence)
       return !isSkipped
     })
-    // The entries just read from the session's queue may include the last retained message, so check whether all are
-    // now sent. Checking only when a write to the queue is confirmed is not enough. With a leader on another node, that
-    // confirmation can arrive before the message is read back.
+    // Check whether all retained messages have now been sent. Checking only when they are written to the session's
+    // queue is not enough, because a write may be confirmed before its message is read for delivery.
     this.#idle()
     return left
   }
 
   /**
-   * Removes a retained message from the list of those that wait in the session's queue, because it has now been read
-   * for delivery. Returns false if it is not in the list, which means that this connection did not queue it.
+   * Records that a retained message has been read from the session's queue for delivery. Returns false if this
+   * connection did not queue it.
    *
-   * The messages before it in the list are removed too. The queue delivers in order, so it must have dropped them when
-   * it was full.
+   * Retained messages that were queued earlier are no longer awaited. The queue delivers in order, so it must have
+   * dropped them when it was full.
    */
   #arrived(name: string): boolean {
     const at = this.#waiting.findIndex((queued) => queued.name === name)
@@ -353,8 +351,8 @@ export class RetainedStream {
       const at = results?.[0] === 'ok' ? -1 : this.#waiting.indexOf(queued)
       if (at >= 0) this.#waiting.splice(at, 1)
       if (error !== null) this.#enqueueFailed(write, error)
-      // The retained message was not queued, because the session's queue is full. The stored subscription keeps its
-      // `pending` flag, so the session's next connection sends its retained messages again.
+      // The session's queue is full, so this retained message was not queued. The subscription stays marked as
+      // incomplete, so that its retained messages are sent again when the client reconnects.
       else if (at >= 0) this.#pendingFilters.delete(job.filter)
       this.wake()
       this.#idle()

@@ -9,11 +9,9 @@ const CHECK_INTERVAL_MS = 1_000
 export type AckTimeoutServices = Services<'clock' | 'dist' | 'inbox' | 'log' | 'node' | 'table'>
 
 /**
- * Detects a member of an ordered shared subscription that has stopped acknowledging. All messages of one publisher go
- * to the same member, so that member would block them. After `groupSilenceSecondsMax`, they go to other members until
- * it acknowledges again.
- *
- * This class monitors only members with a clean session. The reader of the group's stored queue monitors the others.
+ * Detects a clean-session subscriber of an ordered shared subscription (`$oshare`) that has stopped acknowledging. All
+ * messages of one publisher go to the same subscriber, so it would block them. After `groupSilenceSecondsMax`, they go
+ * to other subscribers until it acknowledges again. Persistent sessions are monitored elsewhere.
  */
 export class SharedAckTimeout {
   readonly #client: ClientInfo
@@ -63,9 +61,8 @@ export class SharedAckTimeout {
     if (inFlight === 0 || this.#reads.paused || acknowledged !== this.#acknowledged) this.#sinceMs = nowMs
     this.#acknowledged = acknowledged
     const silenceMs = session.settings!.groupSilenceSecondsMax * 1_000
-    // If the client has acknowledged nothing for too long, stop giving it messages of ordered shared subscriptions. Its
-    // oldest unacknowledged message may have been sent up to one check interval after the timer started, so add that
-    // interval to the timeout.
+    // Stop sending `$oshare` messages to a client that has acknowledged nothing for too long. The timeout is extended
+    // by one check interval, because the timer may have started that long before the message was sent.
     if (silenceMs > 0 && nowMs - this.#sinceMs >= silenceMs + CHECK_INTERVAL_MS) void this.#suspend(acknowledged)
     else if (this.#isSilent) this.#reinstate()
   }

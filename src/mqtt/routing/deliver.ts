@@ -21,8 +21,8 @@ export function deliverLocal(publication: Publication, fanout: Fanout): void {
 }
 
 /**
- * Charges `bytes` per subscriber to the tenant's fan-out rate limit. If the limit is exceeded, counts the messages as
- * dropped for every subscriber and returns false.
+ * Checks that sending `bytes` to every subscriber stays within the tenant's fan-out rate limit, and charges the limit.
+ * Otherwise returns false and counts the messages as dropped for every subscriber.
  */
 export function mayFanOut(
   { targets, rate }: Fanout,

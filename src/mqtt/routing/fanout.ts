@@ -6,15 +6,12 @@ import type { LocalTable, MessageWatch } from './local-table.ts'
 import type { NodeRoute, OtherNodes } from './remote-route.ts'
 import { type LocalTarget, type Subscriber, toTarget } from './subscriber.ts'
 
-/**
- * The subscription routes that match a topic. The topic's list of receivers ({@link Fanout}) is built from them. They
- * come from a local lookup or from another node.
- */
+/** The subscriptions that match a topic, as found by a local lookup or reported by another node. */
 export type FanoutEntry = Pick<TopicEntry, 'tenant' | 'topic' | 'nodes' | 'inboxes' | 'groups' | 'plugins'>
 
 /**
- * Estimated memory use in bytes. The three constants are for an empty {@link Fanout}, for each subscriber in it, and
- * for each further subscription of a subscriber that has several matching ones.
+ * Estimated memory in bytes of a topic's cached subscriber lists: the fixed overhead, each subscriber, and each
+ * additional matching subscription of the same subscriber.
  */
 const FANOUT_BYTES = 400
 const TARGET_BYTES = 110
@@ -27,8 +24,8 @@ const OVERLAPPING_BYTES = 24
 const WIDE = 1_000
 
 /**
- * The receivers of one topic, grouped for fast delivery. This object is cached with the topic's matched routes (in
- * `TopicEntry.derived`). Both are discarded when the subscriptions change.
+ * The subscribers of one topic, grouped for fast delivery. The result is cached per topic until the subscriptions
+ * change.
  */
 export class Fanout {
   /**
@@ -46,14 +43,11 @@ export class Fanout {
   readonly targets: LocalTarget[] = []
   /** Routes to the other nodes that have subscribers. */
   readonly remotes: NodeRoute[] = []
-  /** The node id for each element of {@link remotes}, at the same index. */
+  /** The ids of the other nodes that this topic's messages are forwarded to, in the same order as {@link remotes}. */
   readonly remoteNodes: string[] = []
   /** The tenant's quota on delivered bytes per second. Deliveries to subscribers on this node count against it. */
   readonly rate: RateQuota
-  /**
-   * The approximate memory, in bytes, that this list of a topic's receivers uses. The cache in {@link inserts} is not
-   * counted.
-   */
+  /** The approximate memory in bytes of this topic's cached subscriber lists, not counting {@link inserts}. */
   bytes = FANOUT_BYTES
   /** Some subscribers are all sent the same encoded packet. This is the smallest Maximum Packet Size among them. */
   packetBytesMax = Number.POSITIVE_INFINITY
@@ -79,16 +73,15 @@ export class Fanout {
    */
   readonly wide: boolean
   /**
-   * Caches which stored session queues receive this topic's messages. There is one list for each combination of QoS and
-   * RETAIN. The whole cache is null if the receivers can differ from message to message, as with shared subscriptions
-   * or No Local.
+   * Caches which persistent sessions receive this topic's messages, with one list per combination of QoS and RETAIN.
+   * Null if the recipients can differ from message to message, as with shared subscriptions or No Local.
    */
   readonly inserts: (readonly InsertTarget[] | null)[] | null
   /** The connector queues that receive this topic's messages, or null if there are none. */
   readonly connectors: readonly MatchedInbox[] | null
   /**
-   * Reports whether any event listener wants an event for each delivered message. If so, messages go to each subscriber
-   * individually through `deliver`, instead of as one shared packet.
+   * Reports whether any event listener wants an event for each delivered message. If so, each subscriber is served
+   * individually, instead of all being sent the same encoded packet.
    */
   readonly watch: MessageWatch
 

@@ -6,8 +6,8 @@ import type { Publication } from './publication.ts'
 import type { Subscriber } from './subscriber.ts'
 
 /**
- * A placeholder output buffer that is never written to, because an internal subscriber gets all its messages through
- * `deliver`.
+ * A dummy socket buffer for subscribers inside the broker. Nothing is written to it, because they receive messages as
+ * objects.
  */
 const NO_OUTPUT = new WriteBuffer({ write: () => false, writableBytes: 0 }, new FlushQueue(() => {}))
 
@@ -39,8 +39,8 @@ export class InternalSubscriber implements Subscriber {
   dropped(): void {}
 
   /**
-   * Returns the flow control credit, which is always 0. Credit is used only to choose a member of a shared
-   * subscription, and a subscriber inside the broker never joins one.
+   * Always 0. The flow control credit only serves to choose a member of a shared subscription, and subscribers inside
+   * the broker never join one.
    */
   credit(): number {
     return 0

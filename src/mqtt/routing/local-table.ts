@@ -6,9 +6,9 @@ import { NO_QUOTAS, type QuotaIndex, type RateQuota } from '../../tenant/index.t
 import { type LocalTarget, type Subscriber, toTarget } from './subscriber.ts'
 
 /**
- * Returns the first version number for the routing table entries that a node writes after it starts. The number must
- * exceed every version used before the restart. So it is derived from a counter of the node's starts (its incarnation),
- * and not from a clock. The constant offset puts it above the timestamps that earlier releases used as versions.
+ * Returns the first version number for a node's routing table entries after it starts. The number must exceed all
+ * versions used before the restart, so it is derived from the node's incarnation and not from a clock. The constant
+ * offset keeps it above the timestamps that earlier releases used as versions.
  */
 export function firstRouteOf(nodeIncarnation: number): number {
   return 2 ** 51 + nodeIncarnation * 2 ** 32
@@ -70,8 +70,8 @@ interface LocalFilter {
   readonly subscribers: Map<Subscriber, SubscriptionOptions>
   readonly route: RouteState
   /**
-   * The last ACL version for which {@link LocalTable.aclChanged} discarded this filter's cached subscriber lists. It
-   * keeps them from being discarded more than once per ACL change.
+   * The ACL version at which this filter's cached subscriber lists were last discarded, so that one ACL change discards
+   * them only once.
    */
   aclGeneration: number | null
 }
@@ -85,11 +85,9 @@ interface TenantTable {
 }
 
 /**
- * The subscriptions of the clean sessions on this node. The subscribers of one topic filter share a single entry
- * (route) in the cluster's routing table, which points to this node.
- *
- * {@link subscribe} completes only when that route has reached every replica from which publishes are routed. Later
- * subscribers to the same filter also wait if the route is still pending.
+ * The subscriptions of the clean sessions on this node. All subscribers to one topic filter share one entry in the
+ * cluster's routing table. {@link subscribe} completes only once that entry has reached every node that routes
+ * publishes, even if an earlier subscriber created it.
  */
 export class LocalTable {
   readonly #tenants = new Map<TenantId, TenantTable>()
@@ -122,8 +120,8 @@ export class LocalTable {
   readonly quotas: QuotaIndex
 
   /**
-   * @param firstIncarnation every change to the routing table carries a version number, and this is the first one to
-   * use. It must exceed every version that this node has used before: see {@link firstRouteOf}.
+   * @param firstIncarnation the version number for this node's first change to the routing table. It must exceed every
+   * version that the node has used before: see {@link firstRouteOf}.
    */
   constructor(
     dist: Dist,
@@ -381,9 +379,8 @@ type NodeRouteName =
   | ({ kind: 'group'; count: number } & SharedGroup)
 
 /**
- * Tracks whether a subscription's route has been added to the cluster's routing table, and holds the callbacks that
- * wait for this. If the route is added several times, only the latest request matters, because it overwrites the
- * earlier ones.
+ * Tracks whether a subscription has been added to the cluster's routing table, and holds the callbacks that wait for
+ * that. Of several requests to add it, only the latest counts, because it overwrites the others.
  */
 class RouteState {
   #generation = 0

@@ -30,8 +30,8 @@ export interface NodeRoute {
     packets: { version: ProtocolVersion; buffer: Buffer; start: number; end: number; count: number },
   ): void
   /**
-   * Queues a message that `send` could not forward because the send buffer for the other node was full. Calls `done`
-   * when the message is accepted for sending, or refused.
+   * Queues a message for another node whose send buffer is full. Calls `done` when the message is accepted for sending,
+   * or refused.
    */
   wait(message: Message, done: (error: Error | null) => void): void
 }
@@ -76,8 +76,8 @@ export interface OtherNodes {
 
 export interface DeliveryReceipts {
   /**
-   * Waits until `node` has handed every message forwarded to it so far to its subscribers, and then calls `done`. It
-   * does not wait for a node that is unreachable or too slow to confirm.
+   * Calls `done` once `node` has delivered to its subscribers all messages that were forwarded to it so far. Stops
+   * waiting if that node is unreachable or too slow to confirm.
    */
   wait(node: string, done: (error: null) => void): void
 }

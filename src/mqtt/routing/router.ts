@@ -77,11 +77,9 @@ export interface RouterParts {
 }
 
 /**
- * Identifies a QoS 2 publish from a persistent session, so that a subscriber's stored queue can drop it if it arrives
- * twice.
- *
- * `repeated` is true if the publish may have been routed before. In that case it is not sent to clean sessions or QoS 0
- * subscriptions, because they cannot detect a duplicate.
+ * Identifies a QoS 2 publish from a persistent session, so that subscribers' stored queues can drop a duplicate. If
+ * `repeated`, the publish may have been routed before. It then skips clean sessions and QoS 0 subscriptions, which
+ * cannot detect duplicates.
  */
 export type DedupKey = (Dedup & { repeated: boolean }) | null
 
@@ -143,17 +141,16 @@ export class Router {
   }
 
   /**
-   * Whether this node holds the lease which guarantees that its copy of the tenant's subscription routes is up to date.
-   * QoS 1 and 2 messages are routed only under this lease. See {@link Dist.hasMatchLease}.
+   * Whether this node's copy of the tenant's subscriptions is guaranteed to be current, as routing QoS 1 and 2 messages
+   * requires. See {@link Dist.hasMatchLease}.
    */
   hasMatchLease(tenant: TenantId): boolean {
     return this.#parts.dist.hasMatchLease(tenant)
   }
 
   /**
-   * Calls `done` once the message may be routed, or with an error. A QoS 1 or 2 message must wait until this node holds
-   * a lease, which guarantees that its subscription table is up to date. For QoS 0, or if the lease is already held,
-   * `done` is called synchronously.
+   * Calls `done` once the message may be routed, or with an error. A QoS 1 or 2 message waits until this node's copy of
+   * the subscriptions is guaranteed to be current. If there is no need to wait, `done` is called synchronously.
    */
   awaitMatchLease(tenant: TenantId, message: Message, done: (error: Error | null) => void): void {
     if (message.qos === 0 || this.hasMatchLease(tenant)) return done(null)
@@ -242,8 +239,8 @@ export class Router {
    * Publishes a message that did not come from a PUBLISH packet, such as a will or an HTTP publish. Always waits until
    * the message's writes to storage are committed.
    * @param dedup the key by which duplicates are detected; set only for a will
-   * @param origin set if a connector publishes the message, to keep it from receiving its own message. It is the name
-   * prefix of the connector's queues, which are skipped.
+   * @param origin if a connector is the publisher, the name prefix of its queues, so that it does not receive its own
+   * message
    */
   publishMessage(
     tenant: TenantId,
@@ -333,9 +330,9 @@ export class Router {
   }
 
   /**
-   * Forwards the message to the other nodes that have subscribers. The publisher is acknowledged only after the message
-   * has been buffered for each node and each node has confirmed receipt. It does not wait for the confirmation of a
-   * node that has recently been too slow to confirm.
+   * Forwards a message to the other nodes that have subscribers. The publisher's acknowledgement waits until each node
+   * confirms receipt. For a node that has recently been too slow, it waits only until the message is buffered for
+   * sending.
    */
   #sendToNodes(publication: Publication, fanout: Fanout, waiter: PublishCompletion): void {
     const { remotes } = fanout
@@ -368,8 +365,8 @@ export class Router {
       targets = own
     } else targets = inserts[publication.qos + (publication.retain ? 3 : 0)] ??= this.#cachedTargets(publication, entry)
     waiter.matched += targets.length
-    // If this publish may have been routed before, skip the QoS 0 subscriptions. Duplicates are detected in a session's
-    // stored queue, which QoS 0 deliveries bypass. QoS 0 may be lost but must not be duplicated (MQTT 5.0 3.8.4).
+    // Skip QoS 0 subscriptions if this message may have been routed before, because duplicates are detected only for
+    // queued QoS 1 and 2 messages. QoS 0 may be lost but must not be duplicated (MQTT 5.0 3.8.4).
     if (repeated) targets = targets.filter(({ qos }) => qos > 0)
     if (targets.length > 0) this.#insert(tenant, publication, targets, dedup, entry, waiter)
   }
@@ -420,10 +417,9 @@ export class Router {
     const isLogged = message.qos > 0 || this.#parts.settings.of(tenant).queueQos0
     const stored = isLogged ? waiter.storing(this.#backlog, tenant, targets.length, publication.payloadBytes) : null
     const { receipts } = this.#parts
-    // If a persistent session receives the message at QoS 0, a copy is forwarded to the node where its client is
-    // connected. The publisher is normally acknowledged only after that node has confirmed receipt.
-    // The exception is a publisher that is acknowledged before the message is on disk (`early`). At that point it may
-    // not be known yet which nodes get a copy.
+    // A QoS 0 copy for a persistent session is forwarded to the client's node, and the publisher's acknowledgement
+    // waits for that node's confirmation. An `early` acknowledgement, sent before the message is on disk, does not
+    // wait, because those nodes may not be known yet.
     const confirms = receipts !== undefined && waiter.waits && !waiter.early
     const sentTo = confirms ? (node: string) => receipts.wait(node, waiter.expect()) : undefined
     this.#parts.inbox.insert(tenant, { message, targets, dedup, received, sentTo }, (error, results) => {

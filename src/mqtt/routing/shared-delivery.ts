@@ -42,18 +42,16 @@ type Expect = () => (error: Error | null) => void
 const late = new Publication()
 
 /**
- * Chooses which member of a shared subscription group gets a message. The member may be on any node.
+ * Chooses which member of a shared subscription gets a message. The member may be on any node.
  *
- * If the group has a stored queue, every message goes there, and the queue assigns it to a connected member. This
- * requires that all nodes run a release in which clean sessions can consume from such a queue. Until then, and for
- * groups without a queue, the following rules apply.
- *
- * An unordered group (`$share`) first tries a member on this node that has capacity. With `groupStrategy: local`, it
- * tries that for every message. Otherwise it does so in proportion to this node's share of the members. Any other QoS 0
- * message goes to a node chosen by its last known capacity. Any other QoS 1 or 2 message goes to the group's queue if
- * there is one, or else is offered to one node after another.
- *
- * An ordered group (`$oshare`) chooses by rendezvous hashing of the publisher over all members, regardless of capacity.
+ * If the group has a stored queue, every message goes there, and the queue assigns it to a connected member. That
+ * applies once all nodes run a release in which clean sessions can read such a queue. In all other cases:
+ * - An ordered group (`$oshare`) chooses by rendezvous hashing of the publisher over all members, regardless of
+ *   capacity.
+ * - An unordered group (`$share`) first tries a local member that has capacity. It does so for every message with
+ *   `groupStrategy: local`, and otherwise in proportion to this node's share of the members.
+ * - A remaining QoS 0 message goes to a node chosen by its last known capacity.
+ * - A remaining QoS 1 or 2 message goes to the group's queue if there is one, or else is offered to each node in turn.
  */
 export class GroupDelivery {
   readonly #parts: GroupDeliveryParts

@@ -1,28 +1,27 @@
 import type { TenantId } from '../../base/ids.ts'
 
 /**
- * A tenant's publishers are paused when its pending storage writes exceed this size. This limit applies while other
- * tenants are writing too, and keeps their extra delay to about 10 ms. The size is the number of commands plus their
- * payload in KiB.
+ * The limit on a tenant's pending storage writes while other tenants are writing too. Above it, the tenant's publishers
+ * are paused, so that other tenants are delayed by only about 10 ms. Each command counts as 1, plus its payload size in
+ * KiB.
  */
 const SHARED_MAX = 1_024
 /**
- * The higher limit on a tenant's pending storage writes, which applies while no other tenant is writing on this node.
- * It is measured as the number of commands plus their payload in KiB. It is only a quarter of a range's Raft proposal
- * queue, because other nodes write to the range too.
+ * The limit on a tenant's pending storage writes while no other tenant is writing on this node. Each command counts as
+ * 1, plus its payload size in KiB. The limit is only a quarter of a Raft proposal queue, because other nodes share that
+ * queue.
  */
 const ALONE_MAX = 32_768
 /**
- * A tenant gets the higher limit {@link ALONE_MAX} after it has written this much with no other tenant writing in
- * between. The amount is the number of commands plus their payload in KiB. Reaching it takes a few seconds at full
- * speed.
+ * How much a tenant must write, with no other tenant writing in between, to get the higher backpressure limit {@link
+ * ALONE_MAX}. Each command counts as 1, plus its payload size in KiB. This takes a few seconds at full speed.
  */
 const ALONE_AFTER = 262_144
 
 /**
- * Tracks each tenant's pending writes from this node to session queues and the retained store, so that its publishers
- * can be paused. Ranges process writes in arrival order, so one tenant's backlog would delay all others. Write sizes
- * are measured as the number of commands plus the payload in KiB.
+ * Tracks each tenant's pending writes of queued and retained messages, so that a busy tenant's publishers can be
+ * paused. Otherwise its backlog would delay all tenants, because writes are processed in arrival order. Each command
+ * counts as 1, plus its payload size in KiB.
  */
 export class TenantBackpressure {
   readonly #sizes = new Map<TenantId, number>()

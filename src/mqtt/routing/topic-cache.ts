@@ -26,8 +26,8 @@ export interface TopicSlot {
   /** True if clients may not publish to this topic. */
   reserved: boolean
   /**
-   * Whether the topic contains control characters. It is stored so that a change of `rejectControlCharacters` also
-   * applies to cached topics and topic aliases.
+   * Whether the topic contains control characters. Remembered so that cached topics and topic aliases are rejected too
+   * if an operator enables `rejectControlCharacters` later.
    */
   hasControlCharacters: boolean
 }

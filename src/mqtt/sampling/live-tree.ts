@@ -73,8 +73,8 @@ export class LiveTree {
   #levels = 0
   #copiesLeft = COPIES_MAX
   /**
-   * The topic tree keeps a preview of each topic's payload, but refreshes only a limited number of previews per second.
-   * If this is true, only outdated previews are refreshed, so that busy topics do not use up the limit.
+   * If true, only outdated payload previews in the topic tree are refreshed. Refreshes per second are limited, and busy
+   * topics would otherwise use them all.
    */
   #prefersOutdated = false
   #omitted = 0
@@ -144,8 +144,8 @@ export class LiveTree {
   }
 
   /**
-   * Lists one page of the child levels of the topic path `parents`. Only names that start with `stem` are listed, from
-   * the name `from` onwards. In the result, `next` is the first name of the next page.
+   * Lists one page of the subtopics directly below the topic `parents`, keeping only names that start with `stem`. The
+   * page starts at the name `from`, and the next page at the returned `next`.
    */
   list(parents: readonly string[], stem: string, from: string, limit: number) {
     let parent: Level | undefined = this.#root

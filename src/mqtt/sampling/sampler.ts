@@ -15,8 +15,8 @@ const TREES_MAX = 8
  */
 const SAMPLES_MAX = 32
 /**
- * An operator can have a node count messages per topic, or sample messages. Each activity stops when the operator has
- * not polled its results for some time: `TREE_LEASE_MS` for counting, and `SAMPLE_LEASE_MS` for sampling.
+ * How long a node keeps counting messages per topic (`TREE_LEASE_MS`) or sampling messages (`SAMPLE_LEASE_MS`) after an
+ * operator last polled the results.
  */
 const TREE_LEASE_MS = 60_000
 const SAMPLE_LEASE_MS = 5_000
@@ -25,8 +25,8 @@ const TICK_MS = 1_000
 interface Lease<Value> {
   tenant: TenantId
   /**
-   * Identifies what an operator is watching. When messages are counted per topic, this is the tenant. When messages are
-   * sampled, it is the id of the reader that polls them, plus the topic filter.
+   * Identifies what an operator is watching: the tenant when counting messages per topic, or a viewer id and topic
+   * filter when sampling messages.
    */
   key: string
   value: Value
@@ -70,8 +70,8 @@ export class MessageSampler implements MessageTap {
   }
 
   /**
-   * Returns the messages sampled for one reader and topic filter, starting a new sample if needed. If the node already
-   * has the maximum number of samples, one is evicted from the tenant that has the most.
+   * Returns the sample of published messages that match `filter`, collected for the viewer `id`. Starts a new sample if
+   * there is none. At the node's limit, a sample of the tenant that has the most is evicted first.
    */
   sample(tenant: TenantId, id: string, filter: string): Reservoir {
     return this.#renew(this.#samples, tenant, `${id}\0${filter}`, SAMPLE_LEASE_MS, () => {

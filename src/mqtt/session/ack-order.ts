@@ -51,8 +51,8 @@ export class AckOrder {
   }
 
   /**
-   * Reserves a place in the sending order for the acknowledgement of a publish. Returns a ticket to pass to {@link
-   * settle} once the outcome is known.
+   * Reserves a place for the acknowledgement of a PUBLISH, so that acknowledgements are sent in the order of the
+   * publishes. Returns a number to pass to {@link settle} once the outcome is known.
    */
   open(type: number, packetId: number): number {
     if (this.#end - this.#first === this.#ids.length) this.#grow()

@@ -72,8 +72,7 @@ export interface OutboundOptions {
   nowMs: () => number
   dropped: (count: number, reason: DropReason, topic: string, qos: number) => void
   /**
-   * Decides whether the `sent` callback is called. It is called only while `watch.messages` is true, which means that
-   * something is listening to per-message events.
+   * `watch.messages` is true while something listens to per-message events. The `sent` callback is skipped otherwise.
    */
   watch?: { readonly messages: boolean }
   /** Called for each message written to the client, but only while something listens to per-message events. */
@@ -171,16 +170,16 @@ export class Outbound {
   constructor(options: OutboundOptions) {
     this.#options = options
     this.#mayAckEarlierConnection = options.resumed === true
-    // `#entries` tracks unacknowledged messages that came from stored queues. A clean session has no such queue of its
-    // own, so its map is allocated only when it first reads from a shared subscription's queue.
+    // Only a persistent session has its own stored queue whose unacknowledged messages must be tracked. For a clean
+    // session, the map is allocated later, if it ever reads from a shared subscription's queue.
     this.#entries = options.persistent ? new Map() : NO_ENTRIES
     this.#ids = new PacketIds(options.persistent ? OTHER_IDS : 1, 65_535)
     this.#aliases = options.clientTopicAliasMax > 0 ? new OutboundAliases(options.clientTopicAliasMax) : null
   }
 
   /**
-   * Returns the functions with which a shared subscription's queue takes and frees this connection's packet ids. The
-   * queue stores an id with each message before sending it, and frees the id once the message is deleted.
+   * Returns functions that reserve and free this connection's packet ids for the stored messages of a shared
+   * subscription. An id is reserved before its message is sent, and freed once the message is deleted.
    */
   get groupIds(): { take(): number; free(packetId: number): void } {
     return {
@@ -228,9 +227,10 @@ export class Outbound {
   }
 
   /**
-   * Removes the shared subscription messages that are still unsent or unacknowledged, and returns them in order.
-   * @param of selects the shared subscriptions. Pass null when the connection has closed: that selects all of them, and
-   * also empties the whole send queue.
+   * Removes and returns, in order, the shared subscription messages that this client has not yet been sent or has not
+   * acknowledged.
+   * @param of selects the shared subscriptions. Null, for a closed connection, selects all and also empties the whole
+   * send queue.
    */
   unfinished(of: ((group: GroupKey) => boolean) | null = null): UnackedSharedMessage[] {
     const unfinished = this.#sharedInFlight?.take(of) ?? []
@@ -404,9 +404,8 @@ export class Outbound {
     this.inFlight--
     this.acknowledged++
     if (entry.taken) this.#ids.free(id)
-    // The client has acknowledged a message from a shared subscription's queue, but its packet id cannot be reused yet.
-    // The queue stores that id, and could resend the message under it after a crash. The id is freed once the queue has
-    // deleted the message.
+    // Do not reuse the packet id of this acknowledged shared subscription message until the message is deleted from
+    // storage. After a crash, it could still be resent with that id.
     else if (this.#ids.state(id) !== 0) this.#ids.set(id, AWAITS_TRIM)
     entry.feed.acknowledge(entry.sequence)
     this.resume()

@@ -14,8 +14,8 @@ export interface UnackedSharedMessage {
 }
 
 /**
- * Called when handing a shared subscription's message to another member has failed. Returns true if a retry is safe:
- * either the failed attempt certainly had no effect, or the message has QoS 1, which allows duplicates.
+ * Returns true if it is safe to retry passing a shared subscription's message to another subscriber after `error`.
+ * Either the failed attempt certainly had no effect, or the message has QoS 1, which allows duplicates.
  */
 export function mayRepeat(error: Error, qos: number): boolean {
   const retry = error instanceof BrokerError ? ERRORS[error.code].retry : 'never'

@@ -41,13 +41,12 @@ export class StoredSubscriptions {
       this.#inbox.confirm(owner, [filter])
       return options.qos
     } catch (error) {
-      // Adding the subscription to the routing table failed. If the session already had this subscription before the
-      // request, do not remove it. It stays marked as pending, so the client's next connection adds it to the routing
-      // table.
+      // The subscription could not be added to the routing table. The session already had this topic filter before the
+      // request, so keep it. The client's next connection retries adding it to the routing table.
       if (outcome === 'replaced') return failureReason(error)
-      // The subscription is new and could not be added to the routing table, so undo storing it in the session. If the
-      // client has reconnected meanwhile, the undo fails. The subscription then stays, and the new connection adds it
-      // to the routing table.
+      // Adding the new subscription to the routing table failed, so remove it from the stored session again. If the
+      // client has reconnected meanwhile, the removal fails and the new connection adds the subscription to the routing
+      // table.
       await this.#inbox.unsubscribe(owner, [filter])
       void this.#routes.remove(owner, owner.incarnation, [{ filter, options, pending: true }])
       return failureReason(error)
@@ -71,9 +70,9 @@ export class StoredSubscriptions {
     const owner = ownerOf(head)
     const known = (await this.#inbox.subscriptions(head)).find((each) => each.filter === filter)
     if (known === undefined) return false
-    // Unsubscribing first removes the route and then the stored subscription. A client that reconnects between the two
-    // steps would have a subscription without a route. To prevent that, first flag the stored subscription as
-    // `pending`: a new connection adds the routes of pending subscriptions again.
+    // Flag the session's subscription as `pending` before removing it from the routing table. If the client reconnects
+    // before it is also removed from the session, the flag makes the new connection restore the route. Otherwise the
+    // client would be subscribed but receive nothing.
     await this.#inbox.subscribe(owner, [{ ...known, pending: true }])
     await this.#routes.remove(owner, owner.incarnation, [known])
     await this.#inbox.unsubscribe(owner, [filter])

@@ -37,8 +37,7 @@ export type PersistentServices = Services<'clock' | 'events' | 'inbox' | 'log' |
 
 /**
  * The subscriptions of a persistent session. Each is saved in the session store and added to the routing table. This
- * class also owns the feeds, which deliver messages from the session's queue and its shared subscriptions' queues to
- * the client.
+ * class also delivers queued messages to the client, both from the session's own queue and from shared subscriptions.
  */
 export class PersistentSubscriptions implements Subscriptions {
   readonly #client: Client
@@ -188,9 +187,8 @@ export class PersistentSubscriptions implements Subscriptions {
   /** Restores a stored subscription when the session resumes. */
   #resume({ filter, options, pending }: InboxSubscription): void {
     this.#filters.set(filter, options)
-    // Open the shared subscription's queue now, without waiting for the routing table update. The resumed connection
-    // cannot allocate new packet ids until it knows which ones its unacknowledged messages still use. Opening the queue
-    // reveals them.
+    // Open the shared subscription's queue without waiting for the routing table update. The queue reveals which packet
+    // ids are still unacknowledged, and the resumed connection cannot allocate new ids until it knows them.
     this.#openGroup(filter)
     if (!pending) {
       if (isShared(filter)) void this.#services.routes.renewLimits(this.#owner, filter, options)
@@ -213,10 +211,10 @@ export class PersistentSubscriptions implements Subscriptions {
   }
 
   /**
-   * Adds a stored subscription to the routing table. Returns 0 on success, and otherwise the MQTT reason code.
-   *
-   * On failure, the subscription is removed from the session, with one exception. If it existed before this SUBSCRIBE
-   * and the failure is temporary, it is kept. The client's next connection then adds it to the routing table.
+   * Adds a persistent session's subscription to the routing table. Returns 0 on success, and otherwise the MQTT reason
+   * code.
+   * On failure, the subscription is removed from the session. Only an older subscription that failed temporarily is
+   * kept, so that the client's next connection can try again.
    */
   async #route(request: FilterRequest, fresh: boolean): Promise<number> {
     const { filter, options } = request
@@ -225,9 +223,8 @@ export class PersistentSubscriptions implements Subscriptions {
       this.#filters.set(filter, options)
       await this.#services.routes.add(this.#owner, filter, options)
       if (session.state === 'closed') await this.#assertSessionExists()
-      // A stored subscription has a `pending` flag until its setup is complete. It is now in the routing table, so
-      // clear the flag. The exception is when retained messages must be sent first: `RetainedStream` then clears it
-      // after sending them.
+      // Record that the subscription's setup is complete, now that it is in the routing table. If retained messages
+      // must be sent first, this is recorded after they are sent instead.
       if (options.qos === 0 || !getsRetained(request, fresh)) this.#services.inbox.confirm(this.#owner, [filter])
       this.#openGroup(filter)
       return 0
@@ -345,7 +342,7 @@ export class PersistentSubscriptions implements Subscriptions {
     const kept = this.#sender.withoutStaleRetained(feed, entries)
     if (feed !== this.#feed) return this.#sender.deliverEntries(feed, kept, 'shared')
     // Check every queued message against the ACL, because a subscription stays in the session even after the ACL stops
-    // allowing it. Skip the check if `deliverEntries` will make it anyway.
+    // allowing it. Skip this if the code that sends the messages checks them anyway.
     const isFiltered = this.#sender.filtersDeliveries
     const allowed = isFiltered ? kept : withoutDenied(this.#client, this.#services.events, feed, kept)
     this.#sender.deliverEntries(feed, allowed, 'own')

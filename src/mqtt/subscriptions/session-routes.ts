@@ -30,15 +30,15 @@ export interface SessionRoutesParts {
 }
 
 /**
- * Maximum route removals of ended sessions that wait for a retry. Beyond it, a stale route stays until a message
- * matches it.
+ * Maximum number of ended sessions' subscriptions that wait for another attempt to remove them from the routing table.
+ * Any further one stays in the table until a message matches it.
  */
 const RETRIES_PENDING_MAX = 20_000
 const RETRY_MS = 1_000
 
 /**
- * Maximum number of shared subscriptions that this node remembers as already updated to a tenant's current queue
- * limits. Remembering them avoids repeating the update. Each change of the tenant's settings starts a new, empty set.
+ * Size limit of the cache of shared subscriptions whose queues already have the tenant's current limits. The cache
+ * avoids repeating that update, and is emptied when the tenant's settings change.
  */
 const LIMITED_MAX = 10_000
 
@@ -56,8 +56,8 @@ export class SessionRoutes {
   readonly #log: Logger
   #retriesPending = 0
   /**
-   * Remembers which shared subscriptions already have their tenant's current queue limits, so that this node updates
-   * each only once. The map's key is the tenant's settings object, so a change of settings starts a new, empty set.
+   * The shared subscriptions whose queues already have their tenant's current limits, so that each is updated only
+   * once. It is keyed by the tenant's settings object, so new settings start with an empty set.
    */
   readonly #limited = new WeakMap<TenantSettings, Set<string>>()
 

@@ -229,8 +229,8 @@ export class SubscriptionHandler {
   }
 
   /**
-   * A subscription that an ACL change removed is normally restored when the ACL allows it again. This cancels that for
-   * `filters`, because the client itself has now subscribed to them or unsubscribed from them.
+   * Forgets that the ACL revoked these filters, because the client has since subscribed to them or unsubscribed from
+   * them. Otherwise a later ACL change could restore the outdated subscriptions.
    */
   #forgetRevoked(filters: readonly string[]): void {
     if (this.#revoked.length > 0) this.#revoked = this.#revoked.filter(({ filter }) => !filters.includes(filter))

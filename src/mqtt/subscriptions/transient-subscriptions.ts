@@ -87,8 +87,8 @@ export class TransientSubscriptions implements Subscriptions {
   }
 
   /**
-   * Resolves immediately: closing a clean session need not wait for its pending subscription changes. Those changes do
-   * not depend on the session, because the cluster's routing table records only that this node has a subscriber.
+   * Resolves immediately, because a clean session can close without waiting for its pending subscription changes. The
+   * cluster's routing table records only the subscriber's node, so those changes do not depend on the session.
    */
   async settled(): Promise<void> {}
 

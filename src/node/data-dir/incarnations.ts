@@ -7,9 +7,9 @@ import { dataDirectoryError } from './errors.ts'
 const FILE = 'incarnation'
 
 /**
- * Issues this node's incarnation numbers. The node takes a new number at each process start, and whenever the cluster
- * has declared it failed (fenced it). The number distinguishes the node's current leases from those that it held
- * before. Each number is persisted before it is used, so that none is issued twice.
+ * Issues this node's incarnation numbers: a new one at each process start, and whenever the cluster has declared the
+ * node failed. Each number is persisted before use and never repeats, so that the node's old leases cannot be mistaken
+ * for current ones.
  */
 export class StoredIncarnations {
   readonly #file: string

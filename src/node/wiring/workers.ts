@@ -28,10 +28,10 @@ export interface NodeWorkers {
 }
 
 /**
- * Creates the pool of worker processes without starting it. Each worker is a cluster member. If fewer workers are
- * configured than in an earlier run, the surplus ones are marked for removal from the cluster.
- * @param lossy true if this node's disk has lost writes. All workers from earlier runs are then removed, because their
- * data may be newer than the node's own.
+ * Creates the pool of worker processes without starting it. Each worker is a cluster member, so workers that are no
+ * longer configured are marked for removal from the cluster.
+ * @param lossy true if this node's disk has lost writes. All earlier workers are then removed, because their data may
+ * be newer than the node's own.
  */
 export function openWorkers(
   parts: Omit<NodeParts, 'mqtt' | 'workers'>,

@@ -116,8 +116,8 @@ export class NodeMetrics implements MetricSource {
 }
 
 /**
- * Returns a metric sink that adds the worker processes' total to each metric, and passes the result to `sink`. The
- * totals are in `sums`, and each is removed from there once it has been added.
+ * Wraps `sink` so that each metric includes the worker processes' total from `sums`. Each total is removed from `sums`
+ * once it has been added.
  */
 function adding(sink: MetricSink, sums: Samples): MetricSink {
   const take = (name: string, labels: MetricLabels | undefined) => {

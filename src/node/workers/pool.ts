@@ -56,10 +56,7 @@ export interface Worker {
   readonly index: number
   process: WorkerProcess | null
   restarts: number
-  /**
-   * When the worker's process was started, or is due to be restarted. The time is measured as a count of the pool's
-   * periodic polls (`POLL_MS` each).
-   */
+  /** When the worker process was started or is due to be restarted, in ticks of `POLL_MS`. */
   startPoll: number
   restartPolls: number
   failedStarts: number

@@ -60,9 +60,8 @@ export class NodeRedirector implements RedirectControl {
 }
 
 /**
- * A node's clients are spread over several processes. This splits a request to redirect clients to other nodes into one
- * request per process. Each process gets a share in proportion to its connection count (`loads`), and a matching slice
- * of the list of target nodes.
+ * Divides a request to redirect clients to other nodes among this node's processes. Each process gets a share of the
+ * clients and of the target nodes, in proportion to its connection count (`loads`).
  */
 export function divideRequest({ count, keep, perSecond, to }: RedirectRequest, loads: number[]): RedirectRequest[] {
   const total = Math.max(1, sum(loads))

@@ -92,8 +92,8 @@ const ANSWER_BYTES_MAX = 1024 * 1024
 const PURGE_SLOTS_MAX = 250
 
 /**
- * The state machine of a range of retained messages. Each topic has one record, which the code calls a slot. Of two
- * messages for a topic, the one with the later timestamp is kept, and on a tie the one applied later.
+ * The Raft state machine that stores retained messages, one record ("slot") per topic. Of two messages for a topic, the
+ * later timestamp wins. On a tie, the message applied later wins.
  */
 export const retainCoprocessor: RetainCoprocessor = {
   service: 'retain',
@@ -200,9 +200,9 @@ class Entry {
     const exists = stored !== undefined && isLive(stored, nowMs)
     if (exists && haveSameMessage(stored, slot)) return 'present'
     if (exists && !replace) return 'skipped'
-    // Adjust the timestamp of the message from the backup, because the later timestamp wins between two retained
-    // messages for a topic. It must not be older than the message that it replaces, or a delayed older publish could
-    // win. It must not be in the future, or new publishes would lose.
+    // Clamp the timestamp of the restored retained message, because the latest timestamp for a topic wins. If it were
+    // older than the message it replaces, a delayed old publish could overwrite it. If it were in the future, new
+    // publishes could not.
     const floor = stored === undefined ? 0 : readSlot(stored).timestamp
     const timestamp = Math.max(floor, Math.min(own.timestamp, lastTimestamp(nowMs)))
     this.#put(key, stored, timestamp === own.timestamp ? slot : slotOf(slot, timestamp))
@@ -214,9 +214,8 @@ class Entry {
     if (stored === undefined) return this.#response(key, 'unchanged')
     const before = readSlot(stored)
     if (before.timestamp > timestamp) return this.#response(key, 'unchanged')
-    // Deleting a retained message normally leaves a tombstone, which an index of expiry times later removes. That index
-    // is stored within the range's own key span, and a very narrow span has no keys to spare for it. In that case write
-    // no tombstone, because nothing would remove it.
+    // A deleted retained message leaves a tombstone, unless this range's key span is too narrow to hold the expiry
+    // index. Without that index, nothing would ever remove the tombstone.
     const tombstone =
       this.#usageIndex.start === null ? undefined : tombstoneSlot(timestamp, this.#context.nowMs + TOMBSTONE_MS)
     this.#put(key, stored, tombstone)

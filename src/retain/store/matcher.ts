@@ -52,8 +52,8 @@ export class TopicMatcher {
   visit(key: Uint8Array): Verdict {
     const levels = this.#levels
     let at = this.#tenant.length
-    // The offset in the key just after the last topic level that a `+` matched. If a later level does not match, the
-    // scan skips ahead to the next topic that differs at that `+`.
+    // Where in the key the last level matched by `+` ends. After a mismatch further on, the scan can skip all topics
+    // that share the key up to here.
     let siblingAt = -1
     if (key[at] === DOLLAR && levels[0] === (levels.length === 0 ? undefined : PLUS)) return this.#skipDollar()
     for (let i = 0; i < levels.length; i++) {

@@ -201,9 +201,8 @@ export function slotBytes(key: Uint8Array, value: Uint8Array): number {
 // for its retained messages.
 
 /**
- * Returns the key prefix under which a range of retained messages stores its per-tenant quota counters and expiry
- * index. Returns null if the range is too narrow to contain all keys with that prefix, because its end key is one of
- * them. Such a range holds at most one topic.
+ * Returns the key prefix of the quota counters and expiry index in a range of retained messages. Returns null if the
+ * range's end key itself has that prefix, so that they would not fit. Such a range holds at most one topic.
  */
 export function usageIndexStart(boundary: Bounds): Buffer | null {
   const start = boundary.start ?? NO_BYTES
@@ -226,9 +225,8 @@ export function afterUsageIndex(key: Uint8Array): Buffer | null {
 }
 
 /**
- * Returns a key near `key` at which a range of retained messages may be split, or null if there is none. Besides
- * messages, a range stores its quota counters and expiry index. These must stay together in one range, so the split key
- * must not fall among them.
+ * Returns a key near `key` at which a range of retained messages may be split, or null if there is none. The split must
+ * not separate the range's quota counters and expiry index, which have to stay together.
  */
 export function cutNear(key: Uint8Array): Uint8Array | null {
   const at = key.indexOf(INDEX)

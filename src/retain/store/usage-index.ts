@@ -64,17 +64,16 @@ const REBUILD_SLOTS_MAX = 1_000
 const REBUILD_BYTES_MAX = 1024 * 1024
 
 /**
- * The usage index of a range of retained messages: the message count and size per tenant, and the messages ordered by
- * expiry time. One instance reads and updates it while one log entry is applied.
+ * Indexes the retained messages in one range: their count and size per tenant, and their order of expiry. An instance
+ * is used for one Raft log entry.
  *
- * The index is valid only for the range boundaries that it was built for. After a split, both halves rebuild theirs
- * step by step while they keep serving. A topic that the rebuild has not reached yet is not counted and not subject to
- * quotas. Expired messages are never returned, even during a rebuild.
+ * After a split, both ranges rebuild their index gradually while they keep serving. A topic that is not indexed yet is
+ * not subject to quotas. Expired messages are never returned, even during a rebuild.
  */
 export class UsageIndex {
   /**
-   * The key prefix under which the range stores its retained message counters and expiry index. Null if keys with that
-   * prefix could lie outside the range. Such a range is so narrow that it holds at most one topic.
+   * The key prefix of the range's retained message counters and expiry index. Null if the range's key span is too
+   * narrow to contain them, in which case the range holds at most one topic.
    */
   readonly start: Buffer | null
   readonly #reader: Reader
@@ -92,8 +91,8 @@ export class UsageIndex {
   #cleared = false
   #changed = false
   /**
-   * True if the range had no valid index of its retained messages before the current log entry. The counters then start
-   * from zero, which is reported in {@link UsageUpdate.wasReset}.
+   * True if the range had no valid index of its retained messages before the current Raft log entry, so that its
+   * counters start from zero.
    */
   readonly #isNew: boolean
   readonly #usages = new Map<string, TenantUsage>()
@@ -111,8 +110,8 @@ export class UsageIndex {
   }
 
   /**
-   * Whether the topic at `key` is already included in its tenant's retained message counters. Quotas apply only to such
-   * topics. While the counters are being rebuilt, this is false for topics that the rebuild has not reached.
+   * True if the topic at `key` is included in its tenant's retained message counters, and so is subject to quotas.
+   * False only if a rebuild of the counters has not reached it yet.
    */
   knows(key: Uint8Array): boolean {
     if (this.start === null || this.#isOutdated) return false
@@ -146,9 +145,9 @@ export class UsageIndex {
   }
 
   /**
-   * Runs one step of rebuilding the range's retained message counters and expiry index: counts and indexes the next
-   * topics, and deletes indexes left behind by former ranges.
-   * @param reader must see this log entry's writes so far
+   * Rebuilds the next part of the range's retained message counters and expiry index. Also deletes indexes left behind
+   * by ranges that no longer exist.
+   * @param reader must see the writes that the current Raft log entry has made so far
    */
   rebuild(reader: Reader, writes: Write[]): void {
     if (this.start === null) return
@@ -214,8 +213,8 @@ export class UsageIndex {
   }
 
   /**
-   * Deletes an obsolete index of retained messages. Each range stores such an index among its own keys. One becomes
-   * obsolete when its range is absorbed in a merge, or when a range is split in the middle of the index's keys.
+   * Deletes an index of retained messages that a range merge or split has made obsolete. That happens when the index's
+   * range is absorbed, or when a split cuts through the index's own keys.
    */
   #removeIndex(key: Uint8Array, behind: Buffer): Write {
     return { type: 'deleteRange', start: key.slice(), end: earlierEnd(behind, this.#boundary.end)! }

@@ -47,8 +47,8 @@ export class CallAuthenticator {
   /** The identity of a caller who sends no token, or null if a token is required. */
   #withoutToken: ApiCaller | null = null
   /**
-   * Callbacks that recheck whether an open gRPC stream is still authorized. They run when the API tokens in the
-   * configuration are replaced. Streams that use a token stored in the cluster have no callback here.
+   * One callback per open gRPC stream that uses an API token from the configuration. Each rechecks its stream's
+   * authorization when those tokens are replaced.
    */
   readonly #rechecks = new Set<() => void>()
   readonly #challenges = new WeakMap<Http2Session, string>()

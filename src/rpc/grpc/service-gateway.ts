@@ -44,11 +44,9 @@ const STOPPING = 'the node is stopping'
 type IncomingCall = ServerUnaryCall<Buffer, Buffer> | ServerWritableStream<Buffer, Buffer>
 
 /**
- * Serves the gRPC services that are defined in proto/ on the RPC port.
- *
- * They need their own grpc-js server, because grpc-js has only one message size limit per server. An HTTP/2 stream is
- * passed to that server only after its headers are authenticated. An unauthenticated peer therefore cannot make the
- * node buffer a request.
+ * Serves the gRPC services of proto/ on the RPC port. They have their own grpc-js server, because grpc-js allows only
+ * one message size limit per server. A request's headers are authenticated first, so that an unauthenticated peer
+ * cannot make the node buffer its body.
  */
 export class ServiceGateway implements StreamRouter {
   audit: AuditSink = () => {}

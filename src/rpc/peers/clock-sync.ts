@@ -61,15 +61,14 @@ const CLOCK: RequestChannel<ClockReport, ClockReport> = {
  */
 const SYNC_MS = 1_000
 /**
- * A node can send its latest timestamp to its peers, so that their later timestamps are higher. This is how long it
- * waits for their confirmation, in ms. After that, their own clocks have passed the timestamp anyway.
+ * How long a node waits, in ms, for its peers to confirm that they have seen its latest timestamp. After that, their
+ * own clocks have passed the timestamp anyway.
  */
 const ROUND_MS_MAX = 100
 
 /**
- * Keeps the cluster time, a clock that all nodes share, equal on all nodes. The RPC link handshake aligns two nodes
- * before they exchange anything else. This class corrects drift, and lets a caller wait until the other nodes have seen
- * this node's timestamps.
+ * Corrects drift between the nodes' copies of the shared cluster clock, which are first aligned when two nodes connect.
+ * Also lets a caller wait until the other nodes have seen this node's timestamps.
  */
 export class ClockSync {
   /** The nodes that support clock synchronization, as shown by their handshake. Earlier releases do not. */
@@ -81,8 +80,8 @@ export class ClockSync {
   #cancelTimer: () => void = () => {}
   #isRunning = false
   /**
-   * The promise shared by all callers that wait for the next round of clock synchronization, which starts when the
-   * current one ends.
+   * The next broadcast of this node's timestamp to its peers, shared by all callers that wait for it. It starts when
+   * the current one ends.
    */
   #next: { done: Promise<void>; resolve: () => void } | null = null
 
@@ -99,8 +98,8 @@ export class ClockSync {
   }
 
   /**
-   * Sends this node's latest timestamp to all peers (see `PeerClocks.propagate`). Only one round is in flight at a
-   * time, and callers that arrive during it share the next round.
+   * Sends this node's latest cluster clock timestamp to all other nodes. Only one broadcast is in flight at a time, and
+   * calls made meanwhile share the next one.
    */
   propagate(): Promise<void> | null {
     if (this.nodes.size === 0) return null
@@ -169,8 +168,8 @@ export class ClockSync {
 
   #observe(report: ClockReport): void {
     this.#clock.observe(report)
-    // Advance the hybrid logical clock to the peer's timestamp only if both nodes follow the same cluster time. That is
-    // so if their clocks have the same rank, the number that decides which node adopts the other's time.
+    // Advance the hybrid logical clock to the peer's timestamp only if both nodes already follow the same time source,
+    // as shown by an equal `rank`.
     if (report.rank === this.#clock.rank) this.#clock.hlc.observe(report.timestamp)
   }
 }

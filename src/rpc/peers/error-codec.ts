@@ -5,9 +5,9 @@ const MESSAGE_CHARS_MAX = 2_000
 const HINT_CHARS_MAX = 32_768
 
 /**
- * Encodes a {@link BrokerError} as JSON with its code, its message and its hint (data for a retry, such as the current
- * leader). Byte arrays in the hint are preserved. An oversized hint is dropped, and the caller retries without it.
- * CLOSED is sent as UNAVAILABLE, because the caller can still try another node.
+ * Encodes a {@link BrokerError} as JSON for an RPC response. Its retry data, such as the current leader, may contain
+ * byte arrays, and is omitted if it is too large. The code CLOSED is sent as UNAVAILABLE, because the caller can still
+ * try another node.
  */
 export const errorCodec: Codec<BrokerError> = {
   bytes: (error) => Buffer.byteLength(encode(error)),
@@ -50,8 +50,8 @@ function decode(text: string): BrokerError {
 }
 
 /**
- * Makes an error's hint (data for a retry, such as the current leader) encodable as JSON. A byte array becomes `{
- * $bytes: <base64> }`. To avoid a clash with that, keys that start with `$` get a second `$`.
+ * Makes an error's retry data, such as the current leader, encodable as JSON. A byte array becomes `{ $bytes: <base64>
+ * }`. To avoid a clash with that, keys that start with `$` get a second `$`.
  */
 function pack(value: unknown): unknown {
   if (value instanceof Uint8Array) return { $bytes: Buffer.from(value).toString('base64') }

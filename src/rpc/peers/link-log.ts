@@ -9,9 +9,8 @@ import type { PeersOptions } from './context.ts'
 export const LINK_DOWN_WARN_MS = 5_000
 
 /**
- * Logs the state changes of one outgoing RPC connection to a peer. Losing the connection is normal when the peer
- * restarts. A warning is therefore logged only if it stays down and the peer has not announced a stop. That is checked
- * at each reconnect attempt, so no timer is needed.
+ * Logs the state changes of one outgoing RPC connection to a peer. Because peers restart routinely, a warning is logged
+ * only if the connection stays down and the peer has not announced a stop.
  *
  * The peer's id is logged in the field `host`, which makes the logger show the node's name instead.
  */

@@ -35,9 +35,8 @@ export type MessageType = (typeof TYPE)[keyof typeof TYPE]
 const HEADER_BYTES: readonly number[] = [0, 6, 14, 10, 10, 10, 14, 10, 14, 10, 10]
 
 /**
- * Some RPC message headers have an `extra` field, which holds a number such as a timeout. This table gives its byte
- * offset for each message type, or 0 if the type has none. In a fragment it comes four bytes earlier, because a
- * fragment has no `id` field.
+ * Maps each RPC message type to the byte offset of the header field `extra`, or to 0 if the type has none. That field
+ * holds a number such as a timeout. Its offset is lower in a fragment, which has no `id` field.
  */
 const EXTRA_OFFSETS: readonly number[] = [0, 0, 10, 0, 0, 0, 10, 0, 10, 0, 6]
 

@@ -147,9 +147,8 @@ export class OutgoingLink {
   }
 
   /**
-   * Closes the current TCP connection to the peer node. If a reconnect follows, it closes with a TCP reset, so that
-   * frames still in the kernel's buffer cannot arrive afterwards. Those frames are resent on the new connection, marked
-   * as delayed (`late`).
+   * Closes the TCP connection to the peer node. Before a reconnect it sends a TCP reset, because unacknowledged frames
+   * will be resent and their old copies must not arrive later.
    */
   #hangUp(ends: boolean): void {
     if (ends) this.#wire?.close()
@@ -190,9 +189,8 @@ export class OutgoingLink {
   }
 
   /**
-   * Handles RPC frames that were discarded instead of delivered. For each message in them that expects no response, it
-   * notifies the observer registered for such losses. Requests that expect a response fail through their own callbacks
-   * instead.
+   * Reports the loss of each one-way message in RPC frames that were discarded undelivered. Requests in those frames
+   * are skipped, because they fail through their own callbacks.
    */
   #discard(reason: DiscardReason, frames: readonly OutFrame[]): void {
     const { meters, links, handlers } = this.#context

@@ -13,8 +13,8 @@ export interface TrafficRule {
   prefix: string
   tag: string
   /**
-   * What to do with a client if no server that has the rule's tag is available. `any` lets any server serve the client,
-   * and `none` refuses the client.
+   * A traffic rule sends a tenant's clients to the servers with a certain tag. If none of those is available, `any`
+   * lets any server serve the clients, and `none` refuses them.
    */
   otherwise: 'any' | 'none'
 }

@@ -11,9 +11,8 @@ interface Service {
 }
 
 /**
- * Service discovery through gossip. Each service is a named group of nodes (an agent), and each node in the group is
- * one instance of the service. An instance's address comes from its node's gossiped metadata, and the instance
- * disappears when the node does.
+ * Discovers the nodes that provide a service, through gossip. Each node announces its services and its address, and its
+ * entries disappear when the node does.
  */
 export class OverlayRegistry implements ServiceRegistry {
   readonly #overlay: Overlay

@@ -23,7 +23,7 @@ export interface ProtoService<Server> {
 
 /** The access rules of a gRPC method, and its retry, audit and timeout settings. */
 export interface MethodPolicy<Request = Record<string, unknown>> {
-  /** The least API role that may call the method, or `node` if only other nodes may. */
+  /** The minimum API role needed to call this gRPC method, or `node` if only cluster nodes may call it. */
   access: ApiRole | 'node'
   /**
    * The request field that names the tenant. If this is unset, an API token that is restricted to one tenant cannot
@@ -89,8 +89,8 @@ export interface BroadcastOptions {
   /** Restricts the call to this node. Null means all nodes. */
   only?: NodeId | null
   /**
-   * The option `only` restricts a broadcast to one node. If this flag is true, that node's worker processes are called
-   * too. Default false. Ignored without `only`.
+   * If true, a broadcast that is restricted to one node with `only` also calls that node's worker processes. Default
+   * false.
    */
   withWorkers?: boolean
   /** How long to wait for each node before reporting it as unreachable, in ms. Default: 1,500. */
@@ -106,7 +106,7 @@ export interface ServiceClient<Server> {
    * failure. Nodes that are being drained for maintenance are skipped.
    */
   readonly any: Stub<Server>
-  /** Like {@link any}, but always calls another node. A server uses it to forward a call. */
+  /** A gRPC stub that sends each call to some node other than this one. A server uses it to forward a call. */
   readonly remote: Stub<Server>
   /** Returns a client stub whose calls go to the service on the given node. */
   on(node: NodeId): Stub<Server>

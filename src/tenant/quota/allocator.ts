@@ -51,14 +51,13 @@ const SCAN_SLICE = 64
 /** A live node that has sent no usage report for this long is assumed to use an equal share of each quota. */
 const REPORT_STALE_MS = 3_000
 /**
- * A node reports its usage of a quota to the other nodes only if it exceeds an equal share of the quota divided by this
- * number. Smaller usage needs no report, because every node is always granted at least that much (see {@link
- * fairShare}).
+ * A node reports its usage of a quota only if that usage exceeds `quota / nodes / REPORT_THRESHOLD_DIVISOR`. Less needs
+ * no report, because every node is always granted at least that much.
  */
 const REPORT_THRESHOLD_DIVISOR = 40
 /**
- * A tenant's quota is multiplied by this factor before it is divided among the nodes. Some nodes always leave part of
- * their share unused, so without the extra margin the tenant could never reach its quota.
+ * A tenant's quota is multiplied by this factor before it is divided among the nodes. Otherwise the tenant could never
+ * reach its quota, because some nodes always leave part of their share unused.
  */
 const OVERBOOKED = 1.02
 /** A tenant's quota state is discarded after this many consecutive periodic scans without activity. */

@@ -17,9 +17,8 @@ export class GaugeQuota {
   #stored = 0
   #others = 0
   /**
-   * Newly accepted data appears in the tenant's usage only after the leader of its range has counted it. Until then,
-   * this node reserves quota for it. These two fields hold the amounts reserved in the current second and in the
-   * previous one.
+   * Quota that this node reserved for a tenant in the current second and in the previous one. Newly accepted data needs
+   * a reservation because it shows in the tenant's measured usage only after a delay.
    */
   #claimed = 0
   #claimedBefore = 0
@@ -55,10 +54,7 @@ export class GaugeQuota {
     return has + amount <= this.limit && this.#allows()
   }
 
-  /**
-   * Returns whether the tenant may use `amount` more of the resource that this quota limits. Unlike {@link
-   * hasCapacity}, it records a false result in the refusal statistics.
-   */
+  /** Returns whether the tenant's quota allows `amount` more. If not, counts the refusal in the statistics. */
   fits(amount = 1): boolean {
     if (this.hasCapacity(amount)) return true
     this.refused += amount
@@ -114,8 +110,8 @@ export class GaugeQuota {
   }
 
   /**
-   * New data is covered by a quota reservation until it appears in a usage report. The reported usage has now grown by
-   * `grown`, so release that much of the reservations, oldest first. Otherwise the data would be counted twice.
+   * Releases `grown` of the tenant's reserved quota, oldest first, because that much now shows in its reported usage.
+   * Otherwise the same data would be counted twice.
    */
   #settle(grown: number): void {
     if (grown <= 0) return

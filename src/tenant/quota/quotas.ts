@@ -46,8 +46,8 @@ const NOTHING_STORED: StoredUsage = {
 const TENANTS_MAX = 1_000
 
 /**
- * The driver of {@link QuotaAllocator}. It runs the timers, exchanges reports with other nodes, and emits `tenant.quota`
- * events.
+ * Shares each tenant's quotas among the nodes. It runs the timers, exchanges usage reports with other nodes and emits
+ * `tenant.quota` events, while {@link QuotaAllocator} makes the decisions.
  */
 export class Quotas implements QuotaIndex, MetricSource {
   readonly #options: QuotasOptions

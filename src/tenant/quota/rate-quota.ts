@@ -87,10 +87,10 @@ export class RateQuota {
   }
 
   /**
-   * Takes tokens from the rate limit's bucket. If it is empty, the request waits in a FIFO queue until `untilMs`.
-   * @param standbyMs how much longer the request may then wait in a second, low-priority queue. After so long a wait,
-   * its client may have disconnected unnoticed. With a single queue, such clients would be at the front and get all the
-   * tokens.
+   * Takes `amount` tokens from the rate limit's bucket. If the bucket is empty, the request waits in a FIFO queue until
+   * `untilMs`.
+   * @param standbyMs how much longer the request may then wait at low priority. Its client may have disconnected by
+   * then, and must not take tokens ahead of newer requests.
    */
   acquire(amount: number, untilMs: number, done: (granted: boolean) => void, standbyMs = 0): void {
     this.#deny(!this.#allows())

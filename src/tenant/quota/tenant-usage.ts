@@ -95,9 +95,8 @@ export class TenantQuotaUsage {
   }
 
   /**
-   * Adds one client's memory use to its tenant's total. A periodic scan calls this for every client, and `round`
-   * numbers the scan. When a new scan begins, the previous scan's total becomes the usage that counts against the
-   * quota.
+   * Adds one client's memory use to its tenant's total. `round` numbers the periodic scan over all clients. A scan's
+   * total counts against the tenant's quota once the next scan begins.
    */
   addMemory(bytes: number, round: number): void {
     if (round !== this.#memoryRound) {

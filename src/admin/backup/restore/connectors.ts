@@ -67,8 +67,8 @@ export async function findConnector(
 }
 
 /**
- * Before messages from a backup can be restored into the queue of a shared subscription or a connector, the queue must
- * be told to accept them. This builds that command, which carries no messages itself.
+ * Builds the command that prepares the queue of a shared subscription or a connector to accept messages from a backup.
+ * The command itself carries no messages.
  */
 export function admission({ backup }: RestoreOptions): RestorePart {
   return { backup, replace: false, isFirst: true, isLast: false, session: null, subscriptions: [], entries: [] }

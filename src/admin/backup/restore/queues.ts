@@ -105,9 +105,9 @@ function restoreSessions(
         isRouted = true
         return Promise.all(all.map((each) => addRoute(key, incarnation, each)))
       })
-      // Normally, adding a restored session's routes also tells the queues of its shared subscriptions to accept the
-      // backup's messages. If no routes were added, tell those queues here. That happens if an earlier restore was
-      // interrupted, and the client has since connected and added the routes itself.
+      // Make the queues of the session's shared subscriptions accept the backup's messages. Restoring the subscriptions
+      // normally does this. That step is skipped if an earlier restore was interrupted and the client has connected
+      // since.
       if (outcome === 'restored' && !isRouted) {
         await Promise.all(part.subscriptions.map((each) => admitGroup(key.tenant, each)))
       }

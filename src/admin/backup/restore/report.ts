@@ -11,8 +11,8 @@ export interface RestoreOptions {
   /** If false, restored connectors are paused, whatever their state in the backup. */
   startConnectors: boolean
   /**
-   * A backup is restored in batches of records. True if the previous batch ended in the middle of a session or queue.
-   * This batch then starts by repeating the record that describes that session or queue.
+   * True if this batch of backup records continues a session or queue from the previous batch. The batch then starts by
+   * repeating the header record of that session or queue.
    */
   continued: boolean
   /** True if this batch ends in the middle of a session or queue, whose remaining records follow in the next batch. */
@@ -45,7 +45,8 @@ export class RestoreReport {
   readonly warnings: string[] = []
 
   /**
-   * Counts the outcome of restoring a named record. The outcomes `skipped` and `replaced` also count as name conflicts.
+   * Counts the outcome of restoring one backup record. `skipped` and `replaced` also count as conflicts, because the
+   * cluster had different data under the same name.
    */
   add(record: BackupRecord, outcome: Outcome): void {
     this.counts[outcome][record.type]++

@@ -51,8 +51,8 @@ export async function restoreBatch(
 function checkCluster({ meta: { state } }: BackupRestoreParts): void {
   if (state.cluster === null) throw new BrokerError('UNAVAILABLE', 'Cannot restore: the node is not in a cluster yet')
   if (state.isOpen(BACKUP_GATE)) return
-  // Restoring is enabled only once every node supports it, by opening the backup feature gate. In a new cluster that
-  // happens shortly after startup, so throw an error that the caller can retry.
+  // A restore requires the backup feature gate, which opens once every node supports it. In a new cluster that happens
+  // shortly after startup, so the error is retryable.
   const advice = 'upgrade all nodes and release the feature gates (see `flockmq gates`)'
   throw new BrokerError('UNAVAILABLE', `Cannot restore while the feature gate "${BACKUP_GATE}" is closed: ${advice}`)
 }

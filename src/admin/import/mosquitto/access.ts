@@ -91,9 +91,8 @@ function isOpen({ anonymous, passwords, acl, dynamicSecurity }: Policy): boolean
 }
 
 /**
- * Compares one mosquitto listener's `own` access policy with the policy that the import has `chosen` for the whole
- * node. The result says whether the chosen policy is the `same`, is `stricter`, or might allow something that the
- * listener denied (`other`).
+ * Compares the access policy `chosen` for the imported node with one Mosquitto listener's `own` policy. Returns `other`
+ * if the chosen policy might allow something that the listener denied.
  */
 function compare(chosen: Policy, own: Policy, certificateLogin: boolean): 'same' | 'stricter' | 'other' {
   const same = (key: 'passwords' | 'acl' | 'dynamicSecurity') => chosen[key]?.value === own[key]?.value

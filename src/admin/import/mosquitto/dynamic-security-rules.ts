@@ -23,10 +23,10 @@ export interface Grants {
 export type DefaultAccess = Record<keyof Grants, boolean>
 
 /**
- * Converts the ACLs of a client's roles, in the order in which mosquitto checks them, to the rules of one role.
+ * Converts a mosquitto client's ACLs, given in mosquitto's order of evaluation, to the rules of one FlockMQ role.
  *
- * mosquitto delivers a message only if the client may subscribe to it and may also receive it. FlockMQ has one
- * permission for both, so each allowed subscription is intersected with the list of receive ACLs.
+ * mosquitto has separate permissions to subscribe and to receive, but FlockMQ has one for both. So a topic is allowed
+ * only if mosquitto allows both.
  */
 export function toRules({ send, subscribe, receive }: Grants, defaults: DefaultAccess): RoleRule[] {
   const everything = (patterns: string[]) => patterns.map((pattern) => ({ allow: true, pattern }))

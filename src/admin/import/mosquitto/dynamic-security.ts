@@ -186,8 +186,8 @@ class RoleConverter {
   /** Maps each list of mosquitto role names, encoded as JSON, to the name of the FlockMQ role created for that list. */
   readonly #created = new Map<string, string>()
   /**
-   * The mosquitto roles that can be converted on their own, because their effect does not depend on a user's other
-   * roles. A user who has only such roles keeps them separately, instead of getting one merged FlockMQ role.
+   * The mosquitto roles whose effect does not depend on a user's other roles. They are imported one to one for a user
+   * who has only such roles. Any other user gets a single merged FlockMQ role.
    */
   readonly #independent = new Set<string>()
   readonly #names = new Set([DEFAULT_ROLE])

@@ -124,8 +124,8 @@ export class AntiEntropy {
   }
 
   /**
-   * Selects the nodes whose entries changed recently, and returns their versions for this gossip round. The result is
-   * limited to `bytes`. Nodes that do not fit are selected first in the next round.
+   * Returns the state versions to gossip in this round, for the nodes whose state changed recently. Nodes that do not
+   * fit into `bytes` go first in the next round.
    */
   nextGossip(bytes: number): Position[] {
     const chosen: Position[] = []

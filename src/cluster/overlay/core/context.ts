@@ -72,8 +72,8 @@ export class Reply {
   }
 
   /**
-   * Adds to this gossip reply a request for entries that this node lacks. `position` says whose entries are wanted, and
-   * after which version.
+   * Adds a request for missing entries to this gossip reply. `position` names the node that wrote them, and the version
+   * after which they start.
    */
   want(position: Position): void {
     if (this.freeBytes < POSITION_BYTES_MAX) return

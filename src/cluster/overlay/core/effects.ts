@@ -24,8 +24,8 @@ export type Input =
   /** Runs the gossip state machine's due timers. The driver sends this input when `deadlineMs()` has been reached. */
   | { type: 'tick' }
   /**
-   * SWIM reports the node as alive or suspect. `generation` identifies the node's process: if it has changed, the node
-   * restarted and its old entries are discarded.
+   * SWIM reports the node as alive or suspect. A changed `generation` means that the node has restarted, so the state
+   * that it gossiped earlier is discarded.
    */
   | { type: 'host-up'; host: NodeId; generation: number }
   /** SWIM reports that the node is dead or has left the cluster. */

@@ -110,9 +110,8 @@ export class LwwSync {
       const hints = byBucket.get(bucket) ?? []
       const size = hints.reduce((sum, hint) => sum + hintBytes(hint), 1)
       more = bytes + size > reply.freeBytes
-      // Two nodes repair their copies of the replicated map by exchanging the hash buckets that differ. If even the
-      // first bucket is too large for this reply, send as many of its entries as fit. Do not list such a partial bucket
-      // in `buckets`, because the peer would treat it as complete and send back its own entries.
+      // If not even one hash bucket of the gossiped map fits in this repair message, send part of one. Leave it out of
+      // `buckets`, because the peer would otherwise treat it as complete and respond with its own entries.
       if (more && buckets.length === 0) bytes += this.#addFitting(hints, reply.freeBytes - bytes, pushed)
       if (more) break
       bytes += size
@@ -128,8 +127,8 @@ export class LwwSync {
       if (this.#merge(hint, wallMs) && push.isGossip) this.#startGossip(hint, hosts)
     }
     if (push.buckets.length > 0) this.#sendMissing(push, reply)
-    // The peer has more differing entries than fit into its message. Continue the repair with another checksum
-    // comparison, but only if this message changed our copy of the map. Otherwise the exchange might never end.
+    // The peer could not fit all differing map entries into its message, so compare checksums again. Do so only if the
+    // message changed our map, because the exchange might otherwise never end.
     if (push.more && this.#context.counters.hintsApplied > hintsApplied) this.#compare(reply)
   }
 
@@ -160,8 +159,8 @@ export class LwwSync {
   }
 
   /**
-   * Fills the remaining space of a gossip message with entries of the replicated map. Starting at a random entry, it
-   * appends as many to `to` as fit into `remainingBytes`. Returns their size in bytes.
+   * Appends to a gossip message (`to`) as many of the map entries in `hints` as fit into `remainingBytes`, starting at
+   * a random one. Returns their total size in bytes.
    */
   #addFitting(hints: readonly Hint[], remainingBytes: number, to: Hint[]): number {
     const start = this.#context.random.below(hints.length)

@@ -12,13 +12,13 @@ export interface Position {
    */
   readonly sourceId: number
   /**
-   * The version up to which the sender has copied one node's gossiped entries. The copy need not include every write up
-   * to this version, because a write is skipped once a later one has overwritten the same key.
+   * How up to date the sender's copy of one node's gossiped state is: the version of that state up to which the copy is
+   * complete. Only writes that were later overwritten may be missing.
    */
   readonly version: number
   /**
-   * Normally 0. A sender that has missed deletions of a node's gossiped entries must copy all those entries again.
-   * Meanwhile this is the version up to which its new, partial copy already reflects all deletions.
+   * Nonzero only while the sender is copying a node's gossiped state from scratch, because it missed some deletions. It
+   * is then the version up to which the new copy reflects all deletions.
    */
   readonly resetTo: number
 }
@@ -36,9 +36,8 @@ export interface Digest {
   wantsReply: boolean
   positions: readonly Position[]
   /**
-   * Besides each node's own entries, gossip replicates one last-writer-wins map that any node may write (the hints).
-   * This is the checksum of the sender's copy of that map, which the receiver compares with its own. Null skips the
-   * comparison.
+   * The checksum of the sender's copy of the gossiped last-writer-wins map, which the receiver compares with its own.
+   * Null skips the comparison.
    */
   hints: readonly [number, number] | null
 }
@@ -52,8 +51,8 @@ export interface Delta {
   host: NodeId
   generation: number
   /**
-   * One node's gossiped changes are numbered by version, and this batch holds those above `from`. The receiver must
-   * already have all changes up to `from`. 0 means that the batch starts with the first change.
+   * This batch holds one node's gossiped changes with a version above `from`. The receiver must already have all
+   * changes up to that version. 0 means that the batch starts with the first change.
    */
   from: number
   /**
@@ -88,8 +87,8 @@ export interface HintPush {
    */
   isGossip: boolean
   /**
-   * True if the two nodes' copies of the gossiped last-writer-wins map differ in more hash buckets than fit into this
-   * message. The receiver should then start another checksum comparison, to repair the rest.
+   * True if this message was too small to repair all differences between the two nodes' copies of the gossiped map. The
+   * receiver should then compare checksums again.
    */
   more: boolean
   /**

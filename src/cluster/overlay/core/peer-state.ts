@@ -5,9 +5,8 @@ import { NODE_BYTES_MAX, NODE_ENTRIES_MAX, VERSION_LEAP_MAX } from './options.ts
 import { type Entry, entryBytes, VersionedMap } from './versioned-map.ts'
 
 /**
- * Returns a 48-bit hash that identifies one run of a node. Nodes use it as a short id when they compare which versions
- * of each other's gossiped state they have. A collision loses no data. It only delays the updates from the two
- * colliding nodes.
+ * Returns a 48-bit hash that serves as a short id for one incarnation of a node in gossip digests. A collision loses no
+ * data, and only delays the updates from the two colliding nodes.
  */
 export function sourceIdOf(host: NodeId, generation: number): number {
   const [a, b] = hashText(`${host} ${generation}`)
@@ -64,9 +63,8 @@ export type Rejection = 'stale' | 'gap' | 'refused'
  */
 export class PeerState extends Source {
   /**
-   * The highest version of the peer's gossiped entries that this node has asked for. To avoid duplicate requests, it
-   * does not ask any node for that version again before `requestedUntilMs`. It starts at 1, so that the entries of a
-   * newly seen peer count as missing and are fetched.
+   * The highest version of the peer's gossiped state that this node has requested. It is not requested again before
+   * `requestedUntilMs`. It starts at 1, so that the state of a newly seen peer is fetched.
    */
   requestedVersion = 1
   requestedUntilMs = 0
@@ -89,9 +87,8 @@ export class PeerState extends Source {
     const contained =
       resync === null ? this.entries.version : Math.max(resync.entries.version, resync.entries.purgedVersion)
     if (delta.purgedVersion > contained) return this.#beginResync(delta)
-    // This node is rebuilding its copy of a peer's gossiped entries. Any node may send the updates for that, including
-    // one that is behind. Ignore an update that predates deletions which the new copy already reflects, because it
-    // could bring the deleted keys back.
+    // While rebuilding our copy of a peer's gossiped state, ignore updates that are older than the deletions already
+    // applied. Such an update can come from a lagging node, and could bring deleted keys back.
     if (resync !== null) return delta.last < resync.entries.purgedVersion ? 'stale' : this.#continueResync(delta)
     const changes = extend(this.entries, delta)
     if (typeof changes !== 'string') this.entries.forget(delta.purgedVersion)

@@ -101,9 +101,7 @@ export class VersionedMap {
     return previous
   }
 
-  /**
-   * Records that this copy of a node's gossiped key-value entries includes all of that node's writes up to `version`.
-   */
+  /** Records that this copy of another node's gossiped state is complete up to `version`. */
   advance(version: number): void {
     assert(version >= this.#version, 'Versions must not go back')
     this.#version = version

@@ -158,8 +158,8 @@ export class ClusterBootstrap {
   }
 
   /**
-   * The cluster identity to store on disk. It differs from {@link cluster} only while this node is wiping its
-   * single-node cluster to join another: this getter then still returns the old identity.
+   * The cluster identity to store on disk. While this node is leaving its single-node cluster to join another, this is
+   * still the old identity, unlike {@link cluster}.
    */
   get kept(): ClusterIdentity | null {
     return this.#cluster
@@ -305,9 +305,9 @@ export class ClusterBootstrap {
     if (known === undefined && this.#discoveredNodes.size >= DISCOVERED_NODES_MAX) return
     let { echo } = hello
     if (known !== undefined && known.generation === header.generation) {
-      // Ignore a discovery message that is older than one already received from its sender.
-      // Otherwise keep the highest `echo` seen so far. `echo` confirms the last of our discovery messages that the
-      // sender has received, and it may be missing if the sender used another of our addresses.
+      // Ignore a discovery message that is older than one already received from its sender. `echo` acknowledges our own
+      // discovery messages. Keep its highest value, because it may be missing if the sender used another of our
+      // addresses.
       if (known.hello.seq > hello.seq) return
       echo = Math.max(echo, known.hello.echo)
     }

@@ -66,7 +66,7 @@ export type MembershipEvent =
   /** The member is alive again after being in the state `suspect`, `dead` or `left`. */
   | { type: 'alive'; host: UnderlayMember; previous: UnderlayMember }
   | { type: 'suspect'; host: UnderlayMember; by: NodeId }
-  /** The member was declared dead by the node `by`. If that is the member itself, it stopped cleanly. */
+  /** The member was declared dead by the node `by`. A member that stops cleanly declares itself dead. */
   | { type: 'dead'; host: UnderlayMember; by: NodeId }
   | { type: 'left'; host: UnderlayMember }
   /**

@@ -12,11 +12,11 @@ interface Challenge {
 }
 
 /**
- * The local node's member record. Only this node changes it, and it refutes false reports by raising its incarnation.
+ * This node's own SWIM member record. Only this node changes it, and it refutes false reports by raising its
+ * incarnation.
  *
- * Gossip may bring a record with this node's id but from another process (a different `generation`). That process
- * either ran before a restart, or is still running on a copy of the data directory. A ping tells the two cases apart.
- * If the other process answers, whichever of the two started later stops.
+ * Gossip may show another process with this node's id: either this node before a restart, or one running on a copy of
+ * its data directory. If that process answers a ping, whichever of the two started later stops.
  */
 export class LocalMember {
   record: MemberRecord
@@ -68,8 +68,8 @@ export class LocalMember {
   }
 
   /**
-   * To detect a second process with this node's id, this node pings the suspected address. Returns true if the ack
-   * numbered `seq` answers that ping within 5 s, which proves that the second process is running.
+   * Returns true if the ack numbered `seq` proves that a second process is running with this node's id. To do so, the
+   * ack must answer this node's ping to the suspected address within 5 s.
    */
   proves(seq: number, now: number): boolean {
     return this.#challenge !== null && this.#challenge.seq === seq && now - this.#challenge.atMs < 5_000

@@ -35,8 +35,8 @@ export interface Member {
   /** The time at which this member is next pinged while it is dead, to detect that it has come back. */
   reprobeAtMs: number
   /**
-   * When this node last told the member what it believes about that member, by sending it a `suspect` or `dead` message
-   * or its stored record. Used to send at most one such notice per second.
+   * When this node last sent the member its view of that member's state, such as `suspect` or `dead`. Limits such
+   * notices to one per second.
    */
   notifiedAtMs: number
 }

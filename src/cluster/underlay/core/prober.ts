@@ -10,7 +10,9 @@ import type { PingRequest } from './message.ts'
 interface Probe {
   target: Member
   seq: number
-  /** The target's incarnation when the probe began. A higher incarnation cancels the probe. */
+  /**
+   * The probed member's SWIM incarnation number when the probe began. The probe is cancelled if that number increases.
+   */
   incarnation: number
   startMs: number
   /** When to start indirect probes if no ack has arrived. */

@@ -28,8 +28,8 @@ export interface SwimSetup {
 const EXCHANGES_MAX = 16
 const CONTACTS_MAX = 64
 /**
- * Rate limit for corrections of membership state: the minimum interval between two notices that tell one member how it
- * is listed here. The same interval applies to unscheduled push/pulls (full membership exchanges) with one address.
+ * Minimum interval between two notices that tell a member its state in this node's member list. It also limits
+ * unscheduled full membership exchanges (push/pull) with one address.
  */
 const NOTIFY_INTERVAL_MS = 1_000
 const REJOIN_SYNC_MS = 2_000

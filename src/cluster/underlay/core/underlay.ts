@@ -52,14 +52,13 @@ export type Input =
   | { type: 'seeds'; addresses: readonly Address[]; complete: boolean }
   | { type: 'user-data'; present: boolean }
   /**
-   * When this node founds a cluster, the state machine emits a `formed` event. The caller responds with this input once
-   * it has initialized and persisted the new cluster.
+   * The caller's confirmation that it has initialized and persisted the cluster that this node is founding. It is the
+   * reply to a `formed` event.
    */
   | { type: 'founded' }
   /**
-   * A node that is alone in its cluster can wipe that cluster in order to join another one. The state machine asks its
-   * caller to do so with a `dissolve` event, and this input is the response. `done` is false if the caller kept the
-   * cluster.
+   * The caller's reply to a `dissolve` event, which asks it to wipe this node's single-node cluster so that the node
+   * can join another. `done` is false if the caller kept the cluster.
    */
   | { type: 'dissolved'; done: boolean }
 
@@ -71,14 +70,14 @@ export interface Persistent {
 }
 
 /**
- * The I/O that the membership state machine asks its caller to perform. It may be done in any order, with one exception
- * that is described at the field `persist`.
+ * The I/O that the membership state machine asks its caller to perform. The order is free, except that a change of
+ * cluster must be persisted before any datagram is sent.
  */
 export interface Ready {
   /**
-   * The state to write to disk, or null if it is unchanged. If the node now belongs to a different cluster, finish the
-   * write before sending `datagrams`. Other changes may be written later. If a crash loses them, the node only rejoins
-   * more slowly or has to refute an outdated SWIM record of itself.
+   * The membership state to write to disk, or null if it is unchanged. If the node has joined a different cluster, the
+   * write must finish before `datagrams` are sent. Other writes may lag, because losing one only slows the rejoin or
+   * costs a SWIM refutation.
    */
   persist: Persistent | null
   datagrams: Datagram[]

@@ -19,8 +19,8 @@ import { DATAGRAM_BYTES_MAX, Transport } from './transport.ts'
 
 const RESEND_MS = 250
 /**
- * The startup check for another node with this node's id ends after this many rounds of pings that reveal no new
- * address. If the check misses a duplicate, the duplicate is still stopped when it is detected later.
+ * At startup, a node pings its peers to find out whether another process has its node id. The search ends after this
+ * many rounds that reveal no new address. A duplicate that it misses is stopped when it is detected later.
  */
 const QUIET_ROUNDS = 3
 const ADDRESSES_MAX = 128

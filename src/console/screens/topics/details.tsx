@@ -109,8 +109,8 @@ function newestOf(messages: readonly (Message | null | undefined)[]): Message | 
 function Plot({ first, messages }: { first: Message | undefined; messages: readonly Message[] }): VNode | null {
   const [chosen, choose] = useQueryParam('field')
   const { fields, field, times, values } = useMemo(() => {
-    // `first` is the topic's last message from before the plot started to receive live messages. Include it only if it
-    // is recent. An old retained message would stretch the time axis and squeeze the new values into a corner.
+    // Plot `first`, the topic's last message from before the live ones, only if it is recent. An old retained message
+    // would stretch the time axis and squeeze the new values into a corner.
     const isRecent = first && Date.parse(messages[0]?.time ?? first.time) - Date.parse(first.time) < 60_000
     const all = (isRecent ? [first, ...messages] : [...messages]).sort((a, b) => a.time.localeCompare(b.time))
     const fields = [

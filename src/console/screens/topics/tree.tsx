@@ -37,8 +37,8 @@ export function useLevels(prefix: string, from: string, limit: number): Resource
 /** The topic tree. Only expanded levels are loaded, one page at a time. */
 export function Tree(props: TreeProps): VNode {
   const [open, setOpenTopics] = useState<readonly string[]>([])
-  // The expanded topics are kept in a list of at most `OPEN_MAX`. When it overflows, the topics that were added first
-  // are collapsed. Callers therefore pass a topic before its ancestors, so that it is collapsed before they are.
+  // At most `OPEN_MAX` topics of the tree are expanded, and the one expanded first is collapsed first. Callers pass a
+  // topic before its ancestors, so that a child is collapsed before its parent.
   const expand = (topics: readonly string[]) =>
     setOpenTopics((old) => [...old.filter((each) => !topics.includes(each)), ...topics].slice(-OPEN_MAX))
   const setOpen = (topic: string, isOpen: boolean) => {

@@ -2,8 +2,8 @@ import { bytesCodec, CHANNEL, type Codec, type MessageChannel, type StreamChanne
 
 export interface FeedRequest {
   /**
-   * The id of this stream, which carries updates to session queues. When the node that opened it asks to watch a queue,
-   * it passes this id to say where the updates should go.
+   * The id of this stream of session queue updates. The requesting node repeats the id whenever it subscribes to a
+   * queue, so that the updates are sent on this stream.
    */
   number: number
   /** The newest wire format version of queue updates that the requesting node can read. */
@@ -34,11 +34,11 @@ export const FEED: StreamChannel<FeedRequest, Uint8Array> = {
 }
 
 /**
- * The RPC channel on which a node asks another node for the updates of a session's queue. It also carries forwarded QoS
- * 0 messages.
+ * The RPC channel on which a node subscribes to the updates of a session's queue on another node. It also carries
+ * forwarded QoS 0 messages.
  *
- * The updates come back on a separate RPC stream, {@link FEED}. The channel and the stream use the same ordered
- * connection, so a request cannot overtake the opening of its stream.
+ * The updates come back on the stream {@link FEED}. Both use one ordered connection, so a request cannot overtake the
+ * opening of that stream.
  */
 export const WATCH: MessageChannel<Uint8Array> = {
   type: 'message',

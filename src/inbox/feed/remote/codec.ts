@@ -26,15 +26,14 @@ import { createRecordReader, damaged, type RecordReader } from '../../store/wire
 
 export type WatchRequest =
   /**
-   * A request to receive the updates of the session queue `name`, sent to the leader of the range that stores it. For a
-   * shared subscription's queue, `connection` identifies the member's connection, and the leader sends the messages
-   * that are assigned to that member.
+   * Asks the Raft leader that stores the message queue `name` to send its changes. For a shared subscription,
+   * `connection` identifies one member, and the leader sends the messages assigned to that member.
    */
   | { type: 'watch'; name: string; connection: string }
   | { type: 'unwatch'; name: string; connection: string }
   /**
-   * Flow control: allows the range leader to send the messages of the session queue `name` up to sequence number
-   * `upTo`. When the queue grows beyond that, the leader reports only its newest sequence number.
+   * Flow control: asks for the messages queued for the session `name`, up to sequence number `upTo`. Of later messages,
+   * the Raft leader sends only the newest sequence number.
    */
   | { type: 'limit'; name: string; upTo: number }
   | ForwardedQos0
@@ -52,19 +51,18 @@ export interface ForwardedQos0 {
   retain: boolean
   subscriptionIds: readonly number[]
   /**
-   * Keeps this forwarded QoS 0 message from overtaking messages that are already queued for the client. It must be
-   * delivered after the queued message with sequence number `after`. `inbox` is empty, except for a shared
-   * subscription, where it names the session of the member that gets the message.
+   * Keeps a forwarded QoS 0 message from overtaking the client's queued messages: it must be delivered after the one
+   * with sequence number `after`. For a shared subscription, `inbox` names the member's session; otherwise it is empty.
    *
-   * Earlier releases cannot read this field, so it is sent only once the feature gate `qos0-order` is enabled.
+   * Older releases cannot read this field, so it is sent only once the feature gate `qos0-order` is enabled.
    */
   position?: { inbox: string; after: number }
 }
 
 export type FeedUpdate =
   /**
-   * The range leader confirms that it will send all future updates of a session's queue, as another node has requested.
-   * Earlier updates are not sent, so that node must now query the queue's current state.
+   * Confirms to the requesting node that it will be notified of all future changes to a session's message queue. That
+   * node must now query the queue, because earlier changes are not sent.
    */
   | { type: 'watching'; name: string; connection: string }
   /**
@@ -89,8 +87,8 @@ const UPDATE_TYPES = ['watching', 'lost', 'tail', 'grown', 'assigned', 'attached
 const REASONS = ['expired', 'removed', 'replaced'] as const
 
 /**
- * Encodes a batch of requests to the leader of a range that stores session queues. Each request asks the leader to
- * start, stop or limit sending the updates of one queue to this node.
+ * Encodes a batch of requests to the node that stores sessions' message queues. Each request starts, stops or limits
+ * the notifications that this node gets about one queue.
  */
 export class WatchRequestWriter {
   readonly #writer = new BinaryWriter(1_024)

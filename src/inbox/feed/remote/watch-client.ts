@@ -43,8 +43,8 @@ export interface FeedWatchClientOptions {
 interface Watch {
   feed: WatchingFeed
   /**
-   * The node that sends this queue's updates, which is the leader of the range that stores the queue. Null while that
-   * leader is being looked up.
+   * The node that leads the Raft group storing this message queue, and therefore sends the queue's updates. Null while
+   * that leader is being looked up.
    */
   source: Source | null
   finding: boolean
@@ -72,14 +72,14 @@ const IDLE_MS = 4_000
 const FIND_MS = 50
 const FIND_RETRY_MS = 500
 /**
- * Requests for session queue updates are sent to a range leader in batches. A batch is sent at the end of the event
- * loop turn, or earlier if it reaches this many bytes.
+ * Requests for queued messages are batched per destination node. A batch is sent at the end of the event loop turn, or
+ * once it reaches this many bytes.
  */
 const BATCH_BYTES = 256 * 1024
 
 /**
- * Fetches updates of session queues from range leaders on other nodes, for queues that are read on this node but have
- * no replica here. If a leader's stream breaks or it loses leadership, a query to the range finds the new leader.
+ * Streams queued messages to this node for sessions whose queue has no replica here. The messages come from the Raft
+ * leader of each queue. If that stream breaks or the leader changes, the new leader is looked up.
  */
 export class FeedWatchClient {
   readonly #options: FeedWatchClientOptions
@@ -134,8 +134,8 @@ export class FeedWatchClient {
   }
 
   /**
-   * Raises the flow control limit of one queue reader: the range leader may send it messages up to the sequence number
-   * `upTo`.
+   * Flow control: allows the leader that stores a message queue to send this node the queue's messages up to the
+   * sequence number `upTo`.
    */
   limit({ feed, upTo }: { feed: WatchingFeed; upTo: number }): void {
     const source = this.#watches.get(feed)?.source ?? null
@@ -217,8 +217,8 @@ export class FeedWatchClient {
   }
 
   /**
-   * Finds the leader of the range that stores the watched queue, by sending the range a query. The response is ignored:
-   * routing the query makes the range client learn and cache the leader.
+   * Discovers which node leads the range that stores the watched message queue. It sends a query and ignores the
+   * response, because any query caches the leader as a side effect.
    */
   #find(watch: Watch): void {
     const { key } = watch.feed

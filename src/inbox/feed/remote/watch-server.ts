@@ -49,20 +49,22 @@ const CHUNK_BYTES = 256 * 1024
  */
 const HELD_BYTES_MAX = 16 * 1024 * 1024
 /**
- * Interval in ms of two periodic tasks: sending a heartbeat on each idle stream of session queue updates, and checking
- * that this node still leads the ranges that store those queues.
+ * Interval in ms between heartbeats to the nodes that receive their clients' queued messages from this node. At the
+ * same interval, this node checks that it is still the Raft leader for those queues.
  */
 const HEARTBEAT_MS = 1_000
-/** Maximum number of session queues whose updates one other node may watch. Further requests are rejected. */
+/**
+ * Maximum number of sessions for which one other node may request notifications of queued messages. Further requests
+ * are rejected.
+ */
 const WATCHES_MAX = 1_000_000
 
 /**
- * Streams the changes of session queues (inboxes) to other nodes. It runs on the leader of the range that stores a
- * queue, and sends to the node where the queue's client is connected.
+ * Streams the changes of a session's message queue from the Raft leader that stores it to the node where the client is
+ * connected.
  *
- * On that node, a reader (feed) delivers the queue's messages to the client. To miss no update, the reader first
- * subscribes to the changes, then waits for the confirmation `watching`, and only then queries the queue's state. If
- * flow control forces this server to skip updates, it sends `watching` again, which makes the reader repeat its query.
+ * To miss no change, that node subscribes, waits for the confirmation `watching`, and only then reads the queue. If
+ * backpressure makes this server skip changes, it sends `watching` again, so that the queue is read again.
  *
  * Hot path: a queue entry is encoded once, into a buffer that is sent at the end of the event loop turn.
  */
@@ -236,8 +238,8 @@ export class FeedWatchServer {
 }
 
 /**
- * The RPC stream that sends updates of session queues to one other node. While flow control blocks the stream, updates
- * are dropped instead of buffered. When the stream resumes, that node receives the list of affected queues.
+ * The RPC stream that notifies one other node of changes to its clients' message queues. Under backpressure,
+ * notifications are dropped instead of buffered. The node is later told which queues have changed.
  */
 class Stream {
   readonly number: number
@@ -245,8 +247,8 @@ class Stream {
   readonly watches = new Set<Watch>()
   readonly #writer: FeedUpdateWriter
   /**
-   * Without flow control credit, a session queue's new messages are not sent to the node that watches the queue. This
-   * maps each such queue to the sequence number of its newest unsent message.
+   * For each session whose new messages could not be sent to the client's node because of backpressure, the sequence
+   * number of the newest one.
    */
   readonly #tails = new Map<string, { sequence: number; incarnation: number }>()
   readonly #missed = new Set<Watch>()
@@ -271,8 +273,8 @@ class Stream {
   }
 
   /**
-   * Sends one change of a session queue to the node that watches the queue. Returns true if this sent a queued message
-   * itself, rather than only a notification.
+   * Sends one change of a session's message queue to the node where the client is connected. Returns true if a queued
+   * message itself was sent, rather than only a notification.
    */
   writeEffect(watch: Watch, effect: ForwardedEffect): boolean {
     if (this.#stalled) {
@@ -351,9 +353,9 @@ class Stream {
   }
 
   /**
-   * Sends the buffered updates of session queues to the node that watches those queues. If flow control blocks the RPC
-   * stream, they stay in the buffer. Until the stream resumes, new updates are dropped. Only the messages that confirm
-   * or end a watch (`watching`, `lost`) are still buffered.
+   * Sends the buffered changes of sessions' message queues to the node where their clients are connected. Under
+   * backpressure the buffer is kept, and further changes are dropped until the stream resumes. Only notices that a
+   * queue's updates start or end are still buffered.
    */
   #send(): void {
     if (this.#ended) return

@@ -34,9 +34,8 @@ const VALUE_BYTES_MIN = 256
 export type Share = (familyIndex: number, bytes: number) => number
 
 /**
- * True if a stored value is only a reference to a deduplicated value, which is stored once for many keys. References
- * are recognized by their length and prefix. A real value that happens to look like a reference is never stored
- * directly: it is stored behind a reference too.
+ * True if a stored value is a reference to data that is stored once for many keys. References are recognized by their
+ * length and prefix, so real data that looks like one is always stored behind a reference.
  */
 export function isReference(value: Uint8Array): boolean {
   if (value.length !== REFERENCE_BYTES || value[0] !== MARK[0]) return false

@@ -33,8 +33,8 @@ export class WriteGroup {
   readonly familyBytes = FAMILIES.map(() => 0)
   sync = false
   /**
-   * A value that many keys have in common is stored only once, under an id. This is the highest such id that this group
-   * of write batches stores, or 0 if there is none.
+   * The highest id that these writes assign to a deduplicated value, or 0 if they assign none. Such a value is stored
+   * once, and many keys refer to it by id.
    */
   sharedId = 0
   readonly waiters: { resolve: () => void; reject: (error: Error) => void }[] = []

@@ -57,7 +57,10 @@ export function prefixBytes(node: number): number {
   return node === ROOT ? 1 : 1 + NODE_BYTES
 }
 
-/** Returns the LMDB key at which a scan of one tree node ends (exclusive). The tree stores long keys in chunks. */
+/**
+ * Keys too long for LMDB are stored in chunks, in a tree. Returns the exclusive upper bound of the LMDB keys of one
+ * tree node.
+ */
 export function endOf(node: number): Buffer {
   return node === ROOT ? Buffer.from([2]) : lmdbKeyOf(node + 1, NOTHING)
 }

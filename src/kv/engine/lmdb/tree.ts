@@ -20,8 +20,8 @@ type Database = LmdbDatabase<Buffer, Buffer>
 type ReadTransaction = Transaction | undefined
 
 /**
- * Long keys are split into chunks and stored as a tree. A link is the chunk in the tree node `node` that leads to one
- * of its children.
+ * An edge of the trie that stores keys too long for LMDB. `chunk` is the part of the key that leads from `node` to a
+ * child.
  */
 interface Link {
   node: number
@@ -29,8 +29,8 @@ interface Link {
 }
 
 /**
- * Long keys are split into chunks and stored as a tree. This is one entry of a tree node. `child` is the tree node that
- * holds the rest of the key, or null if the key ends here.
+ * An entry in a node of the trie that stores keys too long for LMDB. `child` is the node with the rest of the key, or
+ * null if the key ends here.
  */
 interface NodeKey {
   key: Uint8Array
@@ -38,8 +38,8 @@ interface NodeKey {
 }
 
 /**
- * An open LMDB iterator over one node of the tree that stores long keys in chunks. `prefix` holds the leading key bytes
- * that led to that node.
+ * An open LMDB iterator over one node of the trie that stores long keys. `prefix` is the part of the key that leads to
+ * that node.
  */
 interface Frame {
   rows: Iterator<Buffer | { key: Buffer; value: Buffer }>
@@ -119,7 +119,10 @@ export class Tree {
     return bytes === undefined ? null : decodeNode(bytes)
   }
 
-  /** Descends the tree that stores long keys in chunks, one chunk of `key` at a time, as far as child nodes exist. */
+  /**
+   * Keys too long for LMDB are split into chunks and stored as a trie. Follows `key` down that trie as far as nodes
+   * exist.
+   */
   #follow(key: Uint8Array, transaction: ReadTransaction): { node: number; rest: Uint8Array; steps: Link[] } {
     let node = ROOT
     let rest = key
@@ -145,8 +148,8 @@ export class Tree {
   }
 
   /**
-   * Long keys are stored in chunks, as a tree. Searches one node of that tree backwards from the LMDB key `from.start`.
-   * Returns the first key found, or null if there is none.
+   * Searches one node of the trie that stores long keys, backwards from `from.start`. Returns the first key found, or
+   * null if there is none.
    */
   #backward(node: number, from: RangeOptions, transaction: ReadTransaction): NodeKey | null {
     const first = lmdbKeyOf(node, NOTHING)

@@ -130,9 +130,8 @@ export class RocksBatchWriter implements BatchWriter {
   }
 
   /**
-   * Adds one serialized batch to the native RocksDB write batch. `group` is a buffer with all batches that are
-   * committed together, and this one is at offsets [from, to). The batches from offset `unwritten` onwards are not in
-   * the database yet.
+   * Copies the writes serialized in `group[from, to)` into the native RocksDB write batch. `group` holds all writes
+   * that are committed together. Those from offset `unwritten` onwards are not in the database yet.
    */
   #append(
     group: Uint8Array,
@@ -158,9 +157,8 @@ export class RocksBatchWriter implements BatchWriter {
   }
 
   /**
-   * Writes a batch that contains a large deleteRange, which cannot be done in one atomic write. So a copy of the batch
-   * is stored first, from which it can be completed after a crash. The earlier batches of the same group commit are
-   * written together with that copy.
+   * Writes a batch that contains a large deleteRange, which the RocksDB binding cannot do atomically. A copy of the
+   * batch is committed first, with any batches before it, so that the write can be completed after a crash.
    */
   #writePending(batch: Uint8Array, number: number, sync: boolean): void {
     binding.batch_put(this.#batch, PENDING_KEY, batch, this.#internal)

@@ -116,9 +116,8 @@ export class RocksCursor implements Cursor {
       for (;;) {
         const { rows, finished } = binding.iterator_nextv_sync(backward, 1)
         const hint = rows[0]
-        // `hint` is the preceding key as found by a temporary reverse iterator. That iterator sees newer data than this
-        // cursor's snapshot, so the key may be wrong. Use it only as the starting point of a forward scan of the
-        // snapshot.
+        // Use `hint` only as the point from which to scan forward for the preceding key. It may be wrong, because it
+        // came from a reverse iterator that sees newer data than this cursor's snapshot.
         const from = hint ?? this.#bounds.start ?? NOTHING
         if (this.#seek(from) && compareBytes(this.key, key) < 0) return this.#walkTo(key)
         if (hint === undefined || finished) return this.#invalidate()

@@ -36,8 +36,8 @@ import { Writeback } from './writeback.ts'
 export interface RocksOptions extends DiskEngineOptions {
   tuning?: TuningOptions
   /**
-   * A value that many keys share is stored only once, and must later be garbage collected. A collection starts when the
-   * size of all shared values exceeds twice the size of those known to be in use, plus this many bytes. Default 64 MiB.
+   * Extra bytes allowed before deduplicated values are garbage collected. A collection starts when their total size
+   * exceeds twice the size known to be in use, plus this amount. Default 64 MiB.
    */
   sharedSlackBytes?: number
   /**

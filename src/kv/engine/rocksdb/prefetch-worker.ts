@@ -6,8 +6,8 @@ import { withIterator } from './database.ts'
 type Request = Scan & { family: string }
 
 /**
- * The most rows and bytes that a RocksDB cursor reads ahead at once. When keys are preloaded into the block cache, this
- * much extra is loaded after them, because the cursor that follows may read that far.
+ * The most rows and bytes that a RocksDB cursor reads ahead at once. Preloading into the block cache reads this much
+ * past the requested keys, because the cursor will too.
  */
 const STEP_ROWS = 128
 const STEP_BYTES = 64 * 1024

@@ -38,8 +38,8 @@ interface Entry {
   /** The cached value, or undefined if the key is known not to exist. */
   value: Uint8Array | undefined
   /**
-   * The cache numbers all `deleteRange` operations. This is the latest one known not to have deleted this entry's key,
-   * so a lookup needs to check only the operations after it.
+   * The number of the latest `deleteRange` operation known not to have deleted this cached key. A lookup needs to check
+   * only later operations.
    */
   range: number
   /** True while a write to this cached key is in flight. `next` then holds the value being written. */
@@ -99,8 +99,8 @@ export class FamilyCache {
   #youngBytes = 0
   readonly #slab = new Slab()
   /**
-   * The most recent deletions of key ranges (`deleteRange`), oldest first. Each deletion gets the next sequence number,
-   * and {@link #range} holds that of the newest.
+   * The key intervals most recently deleted with `deleteRange`, oldest first. These deletions are numbered
+   * consecutively, and {@link #range} is the number of the newest.
    */
   #ranges: { start: Uint8Array; end: Uint8Array }[] = []
   #range = 0
@@ -112,8 +112,8 @@ export class FamilyCache {
    */
   #changingRanges: { start: Uint8Array; end: Uint8Array }[] = []
   /**
-   * A hash table that marks the keys being written, so that a concurrent read of such a key is not cached. To mark a
-   * key, its slot is set to `#writeNumber`. Incrementing that number thus clears all marks.
+   * A hash table of the keys being written, so that a concurrent read of such a key is not cached. A slot counts as set
+   * if it equals `#writeNumber`, so incrementing that number clears the table.
    */
   readonly #touched = new Uint32Array(TOUCHED)
   #writeNumber = 1
@@ -221,8 +221,8 @@ export class FamilyCache {
   }
 
   /**
-   * The cache keeps recently used entries in a young map and the others in an old map. When the young map is full, this
-   * drops the old map, makes the young one the old one, and starts an empty young map.
+   * Evicts the least recently used cache entries once the young generation is full. The old generation is dropped, and
+   * the young generation takes its place.
    */
   #rotate(): void {
     if (this.#youngBytes < this.#bytesMax / 2) return

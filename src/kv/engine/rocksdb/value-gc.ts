@@ -35,8 +35,8 @@ export interface ValueGcSource {
  */
 const SLACK_BYTES = 64 * 1024 * 1024
 /**
- * Unreferenced values are garbage collected in short time slices. `REST_MS` is the pause between two slices, and
- * `SLICE_MS` is the maximum length of one. A collection therefore uses a tenth of a core and may take minutes.
+ * The garbage collector for stored values works for at most `SLICE_MS`, and then pauses for `REST_MS`. It therefore
+ * uses a tenth of a core, and a collection may take minutes.
  */
 const REST_MS = 20
 const SLICE_MS = 2
@@ -51,12 +51,11 @@ const PAGE_IDS = 65_536
 type Phase = 'count' | 'idle' | 'mark' | 'wait' | 'remove'
 
 /**
- * The storage engine stores some values once and refers to them from several keys. This mark-and-sweep garbage
- * collector deletes those that no key refers to any more. It works in short time slices, so that other work continues.
+ * A mark-and-sweep garbage collector for values that RocksDB stores once for several keys. It deletes those that no key
+ * refers to any more, working in short steps so that the node stays responsive.
  *
- * It deletes only values that were written before the collection began. Keys written later never refer to such a value,
- * so no reference is missed. Deletion waits until all cursors that might still see a value are closed. After a crash,
- * the next collection starts over.
+ * It deletes only values written before the collection began, because later keys never refer to those. Deletion waits
+ * until no open cursor can still see the value. After a crash, the next collection starts over.
  */
 export class ValueGc {
   readonly #source: ValueGcSource
@@ -64,8 +63,8 @@ export class ValueGc {
   readonly #familyIndexes = new Set<number>()
   #phase: Phase = 'count'
   /**
-   * Sizes of the values that are stored once and shared by several keys. `#bytes` is their total size, and is valid
-   * once the initial count has finished. `#usedBytes` is the size of those that survived the last garbage collection.
+   * The total size of the values that are stored once for several keys, valid after the initial count. `#usedBytes` is
+   * the size of those that survived the last garbage collection.
    */
   #bytes = 0
   #usedBytes = 0
@@ -113,8 +112,8 @@ export class ValueGc {
   }
 
   /**
-   * Values that several keys share are stored once, under increasing ids. Tells the garbage collector that those with
-   * ids up to `id` are now in the database, and starts a collection if one is due.
+   * Reports that the shared values with ids up to `id` are now in the database, and starts a garbage collection if one
+   * is due. A shared value is stored once for several keys.
    */
   onWritten(id: number): void {
     this.#writtenId = Math.max(this.#writtenId, id)
@@ -202,8 +201,8 @@ export class ValueGc {
   }
 
   /**
-   * Scans the keys of a column family for one time slice of the garbage collection, continuing where the previous slice
-   * stopped. Returns true if the scan has reached the end or `visit` returned false.
+   * Continues the garbage collector's scan of a column family for at most `SLICE_MS`. Returns true if the scan has
+   * reached the end or `visit` returned false.
    */
   #walk(
     column: Column,

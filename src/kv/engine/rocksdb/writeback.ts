@@ -47,8 +47,8 @@ interface Growing {
 export class Writeback {
   readonly #options: Required<WritebackOptions>
   /**
-   * The known SST files, by name. A file that RocksDB is still writing has its sync progress as the value. The value is
-   * null for a file that needs no syncing, because it is complete or existed before the first directory scan.
+   * Maps each SST file's name to how much of it has been synced to disk. Null means that the file needs no syncing,
+   * because it is complete or existed before the first directory scan.
    */
   #files: Map<string, Growing | null> | null = null
   #bytes = 0

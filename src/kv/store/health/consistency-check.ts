@@ -3,9 +3,9 @@ import type { ReplicaRegistry } from '../replica-registry.ts'
 import type { PacketOutbox } from '../transport/outbox.ts'
 
 /**
- * Periodically compares the replicas of each range by the rolling hash of their writes. It also requests the
- * replacement of halted replicas, which have stopped after a checksum mismatch or unreadable data. A halted leader
- * first transfers its leadership. No replica is replaced if all are halted, for example by a log entry that none can
+ * Periodically compares the replicas of each range by a rolling hash of their writes, and has damaged replicas
+ * replaced. A damaged replica is one that halted after a checksum mismatch or unreadable data. A halted leader first
+ * transfers its leadership. Nothing is replaced if all replicas have halted, for example on a log entry that none can
  * apply.
  */
 export class ConsistencyCheck {
@@ -15,8 +15,8 @@ export class ConsistencyCheck {
   /** For each range, the last log index whose checksum was compared, so that an idle range is not compared again. */
   readonly #compared = new Map<string, number>()
   /**
-   * The replicas that appeared, in the previous periodic check, to have lost log entries that they had acknowledged.
-   * Each is named `<range id>/<replica id>`.
+   * The replicas that seemed to have lost acknowledged log entries at the previous periodic check, as `<range
+   * id>/<replica id>`.
    */
   #suspected = new Set<string>()
   #rounds = 0

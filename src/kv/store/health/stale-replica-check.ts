@@ -4,14 +4,12 @@ import type { ReplicaRegistry } from '../replica-registry.ts'
 import type { PacketOutbox } from '../transport/outbox.ts'
 
 /**
- * Detects replicas that were removed from their Raft group but never told. A removed voter finds out when it starts an
- * election. Learners, replicas of an idle (quiesced) group and replicas without data never start one, so they would
- * remain indefinitely. A replica that has received no message since the previous check therefore asks its peers whether
- * it is still a member.
+ * Detects replicas that were removed from their Raft group but never notified. A replica that has received nothing
+ * since the previous check asks its peers whether it is still a member. This is needed because learners, empty replicas
+ * and replicas of idle groups never start an election, which would reveal the removal.
  *
- * The check also finds the opposite case: a member that has lost its replica. The leader of an idle group sends a peer
- * the range's descriptor. If that peer has no replica, it reports the loss without waiting for the range's next
- * request.
+ * The check also detects a member that has lost its replica. The leader of an idle group probes its peers, so that the
+ * loss is reported before the range's next request.
  */
 export class StaleReplicaCheck {
   readonly #storeId: string

@@ -133,8 +133,8 @@ export function hasLostWrites(engine: Engine): boolean {
 }
 
 /**
- * Whether this store once had a replica of one of the service's initial ranges and has destroyed it. In that case the
- * initial ranges must not be created again: the replica id would be reused, and could vote twice in one term.
+ * Whether this node has ever destroyed a replica of one of the ranges created at cluster bootstrap. If so, it must not
+ * bootstrap them again, because the reused replica id could vote twice in one term.
  */
 export function hadInitialRanges(engine: Engine, service: ServiceName, count: number): boolean {
   return Array.from({ length: count }, (_, i) => firstName(service, i)).some(

@@ -58,9 +58,8 @@ export class MergeLoop {
     const response = found?.merger.handleRequest(packet) ?? null
     if (response !== null) this.#send(from, response)
     else if (found === undefined && thaw && registry.tombstone(right)?.absorption) {
-      // A range is frozen during a merge, and must be unfrozen if the merge is cancelled. The range that this request
-      // wants unfrozen no longer exists, because a later merge has absorbed it. That merge could only start after the
-      // range was unfrozen, so report success.
+      // The sender has cancelled a range merge and asks to unfreeze the range, but a later merge has already absorbed
+      // that range. Report success, because the later merge could only start after the range was unfrozen.
       const none = { descriptor: null, index: 0, term: 0, reason: '' }
       this.#send(from, { type: 'merge-answer', range: left, right, version, state: 'thawed', ...none })
     }

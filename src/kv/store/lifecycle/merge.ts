@@ -111,8 +111,8 @@ export class Merger {
     if (taking === null || this.#proposing || !this.#replica.group.established) return null
     this.#sinceMs ??= nowMs
     const { version, stores, cancelled } = taking
-    // When a merge is cancelled, the right-hand range must resume serving requests before the merge counts as over.
-    // That range increments its `epoch.version` when it resumes, so check for a higher version.
+    // A cancelled merge of two ranges is over only once the right-hand range serves requests again. That range shows
+    // this by incrementing its `epoch.version`.
     const isOver = cancelled && right !== undefined && right.range.descriptor.epoch.version > version
     if (isOver) this.#decide('merge-end', '')
     else if (!cancelled && nowMs - this.#sinceMs >= ATTEMPT_MS_MAX) {
@@ -122,8 +122,8 @@ export class Merger {
   }
 
   /**
-   * Before a range is merged into its left neighbour, it must stop serving requests (freeze). This handles the
-   * neighbour's request to freeze or unfreeze. Returns null if this replica is not the leader or cannot respond yet.
+   * Handles the left neighbour's request that this range stop serving so that the two can merge, or resume serving.
+   * Returns null if this replica is not the leader or cannot respond yet.
    */
   handleRequest({ left, version, stores, thaw }: MergeRequest): MergeResponse | null {
     const { range, group } = this.#replica
@@ -217,8 +217,8 @@ export class Merger {
   }
 
   /**
-   * Returns the log entry `step` of a range merge unchanged, after checking that the range's key boundaries are still
-   * those of `version`. Throws if they are not, which happens if a split was proposed first.
+   * Returns `step`, a proposed log entry of a range merge. Throws if the range's key boundaries have changed since
+   * `version`, as happens when a split was proposed first.
    */
   #ifVersionUnchanged(version: number, left: string, step: MergeProposal): MergeProposal {
     const { id, epoch } = this.#replica.range.latest

@@ -12,15 +12,12 @@ interface InitializedReplica {
 }
 
 /**
- * Returns the local replicas that can be deleted because their ranges were merged into the range `by`.
+ * Returns the local replicas that can be deleted because their ranges were merged into the range `by`. A replica is
+ * kept while its left neighbour on this node still needs its data to apply the merge. Neighbours in `replaced` are
+ * ignored.
  *
- * A merge joins a right-hand range to its left neighbour, whose replica needs the right-hand data to apply the merge.
- * So a replica is not returned while its left neighbour on this node has yet to apply the merge. Neighbours listed in
- * `replaced` are ignored.
- *
- * A merge is detected from the range descriptors alone. A range never changes its start key, and each split or merge
- * increases the version of the ranges involved. So a range no longer exists if another range with a higher version
- * covers its start key.
+ * A range counts as merged if a range with a higher version covers its start key. This works because start keys never
+ * change, and every split or merge increases the version.
  */
 export function absorbedBy<Local extends InitializedReplica>(
   replicas: Iterable<Local>,
@@ -38,9 +35,9 @@ export function absorbedBy<Local extends InitializedReplica>(
 }
 
 /**
- * After a range was merged into its left neighbour, its replica is obsolete. This returns true if the replica must
- * still be kept, because the neighbour's replica on this node needs its data to apply the merge.
- * @param start the first key of the obsolete range
+ * True if the replica of a merged-away range must be kept, because its left neighbour on this node needs the data to
+ * apply the merge.
+ * @param start the first key of the merged-away range
  * @param gone neighbouring replicas to ignore
  */
 export function isNeeded(
@@ -58,9 +55,9 @@ export function isNeeded(
 }
 
 /**
- * True if it is unsafe to initialize a replica from the range descriptor `by`, because it predates a split. The danger
- * arises if this node already has an empty replica of the range that was split off. Replaying the split would create
- * that replica again, and erase any Raft vote that it has cast.
+ * True if the range descriptor `by` predates a split, and this node already has an empty replica of the range that was
+ * split off. Initializing from `by` is then unsafe: replaying the split would recreate that replica and erase its Raft
+ * vote.
  */
 export function isOutgrown(
   by: RangeDescriptor,

@@ -14,8 +14,8 @@ import type { RangeLog } from '../replica/range-log.ts'
 import { uninitializedRecord } from '../replica/uninitialized-replica.ts'
 
 /**
- * Creates the receiver for a Raft snapshot. Installing the snapshot deletes the replica's old data in the key spans
- * `boundaries`, and restarts its log at the snapshot's index.
+ * Prepares this replica to receive a Raft snapshot. Installing it deletes the old data within `boundaries`, and
+ * restarts the log at the snapshot's index.
  */
 export function receiverOf(
   offer: SnapshotOffer,

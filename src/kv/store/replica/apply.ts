@@ -56,9 +56,8 @@ interface Applied {
 const NO_OP = () => {}
 
 /**
- * Takes one replica's log entries from append to response: it matches committed entries with local proposals, applies
- * them to the range, adds their writes to the write batch, and then notifies the observer and the clients.
- * This is a hot path (bench: `micro/store`).
+ * Applies one replica's committed log entries to its range, and then responds to the clients that proposed them. This
+ * is a hot path (bench: `micro/store`).
  */
 export class Applier {
   readonly expectedChecksum: ExpectedChecksum
@@ -182,8 +181,8 @@ export class Applier {
   }
 
   /**
-   * Applies committed entries in log order. The backlog comes first: entries that had to wait for a range merge. The
-   * newly committed entries in `ready` follow.
+   * Applies committed entries in log order: first those that had to wait for a range merge, then the new ones in
+   * `ready`.
    */
   applyCommitted(ready: Ready, writeBatch: WriteBatch): void {
     while (this.#backlog.length > 0 && this.#tryApplyCommitted(this.#backlog[0]!, writeBatch)) this.#backlog.shift()
@@ -205,8 +204,8 @@ export class Applier {
   }
 
   /**
-   * Finds the applied log entries that can now be reported, and queues the notifications for their observers and
-   * clients. An entry qualifies once it is committed and, if it requires that, its writes are in the storage engine.
+   * Queues the client responses and notifications for applied log entries. Each entry must first be committed, and some
+   * must also wait until their writes are in the storage engine.
    */
   complete(writeBatch: WriteBatch): void {
     let count = 0
@@ -264,11 +263,9 @@ export class Applier {
   }
 
   /**
-   * In a range merge, this range absorbs its right neighbour. Given the `merge-commit` log entry, returns the
-   * neighbour's local replica, or 'waits' while that replica is still applying its log. Returns null if the entry
-   * merges nothing.
-   *
-   * If the neighbour has no local replica, this range halts, because it cannot merge without the data.
+   * Returns the local replica of the neighbouring range that this log entry merges into this range. Returns 'waits'
+   * while that replica is still applying its log, and null if the entry merges nothing.
+   * If there is no such replica, this range halts, because it cannot merge without the data.
    */
   #rightOf({ data, index }: LogEntry): FrozenRange | 'waits' | null {
     const merge = decodeEntry(data, (payload) => this.#owner.coprocessor.decode(payload))
@@ -361,8 +358,8 @@ export class Applier {
   }
 
   /**
-   * Reports an applied log entry to the service that owns the range, to the replica's `watcher`, and to the code that
-   * runs a range merge. It also rechecks when the range's next timed command is due.
+   * Notifies this replica's listeners that a log entry was applied, including any range split or merge that it caused.
+   * Also rechecks when the range's next timer is due.
    */
   #observe(outcome: ErasedResult): void {
     this.#notifyObserver(outcome)
@@ -398,11 +395,10 @@ export class Applier {
 }
 
 /**
- * Acknowledges commands to their clients before they commit, for the log entries up to `index`. A quorum has these
- * entries in memory, but maybe not on disk.
- *
- * It skips a command batch that could still be rejected when it is applied. That is the case if the same client's
- * previous batch is missing, or if an earlier entry changes the range.
+ * Acknowledges the writes in the log entries up to `index` before they commit. A quorum has these entries in memory,
+ * but maybe not on disk.
+ * Writes that could still be rejected are skipped. That is the case if the same client's previous batch is missing, or
+ * if an earlier entry changes the range.
  */
 export function sendEarlyAcks(
   { range, group }: { range: ErasedRange; group: RaftGroup },
@@ -410,9 +406,8 @@ export function sendEarlyAcks(
   index: number,
   completions: Completion[],
 ): void {
-  // An early acknowledgement promises a client that its command will succeed, before the log entry is on disk. A new
-  // leader cannot promise that, because an uncommitted entry from an earlier term could still split the range. So wait
-  // until this leader has committed an entry in its own term.
+  // A new leader must not acknowledge writes before they are on disk until it has committed an entry in its own term.
+  // Until then, an uncommitted entry from an earlier term could still split the range and make those writes fail.
   if (!group.established) return
   /**
    * For each client, the last command sequence number in the earlier entries of this loop. It is used to check that the

@@ -23,8 +23,8 @@ export class LoadStats {
   #at = 0
   #until = COMMANDS_PER_KEY
   /**
-   * Caches the key at which to split the range, as last computed by {@link middle}. It is valid until the key of
-   * another command is added to the sample.
+   * The cached key at which to split the range. It is computed from a sample of the keys of commands, and is valid
+   * until that sample changes.
    */
   #cached: { bounds: Bounds; middle: Uint8Array | null } | null = null
 
@@ -43,9 +43,9 @@ export class LoadStats {
   }
 
   /**
-   * Returns a key at which to split the range, with about half of the sampled commands on each side. Returns null if
-   * there are too few samples, or if one key gets most of the commands. The split never separates data that is stored
-   * under the same command key, such as one session's records.
+   * Returns a key at which to split the range so that each half gets about half of the load. Returns null if there are
+   * too few samples, or if one key gets most of the load. The split never separates records that belong together, such
+   * as those of one session.
    */
   middle(bounds: Bounds): Uint8Array | null {
     if (this.#cached?.bounds !== bounds) this.#cached = { bounds, middle: this.#median(bounds) }
@@ -58,8 +58,8 @@ export class LoadStats {
     const keys = this.#keys.filter(inside).sort(compareBytes)
     if (keys.length < KEYS_MIN) return null
     const middle = keys[keys.length >>> 1]!
-    // The median of the sampled keys is where a busy range is split. If it equals the smallest key, at least half of
-    // the commands use that one key. The left half would then get no load, so suggest no split.
+    // Do not split a busy range if the median of its sampled keys is also the smallest. That one key then gets at least
+    // half of the load, and the left half would get none.
     return compareBytes(middle, keys[0]!) <= 0 ? null : middle
   }
 }

@@ -42,8 +42,8 @@ export class PendingPersists {
   }
 
   /**
-   * Records that a write batch holds the results of applying this replica's Raft entries up to index `applied`. Use it
-   * when the batch has no log entries or hard state of this replica, because only those require an fsync.
+   * Records that a write batch stores the results of applying the Raft log up to `applied`. Use it only if the batch
+   * has no log entries or hard state of this replica, which would require an fsync.
    */
   appliedOnly(writeBatch: WriteBatch, applied: number): void {
     this.#register(writeBatch, { persisted: null, messages: [], applied })

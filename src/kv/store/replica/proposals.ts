@@ -29,7 +29,7 @@ interface AdminOperation {
 }
 
 /**
- * The batch for the next Raft log entry counts as full at this many commands or `FULL_BYTES` bytes. A larger batch
+ * A batch of commands for one Raft log entry counts as full at this many commands or `FULL_BYTES` bytes. A larger batch
  * would hardly be more efficient.
  */
 const FULL_COMMANDS = 256
@@ -47,13 +47,13 @@ export class Proposals {
   #commands = 0
   #bytes = 0
   /**
-   * What is waiting to be proposed to Raft: the number of commands and their bytes. `early` counts the batches that
-   * want to be acknowledged as soon as a quorum has them in memory.
+   * The number and size of the commands that wait to be proposed to Raft. `early` counts the batches to acknowledge as
+   * soon as a quorum has received them, before they are on disk.
    */
   #waiting = { commands: 0, bytes: 0, early: 0 }
   /**
-   * The time at which the queued timer commands, such as expiries, were found to be due, in ms since 1970. Their log
-   * entry must not get an earlier timestamp, or the state machine would treat them as not yet due.
+   * The earliest timestamp allowed for the next Raft log entry, in ms since 1970. The entry may carry timer commands,
+   * such as a session expiry. With an earlier timestamp, the state machine would treat those as not yet due.
    */
   #dueMs = Number.NEGATIVE_INFINITY
 
@@ -121,9 +121,8 @@ export class Proposals {
   }
 
   /**
-   * Sends the responses for an applied Raft proposal to its callers. In some services, other nodes hold leases: the
-   * right to read their own copy of the data for a limited time. The responses are then delayed until no such node can
-   * still read the old data.
+   * Responds to the callers of a Raft proposal that has been applied. If other nodes hold read leases, the response
+   * waits until none of them can still read the old data.
    */
   answer(proposal: Proposal, outcome: ErasedResult): void {
     const { watcher } = this.#group
@@ -152,8 +151,8 @@ export class Proposals {
   }
 
   /**
-   * Fails all queued Raft proposals because the replica is closing. If the range grants leases (time-limited rights) to
-   * other nodes, the component that manages them is notified of the close too.
+   * Fails all queued Raft proposals because the replica is closing. Also notifies the range's lease manager, if it has
+   * one.
    */
   close(error: BrokerError): void {
     this.failQueued(error)

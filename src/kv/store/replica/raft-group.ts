@@ -44,8 +44,8 @@ const NO_WRITES: Write[] = []
 const SENDING_LOG_FACTOR = 4
 
 /**
- * Raft log entries that all replicas have are deleted early, even while the log is below its size limit. That happens
- * once their total size exceeds {@link StoreLimits.logBytesGroup} divided by this number. By default that is 256 KiB.
+ * The log size limit divided by this number gives the threshold for early Raft log compaction, by default 256 KiB.
+ * Entries that all replicas have are deleted once their total size exceeds that threshold.
  */
 const SPARE_PART = 64
 
@@ -68,8 +68,7 @@ export class RaftGroup {
   readonly #stores = new Map<number, string>()
   readonly #pendingRequests = new Map<number, (result: RaftRequestResult) => void>()
   /**
-   * Raft output whose log entries have not been written yet. Only a group with a single replica defers these writes:
-   * {@link take} stores the output here, and {@link write} consumes it.
+   * Raft output whose log entries have not been written yet. Only a group with a single replica defers these writes.
    */
   #unwritten: Ready | null = null
   #config: ConfState
@@ -223,9 +222,8 @@ export class RaftGroup {
   }
 
   /**
-   * Takes Raft's pending output (a Ready), and completes the proposals and reads whose outcome it contains. Appends the
-   * storage writes for new log entries and hard state to `writes`. If the group has only one replica, the caller gets
-   * those writes later from {@link write} instead.
+   * Returns Raft's pending output (a Ready), and completes the proposals and reads that it decides. Adds new log
+   * entries and hard state to `writes`, except that a sole replica gets those writes later from {@link write}.
    * @param deferCommitBroadcast see {@link RaftNode.ready}
    */
   take(writes: Write[], deferCommitBroadcast = false): Ready {
@@ -250,9 +248,9 @@ export class RaftGroup {
   }
 
   /**
-   * Appends to `writes` the Raft log writes that {@link take} deferred, which it does if the group has only one
-   * replica. If all deferred entries are already applied (index at most `applied`), they are never written to the log.
-   * That is safe: no other replica needs them, and their results are in this write batch or an earlier one.
+   * Adds the deferred Raft log writes of a single-replica group to `writes`. If all those entries are already applied,
+   * they are never written to the log. That is safe because no other replica needs them, and their results are in this
+   * write batch or an earlier one.
    */
   write(writes: Write[], applied: number): void {
     if (this.#unwritten === null) return
@@ -350,9 +348,9 @@ export class RaftGroup {
   }
 
   /**
-   * Keeps an idle Raft group sending heartbeats, which it would normally stop. `held` adds (true) or withdraws (false)
-   * the reason `why`. During a range merge, heartbeats are needed to detect a failed leader. They are also needed to
-   * renew the time-limited leases that the leader grants.
+   * Makes the Raft group send heartbeats even while idle, for the reason `why`. Passing false for `held` withdraws that
+   * reason. Heartbeats are needed to detect a failed leader during a range merge, and to renew the leases that the
+   * leader grants.
    */
   keepAwake(held: boolean, why: 'merge' | 'match leases' | 'node leases' = 'merge'): void {
     if (held === this.#awake.has(why)) return

@@ -149,8 +149,8 @@ export function tombstoneKey(range: string): Uint8Array {
 export const LOSS_KEY = tombstoneKey('')
 
 /**
- * Records that a range was merged into the range `into`, so that no replica of it is ever created again. `version`
- * dates the merge: it is the value of the counter that each split or merge of a range increases.
+ * Records that a range was merged into the range `into`, so that no replica of it is ever created again. `version` is
+ * the version of the key boundaries at the merge.
  */
 export interface Absorption {
   into: string

@@ -32,11 +32,11 @@ interface TermRun {
 }
 
 /**
- * The Raft log of one range. Entries are stored in the column family `raft`, and the newest are also cached in memory.
+ * The Raft log of one range, stored in the column family `raft`, with the newest entries cached in memory.
  *
- * Methods such as `append` and `compact` update the in-memory view immediately and return writes for the store's next
- * batch, so the disk lags the view only by pending batches. Log and data writes share one atomic batch and cannot
- * disagree after a crash. Entries that are not needed after that batch are never written; see {@link settle}.
+ * A change is visible immediately, and returns the disk writes that the caller must add to the next batch. The log and
+ * the range's data share that atomic batch, so they cannot disagree after a crash. Entries that are not needed after
+ * that batch are never written.
  */
 export class RangeLog implements LogStorage {
   readonly #engine: Engine
@@ -56,15 +56,14 @@ export class RangeLog implements LogStorage {
   #cache: Entry[] = []
   #cacheBytes = 0
   /**
-   * The index and term of the last Raft log entry that was kept only in memory. A range with a single replica saves
-   * disk writes that way (see {@link settle}). Entries up to this one will never be written to disk.
+   * The index and term of the last Raft log entry that will never be written to disk. A range with a single replica
+   * skips writing log entries to save disk I/O.
    */
   #settled = { index: 0, term: 0 }
   #state: HardState
   /**
-   * Whether Raft log entries stay in the in-memory cache after they are read. True for a range with several replicas,
-   * which keeps an entry until its effects are on disk. False for a single replica, which evicts an entry on the first
-   * read.
+   * Whether Raft log entries stay cached after they are read, until the results of applying them are on disk. True for
+   * a range with several replicas. A single replica evicts an entry on the first read.
    */
   cached = false
 
@@ -178,9 +177,8 @@ export class RangeLog implements LogStorage {
   }
 
   /**
-   * Frees memory once the results of applying the Raft log up to `index` are on disk. Evicts those entries from the
-   * cache, because each keeps a whole network buffer alive. Entries that existed only in memory are also removed from
-   * the log.
+   * Frees the memory of the Raft log entries up to `index`, once the results of applying them are on disk. This matters
+   * because each cached entry keeps a whole network buffer alive.
    */
   resultsPersisted(index: number): void {
     if (this.cached) this.#evictUpTo(index)
@@ -304,8 +302,8 @@ export class RangeLog implements LogStorage {
   #addToCache(entry: Entry): void {
     this.#cache.push(entry)
     this.#cacheBytes += entryBytes(entry)
-    // Evict the oldest entries while the cache is too large. A range with a single replica must not evict here: it may
-    // keep unapplied entries only in this cache, and not on disk (see `settle`).
+    // Evict the oldest log entries while the cache is too large. A range with a single replica must not, because its
+    // unapplied entries may exist only in this cache.
     while (this.cached && this.#cacheBytes > CACHE_BYTES_MAX && this.#cache.length > 1) {
       this.#cacheBytes -= entryBytes(this.#cache.shift()!)
     }

@@ -20,8 +20,8 @@ export interface ReplicaHandle {
    */
   readonly waits: boolean
   /**
-   * Queued commands normally wait for the current disk write to finish, so that they can be batched. This is true if
-   * there are already enough of them to fill a Raft log entry, in which case they need not wait.
+   * True if enough commands are waiting to fill a Raft log entry. They are then proposed without waiting for the
+   * current disk write to finish.
    */
   readonly batchFull: boolean
   /** The timestamp of the last applied log entry; 0 if there is none. */

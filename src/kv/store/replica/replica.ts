@@ -21,19 +21,15 @@ import type { ReplicaHandle } from './replica-handle.ts'
 import { ScheduledCommands } from './scheduled-commands.ts'
 
 /**
- * Maximum number of log entries that a Raft group may have uncommitted at once.
- *
- * Normally only one entry is in flight, and new commands are batched into the next. Batching pays because each entry
- * costs every replica a network frame, a write and a response, about as much as 30 commands.
- *
- * More entries, up to this limit, are proposed only if enough commands are queued to fill one, or if a sender wants an
- * early acknowledgement (bench: `cluster offline-acks`).
+ * Maximum number of uncommitted log entries per Raft group. Normally one is in flight while new commands are batched
+ * into the next, because an entry costs each replica as much as about 30 commands. More are proposed only if a full
+ * batch is queued, or if a write is to be acknowledged before it is on disk (bench: `cluster offline-acks`).
  */
 const ENTRIES_IN_FLIGHT_MAX = 4
 
 /**
- * An initialized replica of a range. It accepts requests, proposes them to the Raft group, and passes Raft's output to
- * the write batch, the other stores and the {@link Applier}.
+ * An initialized replica of a range, which connects the range to its Raft group. It proposes requests to Raft, then
+ * persists, sends and applies what Raft outputs.
  */
 export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica {
   readonly range: ErasedRange
@@ -43,8 +39,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   readonly applier: Applier
   readonly merger: Merger = new Merger(this)
   /**
-   * While this range is being merged into its left neighbour, the neighbour's replica on this store waits for this
-   * replica. This field holds that waiting replica, so that it can be woken after each step. Otherwise null.
+   * During a merge, the local replica of the left-hand range, which waits for this replica and must be notified of its
+   * progress. Otherwise null.
    */
   awaitedBy: ReplicaHandle | null = null
   readonly #context: StoreContext
@@ -196,9 +192,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   }
 
   /**
-   * Returns this range's current descriptor (its boundaries and replicas), and any newer ones that are not yet written
-   * to disk and so not yet visible to clients. There can be several newer ones, for example after a merge followed by a
-   * split.
+   * Returns the range's current descriptor (boundaries and replicas), and any newer ones that are not yet on disk.
+   * There can be several, for example after a merge followed by a split.
    */
   get boundaries(): ReadonlySet<RangeDescriptor> {
     return new Set([this.descriptor, ...this.applier.pendingDescriptors(), this.range.latest])
@@ -235,9 +230,9 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   get #inFlightMax(): number {
     const { batchFull, wantsEarlyAck } = this.#proposals
     if (!this.group.singleVoter) return batchFull || wantsEarlyAck ? ENTRIES_IN_FLIGHT_MAX : 1
-    // If this is the only voter and a full batch of commands is queued, allow two log entries in flight. One can then
-    // be applied while the other is written to disk. The second is proposed only in a later loop iteration, because
-    // otherwise both would share one disk write.
+    // A sole voter with a full batch queued may have two log entries in flight, so that one is applied while the other
+    // is written to disk. The second waits for a later event loop turn, because both would otherwise share one disk
+    // write.
     return this.#submitted === 0 && batchFull ? 2 : 1
   }
 
@@ -313,8 +308,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     }
     this.#scheduled.stop()
     const error = this.#refusal()
-    // This replica has lost the leadership, so fail its pending requests. The exception is a sole voter, for which
-    // `error` is null: it is re-elected immediately and can still complete them.
+    // Fail the pending requests, because this replica is no longer the leader. For a sole voter `error` is null and the
+    // requests are kept, because it is re-elected immediately.
     if (error === null) return
     this.#proposals.failQueued(error)
     this.merger.leadershipLost(error)

@@ -24,8 +24,8 @@ export class ScheduledCommands {
   #idle = false
   #polledMs = Number.NEGATIVE_INFINITY
   /**
-   * True if `dueMs` is only the time at which to ask the state machine again when its next command is due. False if a
-   * time-triggered command, such as an expiry, is known to be due at `dueMs`.
+   * False if a scheduled command, such as an expiry, is known to be due at `dueMs`. True if `dueMs` is merely the time
+   * to look up the next deadline.
    */
   #pollPending = false
   /**
@@ -107,8 +107,8 @@ export class ScheduledCommands {
     this.#inFlight = true
     this.#takenMs = nowMs
     const run = { stream: '', previous: 0, first: 0, count: commands.length, answered: 0 }
-    // The time-triggered commands were computed from the range's latest applied state. So tag their proposal with the
-    // version of the key boundaries (the epoch) in that state.
+    // Propose these scheduled commands with the range's latest epoch (the version of its boundaries), because they were
+    // computed from its latest applied state.
     const { id, epoch } = this.#range.latest
     return { range: id, epochVersion: epoch.version, run, keys: [], commands, bytes: 0, early: false }
   }

@@ -57,9 +57,8 @@ export class UninitializedReplica implements ReplicaHandle {
     if (this.#closed) return
     const writes: Write[] = []
     const { persisted, messages, afterPersist } = this.group.take(writes)
-    // This range may have had an earlier replica on this store, whose deletion can be among the writes in
-    // `writeBatch.last`. Those writes are applied after all others. If there are any, put the new Raft term and vote
-    // behind them, so that the deletion does not erase them.
+    // The writes in `writeBatch.last` are applied last, and may delete an earlier replica of this range. Write the new
+    // Raft term and vote after them, or that deletion would erase both.
     if (writeBatch.last.length === 0) writeBatch.raft.push(...writes)
     else writeBatch.last.push(...writes.map((write) => ({ family: 'raft' as const, write })))
     for (const message of messages) this.#send(message)

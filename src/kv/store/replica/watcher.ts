@@ -2,9 +2,8 @@ import type { BrokerError } from '../../../base/errors.ts'
 import type { RangeDescriptor } from '../../range/coprocessor.ts'
 
 /**
- * The response to commands that are already committed and applied, which an observer of the replica is delaying. For
- * example, a subscription change is acknowledged only once other nodes have applied it. The observer must call either
- * `release` or `reject`, exactly once.
+ * A delayed response to commands that are already committed and applied. For example, a subscription change is
+ * acknowledged only once other nodes have applied it too. Call either `release` or `reject`, exactly once.
  */
 export interface HeldResponse {
   release(): void
@@ -26,8 +25,8 @@ export interface ReplicaWatcher {
    */
   leaderChanged(): void
   /**
-   * Called when this range has split, and `child` is the new range. The call comes before {@link applied} is called for
-   * the split's log entry. The local replica of `child` already has an observer of its own.
+   * Called when this range has split, before {@link applied} is called for that log entry. `child` is the new range,
+   * whose local replica already has its own listener.
    */
   split?(child: RangeDescriptor): void
   /**
@@ -41,8 +40,8 @@ export interface ReplicaWatcher {
    */
   applied(index: number): void
   /**
-   * Takes over the responses to the commands in the log entry at `index`, so that the implementation can decide when
-   * they are sent. Without this method, responses are sent immediately.
+   * Lets the implementation delay the client responses for the log entry at `index`. If this method is absent,
+   * responses are sent immediately.
    */
   answers?(index: number, held: HeldResponse): void
   /** Called when the replica has been closed. */

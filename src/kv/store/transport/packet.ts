@@ -6,8 +6,8 @@ import type { SnapshotMessage } from '../../snapshot/index.ts'
 export type Packet =
   | { type: 'raft'; range: string; message: Message }
   /**
-   * Requests a range's descriptor from another store. A store sends this when it gets a message for a replica that it
-   * does not have. It also sends this when one of its replicas stops receiving messages.
+   * Asks another node for a range's current boundaries and replica set. Sent when a Raft message arrives for a replica
+   * that this node does not have, or when a replica stops receiving messages.
    */
   | { type: 'descriptor-request'; range: string; replica: ReplicaId }
   /** Carries a range's descriptor, so that the recipient can create its replica. */
@@ -15,8 +15,8 @@ export type Packet =
   /** Tells the recipient that its replica was permanently removed from the Raft group. */
   | { type: 'gone'; range: string; replica: ReplicaId }
   /**
-   * Reports that the range was merged into the range `into`. `version` is the version of the key boundaries of `into`,
-   * which each split or merge increases.
+   * Reports that the range was merged into the range `into`. `version` is the epoch of the key boundaries of `into`,
+   * which increases with each split or merge.
    */
   | { type: 'merged'; range: string; into: string; version: number }
   | MergeRequest
@@ -40,9 +40,8 @@ export type Packet =
   | { type: 'snapshot'; service: ServiceName; toSender: boolean; message: SnapshotMessage }
 
 /**
- * Two adjacent ranges merge by the left one absorbing the right one, which must first stop applying commands (freeze).
- * The left range's leader sends this request to freeze the right range, or to unfreeze it. It repeats the request until
- * it gets a response.
+ * Asks a range to stop applying commands ("freeze") so that its left neighbour can absorb it, or to resume. The left
+ * range's leader repeats this request until it gets a response.
  */
 export interface MergeRequest {
   type: 'merge-ask'
@@ -66,9 +65,9 @@ export interface MergeResponse {
   right: string
   version: number
   /**
-   * The state of the range that a merge is about to absorb. That range must first stop applying commands (freeze).
-   * - `frozen`: the log entry at `index` has frozen the range, and all its replicas have persisted that entry.
-   * - `thawed`: the range is not frozen for this merge attempt, and the attempt can no longer freeze it.
+   * Before two ranges merge, the one to be absorbed must stop applying commands ("freeze"). This is its reply:
+   * - `frozen`: it froze at the log entry `index`, which all its replicas have persisted.
+   * - `thawed`: it is not frozen, and this merge attempt can no longer freeze it.
    * - `refused`: see `reason`.
    */
   state: 'frozen' | 'thawed' | 'refused'

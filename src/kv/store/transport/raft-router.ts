@@ -92,9 +92,8 @@ export class RaftRouter implements ReplicaOpenListener {
   }
 
   /**
-   * Handles a replica's report that it is damaged: the leader removes that replica from the range. The leader ignores
-   * the report if an error has also stopped the leader from applying its log. All replicas may then have hit the same
-   * error.
+   * On the leader, removes a replica that reports being damaged from the Raft group. Does nothing if the leader has
+   * itself halted on an error, because all replicas may then have hit the same error.
    */
   #onDamaged(from: string, range: string, replica: ReplicaId): void {
     const localReplica = this.#registry.initializedReplica(range)

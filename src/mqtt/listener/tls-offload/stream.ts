@@ -69,8 +69,8 @@ export class Stream implements Transport {
   readonly #released: () => void
   #windowBytes = WINDOW_BYTES
   /**
-   * Flow control: the bytes that were delivered to the reader since the last CREDIT frame. The next CREDIT frame allows
-   * the sending process to send this many more bytes.
+   * Bytes that this end of the connection has consumed but not yet credited to the sending process. The next CREDIT
+   * frame lets the sender send this many more.
    */
   #uncreditedBytes = 0
   readonly #unsent = new Fifo<Buffer>()
@@ -125,8 +125,8 @@ export class Stream implements Transport {
   }
 
   /**
-   * Ends this multiplexed connection after its pending output is sent, however long that takes. {@link end} does the
-   * same with a timeout.
+   * Ends this connection once its pending output has been sent over the shared pipe. Unlike {@link end}, it has no
+   * timeout.
    */
   finish(error: NodeJS.ErrnoException | null): void {
     if (this.#own !== 'open') return
@@ -165,7 +165,8 @@ export class Stream implements Transport {
   }
 
   /**
-   * Sends this connection's pending output, as far as its flow control window and the space in the shared pipe allow.
+   * Writes this connection's pending output to the pipe that all offloaded TLS connections share. Stops when the pipe
+   * is full or the connection's flow control window is used up.
    */
   pump(): void {
     const waited = this.writableBytes > 0

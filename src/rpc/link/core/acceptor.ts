@@ -80,9 +80,8 @@ export interface AcceptorReady {
   /** The results of comparing this node's wall clock with those of authenticated peers. */
   clocks: { peer: NodeId; verdict: ClockVerdict }[]
   /**
-   * The payloads of the RPC frames received from peers, in order. `late` is true if a broken connection delayed the
-   * frame. The driver must report each processed payload with a `consumed` input, so that the peer gets credit to send
-   * more.
+   * The payloads received from peers, in order. `late` is true if a broken connection delayed one. The caller must
+   * report each payload as `consumed` after processing it, so that flow control lets the peer send more.
    */
   bodies: { session: AcceptedSession; body: Buffer; late: boolean }[]
 }
@@ -296,8 +295,8 @@ export class Acceptor {
   }
 
   /**
-   * Finds or creates the RPC session (state that survives reconnects) that a connecting peer names in its handshake.
-   * Returns `unknown` if the peer must discard that session, and null if the connection was refused.
+   * Finds or creates the RPC session that a connecting peer asks for. Sessions survive reconnects. Returns `unknown` if
+   * the peer must discard its session, and null if the connection is refused.
    */
   #sessionFor(connection: number, hello: HelloPacket, offer: Terms): Session | 'unknown' | null {
     const peer = hello.node as NodeId

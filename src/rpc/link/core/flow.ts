@@ -58,8 +58,8 @@ export class Flow {
   /** The highest sequence number of a frame written so far, on the current connection or an earlier one. */
   #writtenMax = 0
   /**
-   * The sequence number of the last frame that was already queued when the connection last broke. Frames up to this one
-   * are sent with the `late` flag, which warns the receiver that their requests may have timed out and can be dropped.
+   * The sequence number of the last frame queued before the connection last broke. Frames up to this one are flagged
+   * `late`, so that the peer can drop requests that may have timed out.
    */
   #brokenAt = 0
   #queuedEnd = 0

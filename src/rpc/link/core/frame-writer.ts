@@ -55,8 +55,8 @@ export class FrameWriter {
   }
 
   /**
-   * Adds one message to the frame, after the caller has written it into the space from `reserve`. For a frame's first
-   * message, `nowMs` is recorded as the time at which the frame was queued.
+   * Adds a message to the outgoing RPC frame. The caller must already have written its bytes into the space returned by
+   * `reserve`. The first message sets the frame's queueing time to `nowMs`.
    */
   commit(bytes: number, nowMs: number): void {
     if (this.#messages === 0) this.#queuedMs = nowMs

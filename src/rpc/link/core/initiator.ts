@@ -26,8 +26,8 @@ export interface InitiatorOptions extends LinkOptions {
 }
 
 /**
- * The inputs to the state machine of an outgoing RPC link. `connection` is the number that {@link InitiatorReady.dial}
- * assigned to a connection attempt, and inputs for earlier connections are ignored.
+ * The inputs to the state machine of an outgoing RPC link. `connection` numbers the connection attempts, so that late
+ * events of an earlier attempt can be ignored.
  */
 export type InitiatorInput =
   | { type: 'frame'; frame: OutFrame }
@@ -51,9 +51,8 @@ export type InitiatorInput =
    */
   | { type: 'restarted'; lastIncarnation: number }
   /**
-   * Reports that a caller has abandoned an RPC request. If the link to the peer is stalled, the link reconnects and
-   * resends its unacknowledged frames. They are flagged as `late`, so that the peer can drop requests whose caller is
-   * no longer waiting.
+   * Reports that a caller has abandoned an RPC request, so a stalled connection to the peer should be replaced. Frames
+   * resent on the new connection are flagged as `late`, so that the peer can drop requests that are no longer awaited.
    */
   | { type: 'resetIfStalled' }
   /** Ends the link, because the peer was removed or this node is closing. */
@@ -65,8 +64,8 @@ export type InitiatorInput =
  */
 export interface InitiatorReady {
   /**
-   * If not null, the driver must close the connection that has this number (see {@link dial}). Later inputs from that
-   * connection are ignored.
+   * The number of a connection to the peer that the caller must close, or null. Later inputs from that connection are
+   * ignored.
    */
   hangUp: number | null
   /**
@@ -77,13 +76,13 @@ export interface InitiatorReady {
   /** Packets to write to the current connection. */
   writes: Buffer[]
   /**
-   * The bodies of received frames, in order. After processing a body, the driver reports it as `consumed`, which
-   * returns flow control credit.
+   * The payloads of the frames received from the peer, in order. The caller reports each as `consumed` after processing
+   * it, so that the peer may send more.
    */
   bodies: Buffer[]
   /**
-   * Set if the link has lost the state that lets it resend frames after a reconnect (its session). `frames` are the
-   * unacknowledged frames, which may or may not have reached the peer. Later frames start a new session.
+   * Set if unacknowledged frames can no longer be resent to the peer. `frames` lists them; they may or may not have
+   * arrived. Later frames are sent in a new session.
    */
   lost: { reason: DiscardReason; frames: readonly OutFrame[] } | null
   /** The result of comparing the peer's clock with the local one, or null if this step made no comparison. */
@@ -96,7 +95,7 @@ type Phase = 'none' | 'dialling' | 'hello' | 'proof' | 'open'
 
 interface Session {
   id: number
-  /** True once the peer has accepted this RPC link session in the handshake. No frame is sent before that. */
+  /** True once the peer has accepted the handshake for this session between two nodes. No frame is sent before that. */
   established: boolean
   flow: Flow
 }
@@ -113,8 +112,8 @@ export class Initiator {
   readonly #options: InitiatorOptions
   #session: Session
   /**
-   * The session (the state that lets frames be resent after a reconnect) that this node offers to the peer in the
-   * current handshake. It is the existing session, or a new one if the peer has restarted.
+   * The retransmission state that this node proposes to use once the handshake completes. It is that of the previous
+   * connection, or a new one if the peer has restarted.
    */
   #offer: Session
   #peerIncarnation: number | null = null
@@ -126,8 +125,8 @@ export class Initiator {
   #hello: Buffer = NOTHING
   #challenge: Buffer = NOTHING
   /**
-   * When the handshake's hello packet was sent. The round-trip time from then on bounds the error of the clock
-   * comparison.
+   * When this node sent the first packet of the handshake. The handshake compares the two nodes' clocks, and the
+   * round-trip time bounds the error of that comparison.
    */
   #helloSentMs = 0
   #wallMs = 0
@@ -267,9 +266,8 @@ export class Initiator {
   }
 
   /**
-   * Replies to the peer's handshake challenge with this node's proof of identity, and offers to resume the link's
-   * session or to start a new one. This method must not discard any state. The peer is not authenticated yet, so the
-   * challenge could be forged.
+   * Answers the peer's handshake challenge with this node's proof of identity. The challenge could be forged, because
+   * the peer is not authenticated yet, so no state may be discarded here.
    */
   #onChallenge(challenge: ChallengePacket, bytes: Buffer, nowMs: number): void {
     const known = this.#peerIncarnation
@@ -392,9 +390,8 @@ export class Initiator {
   }
 
   /**
-   * As soon as the peer is known to have restarted, discards the link's session (its record of unacknowledged frames)
-   * and starts a new one. This cannot wait for the next handshake. Frames queued until then are meant for the peer's
-   * new process, and would be discarded with the old session.
+   * Discards the frames meant for the peer's old process as soon as the peer is known to have restarted. If this waited
+   * for the next handshake, frames queued for the new process would be discarded too.
    */
   #restarted(lastIncarnation: number, nowMs: number): void {
     if (this.#peerIncarnation === null || this.#peerIncarnation > lastIncarnation) return
