@@ -30,7 +30,7 @@ export class Downloads {
     if (this.#open >= DOWNLOADS_MAX) {
       throw new BrokerError('OVERLOADED', `This node is already serving ${DOWNLOADS_MAX} downloads: retry later`)
     }
-    if (reply.raw.destroyed) throw new BrokerError('CANCELLED', 'The client has disconnected')
+    if (reply.raw.destroyed) throw new BrokerError('CANCELLED', 'Download cancelled: the client disconnected')
     this.#open++
     reply.raw.once('close', () => this.#open--)
     const { body, filename, type = 'application/octet-stream' } = await start()

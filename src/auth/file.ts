@@ -228,7 +228,7 @@ export class FileAuth implements AuthPlugin, MetricSource {
     if (this.#hasInlineRules && users.users.size === 0 && isLineFormat(text, path)) {
       throw new BrokerError(
         'CONFIG_INVALID',
-        `"${path}" is empty, but had an "acl:" section before and may be truncated`,
+        `The users file "${path}" is empty, but had an "acl:" section before and may be truncated`,
       )
     }
     this.#hasInlineRules = users.acl !== null

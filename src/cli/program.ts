@@ -184,7 +184,7 @@ function addMembers(program: Command, finish: (exitCode: number) => void): void 
     .addHelpText('after', examples('flockmq members show n2'))
     .action(async (node, _flags, own: Command) => finish(await showMember(node, own.optsWithGlobals())))
   withNode(program.command('services'))
-    .description('List the nodes that run each service of the broker, with their weight and load.')
+    .description('List the nodes that run each internal gRPC service, with their routing weight and load.')
     .option('--json', 'print JSON')
     .option(...WATCH)
     .addHelpText('after', examples('flockmq services', 'flockmq services --json'))

@@ -73,7 +73,7 @@ export const SCHEMA = {
         min: 1,
         max: 65_536 - 2 * WORKERS_MAX,
         sentence:
-          'First of the consecutive ports at which other nodes reach the workers: one for gossip and one for RPC per worker.',
+          'First port of the range on which the worker processes (node.workers) listen for other nodes. Each worker uses two consecutive ports, for gossip and RPC.',
       },
       data: { type: 'string', path: true, default: './data', sentence: 'Data directory of this node.' },
       stopSecondsMax: {
@@ -135,7 +135,7 @@ export const SCHEMA = {
   plugins: {
     type: 'group',
     sentence:
-      'Authentication, event sinks and plugin modules. A module is a package name, or a path (./my.js) relative to the working directory.',
+      'Authentication, destinations for broker events, and plugin modules. A module is a package name, or a path (./my.js) relative to the working directory.',
     options: PLUGIN_OPTIONS,
   },
   connectors: { ...CONNECTORS_OPTION, reload: 'always' },

@@ -20,7 +20,7 @@ export class RouteWatches {
     if (this.#watches.size >= WATCHES_MAX) {
       throw new BrokerError(
         'OVERLOADED',
-        `Cannot watch subscription routes: this node already has ${WATCHES_MAX} open watches`,
+        `Cannot stream subscription changes: this node already has ${WATCHES_MAX} such streams open`,
       )
     }
     const watch: BufferedWatch = new BufferedWatch(tenant, () => this.#watches.delete(watch))
@@ -39,7 +39,12 @@ export class RouteWatches {
    */
   interrupt(): void {
     for (const watch of this.#watches) {
-      watch.fail(new BrokerError('UNAVAILABLE', 'The route watch ended: the node is stopping or reloading its routes'))
+      watch.fail(
+        new BrokerError(
+          'UNAVAILABLE',
+          'The stream of subscription changes ended: the node is stopping or reloading its routing table',
+        ),
+      )
     }
   }
 }
@@ -63,7 +68,7 @@ class BufferedWatch implements RouteWatch {
     this.#bytes += CHANGE_BYTES + change.filter.length + nameLength(change.receiver)
     if (this.#bytes > WATCH_BYTES_MAX) {
       const why = `the caller reads too slowly, and more than ${WATCH_BYTES_MAX} bytes of changes are waiting`
-      return this.fail(new BrokerError('OVERLOADED', `The route watch ended: ${why}`))
+      return this.fail(new BrokerError('OVERLOADED', `The stream of subscription changes ended: ${why}`))
     }
     this.#changes.push(change)
     this.#wake?.()

@@ -118,7 +118,10 @@ export class DistStoreClient implements Dist {
 
   watch(tenant: TenantId): RouteWatch {
     if (this.#table.ready()) return this.#table.watches.open(tenant)
-    throw new BrokerError('UNAVAILABLE', 'Cannot watch routes: this node is still loading them; retry later')
+    throw new BrokerError(
+      'UNAVAILABLE',
+      'Cannot stream subscription changes: this node is still loading its routing table; retry later',
+    )
   }
 
   /**
@@ -160,7 +163,7 @@ function pageStart(tenant: TenantId, first: Uint8Array, token: string): Uint8Arr
   if (from.length > first.length && from.subarray(0, first.length).equals(first)) return from
   throw new BrokerError(
     'INVALID_ARGUMENT',
-    `Cannot list the routes of tenant "${tenant}": invalid page token "${token}"`,
+    `Cannot list the subscriptions of tenant "${tenant}": invalid page token "${token}"`,
   )
 }
 
@@ -215,7 +218,7 @@ function checkReceiver(receiver: Receiver, change: RouteChange): void {
 
 function check(condition: boolean, change: RouteChange, reason: string): void {
   if (condition) return
-  throw new BrokerError('INVALID_ARGUMENT', `Cannot ${change.op} the route of "${change.filter}": ${reason}`)
+  throw new BrokerError('INVALID_ARGUMENT', `Cannot ${change.op} the subscription to "${change.filter}": ${reason}`)
 }
 
 function isName(text: string): boolean {

@@ -100,7 +100,7 @@ export const EVENTS = {
   },
   'client.banned': {
     level: 'warn',
-    sentence: 'Client temporarily banned',
+    sentence: 'Client temporarily banned for disconnecting too often',
     reasons: ['flapping'],
     detail: { banSeconds: 'number', disconnects: 'number' },
   },
@@ -178,7 +178,7 @@ export const EVENTS = {
   },
   'deliver.failed': {
     level: 'warn',
-    sentence: 'Message delivery to sessions or to a sub-broker plugin failed',
+    sentence: 'Cannot deliver a message to subscribed sessions or plugins',
     reasons: ['unavailable', 'timeout', 'quota', 'overload', 'internal'],
     detail: { ...TOPIC_AND_QOS, message: 'string', count: 'number' },
   },

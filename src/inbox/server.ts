@@ -145,7 +145,11 @@ export class InboxServer implements proto.InboxRpc {
     }
     const key = { tenant: tenant as TenantId, group, filter, ordered }
     const queued = await this.#parts.inbox.queued({ tenant: key.tenant, inbox: groupInbox(key) })
-    if (queued === null) throw new BrokerError('NOT_FOUND', 'The shared subscription has no persistent member')
+    if (queued === null)
+      throw new BrokerError(
+        'NOT_FOUND',
+        'The shared subscription has no queue: none of its members has a persistent session',
+      )
     return { queuedMessages: queued.messages, queuedBytes: queued.bytes }
   }
 
@@ -160,7 +164,7 @@ export class InboxServer implements proto.InboxRpc {
     if (head.connection === null) return head
     throw new BrokerError(
       'CONFLICT',
-      `Client "${head.inbox}" is connected: change its subscriptions through the gRPC service Mqtt instead`,
+      `Client "${head.inbox}" is connected: change its subscriptions through the gRPC service "Mqtt" instead`,
     )
   }
 }

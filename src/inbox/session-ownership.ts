@@ -114,7 +114,7 @@ export class SessionOwnership {
     leases.owners.queueDetach(undoAttach(command), nodeIncarnation)
     throw new BrokerError(
       'UNAVAILABLE',
-      'Cannot open a persistent session: this node has lost its lease on the range that stores it; try again',
+      'Cannot open a persistent session: the range (shard) that stores it no longer confirms this node as live; try again',
     )
   }
 
@@ -155,7 +155,7 @@ export class SessionOwnership {
           this.#options.leases?.isFenced(command.nodeIncarnation)
           throw new BrokerError(
             'UNAVAILABLE',
-            'Cannot open a persistent session: the cluster treated this node as failed after its lease expired; try again',
+            'Cannot open a persistent session: this node did not renew its liveness lease in time, so the cluster treated it as failed; try again',
           )
         }
         if (clock.monotonic() >= untilMs) {

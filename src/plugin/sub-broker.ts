@@ -82,7 +82,7 @@ export class SubBrokerDispatcher implements MetricSource {
       await this.#plugin.start({ add: change('add'), remove: change('remove') })
     } catch (error) {
       if (this.#stopping) return
-      logger.warn({ plugin: this.name, err: error }, 'Sub-broker plugin failed to start: retrying')
+      logger.warn({ plugin: this.name, err: error }, 'Plugin in plugins.subBrokers failed to start: retrying')
       const nextMs = Math.min(START_PAUSE_MS_MAX, pauseMs * 2)
       this.#cancelStart = clock.after(pauseMs, () => void this.#start(broker, nextMs))
     }

@@ -46,7 +46,7 @@ export class MetricReader {
       return read()
     } catch (error) {
       this.#failures++
-      this.#log.error({ err: error }, 'Metric source failed: its metrics are missing')
+      this.#log.error({ err: error }, 'Cannot collect some metrics: omitting them')
       return undefined
     }
   }

@@ -213,7 +213,7 @@ export const CLIENT_SETTINGS = {
     default: 'oldest',
     choices: ['oldest', 'newest'],
     live: true,
-    sentence: 'Which messages a full queue drops. Messages in flight are never dropped.',
+    sentence: 'Which messages are dropped when the queue of a session is full. Messages in flight are never dropped.',
   },
   queueQos0: {
     type: 'boolean',

@@ -89,7 +89,7 @@ test('handles a directory that is not a data directory, and one without a store'
   for (const directory of [`${root}/other`, `${root}/missing`]) {
     const { code, stdout, stderr } = await runCli(['check', directory])
     expect({ code, stdout }).toEqual({ code: 1, stdout: '' })
-    expect(stderr).toBe(`flockmq: "${directory}" is not a data directory: it has no flockmq.json\n`)
+    expect(stderr).toBe(`flockmq: "${directory}" is not a data directory: it has no file flockmq.json\n`)
   }
   const memory = await spawnCli(['start', '--data', `${root}/memory`, ...ANY_PORTS, '--set', 'store.engine=memory'])
   await memory.waitFor(/^ready /m)

@@ -103,7 +103,10 @@ export class BackupExport {
     if (state.cluster === null) throw new BrokerError('UNAVAILABLE', 'Cannot back up: the node is not in a cluster yet')
     if (!state.isOpen(BACKUP_GATE)) {
       const advice = 'upgrade all nodes and release the feature gates (see `flockmq gates`)'
-      throw new BrokerError('CONFLICT', `Cannot back up while the feature gate "${BACKUP_GATE}" is closed: ${advice}`)
+      throw new BrokerError(
+        'CONFLICT',
+        `Cannot back up until the feature "${BACKUP_GATE}" is enabled in the cluster: ${advice}`,
+      )
     }
     if (cursor !== null && cursor.cluster !== state.cluster.id) {
       throw new BrokerError('INVALID_ARGUMENT', 'Cannot continue the backup: it was begun in another cluster')

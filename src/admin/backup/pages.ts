@@ -25,7 +25,7 @@ export function encodePage({ block, next }: BackupPage): Buffer {
 
 export function decodePage(bytes: Buffer): BackupPage {
   const end = bytes.length < 4 ? Infinity : 4 + bytes.readUInt32BE(0)
-  if (end > bytes.length) throw new BrokerError('INVALID_ARGUMENT', 'The response is not a page of a backup')
+  if (end > bytes.length) throw new BrokerError('INVALID_ARGUMENT', 'The server sent invalid or truncated backup data')
   return { block: bytes.subarray(end), next: end === 4 ? null : bytes.toString('utf8', 4, end) }
 }
 

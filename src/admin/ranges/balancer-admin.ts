@@ -139,7 +139,7 @@ export class BalancerAdmin {
     if (LOAD_RULES.includes(name) && !state().isOpen(LOAD_BALANCING)) {
       throw new BrokerError(
         'CONFLICT',
-        `Cannot set rule "${name}" until the feature gate ${LOAD_BALANCING} is open: see \`flockmq gates\``,
+        `Cannot set rule "${name}" until the feature ${LOAD_BALANCING} is enabled: see \`flockmq gates\``,
       )
     }
     const others = textsOf(state()).filter(([other]) => other !== name)

@@ -227,7 +227,7 @@ export class Rebalance {
       this.#excess = own?.count ?? 0
       if (own !== undefined) await this.#order(own, settings.perSecond)
     } catch (error) {
-      log.warn({ err: error }, 'Automatic rebalance check failed')
+      log.warn({ err: error }, 'Automatic rebalancing of client connections failed: will retry')
     } finally {
       if (!this.#stopped) this.#scheduleCheck()
     }

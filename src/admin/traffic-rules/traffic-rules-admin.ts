@@ -52,7 +52,7 @@ export class TrafficRulesAdmin {
     checkPrefix(prefix)
     if (!isRuleTag(tag)) {
       const allowed = 'it must be one of node.tags, 1 to 64 letters, digits and _ . : / -, or zone=ZONE'
-      throw new BrokerError('INVALID_ARGUMENT', `"${tag.slice(0, 100)}" is not a valid tag: ${allowed}`)
+      throw new BrokerError('INVALID_ARGUMENT', `"${tag.slice(0, 100)}" is not a valid node tag: ${allowed}`)
     }
     const { rules } = directory
     if (rules.length >= RULES_MAX && !rules.some((other) => other.prefix === prefix)) {
@@ -101,5 +101,8 @@ export class TrafficRulesAdmin {
 function checkPrefix(prefix: string): void {
   if (prefix === EVERY_TENANT || isTenantName(prefix)) return
   const allowed = `the start of a tenant name (1 to 64 letters, digits and _ . : @ -), or "${EVERY_TENANT}" for all tenants`
-  throw new BrokerError('INVALID_ARGUMENT', `"${prefix.slice(0, 100)}" is not a valid prefix: it must be ${allowed}`)
+  throw new BrokerError(
+    'INVALID_ARGUMENT',
+    `"${prefix.slice(0, 100)}" is not a valid tenant prefix: it must be ${allowed}`,
+  )
 }

@@ -103,7 +103,8 @@ export function clientRoutes(sessions: SessionAdmin, subscriptions: SessionSubsc
       tag,
       body: EXPIRE,
       result: EXPIRED,
-      summary: 'Delete persistent sessions that have been offline for a given time. Repeat until `next` is null.',
+      summary:
+        'Delete persistent sessions that have been offline for a given time. Repeat with `after` set to the returned `next` until that is null.',
       handle: ({ params, body }) => {
         const { idleSeconds, after = '' } = body as { idleSeconds: number; after?: string }
         return sessions.expire(tenantOf(params), { idleSeconds, after })

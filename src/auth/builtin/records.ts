@@ -187,7 +187,10 @@ function fromJson<Fields>({ name, value }: RecordContent): Fields {
   } catch {
     // Omit the JSON parser's error message. It quotes the stored record, which may contain a password hash.
   }
-  throw new BrokerError('STORAGE_FAILED', `Cannot read the record ${JSON.stringify(name)}: it is not a JSON object`)
+  throw new BrokerError(
+    'STORAGE_FAILED',
+    `Cannot read the stored user, role or token ${JSON.stringify(name)}: it is not a JSON object`,
+  )
 }
 
 function invalid(subject: string, problem: string): BrokerError {

@@ -71,7 +71,7 @@ export class RemoteKeys implements KeySource {
     if (this.#keys === null || ageMs >= staleMsMax) await this.#fetch()
     else if (ageMs >= refreshMs) void this.#fetch()
     if (this.#keys === null || clock.monotonic() - this.#fetchedMs >= staleMsMax) {
-      throw new BrokerError('UNAVAILABLE', 'Cannot verify the token: the key set cannot be fetched')
+      throw new BrokerError('UNAVAILABLE', 'Cannot verify the token: the JWT key set cannot be fetched')
     }
     const known = await this.#keys.keysFor(header)
     if (known.length > 0) return known

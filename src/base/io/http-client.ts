@@ -97,7 +97,7 @@ export class HttpClient {
     // the log.
     if (!URL.canParse(options.url)) {
       const advice = 'check its host and port, and percent-encode special characters in a user name or password'
-      throw new BrokerError('CONFIG_INVALID', `The URL of a webhook, key set or InfluxDB is invalid: ${advice}`)
+      throw new BrokerError('CONFIG_INVALID', `The URL of a webhook, JWT key set or InfluxDB is invalid: ${advice}`)
     }
     const url = new URL(options.url)
     const { userAgent, variables } = options.environment ?? DEFAULT_ENVIRONMENT
@@ -298,7 +298,7 @@ function readHeaders(lines: readonly string[]): Record<string, string> {
   for (const [index, line] of lines.entries()) {
     const match = /^([\w!#$%&'*+.^`|~-]+):\s*([\x20-\x7e]*)$/.exec(line)
     if (match === null)
-      throw new BrokerError('CONFIG_INVALID', `Cannot read header ${index + 1}: expected "Name: value"`)
+      throw new BrokerError('CONFIG_INVALID', `Invalid configured HTTP header ${index + 1}: expected "Name: value"`)
     headers[match[1]!.toLowerCase()] = match[2]!
   }
   return headers

@@ -189,7 +189,7 @@ function announceReady(node: RunningNode, config: Config, { log, startedMs }: St
 
 function warnAboutEnvironment(config: Config, lock: DirectoryLock, log: Logger): void {
   if (!lock.heldByKernel) {
-    log.warn({}, 'File locks are not available here: nothing stops another container from using this data directory')
+    log.warn({}, 'File locking is not available: nothing stops another container from using this data directory')
   }
   if (process.getuid?.() === 0) log.warn({}, 'Running as root: use an unprivileged user instead')
   const filesMax = openFilesMax()

@@ -389,7 +389,7 @@ export class UnderlayLoop implements UnderlayPort {
     } catch (error) {
       this.#options.log.error(
         { err: error },
-        'Cannot join the existing cluster of the same name: failed to delete the data of the cluster that this node had bootstrapped',
+        'Cannot join the existing cluster: this node bootstrapped a duplicate with the same name, and failed to delete its data',
       )
     }
     this.step({ type: 'dissolved', done })

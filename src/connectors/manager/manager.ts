@@ -286,7 +286,7 @@ export class ConnectorManager {
     const nowMs = this.#options.clock.monotonic()
     if (nowMs < task.warnMs || this.#state !== 'running') return
     task.warnMs = nowMs + WARN_MS
-    this.#options.log.warn({ task: name, reason }, 'Connector change is not in effect yet: retrying')
+    this.#options.log.warn({ task: name, reason }, 'Cannot apply a change to a connector yet: retrying')
   }
 
   /**

@@ -18,13 +18,13 @@ const MAPPING_OPTIONS = {
     ...TOPIC_TEXT,
     absent: 'none',
     sentence:
-      'Prefix of the topics in this cluster. It is put before `filter`, and replaced by `remotePrefix` in a bridged message.',
+      'Topic prefix in this cluster: the rule covers the local topics that match this prefix followed by `filter`. On the remote broker, they have `remotePrefix` instead.',
   },
   remotePrefix: {
     ...TOPIC_TEXT,
     absent: 'none',
     sentence:
-      'Prefix of the topics on the remote broker. It is put before `filter`, and replaced by `localPrefix` in a bridged message.',
+      'Topic prefix on the remote broker: the rule covers the remote topics that match this prefix followed by `filter`. In this cluster, they have `localPrefix` instead.',
   },
   retain: { type: 'boolean', default: true, sentence: 'Whether a bridged message keeps its retain flag.' },
 } as const satisfies OptionTable
@@ -52,7 +52,7 @@ export const MQTT_OPTIONS = {
     allowed: 'up to 1,000 characters',
     absent: 'an id derived from the cluster, the tenant and the connector name',
     sentence:
-      'Client id that the bridge uses on the remote broker. Partitions after the first append `-1`, `-2` and so on.',
+      'Client id that the bridge uses on the remote broker. With several connections (`partitions`), those after the first append `-1`, `-2` and so on.',
   },
   keepAliveSeconds: {
     type: 'integer',

@@ -154,7 +154,7 @@ export class Sender {
    * failed attempts of any message.
    */
   cancel(): void {
-    this.#failure ??= new BrokerError('CANCELLED', 'The connection is closed')
+    this.#failure ??= new BrokerError('CANCELLED', 'The bridge closed its connection to the remote broker')
   }
 
   /**

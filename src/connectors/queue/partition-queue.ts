@@ -124,7 +124,7 @@ export class InboxPartitionQueue implements PartitionQueue {
   }
 
   #lose(cause: string): void {
-    const error = new BrokerError('UNAVAILABLE', `The connector lost access to its backlog queue: ${cause}`)
+    const error = new BrokerError('UNAVAILABLE', `The connector lost access to its outbound message queue: ${cause}`)
     if (this.#end(error)) this.#attached?.lost(error)
   }
 

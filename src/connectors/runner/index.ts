@@ -215,7 +215,8 @@ class Runner implements PartitionRunner {
   }
 
   async #receive(attempt: Attempt, message: InboundMessage, lost: (error: unknown) => void): Promise<void> {
-    if (this.#receiver !== attempt) throw new BrokerError('CLOSED', 'The connection of the connector is closed')
+    if (this.#receiver !== attempt)
+      throw new BrokerError('CLOSED', 'Cannot accept an inbound message: the connector has disconnected')
     try {
       await this.#options.queues.publish(this.#connector, message)
       this.#status.current.received++

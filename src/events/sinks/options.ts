@@ -25,7 +25,7 @@ export const SINK_OPTIONS = {
     absent: 'required with type webhook',
     pattern: '^https?://.+$',
     allowed: 'an http or https URL',
-    sentence: 'URL to which a webhook sink posts batches of events as JSON.',
+    sentence: 'URL to which batches of events are posted as JSON (type: webhook).',
   },
   headers: {
     type: 'list',
@@ -63,13 +63,13 @@ export const SINK_OPTIONS = {
     pattern: '^[^+#\\u0000]{1,200}$',
     allowed: 'a topic without + and #',
     sentence:
-      'Topic prefix of a topic sink: client.connected goes to $events/client/connected. Clients cannot publish under it.',
+      'Prefix of the MQTT topics on which events are published (type: topic): client.connected goes to $events/client/connected. Clients cannot publish under it.',
   },
   tenant: {
     type: 'string',
     default: null,
     absent: 'each event is published in its own tenant',
-    sentence: 'Tenant in which a topic sink publishes the events.',
+    sentence: 'Tenant in which the events are published as MQTT messages (type: topic).',
   },
   perSecondMax: {
     type: 'integer',
@@ -77,7 +77,8 @@ export const SINK_OPTIONS = {
     min: 1,
     max: 100_000,
     unit: 'per second',
-    sentence: 'Maximum event rate of a topic or log sink. Further events are dropped and counted.',
+    sentence:
+      'Maximum rate at which events are published or logged (type: topic or log). Further events are dropped and counted.',
   },
 } as const satisfies OptionTable
 

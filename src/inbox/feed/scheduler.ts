@@ -144,7 +144,10 @@ export class FeedScheduler {
   }
 
   retry(feed: RunningFeed, again: () => void, error: unknown): void {
-    this.options.log.warn({ err: error, inbox: feed.name }, 'Session queue is unavailable: retrying')
+    this.options.log.warn(
+      { err: error, inbox: feed.name },
+      'Cannot access the message queue of a persistent session: retrying',
+    )
     this.options.clock.after(RETRY_MS, again)
   }
 

@@ -171,7 +171,7 @@ export class InboxLeaseHolder implements LeaseWatch {
     if (this.#isReady(key)) return
     throw new BrokerError(
       'UNAVAILABLE',
-      'Cannot open a persistent session: the range that stores it has not granted this node a lease and may have no quorum; try again',
+      'Cannot open a persistent session: the range (shard) that stores it has not confirmed this node as live, and may have no quorum; try again',
     )
   }
 

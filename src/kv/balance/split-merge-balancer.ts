@@ -9,7 +9,10 @@ export function preSplitStep(view: ClusterView, range: RangeView): Step | null {
   if (!view.ready(range) || !view.hasTargetReplicas(range)) return null
   const key = view.service(range).preSplit.find((candidate) => isInside(range, candidate))
   if (key === undefined || !view.takeRange(range.descriptor.service)) return null
-  return { action: { type: 'split', key }, reason: `splitting at key ${formatKey(key)}, as the preSplit rule requires` }
+  return {
+    action: { type: 'split', key },
+    reason: `splitting at key ${formatKey(key)}, as the balancer rule preSplit requires`,
+  }
 }
 
 /** Splits a range that is too large at its middle key. */
@@ -57,7 +60,7 @@ function shareSplitStep(view: ClusterView, range: RangeView): Step | null {
 export function colocateStep(view: ClusterView, range: RangeView): Step | null {
   const step = responsibleBalancer(view, range) === 'merge' ? membershipStep(view, range) : null
   if (step === null) return null
-  return { ...step, reason: `preparing to merge into ${view.mergeTarget(range)!.descriptor.id}: ${step.reason}` }
+  return { ...step, reason: `preparing to merge into range ${view.mergeTarget(range)!.descriptor.id}: ${step.reason}` }
 }
 
 /** Merges a small, idle range with its right neighbour, if that is also idle and has the same replicas. */

@@ -268,7 +268,10 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     const { service } = this.#options
     if (this.#closed) return this.#closedError()
     if (stream === null)
-      return new BrokerError('RANGE_NOT_FOUND', `Cannot write to service "${service}": no known range contains the key`)
+      return new BrokerError(
+        'RANGE_NOT_FOUND',
+        `Cannot write "${service}" data: this node knows no range (shard) that contains the key`,
+      )
     const message = `Range "${stream.descriptor.id}" is overloaded: ${stream.length} commands (${stream.bytes} bytes) are pending`
     return new BrokerError('OVERLOADED', message)
   }

@@ -99,7 +99,7 @@ function count(reader: BinaryReader): number {
   if (items > ITEMS_MAX)
     throw new BrokerError(
       'INVALID_ARGUMENT',
-      `Cannot decode the status report of a store: a list has ${items} items, but the limit is ${ITEMS_MAX}`,
+      `Cannot decode the replica status report of a node: a list has ${items} items, but the limit is ${ITEMS_MAX}`,
     )
   return items
 }

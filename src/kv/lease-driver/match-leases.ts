@@ -220,7 +220,7 @@ export class MatchLeases implements MetricSource {
     const ms = Math.round(heldMs)
     log.warn(
       { range: id, heldMs: ms },
-      'Slow subscribe or unsubscribe: waiting for the other nodes to apply it took longer than their routing lease',
+      'Slow subscribe or unsubscribe: other nodes were late to confirm the change; check for slow or unreachable nodes',
     )
   }
 

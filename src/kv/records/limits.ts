@@ -72,5 +72,5 @@ function checkText(what: string, text: string, bytesMax: number): void {
 }
 
 function refuse(why: string): never {
-  throw new BrokerError('INVALID_ARGUMENT', `Cannot store the records: ${why}`)
+  throw new BrokerError('INVALID_ARGUMENT', `Cannot store users, roles, tokens, bans or audit entries: ${why}`)
 }

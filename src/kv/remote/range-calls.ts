@@ -206,7 +206,7 @@ export class RangeCalls {
   #of(service: ServiceName): Served {
     const served = this.#served.get(service)
     if (served !== undefined) return served
-    throw new BrokerError('RANGE_NOT_FOUND', `This node does not host ranges of the service "${service}"`)
+    throw new BrokerError('RANGE_NOT_FOUND', `This node stores no "${service}" data`)
   }
 
   /** Runs a request handler, turning any exception into an error response. */
@@ -225,7 +225,7 @@ export class RangeCalls {
 }
 
 function linkDownError(store: string): BrokerError {
-  return new BrokerError('UNAVAILABLE', `The connection to store "${store}" is down`)
+  return new BrokerError('UNAVAILABLE', `The connection to node "${store}" is down`)
 }
 
 /**

@@ -86,6 +86,6 @@ export class LocalTransport implements RangeTransport<unknown, unknown, unknown,
   #notFound(which: string, key: Uint8Array = FIRST_KEY): BrokerError {
     const descriptors = this.knownRanges().filter((each) => within(key, each))
     const hint = descriptors.length === 0 ? null : { descriptors }
-    return new BrokerError('RANGE_NOT_FOUND', `Store "${this.#context.storeId}" has no range ${which}`, { hint })
+    return new BrokerError('RANGE_NOT_FOUND', `Node "${this.#context.storeId}" has no range ${which}`, { hint })
   }
 }

@@ -90,6 +90,6 @@ export class ReplicaRegistry implements MergeParticipants, SnapshotTarget {
 
   /** Returns the error for a range or service that this store does not have. */
   notServed(name: string): BrokerError {
-    return new BrokerError('RANGE_NOT_FOUND', `Store "${this.#storeId}" has no range or service "${name}"`)
+    return new BrokerError('RANGE_NOT_FOUND', `Node "${this.#storeId}" has no replica of range or service "${name}"`)
   }
 }

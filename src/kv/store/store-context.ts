@@ -63,6 +63,6 @@ export class StoreState {
   /** Returns the error for all requests once the store is closing or has failed; otherwise null. */
   refusal(): BrokerError | null {
     if (this.failure !== null) return this.failure
-    return this.phase === 'open' ? null : new BrokerError('UNAVAILABLE', `Store "${this.#storeId}" is closing`)
+    return this.phase === 'open' ? null : new BrokerError('UNAVAILABLE', `Node "${this.#storeId}" is shutting down`)
   }
 }

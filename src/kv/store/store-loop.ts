@@ -105,9 +105,9 @@ export class StoreLoop implements BatchListener {
   onBatchFailed(error: Error): void {
     if (this.#state.phase === 'closed') return
     this.#state.phase = 'failed'
-    const message = `Store "${this.#options.storeId}" stopped after a failed write (${error.message}); fix the disk and restart the node`
+    const message = `The replicas on node "${this.#options.storeId}" stopped after a failed write (${error.message}); fix the disk and restart the node`
     this.#state.failure = new BrokerError('STORAGE_FAILED', message, { cause: error })
-    this.#options.log.error({ err: error }, 'Disk write failed: stopping the store')
+    this.#options.log.error({ err: error }, 'Disk write failed: stopping all replicas on this node')
     this.#stopTimers()
     for (const replica of this.registry.replicas()) replica.abort(this.#state.failure)
     for (const resolve of this.#idle.splice(0)) resolve()

@@ -363,7 +363,7 @@ export class OpenListener implements Listener {
     const now = this.#context.clock.monotonic()
     if (now - this.#errorLoggedAtMs < ERROR_LOG_MS) return
     this.#errorLoggedAtMs = now
-    this.#context.logger.warn({ listener: this.name, error: error.message }, 'Cannot accept connections')
+    this.#context.logger.warn({ listener: this.name, error: error.message }, 'Cannot accept an MQTT connection')
   }
 
   #explain(error: NodeJS.ErrnoException): BrokerError {

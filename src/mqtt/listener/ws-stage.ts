@@ -106,10 +106,13 @@ export class WsStage {
     // refusal.
     const path = request.url?.split('?', 1)[0] ?? ''
     if (path !== this.#path)
-      return { status: '404 Not Found', reason: `the path is ${quoted(path)}, not "${this.#path}"` }
+      return {
+        status: '404 Not Found',
+        reason: `the client requested the URL path ${quoted(path)}, but the listener serves "${this.#path}"`,
+      }
     const { origin } = request.headers
     if (origin !== undefined && this.#origins.length > 0 && !this.#origins.includes(origin)) {
-      return { status: '403 Forbidden', reason: `the origin ${quoted(origin)} is not in the listener's origins` }
+      return { status: '403 Forbidden', reason: `the origin ${quoted(origin)} is not in the listener option "origins"` }
     }
     const offered = request.headers['sec-websocket-protocol']?.split(',').map((name) => name.trim()) ?? []
     // The client must offer the MQTT WebSocket subprotocol [MQTT-6.0.0-3].

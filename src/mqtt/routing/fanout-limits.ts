@@ -40,6 +40,6 @@ export function retainExcess({ tenant, totals }: TenantQuotaUsage, bytes: number
 function excess(count: number, what: string, name: string, max: number): BrokerError {
   return new BrokerError(
     'QUOTA_EXCEEDED',
-    `Cannot queue a message: fan-out to ${count} ${what} exceeds ${name} (${max})`,
+    `Cannot queue a message: fan-out to ${count} ${what} exceeds the tenant setting ${name} (${max})`,
   )
 }

@@ -86,7 +86,7 @@ export class MessageSampler implements MessageTap {
     if (most === null) {
       throw new BrokerError(
         'OVERLOADED',
-        `Cannot sample messages: the limit of ${SAMPLES_MAX} concurrent samples is reached`,
+        `Cannot sample messages: the limit of ${SAMPLES_MAX} concurrent sampling streams is reached`,
       )
     }
     this.#samples.splice(owners.lastIndexOf(most), 1)

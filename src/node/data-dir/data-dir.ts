@@ -56,7 +56,7 @@ export function openDataDirectory(directory: string): DataDirectory {
 export function openExistingDataDirectory(directory: string): DataDirectory {
   const path = resolve(directory)
   if (!existsSync(join(path, FORMAT_FILE))) {
-    throw new BrokerError('NOT_FOUND', `"${path}" is not a data directory: it has no ${FORMAT_FILE}`)
+    throw new BrokerError('NOT_FOUND', `"${path}" is not a data directory: it has no file ${FORMAT_FILE}`)
   }
   const opened = openDataDirectory(path)
   const { lock } = opened

@@ -120,7 +120,7 @@ export class EmbeddedMessages {
     const deliver = (message: Message) =>
       Promise.resolve(toReceived(message))
         .then((received) => isActive && !this.#isClosed && handler(received))
-        .catch((error: unknown) => this.#log.error({ err: error, filter }, 'Subscription handler failed'))
+        .catch((error: unknown) => this.#log.error({ err: error, filter }, 'Handler passed to subscribe() failed'))
     // Record the timestamp of the latest live message on each topic, so that an older retained message is not delivered
     // after it.
     let liveTimestamps: Map<string, number> | null = new Map()

@@ -37,7 +37,7 @@ export function clusterRoutes(cluster: ClusterNode, status: () => object): ApiRo
     {
       ...common,
       path: '/services',
-      summary: 'List the nodes that run each service of the broker.',
+      summary: 'List the nodes that run each internal gRPC service.',
       result: SERVICES,
       handle: () => {
         const names = servicesOf(ROLES)

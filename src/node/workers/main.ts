@@ -98,7 +98,7 @@ class WorkerNode {
       worker: { index, parent, released: (listener) => this.#release(listener) },
     })
     node.worker!.setLogLevel(logLevel)
-    void node.left.then(() => this.#fail(new BrokerError('CONFLICT', 'The worker was removed from the cluster')))
+    void node.left.then(() => this.#fail(new BrokerError('CONFLICT', 'Worker process was removed from the cluster')))
     return node
   }
 

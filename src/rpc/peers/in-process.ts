@@ -55,7 +55,7 @@ export class InProcessCalls {
     const call = new LocalCall(this, node, endMs, channel.name, callback as ResponseCallback<unknown>)
     const handler = handlers.get(channel.number)?.request ?? null
     if (handler === null) {
-      call.fail(new BrokerError('NOT_FOUND', `RPC channel "${channel.name}" is not served by this node`))
+      call.fail(new BrokerError('NOT_FOUND', `This node has no handler for the RPC "${channel.name}"`))
       return call
     }
     runHandler(handler, request, call)
@@ -74,7 +74,7 @@ export class InProcessCalls {
     const stream = new LocalStream(this, node, channel, options, receiver as StreamReceiver<unknown>)
     const handler = handlers.get(channel.number)?.stream ?? null
     if (handler === null) {
-      stream.fail(new BrokerError('NOT_FOUND', `RPC channel "${channel.name}" is not served by this node`))
+      stream.fail(new BrokerError('NOT_FOUND', `This node has no handler for the RPC "${channel.name}"`))
     } else {
       this.#context.defer(() => {
         if (!stream.cancelled) runHandler(handler, request, stream)

@@ -290,8 +290,8 @@ export class LinkedPeers implements Peers {
   }
 
   #unreachable(to: NodeId, name: string): BrokerError {
-    if (this.#closed) return new BrokerError('CLOSED', `Cannot send "${name}": this node is closing`)
-    return new BrokerError('UNAVAILABLE', `Cannot send "${name}": node "${to}" is not a known peer`)
+    if (this.#closed) return new BrokerError('CLOSED', `Cannot send the RPC "${name}": this node is shutting down`)
+    return new BrokerError('UNAVAILABLE', `Cannot send the RPC "${name}": node "${to}" is not a known peer`)
   }
 
   #schedule(sender: FrameSender): void {

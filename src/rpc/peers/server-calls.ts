@@ -220,7 +220,7 @@ export class ServerCalls {
 const UNREADABLE = Symbol('unreadable')
 
 function noHandler(channel: number): BrokerError {
-  return new BrokerError('NOT_FOUND', `RPC channel ${channel} is not served by this node`)
+  return new BrokerError('NOT_FOUND', `This node has no handler for RPC type ${channel}`)
 }
 
 function closing(name: string): BrokerError {

@@ -74,7 +74,7 @@ test('the feature gate changes the defaults, and allows the rules that older nod
   const { balancerAdmin, state } = world()
   const shown = (name: string) => balancerAdmin.rules().find((rule) => rule.name === name)!.value
   expect(shown('mergeCoolDownMs')).toBe('3600000')
-  await expect(balancerAdmin.set('spreadLoad', '500')).rejects.toThrow('the feature gate load-balancing')
+  await expect(balancerAdmin.set('spreadLoad', '500')).rejects.toThrow('until the feature load-balancing')
   state.apply({ type: 'gate', gate: 'load-balancing' })
   await balancerAdmin.set('spreadLoad', '500')
   expect(['spreadLoad', 'enabled.merge', 'mergeCoolDownMs'].map(shown)).toEqual(['500', 'true', '600000'])

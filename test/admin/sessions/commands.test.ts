@@ -163,7 +163,9 @@ test('traffic: rules are set, listed and removed', async () => {
     nodes: [],
   })
   expect(await json('traffic')).toMatchObject({ rules: [{ prefix: '*' }, { prefix: 'acme', otherwise: 'any' }] })
-  expect(await flockmq('traffic', 'set', 'a/b', '--tag', 'gold')).toMatch(/^1 flockmq: "a\/b" is not a valid prefix: /)
+  expect(await flockmq('traffic', 'set', 'a/b', '--tag', 'gold')).toMatch(
+    /^1 flockmq: "a\/b" is not a valid tenant prefix: /,
+  )
   for (const prefix of ['*', 'acme']) expect(await flockmq('traffic', 'remove', prefix)).toBe('')
   expect(await flockmq('traffic')).toBe(none)
   expect(await flockmq('traffic', 'remove', 'acme')).toBe('1 flockmq: There is no traffic rule for "acme"\n')

@@ -116,8 +116,10 @@ acme     gold     any        n2 (n2:1883), n3 (without mqtt.rebalance.reference)
 test('invalid rules are rejected, and those of a newer version are ignored', async () => {
   const { desk, directory, put, log } = world()
   const set = (prefix: string, tag: string) => desk.set({ prefix, tag, otherwise: 'any' }, 'me')
-  await expect(set('a/b', 'gold')).rejects.toThrow('"a/b" is not a valid prefix: it must be the start of a tenant name')
-  await expect(set('acme', 'zone=')).rejects.toThrow('"zone=" is not a valid tag: it must be one of node.tags')
+  await expect(set('a/b', 'gold')).rejects.toThrow(
+    '"a/b" is not a valid tenant prefix: it must be the start of a tenant name',
+  )
+  await expect(set('acme', 'zone=')).rejects.toThrow('"zone=" is not a valid node tag: it must be one of node.tags')
   await expect(desk.remove('acme', 'me')).rejects.toMatchObject({ code: 'NOT_FOUND' })
   for (let i = 0; i < 1_000; i++) directory.set({ prefix: `t${i}`, tag: 'gold', otherwise: 'any' })
   await expect(set('acme', 'gold')).rejects.toMatchObject({ code: 'QUOTA_EXCEEDED' })

@@ -117,7 +117,7 @@ describe('connectors from the API', () => {
     await cluster.stop('n1')
     await cluster.run(20_000)
     expect(cluster.runners.size).toBe(0)
-    expect(cluster.warnings).toEqual([expect.stringContaining('not in effect yet')])
+    expect(cluster.warnings).toEqual([expect.stringContaining('Cannot apply a change to a connector yet')])
     cluster.hasInboxQuorum = true
     await cluster.run(2_000)
     expect([cluster.owners(), cluster.queues.size]).toEqual([['n2'], 1])

@@ -261,7 +261,7 @@ describe('stores on real links', () => {
     const commands: ToyCommand[] = [{ type: 'append', key: 'a', word: 'x' }]
     const batch = { range: 'inbox-1', epochVersion: 1, run, keys: [bytes('ka')], commands, bytes: 10, early: false }
     const error = await new Promise((resolve) => one.transport.propose('s2', batch, resolve))
-    expect(error).toMatchObject({ code: 'UNAVAILABLE', message: expect.stringMatching(/not served by this node/) })
+    expect(error).toMatchObject({ code: 'UNAVAILABLE', message: expect.stringMatching(/This node has no handler/) })
     rpc.close()
   })
 

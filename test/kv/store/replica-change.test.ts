@@ -25,7 +25,7 @@ test('a learner becomes a voter only if it is nearly caught up, responsive and i
   const voter = [{ id: 2, type: 'add-voter' }]
   expect(changes({ match: 30_000 })()).toEqual(voter)
   expect(changes({ match: 20_000 })()).toEqual(voter)
-  expect(changes({ match: 19_999 })).toThrow('Cannot make store "s2" a voter of range "r": it is 10001 entries behind')
+  expect(changes({ match: 19_999 })).toThrow('Cannot make node "s2" a voter of range "r": it is 10001 entries behind')
   expect(changes({ match: 30_000, active: false })).toThrow('it is unresponsive')
   expect(changes({ match: 30_000, state: 'snapshot' })).toThrow('waiting for a snapshot')
   expect(changes({ match: 0 })).toThrow('waiting for a snapshot')

@@ -66,7 +66,7 @@ test.each<[string, Partial<ListenerOptions>, Act, RegExp]>([
   ],
   ['TLS on a WebSocket port', WS, secure({}), /the client sent TLS instead of HTTP$/],
   ['plain HTTP', WS, send('GET /mqtt HTTP/1.1\r\nHost: a\r\n\r\n'), /not a WebSocket upgrade$/],
-  ['a wrong path', WS, upgrade('/ws?token=secret'), /the path is "\/ws", not "\/mqtt"$/],
+  ['a wrong path', WS, upgrade('/ws?token=secret'), /URL path "\/ws", but the listener serves "\/mqtt"$/],
   ['a wrong origin', WS, upgrade('/mqtt', 'Origin: https://other.example'), /the origin "https:\/\/other.example"/],
   ['no subprotocol', WS, upgrade('/mqtt'), /did not offer the subprotocol/],
   ['no WebSocket key', WS, upgrade('/mqtt', 'Sec-WebSocket-Protocol: mqtt'), /Sec-WebSocket-Key/],

@@ -455,7 +455,7 @@ describe('a message over the fan-out limits of its tenant', () => {
   const entry = () => entryOf({ inboxes: ['a', 'b', 'c'].map((name) => inboxOf(name)), groups })
 
   test.each([
-    [{ queueFanoutMax: 2 }, /fan-out to 3 queues exceeds queueFanoutMax \(2\)/],
+    [{ queueFanoutMax: 2 }, /fan-out to 3 queues exceeds the tenant setting queueFanoutMax \(2\)/],
     [{ queueFanoutBytesMax: 14 }, /fan-out to 15 queued bytes/],
     [{ groupFanoutMax: 1 }, /fan-out to 2 groups/],
   ])('is not queued, and its publisher gets the error: %j', (settings, reason) => {

@@ -58,7 +58,7 @@ test('a sample counts every matching message of its tenant, and copies few of th
 test('a tenant at the limit of samples is refused, and another tenant is not', () => {
   const { sampler } = setup()
   for (let i = 0; i < 32; i++) sampler.sample(TENANT, String(i), '#')
-  expect(() => sampler.sample(TENANT, 'more', '#')).toThrow('limit of 32 concurrent samples')
+  expect(() => sampler.sample(TENANT, 'more', '#')).toThrow('limit of 32 concurrent sampling streams')
   expect(sampler.sample(OTHER, 'first', '#').take().matched).toBe(0)
 })
 

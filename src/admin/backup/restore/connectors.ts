@@ -85,7 +85,7 @@ async function admitBacklog({ inbox }: ConnectorRestoreParts, connector: Connect
   if (outcomes.includes('skipped')) {
     throw new BrokerError(
       'UNAVAILABLE',
-      `Cannot restore connector "${name}": the queues for its backlog have not been created yet`,
+      `Cannot restore connector "${name}": its outbound message queues have not been created yet; retry`,
     )
   }
 }

@@ -54,7 +54,10 @@ function checkCluster({ meta: { state } }: BackupRestoreParts): void {
   // A restore requires the backup feature gate, which opens once every node supports it. In a new cluster that happens
   // shortly after startup, so the error is retryable.
   const advice = 'upgrade all nodes and release the feature gates (see `flockmq gates`)'
-  throw new BrokerError('UNAVAILABLE', `Cannot restore while the feature gate "${BACKUP_GATE}" is closed: ${advice}`)
+  throw new BrokerError(
+    'UNAVAILABLE',
+    `Cannot restore until the feature "${BACKUP_GATE}" is enabled in the cluster: ${advice}`,
+  )
 }
 
 async function restoreRetained(

@@ -40,13 +40,13 @@ export function memberChanges(
     if (known === undefined && role === 'none') {
       throw new BrokerError(
         'NOT_FOUND',
-        `Cannot remove store "${store}" from range "${range}": the store has no replica of that range`,
+        `Cannot remove node "${store}" from range "${range}": the node has no replica of that range`,
       )
     }
     if (role === 'voter' && known?.role !== 'voter' && lag !== null) {
       const why = known === undefined ? 'make it a learner first' : whyLate(lag[store] ?? null)
       if (why !== null)
-        throw new BrokerError('CONFLICT', `Cannot make store "${store}" a voter of range "${range}": ${why}`)
+        throw new BrokerError('CONFLICT', `Cannot make node "${store}" a voter of range "${range}": ${why}`)
     }
     const id = known?.replica ?? next++
     if (known === undefined) places.push({ replica: id, store })

@@ -42,7 +42,7 @@ export class Queries {
   #failed(cause: unknown): BrokerError {
     if (!isReadFailure(cause)) {
       if (cause instanceof BrokerError) return cause
-      return new BrokerError('INVALID_ARGUMENT', 'The query failed', { cause })
+      return new BrokerError('INVALID_ARGUMENT', 'A read request to a range replica failed unexpectedly', { cause })
     }
     if (!this.#group.singleVoter) this.#range.halt(`its data cannot be read: ${cause.message}`)
     if (this.#corruptionLogged) return cause

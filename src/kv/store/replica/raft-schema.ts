@@ -101,11 +101,11 @@ function decodeChange(reader: BinaryReader): ConfigChange {
   for (let left = reader.varint(); left > 0; left--) {
     const type = MEMBERS[reader.u8()]
     if (type === undefined)
-      throw new BrokerError('STORAGE_FAILED', 'Cannot read a configuration change: unknown member change type')
+      throw new BrokerError('STORAGE_FAILED', 'Cannot read a Raft membership change: unknown member change type')
     members.push({ type, id: reader.varint() })
   }
   if (leave === undefined)
-    throw new BrokerError('STORAGE_FAILED', 'Cannot read a configuration change: unknown joint consensus mode')
+    throw new BrokerError('STORAGE_FAILED', 'Cannot read a Raft membership change: unknown joint consensus mode')
   return { members, leave }
 }
 

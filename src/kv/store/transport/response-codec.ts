@@ -144,7 +144,7 @@ function read(reader: BinaryReader): unknown {
     case TAG.object:
       return readFields(reader)
   }
-  throw new BrokerError('STORAGE_FAILED', `Cannot decode a range response: the data is corrupt (tag ${tag})`)
+  throw new BrokerError('STORAGE_FAILED', `Cannot decode a range replica's response: the data is corrupt (tag ${tag})`)
 }
 
 function readFields(reader: BinaryReader): Record<string, unknown> {
