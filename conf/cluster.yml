@@ -22,8 +22,9 @@ node:
   # Number of processes that serve MQTT clients; auto is one per core. With 1, the main process serves them
   # itself. (an integer from 1 to 32, or auto)
   #workers: 1
-  # First of the consecutive ports at which other nodes reach the workers: one for gossip and one for RPC per
-  # worker. (an integer from 1 to 65472) If unset: the workers use free ports.
+  # First port of the range on which the worker processes (node.workers) listen for other nodes. Each worker
+  # uses two consecutive ports, for gossip and RPC. (an integer from 1 to 65472) If unset: the workers use
+  # free ports.
   #workerPortsFrom:
   # Data directory of this node.
   #data: ./data
@@ -268,8 +269,8 @@ metrics:
     # Interval between pushes. (an integer from 1 to 3600 seconds)
     #periodSeconds: 10
 
-# Authentication, event sinks and plugin modules. A module is a package name, or a path (./my.js) relative to
-# the working directory.
+# Authentication, destinations for broker events, and plugin modules. A module is a package name, or a path
+# (./my.js) relative to the working directory.
 plugins:
   # Authentication and authorization provider: 'none' (allows everything), 'builtin' (users stored in the
   # cluster), 'file', 'jwt', 'http', or a module.
@@ -387,7 +388,7 @@ plugins:
     #   tenants: []
     #   # Client ids to include, such as sensor-*. An empty list includes all.
     #   clients: []
-    #   # URL to which a webhook sink posts batches of events as JSON. If unset: required with type webhook.
+    #   # URL to which batches of events are posted as JSON (type: webhook). If unset: required with type webhook.
     #   url:
     #   # Headers sent with every webhook request, such as 'Authorization: Bearer ...'.
     #   headers: []
@@ -400,13 +401,14 @@ plugins:
     #   # Maximum events queued while the webhook is unavailable. Further events are dropped and counted. (an
     #   # integer from 1 to 1000000)
     #   waitingMax: 10000
-    #   # Topic prefix of a topic sink: client.connected goes to $events/client/connected. Clients cannot publish
-    #   # under it.
+    #   # Prefix of the MQTT topics on which events are published (type: topic): client.connected goes to
+    #   # $events/client/connected. Clients cannot publish under it.
     #   topic: $events
-    #   # Tenant in which a topic sink publishes the events. If unset: each event is published in its own tenant.
+    #   # Tenant in which the events are published as MQTT messages (type: topic). If unset: each event is published
+    #   # in its own tenant.
     #   tenant:
-    #   # Maximum event rate of a topic or log sink. Further events are dropped and counted. (an integer from 1 to
-    #   # 100000 per second)
+    #   # Maximum rate at which events are published or logged (type: topic or log). Further events are dropped and
+    #   # counted. (an integer from 1 to 100000 per second)
     #   perSecondMax: 1000
   # Module that provides tenant settings. If unset: tenant settings come from the configuration and the API.
   #settings:
@@ -548,7 +550,8 @@ tenants:
     # Maximum bytes queued for one session. The default is enough for a full queue of the default length, at 6
     # KiB per message. (bytes from 64KiB to 64GiB)
     #queueBytesMax: 64MiB
-    # Which messages a full queue drops. Messages in flight are never dropped. (one of oldest, newest)
+    # Which messages are dropped when the queue of a session is full. Messages in flight are never dropped.
+    # (one of oldest, newest)
     #queueDropPolicy: oldest
     # Also queues QoS 0 messages for offline sessions.
     #queueQos0: false

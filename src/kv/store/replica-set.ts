@@ -430,9 +430,7 @@ export class ReplicaSet implements ReplicaOwner {
   /** Closes a replica: cancels its snapshots, fails its pending requests and stops routing to it. */
   #closeReplica(localReplica: ReplicaHandle, why: string, notifyObserver = true): void {
     this.#context.snapshots.cancel(localReplica, `the replica ${why}`)
-    localReplica.abort(
-      new BrokerError('REPLICA_GONE', `The replica of range "${localReplica.id}" on this node ${why}`),
-    )
+    localReplica.abort(new BrokerError('REPLICA_GONE', `The replica of range "${localReplica.id}" on this node ${why}`))
     const wasOpen = this.#initialized.delete(localReplica.id)
     if (wasOpen && notifyObserver && localReplica instanceof Replica) this.observer.closed(localReplica.descriptor)
     this.#uninitialized.delete(localReplica.id)
