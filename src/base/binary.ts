@@ -9,11 +9,10 @@ import { assert } from './assert.ts'
 import { BrokerError, type ErrorCode } from './errors.ts'
 import { type Message, messageBytes, readMessage, writeMessage } from './message.ts'
 import type { Slab } from './slab.ts'
+import { utf8Length, writeUtf8 } from './utf8.ts'
 
 /** Maximum length of the varint encoding of an integer below 2^53. */
 const VARINT_BYTES_MAX = 8
-/** ASCII strings up to this length are written by a loop, which is faster than a native call. Must be below 128. */
-const LOOP_LENGTH_MAX = 48
 /** Maximum size of a write buffer that {@link BinaryWriter.clear} keeps for reuse. */
 const KEPT_BYTES_MAX = 8 * 1024 * 1024
 /**
@@ -117,22 +116,21 @@ export class BinaryWriter {
 
   /** Writes a string as `length varint | UTF-8`. */
   text(value: string): void {
-    if (value.length <= LOOP_LENGTH_MAX && this.#shortAscii(value)) return
-    const length = Buffer.byteLength(value)
+    const length = utf8Length(value)
     this.varint(length)
     this.#utf8(value, length)
   }
 
   /** Writes a string as `length u16 | UTF-8`. */
   text16(value: string): void {
-    const length = Buffer.byteLength(value)
+    const length = utf8Length(value)
     this.u16(length)
     this.#utf8(value, length)
   }
 
   /** Writes a string as `length u32 | UTF-8`. */
   text32(value: string): void {
-    const length = Buffer.byteLength(value)
+    const length = utf8Length(value)
     this.u32(length)
     this.#utf8(value, length)
   }
@@ -190,24 +188,9 @@ export class BinaryWriter {
     this.#length = 0
   }
 
-  /** Writes a short ASCII string with its length. Returns false and writes nothing if the string is not ASCII. */
-  #shortAscii(value: string): boolean {
-    this.#reserve(1 + value.length)
-    const bytes = this.#bytes
-    let at = this.#length
-    bytes[at++] = value.length
-    for (let i = 0; i < value.length; i++) {
-      const code = value.charCodeAt(i)
-      if (code > 127) return false
-      bytes[at++] = code
-    }
-    this.#length = at
-    return true
-  }
-
   #utf8(value: string, length: number): void {
-    this.#buffer(length).write(value, this.#length, length)
-    this.#length += length
+    this.#reserve(length)
+    this.#length += writeUtf8(this.#bytes, this.#length, value)
   }
 
   /** Reserves space for `length` more bytes, and returns the whole write buffer as a Buffer. */

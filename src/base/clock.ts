@@ -1,4 +1,5 @@
 import { uptime } from 'node:os'
+import { performance } from 'node:perf_hooks'
 
 /** A source of time and timers. Only drivers hold a Clock; state machines receive the time as a `now` argument. */
 export interface Clock {

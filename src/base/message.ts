@@ -1,5 +1,7 @@
+import { assert } from './assert.ts'
 import { BrokerError } from './errors.ts'
 import { hlcToMs } from './hlc.ts'
+import { utf8Length, writeUtf8 } from './utf8.ts'
 
 export type QoS = 0 | 1 | 2
 
@@ -36,13 +38,16 @@ export interface Message {
 
 const FORMAT = 1
 const HEADER_BYTES = 24
+/** A header is assembled here and then copied, because a DataView writes numbers faster than a Buffer does. */
+const headerBytes = new Uint8Array(HEADER_BYTES)
+const header = new DataView(headerBytes.buffer)
 
 /** Returns the encoded size of a message, as written by {@link writeMessage}. */
 export function messageBytes(message: Message): number {
   return (
     HEADER_BYTES +
-    Buffer.byteLength(message.topic) +
-    Buffer.byteLength(message.publisher) +
+    utf8Length(message.topic) +
+    utf8Length(message.publisher) +
     message.properties.length +
     message.payload.length
   )
@@ -56,18 +61,19 @@ export function messageBytes(message: Message): number {
  *     topic | publisher | properties | payload
  */
 export function writeMessage(target: Buffer, offset: number, message: Message): number {
-  const topicBytes = target.write(message.topic, offset + HEADER_BYTES)
-  const publisherBytes = target.write(message.publisher, offset + HEADER_BYTES + topicBytes)
-  target[offset] = FORMAT
-  target[offset + 1] = message.qos | (message.retain ? 4 : 0)
-  target.writeDoubleBE(message.timestamp, offset + 2)
-  target.writeUInt32BE(message.expirySeconds < 0 ? 0xffffffff : message.expirySeconds, offset + 10)
-  target.writeUInt16BE(topicBytes, offset + 14)
-  target.writeUInt16BE(publisherBytes, offset + 16)
-  target.writeUInt32BE(message.properties.length, offset + 18)
-  target.writeUInt16BE(0, offset + 22)
+  const topicBytes = writeUtf8(target, offset + HEADER_BYTES, message.topic)
+  const publisherBytes = writeUtf8(target, offset + HEADER_BYTES + topicBytes, message.publisher)
+  assert(topicBytes <= 0xffff && publisherBytes <= 0xffff, 'A topic and a client id have at most 65,535 bytes')
+  header.setUint8(0, FORMAT)
+  header.setUint8(1, message.qos | (message.retain ? 4 : 0))
+  header.setFloat64(2, message.timestamp)
+  header.setUint32(10, message.expirySeconds < 0 ? 0xffffffff : message.expirySeconds)
+  header.setUint16(14, topicBytes)
+  header.setUint16(16, publisherBytes)
+  header.setUint32(18, message.properties.length)
+  target.set(headerBytes, offset)
   let at = offset + HEADER_BYTES + topicBytes + publisherBytes
-  target.set(message.properties, at)
+  if (message.properties.length > 0) target.set(message.properties, at)
   at += message.properties.length
   target.set(message.payload, at)
   return at + message.payload.length

@@ -27,8 +27,8 @@ export interface Dist {
   match(tenant: TenantId, topic: string): TopicEntry
   /**
    * Whether this node's route table is guaranteed to contain every route change acknowledged anywhere in the cluster.
-   * Check it for each QoS 1 and 2 publish, in the same event loop turn as the call to {@link match}. If it is false,
-   * wait with {@link awaitMatchLease}.
+   * Check it after a QoS 1 or 2 publish has arrived, in the same event loop turn as the call to {@link match}. If it is
+   * false, wait with {@link awaitMatchLease}.
    */
   hasMatchLease(tenant: TenantId): boolean
   /**

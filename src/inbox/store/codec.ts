@@ -4,9 +4,9 @@
  *
  *     version u8 | messages varint | message... | commands varint | command...
  *
- * Commands refer to messages by index, so a payload for ten thousand session queues is stored once. Duplicate messages
- * are detected by object identity, so no bytes are compared. Hot path: the commands `insert` and `trim` (benchmark:
- * `insert`).
+ * Commands refer to messages by index, so a payload for ten thousand session queues is stored once. Those commands are
+ * consecutive and share one message object, so no bytes are compared. Hot path: the commands `insert` and `trim`
+ * (benchmark: `insert`).
  */
 
 import { assert, unreachable } from '../../base/assert.ts'
@@ -66,26 +66,29 @@ const FLOOR = 32
 const STANDING = 64
 
 export function encodeCommands(commands: readonly Command[]): Uint8Array {
-  const messages = new Map<Message, number>()
+  const messages: Message[] = []
   let bytes = 64
   for (const command of commands) {
-    bytes += 64 + command.key.length
+    bytes += 16 + command.key.length
     const message = messageOf(command)
-    if (message === null || messages.has(message)) continue
-    messages.set(message, messages.size)
-    bytes += message.payload.length + message.properties.length + message.topic.length * 3 + 64
+    if (message === null || message === messages.at(-1)) continue
+    messages.push(message)
+    bytes += message.payload.length + message.properties.length + message.topic.length + message.publisher.length + 32
   }
   const writer = new BinaryWriter(bytes)
   writer.u8(VERSION)
-  writer.varint(messages.size)
-  for (const message of messages.keys()) writer.message(message)
+  writer.varint(messages.length)
+  for (const message of messages) writer.message(message)
   writer.varint(commands.length)
+  let messageIndex = 0
   for (const command of commands) {
+    const message = messageOf(command)
+    if (message !== null && message !== messages[messageIndex]) messageIndex++
     writer.u8(TYPE_NUMBERS.get(command.type)!)
     writer.bytes(command.key)
-    writeCommand(writer, command, messages)
+    writeCommand(writer, command, messageIndex)
   }
-  return writer.finish()
+  return writer.view()
 }
 
 /** Returns the MQTT message that a command carries, if any. */
@@ -94,10 +97,10 @@ export function messageOf(command: Command): Message | null {
   return command.type === 'attach' ? (command.will?.message ?? null) : null
 }
 
-function writeCommand(writer: BinaryWriter, command: Command, messages: Map<Message, number>): void {
+function writeCommand(writer: BinaryWriter, command: Command, messageIndex: number): void {
   switch (command.type) {
     case 'insert':
-      return writeInsert(writer, command, messages)
+      return writeInsert(writer, command, messageIndex)
     case 'trim':
       writeFence(writer, command)
       writer.varint(command.number)
@@ -119,7 +122,7 @@ function writeCommand(writer: BinaryWriter, command: Command, messages: Map<Mess
       writer.varint(command.packetId)
       return writer.varint(command.digest)
     case 'attach':
-      return writeAttach(writer, command, messages)
+      return writeAttach(writer, command, messageIndex)
     case 'detach':
       writeFence(writer, command)
       writeOptional(writer, command.expirySeconds)
@@ -202,14 +205,14 @@ function writeMemberCommand(writer: BinaryWriter, command: MemberCommand): void 
   }
 }
 
-function writeInsert(writer: BinaryWriter, command: InsertCommand, messages: Map<Message, number>): void {
+function writeInsert(writer: BinaryWriter, command: InsertCommand, messageIndex: number): void {
   const { qos, retain, standing, subscriptionIds, dedup } = command
   let flags: number = qos | (retain ? RETAIN : 0) | (subscriptionIds.length > 0 ? IDENTIFIERS : 0)
   if (standing) flags |= STANDING
   if (dedup !== null) flags |= dedup.floor === undefined ? DEDUP : DEDUP | FLOOR
   writer.u8(flags)
   writer.varint(command.incarnation)
-  writer.varint(messages.get(command.message)!)
+  writer.varint(messageIndex)
   if (subscriptionIds.length > 0) writer.varints(subscriptionIds)
   if (dedup === null) return
   writer.text(dedup.publisher)
@@ -217,11 +220,7 @@ function writeInsert(writer: BinaryWriter, command: InsertCommand, messages: Map
   if (dedup.floor !== undefined) writer.varint(dedup.floor)
 }
 
-function writeAttach(
-  writer: BinaryWriter,
-  command: Extract<Command, { type: 'attach' }>,
-  messages: Map<Message, number>,
-) {
+function writeAttach(writer: BinaryWriter, command: Extract<Command, { type: 'attach' }>, messageIndex: number) {
   writer.text(command.connection)
   writer.text(command.node)
   writer.varint(command.nodeIncarnation)
@@ -229,7 +228,7 @@ function writeAttach(
   writer.varint(command.expirySeconds)
   writer.u8(command.will === null ? 0 : 1)
   if (command.will !== null) {
-    writer.varint(messages.get(command.will.message)!)
+    writer.varint(messageIndex)
     writer.varint(command.will.delaySeconds)
   }
   writer.text(command.user)

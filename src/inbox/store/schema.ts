@@ -1,3 +1,5 @@
+import { Buffer } from 'node:buffer'
+import { assert } from '../../base/assert.ts'
 import { asBuffer } from '../../base/binary.ts'
 import { connectorClientId, isConnectorInbox, parseConnectorInbox } from '../../base/connector-inbox.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
@@ -341,8 +343,13 @@ export function isOrderedGroup(start: Uint8Array): boolean {
 
 /** Writes an integer below 2^53 as eight big-endian bytes, so that keys sort numerically. */
 export function writeU64(target: Buffer, value: number, at: number): void {
-  target.writeUInt32BE(Math.floor(value / 0x1_0000_0000), at)
-  target.writeUInt32BE(value % 0x1_0000_0000, at + 4)
+  assert(value >= 0 && value < 2 ** 64, 'A number in a key fits into 64 unsigned bits')
+  const high = (value / 0x1_0000_0000) >>> 0
+  const low = value >>> 0
+  for (let i = 0; i < 4; i++) {
+    target[at + i] = high >>> (24 - 8 * i)
+    target[at + 4 + i] = low >>> (24 - 8 * i)
+  }
 }
 
 export function readU64(source: Buffer, at: number): number {

@@ -1,5 +1,5 @@
 import type { TenantId } from '../../base/ids.ts'
-import { compareBytes, within } from '../../kv/engine/bytes.ts'
+import { compareBytes, equalKeys, within } from '../../kv/engine/bytes.ts'
 import type { Bounds, Write } from '../../kv/engine/engine.ts'
 import type { MutateContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { CountEffect, Effect, Fenced } from './command.ts'
@@ -245,6 +245,8 @@ export class InboxTxn {
   readonly #counts = new Map<string, CountEffect>()
   readonly #writes: Write[] = []
   readonly #inboxes = new Map<string, InboxState>()
+  /** The session that was accessed last. Consecutive commands are often for the same one. */
+  #latest: InboxState | null = null
   /** Keys written with `put` or `delete` in this batch (null means deleted). */
   readonly #plain = new Map<string, Uint8Array | null>()
   /**
@@ -263,6 +265,7 @@ export class InboxTxn {
   }
 
   inbox(key: Uint8Array): InboxState {
+    if (this.#latest !== null && equalKeys(this.#latest.key, key)) return this.#latest
     const name = nameOf(key)
     if (!name.startsWith(this.#tenantStart)) this.#countFor(name)
     let inbox = this.#inboxes.get(name)
@@ -271,6 +274,7 @@ export class InboxTxn {
       this.#inboxes.set(name, inbox)
     }
     if (inbox.isConnector) this.#countNothing()
+    this.#latest = inbox
     return inbox
   }
 

@@ -43,7 +43,7 @@ export function parseAck(
   if (!hasAckFlags(first, version) || length < 2) return REASON.MALFORMED_PACKET
   const packetId = (buffer[body]! << 8) | buffer[body + 1]!
   if (packetId === 0) return REASON.PROTOCOL_ERROR // A packet id must not be 0 [MQTT-2.2.1-3].
-  view.buffer = buffer
+  if (view.buffer !== buffer) view.buffer = buffer // Skips a write barrier of the garbage collector.
   view.type = type
   view.packetId = packetId
   view.reasonCode = REASON.SUCCESS

@@ -139,7 +139,7 @@ export class FrameReader {
   }
 
   #present(buffer: Buffer, start: number, body: number, end: number): FrameStatus {
-    this.buffer = buffer
+    if (this.buffer !== buffer) this.buffer = buffer // Skips a write barrier of the garbage collector.
     this.first = buffer[start]!
     this.start = start
     this.body = body

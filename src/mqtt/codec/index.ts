@@ -16,3 +16,4 @@ export { type Direction, PACKET, type ProtocolVersion, packetName } from './pack
 export { checkTopicName, forwardProperties, PublishView, parsePublish } from './publish.ts'
 export { connackReturnCode, isReasonAllowed, REASON, type ReasonCode, reasonName } from './reason.ts'
 export { hasControlCharacters, isStrictUtf8 } from './utf8.ts'
+export { copyBytes } from './varint.ts'

@@ -80,7 +80,7 @@ export function parsePublish(
     // A packet id must not be 0 [MQTT-2.2.1-3].
     if (packetId === 0) return REASON.PROTOCOL_ERROR
   }
-  view.buffer = buffer
+  if (view.buffer !== buffer) view.buffer = buffer // Skips a write barrier of the garbage collector.
   view.frameStart = start
   view.topicStart = topicStart
   view.topicEnd = topicEnd

@@ -42,13 +42,14 @@ export function readVarint(bytes: Uint8Array, start: number, end: number): numbe
  * Up to this many bytes, copying in a loop is faster than the native copy, which costs 40 ns (bench/micro/codec.ts).
  */
 const LOOP_BYTES_MAX = 20
+const { copy } = Buffer.prototype
 
 /** Copies [start, end) of `source` to `target`; returns the offset after it. No view is made. */
 export function copyBytes(source: Uint8Array, start: number, end: number, target: Uint8Array, offset: number): number {
   if (end - start > LOOP_BYTES_MAX) {
     // Use `Buffer.prototype.copy`, which also works on a plain Uint8Array. It takes start and end offsets, whereas
     // `Uint8Array.set` would require allocating a subarray.
-    Buffer.prototype.copy.call(source, target, offset, start, end)
+    copy.call(source, target, offset, start, end)
   } else {
     for (let i = start, at = offset; i < end; i++, at++) target[at] = source[i]!
   }

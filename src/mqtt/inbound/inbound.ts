@@ -126,6 +126,11 @@ export class Inbound implements PublishHandler, PublishOrder {
   #runEnd = 0
   #runCount = 0
 
+  // Reading a clock costs as much as a tenth of a QoS 1 publish, so the time and the validity of the routing table are
+  // determined once for consecutive publishes. That is safe because all of them had arrived before the first check.
+  #nowMs = 0
+  #hasLease = false
+
   /** Creates the publish handler of a client whose session is already open. */
   constructor(client: Publisher, link: PublisherLink, services: InboundServices) {
     this.#client = client
@@ -241,14 +246,14 @@ export class Inbound implements PublishHandler, PublishOrder {
           this.#runEnd = view.end
           this.#runCount++
         } else {
-          this.endRun()
+          this.#deliverRun()
           this.#beginRun(slot, fanout)
         }
         this.#services.router.tap?.observe(this.#client.tenant, slot.entry.topic, this)
         return
       }
     }
-    this.endRun()
+    this.#deliverRun()
     this.#count()
     this.#fill(slot)
     if (fanout.mayForward) this.#hasForwarded = true
@@ -279,11 +284,15 @@ export class Inbound implements PublishHandler, PublishOrder {
     this.#runCount = 1
   }
 
-  /**
-   * Delivers the current batch of consecutive QoS 0 packets. Called at the end of a socket read and before any other
-   * packet is handled.
-   */
+  /** Called at the end of a socket read and before any packet other than PUBLISH is handled. */
   endRun(): void {
+    this.#deliverRun()
+    this.#nowMs = 0
+    this.#hasLease = false
+  }
+
+  /** Delivers the current batch of consecutive QoS 0 packets. */
+  #deliverRun(): void {
     const fanout = this.#runFanout
     if (fanout === null) return
     this.#runFanout = null
@@ -318,7 +327,7 @@ export class Inbound implements PublishHandler, PublishOrder {
 
   /** Routes a publish with QoS 1, QoS 2 or RETAIN. */
   #publish(slot: TopicSlot): void {
-    this.endRun()
+    this.#deliverRun()
     this.#count()
     const { qos, packetId } = view
     const { router } = this.#services
@@ -327,7 +336,10 @@ export class Inbound implements PublishHandler, PublishOrder {
     // fails. A QoS 2 publish that a persistent session resends is exempt. Refusing it could leave the
     // duplicate-detection record of its first attempt in storage permanently.
     const isNumbered = qos === 2 && view.dup && this.#client.persistent
-    if (qos > 0 && !isNumbered && !router.hasMatchLease(this.#client.tenant)) return this.#awaitRoutes(slot)
+    if (qos > 0 && !isNumbered) {
+      this.#hasLease ||= router.hasMatchLease(this.#client.tenant)
+      if (!this.#hasLease) return this.#awaitRoutes(slot)
+    }
     if (qos > 0 && this.#refusals?.affects(packetId, slot.entry.topic)) {
       this.#fill(slot)
       return this.#publishLate(publication.message(), packetId, view.dup, true)
@@ -535,7 +547,8 @@ export class Inbound implements PublishHandler, PublishOrder {
 
   #fill(slot: TopicSlot): void {
     const { hlc, clock } = this.#services
-    publication.fromView(view, this.#client.version, slot.entry.topic, this.#client.clientId, hlc.next(clock.now()))
+    this.#nowMs ||= clock.now()
+    publication.fromView(view, this.#client.version, slot.entry.topic, this.#client.clientId, hlc.next(this.#nowMs))
     if (view.topicStart === view.topicEnd) publication.setTopicBytes(slot.bytes)
     if (this.#userProperties !== null) this.#customize(this.#userProperties)
   }
@@ -630,7 +643,7 @@ export class Inbound implements PublishHandler, PublishOrder {
     this.#count()
     if (allowed === false) return this.#deny(slot.entry.topic, view.qos as QoS, view.packetId)
     // Copy the message and pause reads while its authorization is pending, so that no later packet overtakes it.
-    this.endRun()
+    this.#deliverRun()
     const { qos, packetId, dup } = view
     this.#fill(slot)
     const message = publication.message()
@@ -711,7 +724,7 @@ export class Inbound implements PublishHandler, PublishOrder {
    * the subscribers that are known so far.
    */
   #awaitFirstRoutes(slot: TopicSlot): void {
-    this.endRun()
+    this.#deliverRun()
     this.#count()
     this.#fill(slot)
     const message = publication.message()
@@ -761,7 +774,7 @@ export class Inbound implements PublishHandler, PublishOrder {
   #refusePublish(reasonCode: number, reason: string): void {
     const canNack = reasonCode === REASON.TOPIC_NAME_INVALID || reasonCode === REASON.PAYLOAD_FORMAT_INVALID
     if (view.qos === 0 || !canNack || this.#client.version < 5) return this.#client.fail(reasonCode, reason)
-    this.endRun()
+    this.#deliverRun()
     this.#acks.ready(view.qos === 1 ? PACKET.PUBACK : PACKET.PUBREC, view.packetId, reasonCode)
   }
 }

@@ -5,8 +5,11 @@
  * 5, with or without packet id) and copied into each subscriber's output with the packet id patched in. If the incoming
  * packet already has the right format, it serves as the template (bench: `pairs`, `fan-out`).
  */
+import { Buffer } from 'node:buffer'
 import { type Message, NO_BYTES, NO_EXPIRY, type QoS } from '../../base/message.ts'
+import { utf8Length, writeUtf8 } from '../../base/utf8.ts'
 import {
+  copyBytes,
   forwardProperties,
   type ProtocolVersion,
   PublishOut,
@@ -63,6 +66,8 @@ export class Publication implements PublicationSource {
   redirected = false
   readonly #templates = [new Template(), new Template(), new Template(), new Template()]
   #message: Message | null = null
+  /** The reused buffer for the topic of a message that did not arrive as a packet. */
+  #ownTopic: Buffer = NO_BUFFER
 
   /**
    * Loads a PUBLISH packet that was just read, without copying it. The contents are valid only until the next socket
@@ -70,7 +75,9 @@ export class Publication implements PublicationSource {
    */
   fromView(view: PublishView, version: ProtocolVersion, topic: string, publisher: string, timestamp: number): void {
     this.#reset(topic, publisher, timestamp)
-    this.topicBuffer = this.payloadBuffer = view.buffer
+    // Consecutive packets share a buffer. Storing it again would cost a write barrier of the garbage collector each time.
+    if (this.topicBuffer !== view.buffer) this.topicBuffer = view.buffer
+    if (this.payloadBuffer !== view.buffer) this.payloadBuffer = view.buffer
     this.topicStart = view.topicStart
     this.topicEnd = view.topicEnd
     this.payloadStart = view.payloadStart
@@ -82,7 +89,7 @@ export class Publication implements PublicationSource {
     const asIs = version === 5 ? view.topicAlias === 0 : true
     if (!asIs) return
     const template = this.#templates[(version === 5 ? 2 : 0) + (view.qos > 0 ? 1 : 0)]!
-    template.buffer = view.buffer
+    if (template.buffer !== view.buffer) template.buffer = view.buffer
     template.start = view.frameStart
     template.end = view.end
     template.packetIdAt = view.qos > 0 ? view.topicEnd - view.frameStart : -1
@@ -102,7 +109,11 @@ export class Publication implements PublicationSource {
    */
   fromMessage(message: Message, expirySeconds: number = message.expirySeconds): void {
     this.#reset(message.topic, message.publisher, message.timestamp)
-    this.setTopicBytes(Buffer.from(message.topic))
+    const topicBytes = utf8Length(message.topic)
+    if (topicBytes > this.#ownTopic.length) this.#ownTopic = Buffer.allocUnsafeSlow(topicBytes)
+    this.topicBuffer = this.#ownTopic
+    this.topicStart = 0
+    this.topicEnd = writeUtf8(this.#ownTopic, 0, message.topic)
     this.payloadBuffer = message.payload
     this.payloadStart = 0
     this.payloadEnd = message.payload.length
@@ -201,7 +212,6 @@ const NO_IDS: readonly number[] = []
 
 function copy(source: Uint8Array, start: number, end: number): Uint8Array {
   const target = Buffer.allocUnsafe(end - start)
-  if (end - start > 64) target.set(source.subarray(start, end))
-  else for (let i = start; i < end; i++) target[i - start] = source[i]!
+  copyBytes(source, start, end, target, 0)
   return target
 }

@@ -11,7 +11,7 @@
  * Source: MQTT 5.0 4.3 (QoS), 4.9 (flow control), 3.3.2.3.4 (topic alias).
  */
 import { Fifo } from '../../base/fifo.ts'
-import { type Message, remainingExpirySeconds } from '../../base/message.ts'
+import { type Message, NO_EXPIRY, remainingExpirySeconds } from '../../base/message.ts'
 import type { Feed, FeedEntry, GroupKey } from '../../inbox/index.ts'
 import { PACKET, type ProtocolVersion, publishSize, writeAck, writePublish } from '../codec/index.ts'
 import type { TrafficCounters } from '../metrics/traffic-counters.ts'
@@ -284,7 +284,7 @@ export class Outbound {
    */
   sendMessage(message: Message, qos: number, retain: boolean, subscriptionIds: readonly number[]): boolean {
     if (qos > 0 && this.room <= 0) return false
-    const expiry = remainingExpirySeconds(message, this.#options.nowMs())
+    const expiry = this.#remainingSeconds(message)
     if (expiry === 0) this.#options.dropped(1, 'expired', message.topic, qos)
     else {
       scratch.fromMessage(message, expiry)
@@ -440,7 +440,7 @@ export class Outbound {
       return this.#sendPubrel(entry.packetId)
     }
     const message = entry.message!
-    const expiry = remainingExpirySeconds(message, this.#options.nowMs())
+    const expiry = this.#remainingSeconds(message)
     if (expiry === 0 && !entry.dup) {
       this.#options.dropped(1, 'expired', message.topic, entry.qos)
       if (entry.qos > 0) feed.acknowledge(entry.sequence)
@@ -552,6 +552,11 @@ export class Outbound {
     return size
   }
 
+  /** Reads the clock only for a message that can expire. */
+  #remainingSeconds(message: Message): number {
+    return message.expirySeconds < 0 ? NO_EXPIRY : remainingExpirySeconds(message, this.#options.nowMs())
+  }
+
   #time(id: number): void {
     this.#timedId = id
     this.#timedSinceMs = this.#options.nowMs()
@@ -599,7 +604,7 @@ export class Outbound {
 
   #sendQueued(queued: Queued): void {
     this.#queueBytes -= queued.bytes
-    const expiry = remainingExpirySeconds(queued.message, this.#options.nowMs())
+    const expiry = this.#remainingSeconds(queued.message)
     if (expiry === 0) return this.#options.dropped(1, 'expired', queued.message.topic, queued.qos)
     scratch.fromMessage(queued.message, expiry)
     this.#lastId = 0
