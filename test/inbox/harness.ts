@@ -26,7 +26,8 @@ import type {
   WillPublisher,
 } from '../../src/inbox/index.ts'
 import { createInbox, inboxStart } from '../../src/inbox/index.ts'
-import { KIND_INDEX, startOf } from '../../src/inbox/store/schema.ts'
+import type { InboxCoprocessor } from '../../src/inbox/store/coprocessor.ts'
+import { KIND_INDEX, nameOf, startOf } from '../../src/inbox/store/schema.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import type { RangeDescriptor } from '../../src/kv/range/coprocessor.ts'
 import { Store } from '../../src/kv/store/store.ts'
@@ -124,6 +125,26 @@ export function lastingEngine(): MemoryEngine {
   return engine
 }
 
+/** Makes the state machine fail if it marks an existing key as short-lived, which could lose that key's deletion. */
+function checkingShortLived(coprocessor: InboxCoprocessor): InboxCoprocessor {
+  return {
+    ...coprocessor,
+    mutate(commands, reader, context) {
+      const mutation = coprocessor.mutate(commands, reader, context)
+      const exists = new Map<string, boolean>()
+      for (const write of mutation.writes) {
+        if (write.type === 'deleteRange') continue
+        const name = nameOf(write.key)
+        if (write.type === 'put' && write.shortLived && (exists.get(name) ?? reader.get(write.key) !== undefined)) {
+          throw new Error(`The short-lived key ${JSON.stringify(name)} already exists`)
+        }
+        exists.set(name, write.type === 'put')
+      }
+      return mutation
+    },
+  }
+}
+
 /** The inbox service on an in-memory store with several ranges. Every log entry is encoded and decoded. */
 export class World implements WillPublisher {
   readonly clock = new TestClock()
@@ -163,7 +184,7 @@ export class World implements WillPublisher {
     const initialSplits = splits.map((at) => inboxStart(TENANT, at as InboxId))
     this.inbox = createInbox({
       serve: (coprocessor, observer, serving) => {
-        this.ranges = this.store.serve(coprocessor, observer, { initialSplits, ...serving })
+        this.ranges = this.store.serve(checkingShortLived(coprocessor), observer, { initialSplits, ...serving })
         return this.ranges
       },
       others: peers && { peers, led: () => this.led },

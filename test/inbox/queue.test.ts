@@ -296,6 +296,7 @@ describe('resume', () => {
       await world.settle()
       for (const { sequence } of client.got) if (sequence > 1) client.feed.acknowledge(sequence)
     }
+    await world.settle()
     const last = client.got.at(-1)!.sequence
     expect(last).toBe(32_767)
     client.feed.acknowledge(1)

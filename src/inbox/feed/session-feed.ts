@@ -30,6 +30,11 @@ const AHEAD_ENTRIES = 1_024
  * Maximum number of a session's queued messages that another node may send here ahead of their delivery to the client.
  */
 const PUSHED_ENTRIES = 512
+/**
+ * This many acknowledged messages are deleted without waiting for the timer. The sooner a message is deleted, the less
+ * likely it is to be written to the queue on disk.
+ */
+const TRIM_ENTRIES = 64
 
 export class SessionFeed implements Feed, WatchingFeed {
   readonly owner: SessionHandle
@@ -303,7 +308,8 @@ export class SessionFeed implements Feed, WatchingFeed {
     // delivery would pause, because raising it takes a Raft commit.
     const left = this.#window - this.#next + 1
     const isNarrow = this.#width < this.#lookahead && this.#tail > this.#window
-    if (isNarrow || left < Math.min(this.#width, this.#lookahead) / 2) this.#trimNow()
+    const isDue = this.#acknowledged.length >= TRIM_ENTRIES
+    if (isNarrow || isDue || left < Math.min(this.#width, this.#lookahead) / 2) this.#trimNow()
   }
 
   #hasCredit(): boolean {

@@ -44,7 +44,13 @@ function mutate(commands: readonly Command[], reader: Reader, context: MutateCon
   const txn = new InboxTxn(reader, context)
   const responses: Response[] = []
   for (const command of commands) responses.push(apply(txn, command))
-  return { responses, ...txn.finish() }
+  const { writes, effects } = txn.finish()
+  return { responses, writes, effects, urgent: !effects.every(mayRepeat) }
+}
+
+/** Whether it is harmless to repeat an effect after a restart, because it changes only this node's memory. */
+function mayRepeat({ type }: Effect): boolean {
+  return type === 'grown' || type === 'assigned' || type === 'count' || type === 'attached' || type === 'freed'
 }
 
 function apply(txn: InboxTxn, command: Command): Response {

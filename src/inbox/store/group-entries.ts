@@ -5,7 +5,7 @@
 
 import type { FeedEntry } from '../contract.ts'
 import type { GroupMember, SharedGroupRecord } from './group-record.ts'
-import { decodeEntry } from './queue-entry-codec.ts'
+import { decodeEntry, SHORT_LIVED_BYTES_MAX } from './queue-entry-codec.ts'
 import type { QueueState } from './records.ts'
 import { after, PART_RETURNED, partStart, sequenceKey, sequenceOf } from './schema.ts'
 import type { SequenceTable } from './sequence-table.ts'
@@ -27,7 +27,11 @@ export interface GroupContext {
 }
 
 export function onlineMembers({ members }: SharedGroupRecord): GroupMember[] {
-  return members.filter(({ connection }) => connection !== '')
+  return members.filter(isOnline)
+}
+
+export function isOnline({ connection }: GroupMember): boolean {
+  return connection !== ''
 }
 
 /**
@@ -45,7 +49,9 @@ export function assignEntry(txn: InboxTxn, opened: GroupContext, member: GroupMe
   const { inbox, queue } = opened
   const value = txn.entry(inbox, queue.incarnation, sequence)
   if (value === undefined) return false
-  assignmentsOf(opened, member).put(sequence, NOTHING)
+  const assignments = assignmentsOf(opened, member)
+  if (value.length <= SHORT_LIVED_BYTES_MAX) assignments.putShortLived(sequence, NOTHING)
+  else assignments.put(sequence, NOTHING)
   member.assigned++
   txn.effects.push({
     type: 'assigned',

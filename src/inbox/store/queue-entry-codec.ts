@@ -13,6 +13,7 @@
  * (bench: `insert`, 1 message to 10,000 inboxes).
  */
 
+import { Buffer } from 'node:buffer'
 import { asBuffer, BinaryWriter } from '../../base/binary.ts'
 import { type Message, messageBytes, type QoS, readMessage, writeMessage } from '../../base/message.ts'
 import type { FeedEntry, InsertTarget } from '../contract.ts'
@@ -28,6 +29,12 @@ const STANDING = 32
  * to be sent.
  */
 export const RELEASED_VALUE: Uint8Array = Uint8Array.of(2 | RELEASED)
+
+/**
+ * A message of at most this size is kept out of the queue on disk if a client is about to acknowledge it. Its Raft log
+ * entry is stored instead. For a larger message that saves little, and doubles the disk writes if the client is slow.
+ */
+export const SHORT_LIVED_BYTES_MAX = 512
 
 const NO_IDS: readonly number[] = []
 const NOTHING = { retain: false, standing: false, subscriptionIds: NO_IDS }

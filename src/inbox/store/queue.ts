@@ -9,9 +9,9 @@
 import type { Command, InsertCommand, Response, TrimCommand } from './command.ts'
 import { isRepeated, remember } from './dedup.ts'
 import { assign } from './group-assign.ts'
-import { dropReturned } from './group-entries.ts'
+import { dropReturned, isOnline } from './group-entries.ts'
 import { dropNewestFromBacklog, dropOldestFromBacklog } from './group-ordered.ts'
-import { packetIdOf } from './queue-entry-codec.ts'
+import { packetIdOf, SHORT_LIVED_BYTES_MAX } from './queue-entry-codec.ts'
 import { type QueueState, refusesMessages } from './records.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
@@ -45,7 +45,9 @@ export function insert(txn: InboxTxn, command: InsertCommand): Response {
   if (!makeSpace(txn, inbox, value.length, message.publisher)) return 'dropped'
   const sequence = ++queue.tail
   txn.addUsage(queue, 1, value.length)
-  txn.putEntry(inbox, queue.incarnation, sequence, value)
+  const entries = inbox.entries(queue.incarnation)
+  if (value.length <= SHORT_LIVED_BYTES_MAX && hasConsumer(inbox, queue)) entries.putShortLived(sequence, value)
+  else entries.put(sequence, value)
   if (queue.attached) {
     const packetId = qos === 0 ? 0 : packetIdOf(sequence)
     txn.effects.push({
@@ -57,6 +59,10 @@ export function insert(txn: InboxTxn, command: InsertCommand): Response {
     })
   } else if (inbox.isGroup) assign(txn, inbox, queue)
   return 'ok'
+}
+
+function hasConsumer(inbox: InboxState, queue: QueueState): boolean {
+  return queue.attached || (inbox.isGroup && inbox.group.get()?.members.some(isOnline) === true)
 }
 
 /**

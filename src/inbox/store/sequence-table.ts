@@ -49,6 +49,12 @@ export class SequenceTable {
     this.#known.set(sequence, value)
   }
 
+  /** Adds a row that does not exist yet and will probably be deleted within moments, so that it may never reach the disk. */
+  putShortLived(sequence: number, value: Uint8Array): void {
+    this.#writes.push({ type: 'put', key: sequenceKey(this.#prefix, sequence), value, shortLived: true })
+    this.#known.set(sequence, value)
+  }
+
   delete(sequence: number): void {
     this.#writes.push({ type: 'delete', key: sequenceKey(this.#prefix, sequence) })
     this.#known.set(sequence, null)

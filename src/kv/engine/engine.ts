@@ -76,7 +76,16 @@ export interface Cursor {
 }
 
 export type Write =
-  | { type: 'put'; key: Uint8Array; value: Uint8Array }
+  | {
+      type: 'put'
+      key: Uint8Array
+      value: Uint8Array
+      /**
+       * Promises that the key does not exist yet, and predicts that it will be deleted within moments. If it is, neither
+       * write needs to reach the disk.
+       */
+      shortLived?: true
+    }
   | { type: 'delete'; key: Uint8Array }
   | { type: 'deleteRange'; start: Uint8Array; end: Uint8Array }
 

@@ -107,6 +107,11 @@ export interface Mutation<Response, Effect> {
    * The changes to report to the service's in-memory state ({@link RangeObserver}) once the Raft log entry is applied.
    */
   effects: Effect[]
+  /**
+   * True if the writes must be stored promptly. Otherwise they may stay in memory for a second, and after a crash the
+   * entry and its effects are then repeated. Set it for effects that the outside world can see. Default false.
+   */
+  urgent?: boolean
 }
 
 /**

@@ -7,6 +7,7 @@ import { BoundedReader, writeWithin } from './boundary.ts'
 import { hashWrites, joinHashes } from './checksum.ts'
 import { ClientSessions, type ResponseCodec, STREAM_LIMITS, type StreamLimits } from './client-sessions.ts'
 import type { Coprocessor, RangeDescriptor, Reader, ReplicaDescriptor } from './coprocessor.ts'
+import { DeferredWrites } from './deferred-writes.ts'
 import {
   type CommandsEntry,
   type Entry,
@@ -88,6 +89,7 @@ const CHILDREN_MAX = 16
  */
 export class Range<Command, Response, Query, QueryResult, Effect> {
   readonly streams: ClientSessions
+  readonly deferred: DeferredWrites
   readonly #coprocessor: Coprocessor<Command, Response, Query, QueryResult, Effect>
   readonly #options: RangeOptions<Command, Response, Query, QueryResult, Effect>
   readonly #overlay: PendingWritesReader
@@ -132,10 +134,11 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
     this.#options = options
     this.#coprocessor = options.coprocessor
     this.#overlay = new PendingWritesReader(options.stored)
+    this.deferred = new DeferredWrites(this.#overlay)
     this.#descriptor = options.descriptor
     this.#merge = options.merge ?? NO_MERGE
     this.#published = { descriptor: options.descriptor, children: [] }
-    this.#reader = new BoundedReader(this.#overlay, options.descriptor)
+    this.#reader = new BoundedReader(this.deferred, options.descriptor)
     this.#headCache = new HeadCachedReader(this.#reader)
     this.#publishedReaders = this.#readersWithin(options.descriptor)
     this.#applied = options.applied
@@ -151,7 +154,7 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
    * uncommitted writes.
    */
   get mayApplyAhead(): boolean {
-    return this.settled || this.#aheadIndex === this.#applied.index
+    return !this.deferred.active && (this.settled || this.#aheadIndex === this.#applied.index)
   }
 
   /** The range's descriptor (key boundaries and replica set) as of the last log entry written to the storage engine. */
@@ -357,6 +360,7 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
     const commands = freshCommands(entry, admissions)
     const index = this.#applied.index + 1
     let responses: readonly Response[] = []
+    let mayDefer = true
     if (commands.length > 0) {
       const context = { nowMs, index, boundary: this.#descriptor, logic: entry.logic }
       const mutation = this.#coprocessor.mutate(commands, this.#reader, context)
@@ -369,6 +373,7 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
         assert(writeWithin(write, this.#descriptor), 'a write is outside the range boundary')
       outcome.writes = mutation.writes
       outcome.effects = mutation.effects
+      mayDefer = mutation.urgent !== true
     }
     let at = 0
     entry.runs.forEach((run, i) => {
@@ -384,7 +389,7 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
       const known = repeated === 0 ? own : [...(this.streams.recall(run, repeated) as Response[]), ...own]
       outcome.runs.push({ error: null, responses: known })
     })
-    return this.#advance(outcome, nowMs)
+    return this.#advance(outcome, nowMs, mayDefer)
   }
 
   #split(entry: SplitEntry, nowMs: number): ApplyResult<Response, Effect> {
@@ -395,7 +400,7 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
     const child: RangeDescriptor = { ...rest, id: entry.child, epoch: next, start: entry.key, end }
     this.#descriptor = { ...rest, epoch: next, end: entry.key }
     this.#children = [...this.#children.slice(1 - CHILDREN_MAX), child]
-    this.#reader = new BoundedReader(this.#overlay, this.#descriptor)
+    this.#reader = new BoundedReader(this.deferred, this.#descriptor)
     this.#publishOncePersisted()
     const streams = this.#newStreams(child.id)
     const applied = { index: FIRST_INDEX, nowMs, hash: 0 }
@@ -421,7 +426,7 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
     const outcome = this.#emptyOutcome([], null)
     const { metaWrites } = outcome
     if (entry.type === 'merge-commit') {
-      const reader = new BoundedReader(this.#overlay, next.descriptor)
+      const reader = new BoundedReader(this.deferred, next.descriptor)
       outcome.writes = this.#coprocessor.merge?.(reader, next.descriptor, entry.right) ?? []
       for (const write of outcome.writes)
         assert(writeWithin(write, next.descriptor), 'a write is outside the range boundary')
@@ -429,7 +434,7 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
     this.#setMerge(next.state, outcome)
     if (next.descriptor === before) return this.#advance(outcome, nowMs)
     this.#descriptor = next.descriptor
-    this.#reader = new BoundedReader(this.#overlay, next.descriptor)
+    this.#reader = new BoundedReader(this.deferred, next.descriptor)
     this.#publishOncePersisted()
     const value = encodeDescriptor(next.descriptor)
     metaWrites.push({ type: 'put', key: descriptorKey(before.service, before.id), value })
@@ -474,7 +479,7 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
 
   #readersWithin(bounds: RangeDescriptor): { withPending: Reader; storedOnly: Reader } {
     return {
-      withPending: new BoundedReader(this.#overlay, bounds),
+      withPending: new BoundedReader(this.deferred, bounds),
       storedOnly: new BoundedReader(this.#options.stored, bounds),
     }
   }
@@ -483,15 +488,18 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
    * The last step of applying a log entry. Updates the range's applied index, timestamp and checksum, and fills in the
    * remaining fields of `outcome`.
    */
-  #advance(outcome: ApplyResult<Response, Effect>, nowMs: number): ApplyResult<Response, Effect> {
+  #advance(outcome: ApplyResult<Response, Effect>, nowMs: number, mayDefer = false): ApplyResult<Response, Effect> {
     const index = this.#applied.index + 1
     this.#applied = { index, nowMs, hash: hashWrites(this.#applied.hash, outcome.writes) }
-    this.#overlay.add(index, outcome.writes)
     this.#headCache.wrote(outcome.writes)
     outcome.index = index
     outcome.nowMs = nowMs
     outcome.descriptor = this.#descriptor
     outcome.metaWrites.push({ type: 'put', key: this.#appliedKey, value: encodeApplied(this.#applied) })
+    outcome.deferred = mayDefer && this.deferred.add(index, outcome.writes, outcome.metaWrites)
+    if (outcome.deferred) return outcome
+    this.deferred.stop()
+    this.#overlay.add(index, outcome.writes)
     return outcome
   }
 
@@ -505,6 +513,7 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
       descriptor: this.#descriptor,
       writes: [],
       metaWrites: [],
+      deferred: false,
       effects: [],
       child: null,
       merge: null,

@@ -23,6 +23,13 @@ export interface StoreLimits {
    * follower is receiving a snapshot or catching up after one. Default 64 MiB.
    */
   logBytesMax: number
+  /**
+   * A range stores the writes that it has deferred after this long, once they cover this many bytes of log entries, or
+   * once they change this many keys. Default 1 s, 8 MiB and 32,768.
+   */
+  deferredMsMax: number
+  deferredLogBytesMax: number
+  deferredKeysMax: number
 }
 
 export const STORE_LIMITS: StoreLimits = {
@@ -33,4 +40,7 @@ export const STORE_LIMITS: StoreLimits = {
   dueMax: 256,
   logBytesGroup: 16 << 20,
   logBytesMax: 64 << 20,
+  deferredMsMax: 1_000,
+  deferredLogBytesMax: 8 << 20,
+  deferredKeysMax: 32_768,
 }

@@ -84,6 +84,7 @@ export class StoreLoop implements BatchListener {
    */
   drain(): Promise<void> | null {
     if (this.#state.phase === 'open') this.#state.phase = 'closing'
+    for (const replica of this.registry.initializedReplicas()) replica.checkpointer.flush()
     return this.#busy() ? new Promise((resolve) => this.#idle.push(resolve)) : null
   }
 

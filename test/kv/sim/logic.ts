@@ -1,4 +1,5 @@
 import { BrokerError } from '../../../src/base/errors.ts'
+import { equalKeys } from '../../../src/kv/engine/bytes.ts'
 import type { Write } from '../../../src/kv/engine/engine.ts'
 import type {
   Applied,
@@ -66,11 +67,17 @@ export class Logic implements Coprocessor<Command, Response, Query, string, Effe
     const rung = new Set<string>()
     const writes: Write[] = []
     const effects: Effect[] = []
+    // Every new key counts as short-lived, so that the store often defers its writes.
+    const put = (key: Uint8Array, value: string) => {
+      const isNew =
+        reader.get(key) === undefined && !writes.some((each) => each.type === 'put' && equalKeys(each.key, key))
+      writes.push({ type: 'put', key, value: bytes(value), ...(isNew && { shortLived: true }) })
+    }
     const responses = commands.map((command): Response => {
       const { key } = command
       const before = state.get(key) ?? read(reader, key)
       if (command.type === 'arm') {
-        writes.push({ type: 'put', key: alarmKey(command), value: bytes(String(command.dueMs)) })
+        put(alarmKey(command), String(command.dueMs))
         return { done: true, value: '' }
       }
       if (command.type === 'cas' && command.expect !== before) return { done: false, value: before }
@@ -82,7 +89,7 @@ export class Logic implements Coprocessor<Command, Response, Query, string, Effe
       }
       const after = next(command, before)
       state.set(key, after)
-      writes.push({ type: 'put', key: bytes(key), value: bytes(after) })
+      put(bytes(key), after)
       const isList = command.type === 'append' || command.type === 'ring'
       if (isList) effects.push({ key, word: command.word })
       return { done: true, value: isList ? String(wordsOf(after).length) : after }

@@ -1,3 +1,4 @@
+import { STORE_LIMITS } from '../../../src/kv/store/limits.ts'
 import { Faults } from './faults.ts'
 import { type Plan, planOf } from './plan.ts'
 import { StoreWorld } from './store-world.ts'
@@ -87,7 +88,7 @@ export async function converge(it: StoreWorld): Promise<void> {
 
 const POLL_MS = 100
 /** Time for applied entries to reach a healthy disk. */
-const PERSIST_MS = 200
+const PERSIST_MS = STORE_LIMITS.deferredMsMax + 200
 
 /** Polls until `missing` returns null, and throws a Violation after `ms`. */
 async function within(it: StoreWorld, ms: number, promise: string, missing: () => string | null): Promise<void> {

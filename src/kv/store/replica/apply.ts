@@ -13,6 +13,7 @@ import type { MergingReplica } from '../lifecycle/merge.ts'
 import type { MergeLoop } from '../lifecycle/merge-loop.ts'
 import { PendingChanges, replicasOf } from '../lifecycle/replica-change.ts'
 import type { Completion, WriteBatch } from '../write-batch.ts'
+import type { Checkpointer } from './checkpointer.ts'
 import type { Proposal, Proposals } from './proposals.ts'
 import type { RaftGroup } from './raft-group.ts'
 import { decodePlaces, encodeConfig } from './raft-schema.ts'
@@ -33,7 +34,8 @@ export interface ReplicaOwner {
   remove(replica: ReplicaHandle): void
 }
 
-type ApplyingReplica = ReplicaHandle & MergingReplica & { readonly range: ErasedRange }
+type ApplyingReplica = ReplicaHandle &
+  MergingReplica & { readonly range: ErasedRange; readonly checkpointer: Checkpointer }
 
 interface Committed {
   entry: LogEntry
@@ -176,7 +178,7 @@ export class Applier {
       if (!range.mayApplyAhead) return
       const outcome = this.#apply(entry, true)
       if (range.applied.index < entry.index) return
-      this.#addToBatch(outcome, { committed: false, waits: true, proposal: null }, writeBatch)
+      this.#addToBatch(entry, outcome, { committed: false, waits: true, proposal: null }, writeBatch)
     }
   }
 
@@ -295,7 +297,7 @@ export class Applier {
     if (halted && proposal === null) return
     const state = { committed: true, waits: outcome.child !== null || outcome.merged !== null, proposal }
     if (halted) this.#uncompleted.push({ outcome, ...state })
-    else this.#addToBatch(outcome, state, writeBatch)
+    else this.#addToBatch(entry, outcome, state, writeBatch)
   }
 
   #applyConfig(entry: LogEntry, config: ConfState, writeBatch: WriteBatch): void {
@@ -312,7 +314,7 @@ export class Applier {
       key: configKey(service, id),
       value: encodeConfig(config, group.nextReplica),
     })
-    this.#addToBatch(outcome, { committed: true, waits: false, proposal: null }, writeBatch)
+    this.#addToBatch(entry, outcome, { committed: true, waits: false, proposal: null }, writeBatch)
     this.#changes.committed(entry)
     if (!replicas.some(({ replica }) => replica === group.replica)) this.#removed = true
   }
@@ -345,9 +347,8 @@ export class Applier {
     return this.#range.apply(own, ahead, right)
   }
 
-  #addToBatch(outcome: ErasedResult, state: Omit<Applied, 'outcome'>, writeBatch: WriteBatch): void {
-    for (const write of outcome.writes) writeBatch.data.push(write)
-    for (const write of outcome.metaWrites) writeBatch.meta.push(write)
+  #addToBatch(entry: LogEntry, outcome: ErasedResult, state: Omit<Applied, 'outcome'>, writeBatch: WriteBatch): void {
+    this.#replica.checkpointer.add(outcome, entry.data.length, writeBatch)
     // Write a changed range descriptor promptly, because clients see the old one until the write batch completes.
     if (state.waits || outcome.descriptor !== this.#range.descriptor) writeBatch.urgent = true
     if (outcome.child !== null) writeBatch.raft.push(...this.#owner.beginChild(outcome.child))

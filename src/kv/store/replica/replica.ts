@@ -10,6 +10,7 @@ import { Merger, type MergingReplica } from '../lifecycle/merge.ts'
 import type { StoreContext } from '../store-context.ts'
 import type { WriteBatch } from '../write-batch.ts'
 import { Applier, type ReplicaOwner } from './apply.ts'
+import { Checkpointer } from './checkpointer.ts'
 import { LoadStats } from './load-stats.ts'
 import { PendingPersists, type PersistingReplica } from './pending-persists.ts'
 import { PendingReads } from './pending-reads.ts'
@@ -37,6 +38,7 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   readonly loadStats = new LoadStats()
   readonly queries: Queries
   readonly applier: Applier
+  readonly checkpointer: Checkpointer
   readonly merger: Merger = new Merger(this)
   /**
    * During a merge, the local replica of the left-hand range, which waits for this replica and must be notified of its
@@ -61,6 +63,7 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     this.#proposals = new Proposals(range, context.limits, group)
     this.#scheduled = new ScheduledCommands(range, group)
     this.queries = new Queries(range, group, this.loadStats, context.log)
+    this.checkpointer = new Checkpointer(this, range.deferred, range.applied.index, context)
     this.applier = new Applier(this, owner, this.#proposals, this.#scheduled, context.merges)
     group.log.snapshotMeta = () => this.snapshot()
     if (isMerging(range.merge)) group.keepAwake(true)
@@ -216,6 +219,7 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   abort(error: BrokerError): void {
     this.#closed = error
     this.#pendingPersists.close()
+    this.checkpointer.close()
     this.merger.leadershipLost(error)
     this.#proposals.close(error)
     this.applier.abort(error)
@@ -223,8 +227,16 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   }
 
   get #mayPropose(): boolean {
-    if (!this.group.leads) return false
+    if (!this.group.leads || this.#awaitsStoredWrites) return false
     return this.applier.proposalsInFlight + this.#submitted < this.#inFlightMax
+  }
+
+  /**
+   * A range's only replica needs no log entry on disk if it stores the entry's writes instead. That is possible only
+   * once all earlier writes are stored, which would never happen under constant load unless proposals wait for it.
+   */
+  get #awaitsStoredWrites(): boolean {
+    return this.group.singleReplica && !this.range.deferred.active && !this.range.mayApplyAhead
   }
 
   get #inFlightMax(): number {
@@ -286,16 +298,18 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   }
 
   #handleReady(ready: Ready, nowMs: number, writeBatch: WriteBatch): void {
-    const before = this.range.applied.index
+    const before = this.checkpointer.batchedIndex
+    this.checkpointer.collect(writeBatch)
     if (ready.leadership !== null) this.#onLeaderChange(nowMs)
     if (ready.entries.length > 0) {
       this.applier.applyAhead(ready.entries, writeBatch)
-      this.group.write(writeBatch.raft, this.range.applied.index)
+      this.group.write(writeBatch.raft, this.checkpointer.batchedIndex)
     }
     this.applier.applyCommitted(ready, writeBatch)
     for (const message of ready.messages) this.send(message)
     const { persisted, afterPersist } = ready
-    const applied = this.range.applied.index
+    const applied = this.checkpointer.batchedIndex
+    if (applied > before && this.#awaitsStoredWrites) writeBatch.urgent = true
     if (persisted !== null) return this.#pendingPersists.write(writeBatch, persisted, afterPersist, applied)
     this.#pendingPersists.sendWhenDurable(afterPersist)
     if (applied > before) this.#pendingPersists.appliedOnly(writeBatch, applied)

@@ -1,0 +1,117 @@
+import { expect, test, vi } from 'vitest'
+import type { InboxId } from '../../src/base/ids.ts'
+import type { GroupKey } from '../../src/inbox/index.ts'
+import { STORE_LIMITS } from '../../src/kv/store/limits.ts'
+import { LIMITS, lastingEngine, TENANT, World, will } from './harness.ts'
+
+const { deferredMsMax } = STORE_LIMITS
+
+/** A session whose client acknowledges each message, after one message has made the range defer its writes. */
+async function connected() {
+  const world = new World(lastingEngine(), []).start()
+  const owner = await world.owner('c')
+  const client = world.open(owner)
+  client.auto = true
+  await world.insert('first', [owner])
+  await world.settle()
+  const spy = vi.spyOn(world.engine, 'write')
+  /** The values put into a column family since then, as one text. */
+  const written = (family: string) =>
+    spy.mock.calls
+      .flatMap(([batch]) => batch.writes)
+      .flatMap((each) => (each.family === family && each.write.type === 'put' ? [Buffer.from(each.write.value)] : []))
+      .join()
+  return { world, owner, client, written, spy }
+}
+
+function crash(world: World): World {
+  world.store.abandon()
+  const next = new World(world.engine, [])
+  next.clock.nowMs = world.clock.nowMs
+  return next.start()
+}
+
+test('a message that is acknowledged in time is synced to the log, and never written to the queue', async () => {
+  const { world, owner, client, written, spy } = await connected()
+  await world.insert('needle', [owner])
+  expect(written('raft')).toContain('needle')
+  expect(spy.mock.calls.map(([batch]) => batch.sync)).toEqual([true])
+  await world.advance(100)
+  await world.advance(deferredMsMax)
+  expect(client.seen).toEqual(['first', 'needle'])
+  expect(written('inbox')).not.toBe('')
+  expect(written('inbox')).not.toContain('needle')
+  expect(crash(world).inbox.stats()).toMatchObject({ queuedMessages: 0 })
+})
+
+test("nor is a shared subscription's message", async () => {
+  const { world, owner, written } = await connected()
+  const group: GroupKey = { tenant: TENANT, group: 'g', filter: 'a', ordered: false }
+  const options = { qos: 1, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
+  const { inbox, incarnation } = await world.inbox.joinGroup(group, owner, options, LIMITS)
+  const member = world.openGroup(group, owner)
+  member.auto = true
+  await world.settle()
+  const target = { inbox: inbox as InboxId, incarnation, qos: 1, retain: false, subscriptionIds: [] } as const
+  for (const payload of ['before', 'needle']) await world.insert(payload, [target])
+  await world.advance(100)
+  await world.advance(deferredMsMax)
+  expect(member.seen).toEqual(['before', 'needle'])
+  expect(written('inbox')).not.toContain('needle')
+})
+
+test('a message that stays unacknowledged is written to the queue when the time limit is reached', async () => {
+  const { world, owner, client, written } = await connected()
+  client.auto = false
+  await world.insert('needle', [owner])
+  await world.advance(deferredMsMax - 1)
+  expect(written('inbox')).not.toContain('needle')
+  await world.advance(1)
+  expect(written('inbox')).toContain('needle')
+})
+
+test('after a crash, the messages that were only in the log are delivered', async () => {
+  const { world, owner, client, written } = await connected()
+  await world.insert('acknowledged', [owner])
+  await world.advance(100)
+  client.auto = false
+  for (const payload of ['needle 1', 'needle 2']) await world.insert(payload, [owner])
+  expect(written('inbox')).toBe('')
+  const after = crash(world)
+  const resumed = after.open((await after.attach('c')).owner)
+  await after.settle()
+  expect(resumed.seen).toEqual(['needle 1+', 'needle 2+'])
+  expect(after.inbox.stats()).toMatchObject({ queuedMessages: 2 })
+})
+
+test('a clean shutdown stores the deferred writes', async () => {
+  const { world, owner, client, written } = await connected()
+  client.auto = false
+  await world.insert('needle', [owner])
+  await world.store.close()
+  expect(written('inbox')).toContain('needle')
+})
+
+test('a will that was published is not published again after a crash', async () => {
+  const { world, owner } = await connected()
+  const dying = await world.owner('d', { will: will('bye') })
+  await world.insert('before', [owner])
+  await world.detach(dying)
+  await world.settle()
+  expect(world.wills).toHaveLength(1)
+  const after = crash(world)
+  await after.advance(60_000)
+  expect(after.wills).toEqual([])
+})
+
+test('a single node writes a message for an offline session once, when no client has received any for a while', async () => {
+  const { world, owner, written } = await connected()
+  await world.insert('deferred', [owner])
+  const offline = await world.owner('o')
+  await world.detach(offline)
+  await world.advance(100)
+  world.clock.advance(deferredMsMax)
+  await world.insert('needle', [offline])
+  expect(written('inbox')).toContain('needle')
+  expect(written('raft')).not.toContain('needle')
+})
