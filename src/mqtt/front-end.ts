@@ -1,9 +1,11 @@
 import { randomBytes } from 'node:crypto'
 import { FlapGuard } from '../auth/index.ts'
+import { atMonotonic } from '../base/aligned-timer.ts'
 import { wallClock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
+import { nextMultiple } from '../base/next-multiple.ts'
 import { SlotList } from '../base/slot-list.ts'
 import type { TenantSettings } from '../plugin/index.ts'
 import { REASON } from './codec/index.ts'
@@ -195,14 +197,14 @@ export class MqttServer implements MetricSource {
 
   #tick(): void {
     const { clock } = this.#parts
-    const nextMs = clock.monotonic() + TICK_MS
+    const nextMs = nextMultiple(clock.monotonic(), TICK_MS)
     if (this.#changed.size > 0) this.#renewSettings()
     this.#aclRevocation.check()
     if (++this.#round % ROUTE_RETRY_TICKS === 0) this.#parts.table.retryDeferred()
     new ConnectionSweep(this.#connections, this.#services, this.#round).run((heldBytes) => {
       if (this.#stopped) return
       this.#onSweepDone(heldBytes)
-      this.#endTicks = clock.after(Math.max(0, nextMs - clock.monotonic()), () => this.#tick())
+      this.#endTicks = atMonotonic(clock, nextMs, () => this.#tick())
     })
   }
 

@@ -1,3 +1,4 @@
+import { atNextPeriod } from '../../base/aligned-timer.ts'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { NodeId } from '../../base/ids.ts'
@@ -117,7 +118,7 @@ export class Decommissioner {
   }
 
   start(): void {
-    this.#stopTimer = this.#options.clock.after(CHECK_MS, () => {
+    this.#stopTimer = atNextPeriod(this.#options.clock, CHECK_MS, () => {
       void this.#pollMetadata()
       this.#checkLeavingNodes()
       this.#pruneDeadMember()

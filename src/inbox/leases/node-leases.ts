@@ -1,3 +1,4 @@
+import { atNextPeriod } from '../../base/aligned-timer.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { InboxRanges } from '../feed/types.ts'
 import { InboxLeaseGrantor, type InboxLeaseGrantorOptions } from './lease-grantor.ts'
@@ -48,7 +49,7 @@ export class NodeLeases {
   }
 
   #tick(): void {
-    this.#stopTick = this.#clock.after(TICK_MS, () => {
+    this.#stopTick = atNextPeriod(this.#clock, TICK_MS, () => {
       this.holder.tick()
       this.leaders.poll()
       this.#tick()

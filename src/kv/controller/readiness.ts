@@ -1,3 +1,4 @@
+import { atNextPeriod } from '../../base/aligned-timer.ts'
 import type { Clock } from '../../base/clock.ts'
 import { type Health, type HealthReason, healthFrom } from '../../base/health.ts'
 import type { NodeId } from '../../base/ids.ts'
@@ -77,7 +78,7 @@ export class Readiness implements MetricSource {
     this.#checkLinks()
     this.#publish()
     this.#logChange(this.health())
-    this.#stopTimer = this.#options.clock.after(TICK_MS, () => this.start())
+    this.#stopTimer = atNextPeriod(this.#options.clock, TICK_MS, () => this.start())
   }
 
   stop(): void {

@@ -49,6 +49,11 @@ const HELD_MAX = 10_000
  * replica sends only a few.
  */
 const PENDING_REQUESTS_MAX = 1_024
+/**
+ * Lease requests reuse a confirmation of the leadership that is younger than this share of the renewal interval. Its age
+ * shortens the lease, and reusing it bounds the heartbeat rate however many holders there are.
+ */
+const CONFIRMATION_AGE_SHARE = 0.2
 
 /**
  * Keeps one replica of the routing table supplied with a lease, a time-limited guarantee that the replica has all
@@ -213,19 +218,23 @@ export class LeasedReplica implements ReplicaWatcher {
    * quorum last confirmed the leadership. If that was too long ago, the request waits for a new confirmation.
    */
   #onLeaseRequest(grant: (nowMs: number) => void, nowMs: number): void {
-    if (nowMs - this.#confirmedMs < this.#context.lease.renewMs) {
+    if (this.#isRecentlyConfirmed(nowMs)) {
       this.#machine.committed(this.#replica.group.status().commit)
       grant(nowMs)
     } else if (this.#pendingRequests.length < PENDING_REQUESTS_MAX) this.#pendingRequests.push(grant)
     this.#confirm(nowMs)
   }
 
+  #isRecentlyConfirmed(nowMs: number): boolean {
+    return nowMs - this.#confirmedMs < this.#context.lease.renewMs * CONFIRMATION_AGE_SHARE
+  }
+
   /**
    * Asks a quorum to confirm that this replica is still the Raft leader, because only a confirmed leader may grant
-   * leases. The request is sent twice per lease renewal interval, and also serves as the Raft heartbeat.
+   * leases. The request also serves as the Raft heartbeat. It is skipped if the last confirmation is recent.
    */
   #confirm(sentMs: number): void {
-    if (this.#confirming || sentMs - this.#confirmedMs < this.#context.lease.renewMs / 2) return
+    if (this.#confirming || this.#isRecentlyConfirmed(sentMs)) return
     this.#confirming = true
     const term = this.#ledTerm
     this.#replica.confirm((leads) => {
@@ -239,7 +248,8 @@ export class LeasedReplica implements ReplicaWatcher {
       this.#machine.established()
       this.#machine.committed(this.#replica.group.status().commit)
       for (const request of this.#pendingRequests.splice(0)) request(nowMs)
-      if (!this.#machine.holds(nowMs)) this.#machine.requestNow()
+      // Renew the leader's own lease too: its last renewal was counted from the previous confirmation.
+      this.#machine.requestNow()
       this.#machine.tick(nowMs)
       this.#perform(nowMs)
     })

@@ -1,3 +1,4 @@
+import { atMonotonic } from '../../base/aligned-timer.ts'
 import type { Clock, Random } from '../../base/clock.ts'
 import type { Logger } from '../../base/logging.ts'
 import { Histogram, type MetricSink, type MetricSource } from '../../base/metrics.ts'
@@ -229,7 +230,7 @@ export class MatchLeases implements MetricSource {
     if (dueMs >= this.#nextMs || this.#stopped) return
     this.#stopTimer?.()
     this.#nextMs = dueMs
-    this.#stopTimer = this.#options.clock.after(dueMs - nowMs, () => this.#tick())
+    this.#stopTimer = atMonotonic(this.#options.clock, dueMs, () => this.#tick())
   }
 
   #tick(): void {

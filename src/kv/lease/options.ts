@@ -27,7 +27,7 @@ export interface LeaseOptions {
 }
 
 /** The timing of the lease that lets a node route QoS 1 and 2 messages by its local copy of the subscriptions. */
-export const MATCH_LEASE: LeaseOptions = { leaseMs: 1_500, renewMs: 300, closeMs: 0, driftPercent: 1, holdersMax: 256 }
+export const MATCH_LEASE: LeaseOptions = { leaseMs: 1_500, renewMs: 500, closeMs: 0, driftPercent: 1, holdersMax: 256 }
 
 /**
  * The timing of the lease that lets a node serve the persistent sessions stored in one range. If the range's leader

@@ -1,4 +1,5 @@
 import { assert } from '../../base/assert.ts'
+import { nextMultiple } from '../../base/next-multiple.ts'
 import type { LeaseRequest, LeaseResponse } from './contract.ts'
 import { checkOptions, type LeaseOptions } from './options.ts'
 
@@ -26,7 +27,8 @@ export class PendingLeaseRequests {
 
   tick(nowMs: number, applied: number, version = 0): LeaseRequest | null {
     if (nowMs < this.#nextMs) return null
-    this.#nextMs = nowMs + this.#options.renewMs
+    // Renew at multiples of the interval, so that all leases of a node are renewed together, in one frame per peer.
+    this.#nextMs = nextMultiple(nowMs, this.#options.renewMs)
     for (const [sequence, sentMs] of this.#sentMs) {
       if (sentMs + this.#options.leaseMs > nowMs) break
       this.#sentMs.delete(sequence)

@@ -1,3 +1,4 @@
+import { atNextPeriod } from '../../base/aligned-timer.ts'
 import { ConsistencyCheck } from './health/consistency-check.ts'
 import { StaleReplicaCheck } from './health/stale-replica-check.ts'
 import type { ReplicaHandle } from './replica/replica-handle.ts'
@@ -34,7 +35,7 @@ export class RaftTicker {
   start({ group }: ReplicaHandle): void {
     if (group.singleReplica) return
     this.#round()
-    if (!group.quiescent) this.#stopTicks ??= this.#context.clock.after(TICK_MS, () => this.#tick())
+    if (!group.quiescent) this.#stopTicks ??= atNextPeriod(this.#context.clock, TICK_MS, () => this.#tick())
   }
 
   stop(): void {

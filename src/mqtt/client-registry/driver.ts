@@ -1,3 +1,4 @@
+import { atNextPeriod } from '../../base/aligned-timer.ts'
 import { asBuffer } from '../../base/binary.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { NodeId, TenantId } from '../../base/ids.ts'
@@ -214,7 +215,7 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
     this.#updateMembers()
     this.#machine.tick(this.#nowMs())
     this.#perform()
-    this.#options.clock.after(TICK_MS, () => this.#tick())
+    atNextPeriod(this.#options.clock, TICK_MS, () => this.#tick())
   }
 
   #updateMembers(): void {

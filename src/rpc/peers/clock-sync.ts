@@ -1,3 +1,4 @@
+import { atNextPeriod } from '../../base/aligned-timer.ts'
 import type { ClockSample, ClusterClock } from '../../base/cluster-clock.ts'
 import type { NodeId } from '../../base/ids.ts'
 import { CHANNEL } from '../channels.ts'
@@ -122,7 +123,7 @@ export class ClockSync {
   #tick(): void {
     this.#clock.countSuspend()
     void this.propagate()
-    this.#cancelTimer = this.#clock.after(SYNC_MS, () => this.#tick())
+    this.#cancelTimer = atNextPeriod(this.#clock, SYNC_MS, () => this.#tick())
   }
 
   #runRound(): void {

@@ -1,4 +1,5 @@
 import type { TenantId } from '../../base/ids.ts'
+import { nextMultiple } from '../../base/next-multiple.ts'
 import { limitOf, type QuotaLimits, RATES, type Resource, STORED, type StoredUsage, TOTALS } from './resources.ts'
 import { fairShare } from './shares.ts'
 import { TenantQuotaUsage } from './tenant-usage.ts'
@@ -153,16 +154,25 @@ export class QuotaAllocator {
     }
   }
 
-  /** Call this every {@link TICK_MS}. Returns true when it is time to send a {@link report} to the other nodes. */
+  /** How often {@link tick} must be called: less often than {@link TICK_MS} while no tenant on this node has a quota. */
+  get tickMs(): number {
+    if (this.#options.allows !== null || this.#scan !== null) return TICK_MS
+    for (const { limitedRates, limitedTotals, waits } of this.#uses.values()) {
+      if (limitedRates.length > 0 || limitedTotals.length > 0 || waits) return TICK_MS
+    }
+    return REALLOCATE_MS
+  }
+
+  /** Call this every {@link tickMs}. Returns true when it is time to send a {@link report} to the other nodes. */
   tick(nowMs: number): boolean {
     const elapsedMs = this.#nowMs === 0 ? 0 : nowMs - this.#nowMs
     if (elapsedMs === 0) this.#reallocatedAtMs = this.#scanAtMs = nowMs
     this.#nowMs = nowMs
-    if (this.#options.allows !== null && nowMs - this.#polledAtMs >= THROTTLE_POLL_MS) {
+    if (this.#options.allows !== null && nowMs >= nextMultiple(this.#polledAtMs, THROTTLE_POLL_MS)) {
       this.#polledAtMs = nowMs
       for (const use of this.#uses.values()) use.check(nowMs)
     }
-    const reportDue = nowMs - this.#reallocatedAtMs >= REALLOCATE_MS
+    const reportDue = nowMs >= nextMultiple(this.#reallocatedAtMs, REALLOCATE_MS)
     if (reportDue) this.#reallocate(nowMs)
     for (const use of this.#uses.values()) {
       use.tick()
@@ -246,7 +256,7 @@ export class QuotaAllocator {
 
   #scanSome(nowMs: number): void {
     if (this.#scan === null) {
-      if (nowMs - this.#scanAtMs < SCAN_MS) return
+      if (nowMs < nextMultiple(this.#scanAtMs, SCAN_MS)) return
       this.#scan = { rest: this.#uses.values(), seen: 0, elapsedMs: nowMs - this.#scanAtMs }
       this.#scanAtMs = nowMs
     }

@@ -1,12 +1,14 @@
+import { atMonotonic } from '../../base/aligned-timer.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import { nextMultiple } from '../../base/next-multiple.ts'
 import { OTHER_TENANTS } from '../../events/drop-counters.ts'
 import type { EventBus } from '../../events/event-bus.ts'
 import type { ThrottlePlugin } from '../../plugin/contract.ts'
 import { unlimited } from '../../plugin/defaults.ts'
 import type { SettingsSource } from '../settings-source.ts'
-import { QuotaAllocator, type Report, TICK_MS, WAITING_REFILL_MS } from './allocator.ts'
+import { QuotaAllocator, type Report, WAITING_REFILL_MS } from './allocator.ts'
 import { RATES, type Resource, type StoredUsage, TOTALS } from './resources.ts'
 import type { QuotaIndex, TenantQuotaUsage } from './tenant-usage.ts'
 
@@ -35,6 +37,8 @@ export interface StoredSource {
 
 /** Minimum interval between `tenant.quota` events for the same tenant and resource. */
 const EVENT_PERIOD_MS = 60_000
+/** Interval at which an empty usage report is repeated, so that the other nodes do not consider it stale. */
+const EMPTY_REPORT_MS = 1_000
 const NOTHING_STORED: StoredUsage = {
   persistentSessions: 0,
   persistentSessionBytes: 0,
@@ -59,6 +63,8 @@ export class Quotas implements QuotaIndex, MetricSource {
   #exchange: QuotaExchange | null = null
   #stored: StoredSource | null = null
   #urgent = new Set<TenantId>()
+  /** While the other nodes know that this node has no usage to report, the time at which to repeat that. Otherwise 0. */
+  #repeatEmptyAtMs = 0
   #endTicks: () => void = () => {}
 
   constructor(options: QuotasOptions) {
@@ -75,7 +81,7 @@ export class Quotas implements QuotaIndex, MetricSource {
   }
 
   start(): void {
-    this.#tickIn(TICK_MS)
+    this.#scheduleTick()
   }
 
   stop(): void {
@@ -127,20 +133,33 @@ export class Quotas implements QuotaIndex, MetricSource {
     }
   }
 
-  #tickIn(leftMs: number): void {
+  #scheduleTick(): void {
     const { clock } = this.#options
-    const tickAtMs = clock.monotonic() + leftMs
-    const waitMs = this.#allocator.hasWaiters ? Math.min(WAITING_REFILL_MS, leftMs) : leftMs
-    this.#endTicks = clock.after(waitMs, () => {
+    this.#tickAt(nextMultiple(clock.monotonic(), this.#allocator.tickMs))
+  }
+
+  #tickAt(tickAtMs: number): void {
+    const { clock } = this.#options
+    const refillAtMs = this.#allocator.hasWaiters ? clock.monotonic() + WAITING_REFILL_MS : tickAtMs
+    this.#endTicks = atMonotonic(clock, Math.min(refillAtMs, tickAtMs), () => {
       const nowMs = clock.monotonic()
-      if (waitMs < leftMs && nowMs < tickAtMs) {
+      if (nowMs < tickAtMs) {
         this.#allocator.refillWaiting(nowMs)
-        return this.#tickIn(Math.ceil(tickAtMs - nowMs))
+        return this.#tickAt(tickAtMs)
       }
       for (const tenant of this.#stored?.changes() ?? []) this.#allocator.storedChanged(tenant)
-      if (this.#allocator.tick(nowMs)) this.#exchange?.send(this.#allocator.report(), true)
-      this.#tickIn(TICK_MS)
+      if (this.#allocator.tick(nowMs)) this.#sendReport(nowMs)
+      this.#scheduleTick()
     })
+  }
+
+  #sendReport(nowMs: number): void {
+    if (this.#exchange === null) return
+    const report = this.#allocator.report()
+    const isEmpty = Object.keys(report).length === 0
+    if (isEmpty && nowMs < this.#repeatEmptyAtMs) return
+    this.#repeatEmptyAtMs = isEmpty ? nextMultiple(nowMs, EMPTY_REPORT_MS) : 0
+    this.#exchange.send(report, true)
   }
 
   /**
@@ -156,6 +175,7 @@ export class Quotas implements QuotaIndex, MetricSource {
         [...this.#urgent].map((each) => [each, this.#allocator.reportOf(this.of(each))]),
       )
       this.#urgent.clear()
+      this.#repeatEmptyAtMs = 0
       this.#exchange?.send(report, false)
     })
   }

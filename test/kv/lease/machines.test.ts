@@ -14,7 +14,7 @@ import {
   onLeadersClock,
 } from '../../../src/kv/lease/index.ts'
 
-const EXACT: LeaseOptions = { ...MATCH_LEASE, driftPercent: 0 }
+const EXACT: LeaseOptions = { ...MATCH_LEASE, renewMs: 300, driftPercent: 0 }
 const NODE: LeaseOptions = { ...NODE_LEASE, renewMs: 2_000, closeMs: 2_000, driftPercent: 0 }
 
 describe('clocks that drift by up to 1 %', () => {
@@ -138,13 +138,13 @@ describe('the match lease leader', () => {
 })
 
 describe('a match lease holder', () => {
-  test('renews every 300 ms, and counts a lease from when it sent the request', () => {
+  test('renews at multiples of the renewal interval, and counts a lease from when it sent the request', () => {
     const holder = new MatchHolder('a', 1, 5, EXACT)
     const first = holder.tick(1_000)!
     expect(first).toEqual({ holder: 'a', incarnation: 1, sequence: 1, applied: 5, version: 0 })
-    expect(holder.tick(1_299)).toBeNull()
-    expect(holder.nextMs()).toBe(1_300)
-    expect(holder.tick(1_300)).not.toBeNull()
+    expect(holder.tick(1_199)).toBeNull()
+    expect(holder.nextMs()).toBe(1_200)
+    expect(holder.tick(1_200)).not.toBeNull()
     holder.handleResponse(granted(first, 5, 1_500), 1_400)
     expect(holder.holds(2_499)).toBe(true)
     expect(holder.untilMs).toBe(2_500)

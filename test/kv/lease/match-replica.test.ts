@@ -119,7 +119,7 @@ test('requests a lease immediately from a new leader, and after a suspend', () =
   expect(b.ready().messages.map(({ to }) => to)).toEqual(['a'])
   b.tick(2)
   expect(b.ready().messages).toEqual([])
-  expect(b.nextMs(2)).toBe(301)
+  expect(b.nextMs(2)).toBe(500)
   b.follows('c')
   b.tick(3)
   expect(b.ready().messages.map(({ to }) => to)).toEqual(['c'])

@@ -1,4 +1,6 @@
+import { atMonotonic } from '../../../base/aligned-timer.ts'
 import type { Clock } from '../../../base/clock.ts'
+import { nextMultiple } from '../../../base/next-multiple.ts'
 
 const PERIOD_MS = 200
 /** Event loop lag below this many ms is normal under load and is not reported. */
@@ -20,8 +22,8 @@ export class LagMeter {
   }
 
   start(): void {
-    this.#dueMs = this.#clock.monotonic() + PERIOD_MS
-    this.#cancel = this.#clock.after(PERIOD_MS, () => this.#fire())
+    this.#dueMs = nextMultiple(this.#clock.monotonic(), PERIOD_MS)
+    this.#cancel = atMonotonic(this.#clock, this.#dueMs, () => this.#fire())
   }
 
   stop(): void {
