@@ -157,10 +157,13 @@ export class QuotaAllocator {
   /** How often {@link tick} must be called: less often than {@link TICK_MS} while no tenant on this node has a quota. */
   get tickMs(): number {
     if (this.#options.allows !== null || this.#scan !== null) return TICK_MS
-    for (const { limitedRates, limitedTotals, waits } of this.#uses.values()) {
-      if (limitedRates.length > 0 || limitedTotals.length > 0 || waits) return TICK_MS
-    }
+    for (const use of this.#uses.values()) if (use.hasQuota || use.waits) return TICK_MS
     return REALLOCATE_MS
+  }
+
+  /** Call this when {@link tickMs} has shortened between two ticks, so that the next refill counts from now. */
+  resume(nowMs: number): void {
+    if (this.#nowMs !== 0) this.#nowMs = nowMs
   }
 
   /** Call this every {@link tickMs}. Returns true when it is time to send a {@link report} to the other nodes. */

@@ -8,7 +8,7 @@ import type { EventBus } from '../../events/event-bus.ts'
 import type { ThrottlePlugin } from '../../plugin/contract.ts'
 import { unlimited } from '../../plugin/defaults.ts'
 import type { SettingsSource } from '../settings-source.ts'
-import { QuotaAllocator, type Report, WAITING_REFILL_MS } from './allocator.ts'
+import { QuotaAllocator, type Report, TICK_MS, WAITING_REFILL_MS } from './allocator.ts'
 import { RATES, type Resource, type StoredUsage, TOTALS } from './resources.ts'
 import type { QuotaIndex, TenantQuotaUsage } from './tenant-usage.ts'
 
@@ -65,6 +65,8 @@ export class Quotas implements QuotaIndex, MetricSource {
   #urgent = new Set<TenantId>()
   /** While the other nodes know that this node has no usage to report, the time at which to repeat that. Otherwise 0. */
   #repeatEmptyAtMs = 0
+  /** Whether the pending tick was scheduled at the longer interval, because no tenant had a quota. */
+  #isIdle = false
   #endTicks: () => void = () => {}
 
   constructor(options: QuotasOptions) {
@@ -85,11 +87,18 @@ export class Quotas implements QuotaIndex, MetricSource {
   }
 
   stop(): void {
+    this.#isIdle = false
     this.#endTicks()
   }
 
   of(tenant: TenantId): TenantQuotaUsage {
-    return this.#allocator.of(tenant)
+    const use = this.#allocator.of(tenant)
+    if (this.#isIdle && use.hasQuota) {
+      this.#allocator.resume(this.#options.clock.monotonic())
+      this.#endTicks()
+      this.#scheduleTick()
+    }
+    return use
   }
 
   /**
@@ -135,7 +144,9 @@ export class Quotas implements QuotaIndex, MetricSource {
 
   #scheduleTick(): void {
     const { clock } = this.#options
-    this.#tickAt(nextMultiple(clock.monotonic(), this.#allocator.tickMs))
+    const { tickMs } = this.#allocator
+    this.#isIdle = tickMs > TICK_MS
+    this.#tickAt(nextMultiple(clock.monotonic(), tickMs))
   }
 
   #tickAt(tickAtMs: number): void {
@@ -147,6 +158,7 @@ export class Quotas implements QuotaIndex, MetricSource {
         this.#allocator.refillWaiting(nowMs)
         return this.#tickAt(tickAtMs)
       }
+      this.#isIdle = false
       for (const tenant of this.#stored?.changes() ?? []) this.#allocator.storedChanged(tenant)
       if (this.#allocator.tick(nowMs)) this.#sendReport(nowMs)
       this.#scheduleTick()

@@ -136,6 +136,10 @@ export class TenantQuotaUsage {
     this.limitedRates = RATES.filter((name) => this.rates[name].limit < Number.POSITIVE_INFINITY)
   }
 
+  get hasQuota(): boolean {
+    return this.limitedRates.length > 0 || this.limitedTotals.length > 0
+  }
+
   /** True if any publisher or request is waiting for quota. */
   get waits(): boolean {
     return this.#held.size > 0 || this.#limited.some(({ waiting }) => waiting > 0)
