@@ -42,7 +42,7 @@ export function joinQuotas({ quotas, peers, stored, led, others }: QuotaExchange
   })
   const send = (report: QuotaReport, whole: boolean) => {
     const messages = encodeUsageMessages(report, whole)
-    // A tenant usage report that fails to send is not retried, because the next report follows in 250 ms.
+    // A tenant usage report that fails to send is not retried, because the next report follows within a second.
     for (const node of others()) for (const message of messages) peers.send(node as NodeId, QUOTAS, message)
   }
   quotas.connect(

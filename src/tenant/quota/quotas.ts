@@ -151,7 +151,7 @@ export class Quotas implements QuotaIndex, MetricSource {
 
   #tickAt(tickAtMs: number): void {
     const { clock } = this.#options
-    const refillAtMs = this.#allocator.hasWaiters ? clock.monotonic() + WAITING_REFILL_MS : tickAtMs
+    const refillAtMs = this.#allocator.hasWaiters ? nextMultiple(clock.monotonic(), WAITING_REFILL_MS) : tickAtMs
     this.#endTicks = atMonotonic(clock, Math.min(refillAtMs, tickAtMs), () => {
       const nowMs = clock.monotonic()
       if (nowMs < tickAtMs) {

@@ -30,6 +30,8 @@ const ROUND_MS = 50
 const IDLE_ROUNDS = 20
 /** RocksDB starts to write SST files after about this many bytes of write-ahead log. */
 const BEGIN_BYTES = 4 * 1024 * 1024
+/** If less than this is written between two syncs, a new SST file is too rare to keep polling for one. */
+const BUSY_BYTES = 16 * 1024
 
 interface Growing {
   file: GrowingFile
@@ -101,7 +103,7 @@ export class Writeback {
     this.#files = files
     if (before === null) return true
     for (const [name, growing] of before) if (!files.has(name)) await growing?.file.close().catch(ignore)
-    let grows = this.#bytes > 0
+    let grows = this.#bytes >= BUSY_BYTES
     this.#bytes = 0
     for (const name of files.keys()) {
       if (before.has(name) && files.get(name) === null) continue
