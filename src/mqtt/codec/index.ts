@@ -1,4 +1,5 @@
 export { ACK_BYTES_MAX, AckView, isPingreq, parseAck, writeAck, writePingresp } from './ack.ts'
+export { BurstCopier } from './burst-copier.ts'
 export { checkFirstByte, decodePacket } from './decode.ts'
 export { encodePacket, encodeWithin } from './encode.ts'
 export { PublishOut, publishSize, writePublish } from './encode-publish.ts'

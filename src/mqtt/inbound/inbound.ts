@@ -177,15 +177,15 @@ export class Inbound implements PublishHandler, PublishOrder {
    * True once the client's unacknowledged publishes have fallen to half their count and byte limits, so that paused
    * reads may resume.
    */
-  get #mayResumeReads(): boolean {
-    return this.#acks.waiting < this.#inFlightMax / 2 && this.#pendingBytes <= this.#pendingBytesMax / 2
+  #mayResumeReads(): boolean {
+    return this.#acks.waiting < this.#inFlightMax / 2 && this.#pendingBytes <= this.#pendingBytesMax() / 2
   }
 
   /**
    * The limit on the payload bytes of this client's unfinished publishes. It is lower while the whole node has a large
    * backlog, so that accepted publishes finish before they time out.
    */
-  get #pendingBytesMax(): number {
+  #pendingBytesMax(): number {
     const { inFlightBytesMax } = this.#services.limits
     const isBacklogged = this.#services.counters.pendingPublishBytes > inFlightBytesMax * NODE_BACKLOG_FACTOR
     return isBacklogged ? inFlightBytesMax / 16 : inFlightBytesMax
@@ -467,7 +467,7 @@ export class Inbound implements PublishHandler, PublishOrder {
       }
       this.#link.writeAck(type, packetId, reasonCode)
     }
-    if (this.#pausedForAcks && this.#mayResumeReads) {
+    if (this.#pausedForAcks && this.#mayResumeReads()) {
       this.#pausedForAcks = false
       this.#link.resume()
     }
@@ -520,7 +520,7 @@ export class Inbound implements PublishHandler, PublishOrder {
   #isOverReceiveMaximum(reader: FrameReader): boolean {
     const inFlight = this.#acks.waiting + this.#recorded.size
     const bytes = this.#pendingBytes + view.end - view.payloadStart
-    const heavy = this.#pendingBytes > 0 && bytes > this.#pendingBytesMax
+    const heavy = this.#pendingBytes > 0 && bytes > this.#pendingBytesMax()
     if (!heavy && (inFlight < this.#inFlightMax || this.#recorded.has(view.packetId))) return false
     if (this.#acks.waiting > 0) {
       // Pause reads instead of disconnecting a client with too many unacknowledged publishes: MQTT 3.x has no Receive

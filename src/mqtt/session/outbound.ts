@@ -13,7 +13,7 @@
 import { Fifo } from '../../base/fifo.ts'
 import { type Message, NO_EXPIRY, remainingExpirySeconds } from '../../base/message.ts'
 import type { Feed, FeedEntry, GroupKey } from '../../inbox/index.ts'
-import { PACKET, type ProtocolVersion, publishSize, writeAck, writePublish } from '../codec/index.ts'
+import { BurstCopier, PACKET, type ProtocolVersion, publishSize, writeAck, writePublish } from '../codec/index.ts'
 import type { TrafficCounters } from '../metrics/traffic-counters.ts'
 import { Publication } from '../routing/publication.ts'
 import type { LocalTarget } from '../routing/subscriber.ts'
@@ -126,6 +126,7 @@ AWAITED[AWAITS_PUBCOMP] = PACKET.PUBCOMP
 
 const NO_ENTRIES = new Map<number, Outstanding>()
 const scratch = new Publication()
+const copier = new BurstCopier()
 
 export class Outbound {
   readonly #options: OutboundOptions
@@ -203,7 +204,7 @@ export class Outbound {
 
   /** Number of QoS 1 and 2 messages that may be sent now. */
   get room(): number {
-    if (this.#queue.length > 0 || this.#isSharedInFlightFull) return 0
+    if (this.#queue.length > 0 || this.#isSharedInFlightFull()) return 0
     return this.#options.clientReceiveMaximum - this.inFlight
   }
 
@@ -269,7 +270,7 @@ export class Outbound {
     }
     const max = this.#options.clientReceiveMaximum
     for (let next = this.#queue.peek(); next !== undefined && this.inFlight < max; next = this.#queue.peek()) {
-      if (this.#isFull(next.message.payload.length) || this.#isSharedInFlightFull) break
+      if (this.#isFull(next.message.payload.length) || this.#isSharedInFlightFull()) break
       this.#queue.shift()
       this.#sendQueued(next)
     }
@@ -486,7 +487,7 @@ export class Outbound {
     const output = options.target
     const at = output.reserve(size)
     const buffer = output.buffer!
-    template.buffer.copy(buffer, at, template.start, template.end)
+    copier.copy(template.buffer, template.start, template.end, buffer, at)
     buffer[at] = 0x30 | (qos << 1)
     let id = 0
     if (qos > 0) {
@@ -578,7 +579,7 @@ export class Outbound {
     return this.#options.target.isFull(bytes, this.#options.waitingBytesMax)
   }
 
-  get #isSharedInFlightFull(): boolean {
+  #isSharedInFlightFull(): boolean {
     return this.#sharedInFlight !== null && this.#sharedInFlight.bytes >= this.#options.waitingBytesMax
   }
 

@@ -67,8 +67,9 @@ const IDLE_MAX = 10
 /**
  * Tracks the usage of all tenants on this node, and computes this node's share of each quota. A pure state machine.
  *
- * Nodes report their demand to each other four times per second, or once if there is none. Nodes that have the same reports compute shares that
- * add up to the quota. There is no coordinator and reports lag, so a quota is accurate to about 10 %.
+ * Nodes report their demand to each other four times per second, or once per second if there is none. Nodes that have
+ * the same reports compute shares that add up to the quota. There is no coordinator and reports lag, so a quota is
+ * accurate to about 10 %.
  */
 export class QuotaAllocator {
   readonly #options: QuotaAllocatorOptions
