@@ -56,7 +56,7 @@ interface Waiting {
  * - The subscriptions are loaded into memory.
  * - No {@link suspend} call is active.
  *
- * Hot path: {@link hasMatchLease} runs once per QoS 1 or 2 publish and costs two clock reads and a comparison.
+ * Hot path: {@link hasMatchLease} runs once per socket read with QoS 1 or 2 publishes, and costs a few clock reads.
  */
 export class MatchBarrier {
   /** Total number of publishes that had to wait for the route table to be confirmed up to date. */

@@ -20,8 +20,8 @@ export interface PickOptions {
 }
 
 /**
- * The weight that all persistent members of a shared subscription have together when a message's receiver is picked at
- * random. By comparison, a node's weight is its number of group members.
+ * When a shared subscription's receiver is picked at random, all members with persistent sessions together count as this
+ * many members, because they share one queue.
  */
 const INBOX_WEIGHT = 1
 

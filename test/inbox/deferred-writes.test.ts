@@ -1,6 +1,6 @@
 import { expect, test, vi } from 'vitest'
 import type { InboxId } from '../../src/base/ids.ts'
-import type { GroupKey } from '../../src/inbox/index.ts'
+import { type GroupKey, inboxStart } from '../../src/inbox/index.ts'
 import { STORE_LIMITS } from '../../src/kv/store/limits.ts'
 import { LIMITS, lastingEngine, TENANT, World, will } from './harness.ts'
 
@@ -90,6 +90,47 @@ test('a clean shutdown stores the deferred writes', async () => {
   await world.insert('needle', [owner])
   await world.store.close()
   expect(written('inbox')).toContain('needle')
+})
+
+test('the deferred values are limited in size, although the log has a message for many queues only once', async () => {
+  const { world, owner, written } = await connected()
+  const limits = { ...LIMITS, bytesMax: 10_000_000 }
+  const targets = []
+  for (let n = 0; n < 40; n++) targets.push(await world.owner(`o${n}`, { limits }))
+  await world.insert('before', [owner])
+  await world.insert('x'.repeat(STORE_LIMITS.deferredBytesMax / 40), targets)
+  await world.settle()
+  expect(written('inbox').length).toBeGreaterThan(STORE_LIMITS.deferredBytesMax)
+})
+
+test('the deferred writes are stored on time even if reads have ended the deferring', async () => {
+  const { world, owner, client, written } = await connected()
+  client.auto = false
+  await world.advance(100)
+  await world.insert('needle', [owner])
+  const key = inboxStart(TENANT, owner.inbox)
+  const query = {
+    type: 'entries',
+    key,
+    incarnation: owner.incarnation,
+    from: 1,
+    to: 2,
+    limit: 9,
+    bytesMax: 999,
+  } as const
+  for (let n = 0; n < 100; n++) await world.ranges.query(key, query)
+  expect(written('inbox')).not.toContain('needle')
+  await world.advance(deferredMsMax)
+  expect(written('inbox')).toContain('needle')
+})
+
+test('a change of subscriptions is stored without delay, as the routing table is', async () => {
+  const { world, owner, spy } = await connected()
+  const options = { qos: 1, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
+  await world.inbox.subscribe(owner, [{ filter: 'needle', options }])
+  await world.settle()
+  const keys = spy.mock.calls.flatMap(([{ writes }]) => writes.filter(({ family }) => family === 'inbox'))
+  expect(keys.some(({ write }) => write.type === 'put' && Buffer.from(write.key).includes('needle'))).toBe(true)
 })
 
 test('a will that was published is not published again after a crash', async () => {

@@ -11,7 +11,7 @@ export const SINK_OPTIONS = {
   types: {
     type: 'list',
     default: ['client.connected', 'client.disconnected', 'client.refused'],
-    sentence: 'Event types to send, such as client.* or message.dropped. * matches any text.',
+    sentence: 'Event types to send, such as message.dropped or client.*, where * matches any text.',
   },
   tenants: { type: 'list', default: [], sentence: 'Tenants to include, such as acme-*. An empty list includes all.' },
   clients: {
@@ -78,7 +78,7 @@ export const SINK_OPTIONS = {
     max: 100_000,
     unit: 'per second',
     sentence:
-      'Maximum rate at which events are published or logged (type: topic or log). Further events are dropped and counted.',
+      'Maximum rate at which events are published to a topic or written to the log. Further events are dropped and counted.',
   },
 } as const satisfies OptionTable
 

@@ -19,6 +19,15 @@ import { fired } from './will.ts'
 
 export type InboxCoprocessor = Coprocessor<Command, Response, Query, InboxQueryResult, Effect>
 
+const ROUTE_COMMANDS: ReadonlySet<Command['type']> = new Set([
+  'subscribe',
+  'unsubscribe',
+  'join',
+  'leave',
+  'configure',
+  'retire',
+])
+
 /**
  * The state machine of an `inbox` range, which stores sessions and their queues. It accepts a session's commands only
  * from the connection that currently owns the session.
@@ -45,7 +54,15 @@ function mutate(commands: readonly Command[], reader: Reader, context: MutateCon
   const responses: Response[] = []
   for (const command of commands) responses.push(apply(txn, command))
   const { writes, effects } = txn.finish()
-  return { responses, writes, effects, urgent: !effects.every(mayRepeat) }
+  return { responses, writes, effects, urgent: !effects.every(mayRepeat) || commands.some(changesRoutes) }
+}
+
+/**
+ * Whether the caller of a command changes the routing table next. The command must reach the disk first, or a check of
+ * the data directory after a crash would find that the two disagree.
+ */
+function changesRoutes({ type }: Command): boolean {
+  return ROUTE_COMMANDS.has(type)
 }
 
 /** Whether it is harmless to repeat an effect after a restart, because it changes only this node's memory. */

@@ -192,7 +192,7 @@ function keyOf(txn: InboxTxn, node: string): Uint8Array {
 }
 
 /**
- * Whether an earlier command in this batch has written the record of which incarnation of `node` may serve sessions.
+ * Whether an earlier command in this batch has changed the stored record that lets `node` serve sessions.
  */
 export function isChanging(txn: InboxTxn, node: string): boolean {
   return txn.hasWritten(keyOf(txn, node))

@@ -129,7 +129,10 @@ function swapped(voters: readonly string[], from: string, to: string): string[] 
   return voters.map((id) => (id === from ? to : id))
 }
 
-/** Sorts ranges so that those on the stores with the most voters, or the most leaders, come first. */
+/**
+ * Sorts ranges so that those on the most crowded nodes come first. A node's crowding is its number of Raft leaders if
+ * `leaders` is true, and otherwise its number of voters.
+ */
 export function fullestFirst(view: ClusterView, ranges: readonly RangeView[], leaders: boolean): RangeView[] {
   const fullness = (range: RangeView) => {
     const { service } = range.descriptor

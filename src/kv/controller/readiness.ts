@@ -97,8 +97,8 @@ export class Readiness implements MetricSource {
     const living = liveMembers(this.#options.underlay).map(identityOf)
     for (const service of STATEFUL_ROLES) {
       if (living.some(({ roles }) => roles.includes(service))) continue
-      // No live node is configured to run this service. A starting node then reports that it is not ready, even if the
-      // service has a quorum because the cluster's first node runs it temporarily.
+      // No live node is configured to run this service. The node that created the cluster may be running it as a
+      // stopgap, but that must not make a starting node report that it is ready.
       const reasons = this.#starting && availability.hasQuorum(service) ? blocking : impairing
       reasons.push({ part: service, message: `No live node has "${service}" in its node.roles: start one` })
     }

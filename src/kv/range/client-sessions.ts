@@ -85,7 +85,7 @@ export class ClientSessions {
     return this.#streams.size
   }
 
-  /** At startup, restores from disk which of one sender's commands this range has applied. */
+  /** At startup, loads the highest command number that one node has had applied here. It is used to drop retries. */
   load(stream: string, mark: Mark): void {
     this.#streams.set(stream, { key: this.#key(stream), mark, answers: [], count: 0 })
   }

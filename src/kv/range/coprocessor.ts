@@ -108,8 +108,8 @@ export interface Mutation<Response, Effect> {
    */
   effects: Effect[]
   /**
-   * True if the writes must be stored promptly. Otherwise they may stay in memory for a second, and after a crash the
-   * entry and its effects are then repeated. Set it for effects that the outside world can see. Default false.
+   * True if the writes must go into the next write batch, before anything that the entry's effects or responses cause.
+   * Otherwise they may stay in memory for a second, and a crash then repeats the entry's effects. Default false.
    */
   urgent?: boolean
 }

@@ -15,7 +15,7 @@ export interface StoreLimits {
   dueMax: number
   /**
    * Bytes of applied log entries kept so that a replica that was briefly offline can catch up without a snapshot.
-   * Entries that all replicas are known to have are not kept, and a single replica keeps none. Default 16 MiB.
+   * Entries that all replicas are known to have are not kept. Default 16 MiB.
    */
   logBytesGroup: number
   /**
@@ -24,11 +24,11 @@ export interface StoreLimits {
    */
   logBytesMax: number
   /**
-   * A range stores the writes that it has deferred after this long, once they cover this many bytes of log entries, or
-   * once they change this many keys. Default 1 s, 8 MiB and 32,768.
+   * A range stores the writes that it has deferred after this long, once they and their log entries add up to this
+   * many bytes, or once they change this many keys. Default 1 s, 16 MiB and 32,768.
    */
   deferredMsMax: number
-  deferredLogBytesMax: number
+  deferredBytesMax: number
   deferredKeysMax: number
 }
 
@@ -41,6 +41,6 @@ export const STORE_LIMITS: StoreLimits = {
   logBytesGroup: 16 << 20,
   logBytesMax: 64 << 20,
   deferredMsMax: 1_000,
-  deferredLogBytesMax: 8 << 20,
+  deferredBytesMax: 16 << 20,
   deferredKeysMax: 32_768,
 }

@@ -7,7 +7,7 @@ import { rejectIfNeedsSpace } from './health/admission.ts'
 import type { ReplicaSet } from './replica-set.ts'
 import type { StoreContext } from './store-context.ts'
 
-/** Passes the requests for one service to its replicas on this store, by direct calls without serialization. */
+/** Passes requests to the range replicas on this node, by direct calls without serialization. */
 export class LocalTransport implements RangeTransport<unknown, unknown, unknown, unknown> {
   readonly #replicas: ReplicaSet
   readonly #context: StoreContext

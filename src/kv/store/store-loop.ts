@@ -24,8 +24,8 @@ import { PacketOutbox } from './transport/outbox.ts'
  * A range with a single voter writes a log entry and the results of applying it in the same batch. If the range has no
  * learners either, only the results are written.
  *
- * A range with several voters writes the log entry first. Once the entry commits, its results are visible immediately
- * and are written with a later batch. After a crash they are replayed from the log.
+ * A range that has several voters, or is deferring its writes, writes the log entry first. Once the entry commits, its
+ * results are visible immediately and are written with a later batch. After a crash they are replayed from the log.
  */
 export class StoreLoop implements BatchListener {
   readonly context: StoreContext

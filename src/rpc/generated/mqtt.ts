@@ -142,7 +142,7 @@ export interface UnreachableNode {
 export interface DisconnectClientRequest {
   tenant: string
   clientId: string
-  /** Sends an MQTT 5 client to another server. Without it, the client gets reason code 0x98 (Administrative action). */
+  /** The server that a disconnected MQTT 5 client should use. If absent, it gets reason code 0x98 instead. */
   redirect: Redirect | null
 }
 

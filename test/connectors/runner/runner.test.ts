@@ -176,7 +176,7 @@ test('a fenced runner disconnects immediately, and connects only when it owns th
   queues.openError = new Error('held by another node')
   queues.lose()
   expect(driver.trace.splice(0)).toEqual(['close'])
-  await expect(driver.context.receive(messageOf('in', '1'))).rejects.toThrow('closed')
+  await expect(driver.context.receive(messageOf('in', '1'))).rejects.toThrow('the connector has disconnected')
   expect(await after(500)).toEqual([])
   queues.openError = null
   expect(await after(1_000)).toEqual(['open', 'send 1'])

@@ -49,7 +49,7 @@ test('waiting CONNECTs resume one at a time, not all in one tick', async () => {
   const clients = Array.from({ length: 100 }, () => broker.begin())
   const accepted = async (afterMs: number) =>
     (await connacks(broker, clients, afterMs)).filter((code) => code === 0).length
-  const before = await accepted(200)
+  const before = await accepted(260)
   for (let step = 1; step <= 10; step++) expect(await accepted(10)).toBe(before + step)
 })
 

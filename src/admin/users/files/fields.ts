@@ -38,9 +38,9 @@ export function fieldOf(title: string): Field | undefined {
 }
 
 /**
- * Maps the column titles or JSON keys of a user file to user fields. An unknown title is an error, unless
- * `ignoreUnknown` is set. Otherwise a misspelled `roles` column would leave users with the default role, which grants
- * full access.
+ * Maps the column titles or JSON keys of a user file to user fields. An unknown title is an error, because a
+ * misspelled `roles` column would leave users with the default role, which grants full access. `ignoreUnknown` turns
+ * this check off.
  */
 export function fieldsOf(titles: readonly string[], what: 'column' | 'field', ignoreUnknown = false): Field[] {
   const fields = titles.map((title) => {

@@ -2,10 +2,7 @@ import { open, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Clock } from '../../../base/clock.ts'
 
-/**
- * The file operations needed to sync an SST file to disk while RocksDB is still writing it. {@link open} returns such a
- * handle.
- */
+/** A handle for syncing an SST file to disk while RocksDB is still writing it. */
 export interface GrowingFile {
   stat(): Promise<{ size: number }>
   datasync(): Promise<void>

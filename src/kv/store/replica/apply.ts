@@ -165,7 +165,7 @@ export class Applier {
   /**
    * Applies log entries before they commit, if this replica is the only voter. For a single voter, writing an entry to
    * disk commits it, so the entry and the data that it changes can safely go in one atomic write. This saves a write
-   * and leaves nothing to replay after a crash.
+   * and leaves nothing to replay after a crash. It is not done while the range defers its writes.
    */
   applyAhead(entries: readonly LogEntry[], writeBatch: WriteBatch): void {
     const group = this.#group

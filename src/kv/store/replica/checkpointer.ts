@@ -16,8 +16,12 @@ export class Checkpointer {
   readonly #replica: ReplicaHandle
   readonly #deferred: DeferredWrites
   readonly #context: StoreContext
-  /** The size of the log entries that would have to be applied again after a crash. */
-  #logBytes = 0
+  /**
+   * The size of the deferred log entries and of all values that they have written. Deleted values still count, because
+   * after a crash the entries may be applied again in one write batch.
+   */
+  #bytes = 0
+  /** Set from when deferring starts until its checkpoint is collected. */
   #cancelTimer: (() => void) | null = null
 
   constructor(replica: ReplicaHandle, deferred: DeferredWrites, appliedIndex: number, context: StoreContext) {
@@ -31,9 +35,9 @@ export class Checkpointer {
   add(outcome: ErasedResult, entryBytes: number, writeBatch: WriteBatch): void {
     const { limits, state, clock } = this.#context
     if (outcome.deferred) {
-      this.#logBytes += entryBytes
-      if (this.#logBytes > limits.deferredLogBytesMax || this.#deferred.size > limits.deferredKeysMax)
-        this.#deferred.stop()
+      this.#bytes += entryBytes
+      for (const write of outcome.writes) if (write.type === 'put') this.#bytes += write.value.length
+      if (this.#bytes > limits.deferredBytesMax || this.#deferred.size > limits.deferredKeysMax) this.#deferred.stop()
       return this.collect(writeBatch)
     }
     this.collect(writeBatch)
@@ -53,7 +57,7 @@ export class Checkpointer {
 
   /** Has the deferred writes stored without further delay. */
   flush(): void {
-    if (!this.#deferred.active) return
+    if (this.#cancelTimer === null) return
     this.#deferred.stop()
     this.#context.runQueue.wake(this.#replica)
   }
@@ -62,7 +66,7 @@ export class Checkpointer {
   close(): void {
     this.#cancelTimer?.()
     this.#cancelTimer = null
-    this.#logBytes = 0
+    this.#bytes = 0
   }
 
   #batch({ index, writes, metaWrites }: Checkpoint, writeBatch: WriteBatch): void {

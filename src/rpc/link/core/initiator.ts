@@ -267,7 +267,7 @@ export class Initiator {
 
   /**
    * Answers the peer's handshake challenge with this node's proof of identity. The challenge could be forged, because
-   * the peer is not authenticated yet, so no state may be discarded here.
+   * the peer is not authenticated yet, so an existing session with it must be kept.
    */
   #onChallenge(challenge: ChallengePacket, bytes: Buffer, nowMs: number): void {
     const known = this.#peerIncarnation
