@@ -96,12 +96,12 @@ export const BUGS: Record<string, Bug> = {
       })
     },
     breaks: /M2/,
-    seed: 2,
+    seed: 1,
   },
   'PUBREL is sent before the PUBREC is committed': {
     plant: () => onCommand('received', (_command, done) => queueMicrotask(() => done(null, 'done'))),
     breaks: /M2|M9/,
-    seed: 12,
+    seed: 6,
   },
   'a retried command is not deduplicated': {
     plant: () => {
@@ -135,7 +135,7 @@ export const BUGS: Record<string, Bug> = {
   'DISCONNECT does not discard the will': {
     plant: () => onCommand('detach', (command, done, send) => send({ ...command, discardWill: false }, done)),
     breaks: /M6/,
-    seed: 3,
+    seed: 1,
   },
   'a session is detached while its connection is still open': {
     plant: () =>
@@ -216,7 +216,7 @@ export const BUGS: Record<string, Bug> = {
   'a SUBACK is sent before the lease barrier': {
     plant: MATCH_BUGS['responses do not wait for lease holders']!,
     breaks: /M1/,
-    seed: 3,
+    seed: 10,
     // Partitions shorter than a match lease, while the clients subscribe.
     where: { ...BROKEN, durationMs: 1_000, patience: 0.15, meanMs: { 'partial partition': 200 } },
   },
@@ -235,7 +235,7 @@ export const BUGS: Record<string, Bug> = {
   'a message that a member acknowledged returns to its group': {
     plant: () => onCommand('member-trim', (_command, done) => queueMicrotask(() => done(null, 'done'))),
     breaks: /M7/,
-    seed: 2,
+    seed: 18,
   },
   'a retained message is acknowledged but not stored': {
     plant: () => {

@@ -8,7 +8,7 @@ const TEST_MS_MAX = 180_000
 test.each(seeds(6))(
   'the guarantees hold under faults, and the cluster recovers afterwards, seed %i',
   async (seed) => {
-    const { counts } = await run(seed, { durationMs: 12_000 })
+    const { counts } = await run(seed, { durationMs: 13_000 })
     // Guard against a run that passes because nothing happened.
     expect(counts['published 1 accepted'], 'QoS 1').toBeGreaterThan(10)
     expect(counts['published 2 accepted'], 'QoS 2').toBeGreaterThan(10)

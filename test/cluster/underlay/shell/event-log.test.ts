@@ -105,12 +105,14 @@ test('rejected packets are logged once a minute per reason', async () => {
 })
 
 test('the lag meter reports how late its timer fires', () => {
+  let dueMs = 0
   let nowMs = 0
   let due: (() => void) | null = null
   const clock: Clock = {
     now: () => 0,
     monotonic: () => nowMs,
-    after: (_ms, callback) => {
+    after: (delayMs, callback) => {
+      dueMs = nowMs + delayMs
       due = callback
       return () => {
         due = null
@@ -121,7 +123,7 @@ test('the lag meter reports how late its timer fires', () => {
   const meter = new LagMeter(clock, (lagMs) => lags.push(lagMs))
   meter.start()
   for (const lateMs of [0, 50, 99, 100, 3_000, 0]) {
-    nowMs += 200 + lateMs
+    nowMs = dueMs + lateMs
     due!()
   }
   expect(lags).toEqual([100, 3_000])
