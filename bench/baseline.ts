@@ -42,8 +42,12 @@ const CASES = {
   group: { scenario: 'persistent-shared', load: { inFlight: 16 } },
   'persistent-single': { scenario: 'persistent-online', load: single },
   'clean-single': { scenario: 'pairs', load: single },
-  'clean-qos1': { scenario: 'pairs', load: { qos: 1 } },
-  'clean-qos0': { scenario: 'pairs' },
+  'clean-qos0': { scenario: 'pairs', mosquitto: true },
+  'clean-qos1': { scenario: 'pairs', load: { qos: 1 }, mosquitto: true },
+  'single-qos0': { scenario: 'pairs', load: { onePerSegment: true }, mosquitto: true },
+  'fan-out': { scenario: 'fan-out', mosquitto: true },
+  wildcard: { scenario: 'wildcard' },
+  offline: { scenario: 'offline-acks' },
   connects: { scenario: 'connect', mosquitto: true },
   'cluster-persistent': { scenario: 'persistent-online', load: { inFlight: 16 }, cluster: true },
   'cluster-group': { scenario: 'persistent-shared', load: { inFlight: 16 }, cluster: true },
@@ -73,11 +77,17 @@ const GOALS: Goal[] = [
   { name: 'cluster-idle', metric: 'cpuPercent', over: 'baseline', max: 1 / 3 },
   { name: 'clean-qos1', metric: 'perSecond', over: 'baseline', min: 1.5 },
   { name: 'clean-qos0', metric: 'perSecond', over: 'baseline', min: 0.95 },
+  { name: 'single-qos0', metric: 'cpuMicros', over: 'baseline', max: 1.05 },
+  { name: 'fan-out', metric: 'perSecond', over: 'baseline', min: 0.95 },
+  { name: 'wildcard', metric: 'perSecond', over: 'baseline', min: 0.95 },
+  { name: 'offline', metric: 'perSecond', over: 'baseline', min: 0.95 },
   { name: 'connects', metric: 'perSecond', over: 'mosquitto', min: 0.6 },
 ]
 
 /** The default warm-up, which is long enough for V8 to optimize the broker's hot paths. */
 const WARMUP_SECONDS = 3
+/** Three nodes take longer to warm up, because they compile more code on the same cores. */
+const CLUSTER_WARMUP_SECONDS = 8
 
 export interface BaselineOptions {
   /** The directory of the other checkout. */
@@ -136,7 +146,8 @@ function caseName(name: string): CaseName {
 
 async function measure(each: Case, build: Build, options: BaselineOptions): Promise<Sample> {
   const placing = each.cluster ? 'spread' : 'one'
-  const spec = completeSpec(each.scenario ?? 'idle', { warmup: WARMUP_SECONDS, placing, ...each.load, ...options.load })
+  const warmup = each.cluster ? CLUSTER_WARMUP_SECONDS : WARMUP_SECONDS
+  const spec = completeSpec(each.scenario ?? 'idle', { warmup, placing, ...each.load, ...options.load })
   const own = build === 'baseline' ? { checkout: options.baseline, set: [] } : { set: options.broker.set }
   const quiet = () => {}
   if (!each.cluster) {
