@@ -150,13 +150,18 @@ export class Checks {
     this.#excused.set(publish, exception)
   }
 
-  /** M6: the will of a connection that ended without DISCONNECT is published. */
+  /**
+   * M6: the will of a connection that ended without DISCONNECT is published. Any will that has reached one subscriber
+   * reaches the others too, which takes a retry if one of their ranges had no quorum.
+   */
   #missingWill(): string | null {
     for (const device of this.#devices) {
       for (const [link, { publish, delaySeconds }] of device.wills) {
-        if (link.ownsSinceMs === null || link.state !== 'closed' || link.ended === 'disconnect' || delaySeconds > 0)
-          continue
-        const lacks = this.#watchers(publish).find(({ session }) => !session.seen.has(publish.number))
+        const isDue =
+          link.ownsSinceMs !== null && link.state === 'closed' && link.ended !== 'disconnect' && delaySeconds === 0
+        const watchers = this.#watchers(publish)
+        if (!isDue && !watchers.some(({ session }) => session.seen.has(publish.number))) continue
+        const lacks = watchers.find(({ session }) => !session.seen.has(publish.number))
         if (lacks !== undefined) return `M6: will ${publish.number} of ${link.name} did not reach ${lacks.name}`
       }
     }
