@@ -382,7 +382,7 @@ plugins:
     # name:
     #   # Where events go: to an HTTP webhook, to MQTT topics, or to the log. (one of webhook, topic, log)
     #   type: webhook
-    #   # Event types to send, such as client.* or message.dropped. * matches any text.
+    #   # Event types to send, such as message.dropped or client.*, where * matches any text.
     #   types: [ client.connected, client.disconnected, client.refused ]
     #   # Tenants to include, such as acme-*. An empty list includes all.
     #   tenants: []
@@ -407,8 +407,8 @@ plugins:
     #   # Tenant in which the events are published as MQTT messages (type: topic). If unset: each event is published
     #   # in its own tenant.
     #   tenant:
-    #   # Maximum rate at which events are published or logged (type: topic or log). Further events are dropped and
-    #   # counted. (an integer from 1 to 100000 per second)
+    #   # Maximum rate at which events are published to a topic or written to the log. Further events are dropped
+    #   # and counted. (an integer from 1 to 100000 per second)
     #   perSecondMax: 1000
   # Module that provides tenant settings. If unset: tenant settings come from the configuration and the API.
   #settings:
