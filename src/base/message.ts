@@ -1,4 +1,3 @@
-import { assert } from './assert.ts'
 import { BrokerError } from './errors.ts'
 import { hlcToMs } from './hlc.ts'
 import { utf8Length, writeUtf8 } from './utf8.ts'
@@ -63,7 +62,7 @@ export function messageBytes(message: Message): number {
 export function writeMessage(target: Buffer, offset: number, message: Message): number {
   const topicBytes = writeUtf8(target, offset + HEADER_BYTES, message.topic)
   const publisherBytes = writeUtf8(target, offset + HEADER_BYTES + topicBytes, message.publisher)
-  assert(topicBytes <= 0xffff && publisherBytes <= 0xffff, 'A topic and a client id have at most 65,535 bytes')
+  if (topicBytes > 0xffff || publisherBytes > 0xffff) throw new RangeError('A topic or client id exceeds 65,535 bytes')
   header.setUint8(0, FORMAT)
   header.setUint8(1, message.qos | (message.retain ? 4 : 0))
   header.setFloat64(2, message.timestamp)

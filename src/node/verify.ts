@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { parseSharedFilter } from '../base/topic.ts'
 import { findRoute, type Receiver, verifyDist } from '../dist/index.ts'
-import { groupInbox, type SubscriptionCheck, verifyInbox } from '../inbox/index.ts'
+import { groupInbox, inboxCoprocessor, type SubscriptionCheck, verifyInbox } from '../inbox/index.ts'
 import type { Engine } from '../kv/engine/engine.ts'
 import { verifyMeta } from '../kv/meta/index.ts'
 import { engineReader } from '../kv/range/boundary.ts'
@@ -21,6 +21,7 @@ export function verifyNode(engine: Engine, report: StoreReport): VerifiedRange[]
       cluster: (reader, _boundary, own) => verifyMeta(reader, own),
     },
     report,
+    [inboxCoprocessor],
   )
 }
 

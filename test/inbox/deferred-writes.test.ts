@@ -2,6 +2,7 @@ import { expect, test, vi } from 'vitest'
 import type { InboxId } from '../../src/base/ids.ts'
 import { type GroupKey, inboxStart } from '../../src/inbox/index.ts'
 import { STORE_LIMITS } from '../../src/kv/store/limits.ts'
+import { verifyNode } from '../../src/node/verify.ts'
 import { LIMITS, lastingEngine, TENANT, World, will } from './harness.ts'
 
 const { deferredMsMax } = STORE_LIMITS
@@ -82,6 +83,20 @@ test('after a crash, the messages that were only in the log are delivered', asyn
   await after.settle()
   expect(resumed.seen).toEqual(['needle 1+', 'needle 2+'])
   expect(after.inbox.stats()).toMatchObject({ queuedMessages: 2 })
+})
+
+test('an offline check counts the messages that are only in the log', async () => {
+  const { world, owner, client, written } = await connected()
+  client.auto = false
+  await world.advance(100)
+  for (const payload of ['1', '2']) await world.insert(payload, [owner])
+  expect(written('inbox')).toBe('')
+  world.store.abandon()
+  const counts: Record<string, number> = {}
+  const damage = vi.fn()
+  const count = (_tenant: string, name: string, amount = 1) => void (counts[name] = (counts[name] ?? 0) + amount)
+  verifyNode(world.engine, { family: () => ({ step() {}, count, damage }) })
+  expect([counts.queued, damage.mock.calls]).toEqual([2, []])
 })
 
 test('a clean shutdown stores the deferred writes', async () => {

@@ -32,7 +32,7 @@ const NEXT = 6
 const PREVIOUS = 7
 const CHAIN = 8
 /**
- * Index of the field in a subscription's in-memory record that tells when the subscription was last seen on disk. It
+ * Index of the field in a subscription's in-memory record that shows when the subscription was last seen on disk. It
  * holds the number of the last storage scan that found the subscription.
  */
 const STAMP = 9

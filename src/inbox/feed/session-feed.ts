@@ -412,7 +412,7 @@ export class SessionFeed implements Feed, WatchingFeed {
     const { incarnation, connection } = this.owner
     const acknowledged = this.#acknowledged
     const first = this.#outstanding.size === 0 ? this.#next : this.#outstanding.keys().next().value!
-    // `floor` tells the store that all queued messages below that sequence number are already deleted. It must not pass
+    // `floor` declares that all queued messages below that sequence number are already deleted. It must not pass
     // the messages of a deletion that is still in flight, because that deletion could fail.
     const floor = Math.min(first, this.#trim?.ranges[0] ?? first)
     const command: TrimCommand = {

@@ -471,7 +471,7 @@ export type Effect =
    */
   | { type: 'assigned'; name: string; member: string; connection: string; entry: FeedEntry }
   /**
-   * Tells a client's older connections to release its session, because a new connection is taking it over. `attachment`
+   * Asks a client's older connections to release its session, because a new connection is taking it over. `attachment`
    * numbers the session's connections in order, so that one that is newer still can ignore this event.
    */
   | { type: 'attached'; name: string; incarnation: number; attachment: number; connection: string }

@@ -1,5 +1,4 @@
 import { Buffer } from 'node:buffer'
-import { assert } from '../../base/assert.ts'
 import { asBuffer } from '../../base/binary.ts'
 import { connectorClientId, isConnectorInbox, parseConnectorInbox } from '../../base/connector-inbox.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
@@ -343,7 +342,7 @@ export function isOrderedGroup(start: Uint8Array): boolean {
 
 /** Writes an integer below 2^53 as eight big-endian bytes, so that keys sort numerically. */
 export function writeU64(target: Buffer, value: number, at: number): void {
-  assert(value >= 0 && value < 2 ** 64, 'A number in a key fits into 64 unsigned bits')
+  if (value < 0 || value >= 2 ** 64) throw new RangeError(`${value} does not fit into 64 unsigned bits`)
   const high = (value / 0x1_0000_0000) >>> 0
   const low = value >>> 0
   for (let i = 0; i < 4; i++) {

@@ -126,7 +126,7 @@ export function learnCommit(
 }
 
 /**
- * Tells the leader the highest log position that this replica knows to be committed, counting a partly installed
+ * Sends the leader the highest log position that this replica knows to be committed, counting a partly installed
  * snapshot.
  *
  * This prevents a deadlock. The replica rejects snapshots older than the partly installed one. To make a newer

@@ -250,7 +250,7 @@ export class ReplicaSet implements ReplicaOwner {
       return this.replica(right.id) === undefined && !this.#isInstalling(right.id) ? null : 'waits'
     const isFrozen = localReplica.range.merge.frozen?.index === index
     if (isFrozen && localReplica.applier.settled && localReplica.range.settled) return localReplica.range
-    // To finish a merge, the absorbed range must first apply the log entry that stops its writes. Tell its local
+    // To finish a merge, the absorbed range must first apply the log entry that stops its writes. Ask its local
     // replica that this entry is committed, because it may not know yet. That is safe: a merge commits only after every
     // replica has persisted the entry.
     localReplica.group.step({ type: 'committed', index, term })

@@ -212,7 +212,7 @@ export class ClientClaimant<Token> {
   #withdraw(key: string, own: LocalClaim<Token>): void {
     const { at } = own
     own.at = null
-    // Tell the node that tracks this client id to unregister it. Skip that if the node has left the cluster, or has
+    // Ask the node that tracks this client id to unregister it. Skip that if the node has left the cluster, or has
     // already discarded all of this node's registrations.
     if (at === null || this.#claims.get(at.owner) !== at) return
     at.count--

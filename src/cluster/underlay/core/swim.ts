@@ -28,7 +28,7 @@ export interface SwimSetup {
 const EXCHANGES_MAX = 16
 const CONTACTS_MAX = 64
 /**
- * Minimum interval between two notices that tell a member its state in this node's member list. It also limits
+ * Minimum interval between two notices that report to a member its state in this node's member list. It also limits
  * unscheduled full membership exchanges (push/pull) with one address.
  */
 const NOTIFY_INTERVAL_MS = 1_000

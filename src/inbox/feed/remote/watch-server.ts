@@ -239,7 +239,7 @@ export class FeedWatchServer {
 
 /**
  * The RPC stream that notifies one other node of changes to its clients' message queues. Under backpressure,
- * notifications are dropped instead of buffered. The node is later told which queues have changed.
+ * notifications are dropped instead of buffered. The node later learns which queues have changed.
  */
 class Stream {
   readonly number: number

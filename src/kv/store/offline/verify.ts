@@ -16,8 +16,10 @@ import {
   streamOf,
 } from '../../range/schema.ts'
 import { attempt, demand, type VerifyReport, visitRecords } from '../../range/verify.ts'
+import type { ErasedCoprocessor } from '../erased-types.ts'
 import { decodeUninitialized } from '../replica/raft-schema.ts'
 import { RESPONSE_CODEC } from '../transport/response-codec.ts'
+import { readerWithLog } from './replay.ts'
 import { verifyConfig, verifyLogs } from './verify-log.ts'
 
 /** Verifies all of a service's records in one range. */
@@ -54,11 +56,14 @@ interface RangeRecords {
 /**
  * Verifies everything on a store's disk offline: first the range metadata, then each service's keys range by range.
  * Nothing else may be using the engine. Returns the ranges, ordered by service and start key.
+ *
+ * @param deferring the state machines that defer their writes. Their data is verified with the Raft log applied.
  */
 export function verifyStore(
   engine: Engine,
   verifiers: Readonly<Record<ServiceName, ServiceVerifier>>,
   report: StoreReport,
+  deferring: readonly ErasedCoprocessor[] = [],
 ): VerifiedRange[] {
   const records = readMeta(engine, verifiers, report.family('meta', ''))
   const verified: VerifiedRange[] = []
@@ -71,8 +76,10 @@ export function verifyStore(
     // other nodes may hold some of the ranges, so gaps are allowed.
     const holdsAll = own.every(({ descriptor }) => descriptor === null || descriptor.replicas.length === 1)
     checkCoverage(ranges, reader, holdsAll && countUninitialized(records, service) === 0, report.family(service, ''))
+    const coprocessor = deferring.find((each) => each.service === service)
     for (const { id, descriptor, applied } of ranges) {
-      verifiers[service](new BoundedReader(reader, descriptor), descriptor, report.family(service, id))
+      const current = coprocessor === undefined ? reader : readerWithLog(engine, { descriptor, applied }, coprocessor)
+      verifiers[service](new BoundedReader(current, descriptor), descriptor, report.family(service, id))
       verified.push({ descriptor, applied })
     }
   }
