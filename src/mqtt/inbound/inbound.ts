@@ -268,7 +268,7 @@ export class Inbound implements PublishHandler, PublishOrder {
 
   /**
    * Consecutive QoS 0 packets are forwarded as a batch of raw bytes. This returns the latest one as a message, for an
-   * operator who is sampling published messages.
+   * operator's live sample of published messages.
    */
   loadPublication(): Publication {
     this.#fill(this.#runSlot!)

@@ -187,7 +187,7 @@ class RoleConverter {
   readonly #created = new Map<string, string>()
   /**
    * The mosquitto roles whose effect does not depend on a user's other roles. They are imported one to one for a user
-   * who has only such roles. Any other user gets a single merged FlockMQ role.
+   * that has only such roles. Any other user gets a single merged FlockMQ role.
    */
   readonly #independent = new Set<string>()
   readonly #names = new Set([DEFAULT_ROLE])
@@ -207,7 +207,7 @@ class RoleConverter {
     this.#defaults = defaults
     if (!allows('unsubscribe')) conversion.note('permissive', access, 'clients may always unsubscribe')
     // In FlockMQ, a user without roles gets the default role, which grants full access until an operator defines it. So
-    // define it with no rules. Otherwise a user who is later added without roles would have full access.
+    // define it with no rules. Otherwise a user added later without roles would have full access.
     conversion.roles.push({ tenant: DEFAULT_TENANT, name: DEFAULT_ROLE, rules: [] })
     for (const [name, role] of root.index('roles', 'rolename')) {
       const grants = readGrants(role, { where: root.where, name: `role ${name}` }, conversion)
