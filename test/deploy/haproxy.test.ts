@@ -24,6 +24,13 @@ interface Node {
   ports: { mqtt: number; ws: number; api: number }
 }
 
+/** A connected client, as the HTTP API lists it. */
+interface Online {
+  client: string
+  node: string
+  address: string
+}
+
 interface Behind {
   nodes: Node[]
   haproxy: ChildProcess
@@ -50,14 +57,12 @@ describe.skipIf(!hasHaproxy)('three nodes behind haproxy, as in deploy/docker (s
   test('clients are spread, and each node sees the address of its clients', { timeout: 60_000 }, async () => {
     const clients: MqttClient[] = []
     // HAProxy may skip a busy node briefly, so keep connecting until every node has clients.
-    await until(async () => {
-      if (behind.nodes.every((node) => addressesOf(node).length > 0)) return true
+    let online: Online[] = []
+    while (new Set(online.map(({ node }) => node)).size < behind.nodes.length) {
       clients.push(await client(behind.port, `127.0.1.${clients.length + 1}`))
-      await until(() => (seen(behind) >= clients.length ? true : null))
-      return null
-    })
-    const addresses = behind.nodes.flatMap(addressesOf)
-    expect(addresses.sort()).toEqual(clients.map((_, i) => `127.0.1.${i + 1}`).sort())
+      online = await untilOnline(behind.nodes[0]!, clients)
+    }
+    expect(online.map(({ address }) => address).sort()).toEqual(clients.map((_, i) => `127.0.1.${i + 1}`).sort())
     let arrived = ''
     clients[0]!.on('message', (_topic, payload) => {
       arrived = String(payload)
@@ -100,24 +105,17 @@ describe.skipIf(!hasHaproxy)('three nodes behind haproxy, as in deploy/docker (s
   test('a node that is killed leaves the rotation, and its clients reconnect to other nodes', {
     timeout: 60_000,
   }, async () => {
-    const before = behind.nodes.map((node) => addressesOf(node).length)
-    const all = seen(behind)
     const clients = await Promise.all([1, 2, 3].map((i) => client(behind.port, `127.0.2.${i}`)))
-    await until(() => (seen(behind) >= all + 3 ? true : null))
-    const victim = behind.nodes.find((node, i) => addressesOf(node).length > before[i]!)!
+    const [first] = await untilOnline(behind.nodes[0]!, clients)
+    const victim = behind.nodes.find(({ name }) => name === first!.node)!
     victim.cli.kill('SIGKILL')
     await until(async () => ((await stateOf(behind.socket, victim.name)) === 'DOWN' ? true : null))
     await until(() => (clients.every((each) => each.connected) ? true : null))
-    const then = addressesOf(victim).length
     await Promise.all(clients.map((each) => each.publishAsync('a/b', 'still', { qos: 1 })))
     const more = await Promise.all([1, 2, 3, 4].map((i) => client(behind.port, `127.0.3.${i}`)))
-    // Wait until the dead node's clients and the new clients are all connected to the remaining nodes.
-    await until(() => {
-      const others = behind.nodes.filter((node) => node !== victim).flatMap(addressesOf)
-      const wanted = [...clients, ...more].map(({ options }) => options.clientId!.slice('from-'.length))
-      return wanted.every((address) => others.includes(address)) ? true : null
-    })
-    expect(addressesOf(victim).length).toBe(then)
+    const survivor = behind.nodes.find((node) => node !== victim)!
+    const online = await untilOnline(survivor, [...clients, ...more])
+    expect(online.map(({ node }) => node)).not.toContain(victim.name)
     await Promise.all([...clients, ...more].map((each) => each.endAsync(true)))
   })
 })
@@ -135,7 +133,7 @@ async function start(folder: string): Promise<Behind> {
       ...[`node.name=node-${i + 1}`, `node.data=${join(folder, String(i))}`, `plugins.authFile.path=${users}`],
       ...['cluster.host=127.0.0.1', `cluster.seeds=${seeds}`, `cluster.port=${gossip}`, `rpc.port=${rpc}`],
       ...[`mqtt.listeners.tcp.port=${mqtt}`, `mqtt.listeners.ws.port=${ws}`, `api.port=${api}`],
-      ...['log.format=pretty', 'log.level=debug'],
+      'log.format=pretty',
     ].flatMap((set) => ['--set', set])
     const cli = await spawnCli(['start', '-c', 'deploy/docker/flockmq.yml', ...sets], { env: SECRETS })
     nodes.push({ name: `node-${i + 1}`, cli, ports: { mqtt, ws, api } })
@@ -200,20 +198,23 @@ async function client(port: number, localAddress: string): Promise<MqttClient> {
   return made
 }
 
-async function connectionsOf({ ports }: Node): Promise<number> {
+async function get<Body>({ ports }: Node, path: string): Promise<Body> {
   const headers = { authorization: `Bearer ${SECRETS.FLOCKMQ_API_TOKEN}` }
-  const status = await (await fetch(`http://127.0.0.1:${ports.api}/api/v1/status`, { headers })).json()
-  return (status as { connections: number }).connections
+  return (await fetch(`http://127.0.0.1:${ports.api}/api/v1${path}`, { headers })).json() as Promise<Body>
 }
 
-/** Total number of connections that the nodes have accepted. */
-function seen({ nodes }: Behind): number {
-  return nodes.flatMap(addressesOf).length
+async function connectionsOf(node: Node): Promise<number> {
+  return (await get<{ connections: number }>(node, '/status')).connections
 }
 
-/** The addresses of all clients that this node has accepted, read from its log. */
-function addressesOf({ cli }: Node): string[] {
-  return [...cli.stdout.matchAll(/client\.connected.* address=(\S+)/g)].map(([, address]) => address!)
+/** Waits until the API lists all these clients as online. The log cannot show this, because it is rate limited. */
+function untilOnline(node: Node, clients: readonly MqttClient[]): Promise<Online[]> {
+  const ids = clients.map(({ options }) => options.clientId)
+  return until(async () => {
+    const { sessions = [] } = await get<{ sessions?: Online[] }>(node, '/tenants/default/clients?state=online')
+    const online = sessions.filter(({ client }) => ids.includes(client))
+    return online.length === ids.length ? online : null
+  })
 }
 
 async function until<Value>(check: () => Promise<Value | null> | Value | null): Promise<Value> {
