@@ -108,14 +108,24 @@ export function keepAwake(): () => Promise<unknown> {
   return () => Promise.all(loops.map((child) => child.stop()))
 }
 
-/** Returns a port that was free a moment ago. */
-export function freePort(): Promise<number> {
-  return new Promise((resolve, reject) => {
+/** Ports come from below Linux's ephemeral range, where an outgoing connection could take one before its server starts. */
+const FIRST_PORT = 25_000
+const PORT_COUNT = 7_000
+let portsTried = process.pid * 101
+
+/** Returns a port that was free a moment ago. Successive calls return different ports. */
+export async function freePort(): Promise<number> {
+  for (let attempt = 0; attempt < PORT_COUNT; attempt++) {
+    const port = FIRST_PORT + (portsTried++ % PORT_COUNT)
+    if (await isFree(port)) return port
+  }
+  throw new Error(`No free port from ${FIRST_PORT} to ${FIRST_PORT + PORT_COUNT - 1}`)
+}
+
+function isFree(port: number): Promise<boolean> {
+  return new Promise((resolve) => {
     const server = createServer()
-    server.once('error', reject)
-    server.listen(0, '127.0.0.1', () => {
-      const address = server.address()
-      server.close(() => resolve(typeof address === 'object' && address ? address.port : 0))
-    })
+    server.once('error', () => resolve(false))
+    server.listen(port, '127.0.0.1', () => server.close(() => resolve(true)))
   })
 }
