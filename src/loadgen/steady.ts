@@ -112,7 +112,7 @@ async function openSubscribers(context: Context, plan: Plan, flow: Flow, tracker
 
 /**
  * In a closed-loop benchmark, a publisher sends more only when its earlier messages have arrived, so dropped messages
- * would stall it. This counts messages that are missing for 2 s as lost, which lets the publisher continue.
+ * would stall it. This stops waiting for messages that are missing for 2 s, which lets the publisher continue.
  */
 function watchStalls(flow: Flow, trackers: readonly (readonly Tracker[])[]): () => void {
   let settledBefore = flow.publishers.map(() => -1)

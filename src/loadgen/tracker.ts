@@ -13,7 +13,7 @@ export interface Tracker {
   accept(sequence: number, member: number): number
   /**
    * Stops waiting for the benchmark's missing messages with a sequence number less than `below`, and returns their
-   * count. This unblocks a publisher that is waiting for their delivery.
+   * count. This unblocks a publisher that is waiting for their delivery. If they still arrive, they count as received.
    */
   giveUp(below: number): number
   /**
@@ -43,11 +43,14 @@ export class OrderedTracker implements Tracker {
   duplicated = 0
   outOfOrder = 0
   #next = 0
+  /** The highest sequence number received. After `giveUp`, it can be far below the next expected one. */
+  #highest = -1
   readonly #missing = new Set<number>()
 
   accept(sequence: number): number {
     if (sequence !== this.#next) return this.#irregular(unwrap(sequence, this.#next))
     this.#next = sequence + 1
+    this.#highest = sequence
     this.received++
     return 1
   }
@@ -67,12 +70,14 @@ export class OrderedTracker implements Tracker {
       const settled = sequence + 1 - this.#next
       this.#skipTo(sequence)
       this.#next = sequence + 1
+      this.#highest = sequence
       this.received++
       return settled
     }
     if (this.#missing.delete(sequence)) {
       this.received++
-      this.outOfOrder++
+      if (sequence > this.#highest) this.#highest = sequence
+      else this.outOfOrder++
     } else {
       this.duplicated++
     }
@@ -107,11 +112,9 @@ export class SharedTracker implements Tracker {
   received = 0
   duplicated = 0
   outOfOrder = 0
-  /**
-   * The lowest sequence number that the benchmark still tracks. All messages with lower numbers have arrived or were
-   * counted as lost.
-   */
+  /** The first sequence number of the window. Messages with lower numbers have arrived, or are in `#missing`. */
   #base = 0
+  readonly #missing = new Set<number>()
   readonly #window: Uint8Array
   readonly #highest: Float64Array
 
@@ -129,14 +132,15 @@ export class SharedTracker implements Tracker {
     const window = this.#window
     const mask = window.length - 1
     const skipped = this.giveUp(sequence - mask)
-    if (sequence < this.#base || window[sequence & mask] === 1) {
-      // This message is a duplicate, or arrived after it was counted as lost. Either way, do not count it as received.
+    const late = sequence < this.#base
+    if (late ? !this.#missing.delete(sequence) : window[sequence & mask] === 1) {
       this.duplicated++
       return skipped
     }
     if (sequence > this.#highest[member]!) this.#highest[member] = sequence
     else this.outOfOrder++
     this.received++
+    if (late) return skipped
     window[sequence & mask] = 1
     while (window[this.#base & mask] === 1) {
       window[this.#base & mask] = 0
@@ -149,7 +153,10 @@ export class SharedTracker implements Tracker {
     const mask = this.#window.length - 1
     let given = 0
     for (; this.#base < below; this.#base++) {
-      if (this.#window[this.#base & mask] === 0) given++
+      if (this.#window[this.#base & mask] === 0) {
+        given++
+        if (this.#missing.size < missingMax) this.#missing.add(this.#base)
+      }
       this.#window[this.#base & mask] = 0
     }
     return given

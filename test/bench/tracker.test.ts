@@ -22,13 +22,24 @@ describe('OrderedTracker', () => {
     expect(play(new OrderedTracker(), sent, arrivals)).toBe(expected)
   })
 
-  test('a message declared lost may still arrive, and counts as out of order', () => {
+  test('a skipped message is out of order if it arrives after a later one', () => {
     const tracker = new OrderedTracker()
     tracker.accept(0)
     expect(tracker.giveUp(3)).toBe(2)
     expect(tracker.giveUp(3)).toBe(0)
     expect(play(tracker, 4, [3, 2])).toBe('1 0 | 3 0 1 1')
   })
+})
+
+test.each([
+  ['OrderedTracker', () => new OrderedTracker()],
+  ['SharedTracker', () => new SharedTracker(1, 4)],
+])('%s: skipped messages that arrive late but in order are neither reordered, duplicated nor lost', (_name, make) => {
+  const tracker = make()
+  tracker.accept(0, 0)
+  expect(tracker.giveUp(4)).toBe(3)
+  expect(play(tracker, 5, [1, 2, 3, 4])).toBe('0 0 0 1 | 5 0 0 0')
+  expect(play(tracker, 5, [2])).toBe('0 | 5 1 0 0')
 })
 
 describe('SharedTracker', () => {
@@ -106,7 +117,7 @@ describe('SharedTracker', () => {
     const tracker = new SharedTracker(1, 4)
     tracker.accept(1, 0)
     expect(tracker.giveUp(4)).toBe(3)
-    expect(play(tracker, 8, [4, 5, 6, 7, 3])).toBe('1 1 1 1 0 | 5 1 0 3')
+    expect(play(tracker, 8, [4, 5, 6, 7, 3])).toBe('1 1 1 1 0 | 6 0 1 2')
   })
 })
 
