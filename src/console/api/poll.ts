@@ -13,6 +13,8 @@ export interface Resource<Data> {
   /** When `data` arrived, in milliseconds since 1970. */
   updatedAt: number | null
   refresh(): void
+  /** Shows newer data, such as the response to a change, and discards the response to any request in flight. */
+  replace(data: Data): void
 }
 
 interface PollOptions {
@@ -49,7 +51,7 @@ export function useLoad<Data>(
   { everyMs = POLL_MS, keep = false }: PollOptions = {},
 ): Resource<Data> {
   const empty = { key, data: undefined, error: null, updatedAt: null }
-  const [state, setState] = useState<Omit<Resource<Data>, 'refresh'> & { key: string | null }>(empty)
+  const [state, setState] = useState<Omit<Resource<Data>, 'refresh' | 'replace'> & { key: string | null }>(empty)
   const latest = useRef({ load, refresh: () => {} })
   latest.current.load = load
 
@@ -102,5 +104,10 @@ export function useLoad<Data>(
 
   const { data, error, updatedAt } =
     state.key === key ? state : keep && key !== null ? { ...state, error: null } : empty
-  return { data, error, updatedAt, refresh: () => latest.current.refresh() }
+  const refresh = (): void => latest.current.refresh()
+  const replace = (data: Data): void => {
+    setState({ key, data, error: null, updatedAt: Date.now() })
+    refresh()
+  }
+  return { data, error, updatedAt, refresh, replace }
 }

@@ -36,6 +36,8 @@ export function tenantsTests(harness: Harness): void {
     await dialog.getByRole('button', { name: 'Save' }).click()
     await dialog.getByText('Someone else has changed these settings').waitFor()
     await dialog.getByRole('row', { name: 'connectionsMax 7 2k' }).waitFor()
+    // From here on no reload is answered, so the next edit must build on the response to this save.
+    await page.route(`**${PATH}`, (route) => (route.request().method() === 'GET' ? undefined : route.continue()))
     await dialog.getByRole('button', { name: 'Save' }).click()
     await expect
       .poll(() => settingOf('connectionsMax'), { timeout: 30_000 })

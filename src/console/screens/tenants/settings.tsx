@@ -68,15 +68,17 @@ export function Settings({ tenant }: { tenant: string | null }): VNode {
   const save = async ({ version, values }: Draft) => {
     const body = { settings: values, version }
     try {
-      await (tenant === null
-        ? call('PUT /settings', { body })
-        : call('PUT /tenants/{tenant}/settings', { params: { tenant }, body }))
+      list.replace(
+        await (tenant === null
+          ? call('PUT /settings', { body })
+          : call('PUT /tenants/{tenant}/settings', { params: { tenant }, body })),
+      )
     } catch (error) {
       if (!(error instanceof ApiError && error.code === 'CONFLICT')) throw error
       const current = await (tenant === null
         ? call('GET /settings')
         : call('GET /tenants/{tenant}/settings', { params: { tenant } }))
-      list.refresh()
+      list.replace(current)
       setDraft({ version: current.version, values })
       throw new Error('Someone else has changed these settings. Check the current values above, and save again.')
     }
