@@ -1,8 +1,8 @@
 /** Starts child processes pinned to a core, and finds free ports for them. */
 import { type ChildProcess, type StdioOptions, spawn, spawnSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
-import { createServer } from 'node:net'
 import { availableParallelism } from 'node:os'
+import { isFree } from '../../test/support/free-ports.ts'
 
 export const brokerCore = 0
 export const generatorCore = 1
@@ -108,7 +108,10 @@ export function keepAwake(): () => Promise<unknown> {
   return () => Promise.all(loops.map((child) => child.stop()))
 }
 
-/** Ports come from below Linux's ephemeral range, where an outgoing connection could take one before its server starts. */
+/**
+ * Ports come from below Linux's ephemeral range. Within that range, an outgoing connection could take a port before its
+ * server has started.
+ */
 const FIRST_PORT = 25_000
 const PORT_COUNT = 7_000
 let portsTried = process.pid * 101
@@ -120,12 +123,4 @@ export async function freePort(): Promise<number> {
     if (await isFree(port)) return port
   }
   throw new Error(`No free port from ${FIRST_PORT} to ${FIRST_PORT + PORT_COUNT - 1}`)
-}
-
-function isFree(port: number): Promise<boolean> {
-  return new Promise((resolve) => {
-    const server = createServer()
-    server.once('error', () => resolve(false))
-    server.listen(port, '127.0.0.1', () => server.close(() => resolve(true)))
-  })
 }
