@@ -147,6 +147,7 @@ export class Node {
     const incarnation = this.gossip.nextIncarnation(machine.gossipState)
     this.gossip.run({
       address,
+      ephemeralPort: false,
       metadata: metadataOf(identity),
       connect: (handlers) => {
         this.gossipTransport = new SimGossipTransport(it, machine, handlers)

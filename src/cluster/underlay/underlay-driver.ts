@@ -54,6 +54,7 @@ export class UnderlayDriver extends UnderlayLoop implements MetricSource {
       const { clock } = this.#options
       const run: UnderlayRun = {
         address: await resolver.first(),
+        ephemeralPort: this.#options.port === 0,
         metadata,
         connect: (handlers) => {
           this.#transport = new Transport({ clock, counters: this.#counters, sockets, keyring, handlers })

@@ -56,6 +56,8 @@ export type GossipTransport = Pick<Transport, 'send' | 'exchange' | 'answer' | '
 /** The node's gossip address and metadata, and the network on which the membership protocol runs. */
 export interface UnderlayRun {
   address: Address
+  /** True if the operating system chose the port of `address`. */
+  ephemeralPort: boolean
   metadata: Metadata
   /** Creates the gossip transport, which must pass every packet that it receives to `handlers`. */
   connect(handlers: TransportHandlers): GossipTransport
@@ -215,7 +217,7 @@ export class UnderlayLoop implements UnderlayPort {
     return this.#running?.core ?? null
   }
 
-  #makeCore({ address, metadata, freshClusterId }: UnderlayRun): Underlay {
+  #makeCore({ address, ephemeralPort, metadata, freshClusterId }: UnderlayRun): Underlay {
     const { clock, random, clusterName, hostId, seeds, expect, userData } = this.#options
     const { incarnation, cluster, peers } = this.#saved!
     return new Underlay(
@@ -227,6 +229,7 @@ export class UnderlayLoop implements UnderlayPort {
         incarnation,
         startedMs: clock.now(),
         address,
+        ephemeralPort,
         metadata,
         seeded: seeds.length > 0,
         expect,

@@ -69,6 +69,7 @@ function interpreter(): (command: string) => string[] {
         generation,
         startedMs: 1_000_000 + now,
         address: placeOf(name),
+        ephemeralPort: false,
         seeded: seeds !== 'none',
         expect: Number(option('expect') ?? 0),
         cluster:

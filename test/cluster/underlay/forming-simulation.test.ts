@@ -184,6 +184,30 @@ describe('two clusters of one name', () => {
     expect(eventsOf(cluster.hosts[0]!, 'dissolve')).toHaveLength(1)
   })
 
+  test("a new node on an ephemeral port ignores the cluster that probes the port's previous owner", () => {
+    const cluster = new SimCluster({ seed: 1, hosts: 3, seeds: (i) => (i === 1 ? [0] : []), ephemeralPorts: true })
+    const [first, second, newcomer] = cluster.hosts as [SimHost, SimHost, SimHost]
+    for (const host of cluster.hosts) host.start()
+    newcomer.step({ type: 'seeds', addresses: [first.address], complete: true })
+    expect(cluster.until(() => cluster.whole, 30_000)).not.toBeNull()
+    newcomer.crash()
+    newcomer.wipe()
+    newcomer.events.length = 0
+    newcomer.start()
+    cluster.run(60_000)
+    expect(newcomer.underlay.counters.foreignCluster).toBeGreaterThan(0)
+    expect(newcomer.events.map(({ event }) => event.type)).toEqual(['formed'])
+    expect(newcomer.underlay.cluster!.id).not.toBe(second.underlay.cluster!.id)
+  })
+
+  test('a fresh node on an ephemeral port joins a cluster that has it as a seed', () => {
+    const cluster = new SimCluster({ seed: 1, hosts: 2, seeds: () => [], ephemeralPorts: true, start: true })
+    cluster.hosts[1]!.step({ type: 'user-data', present: true })
+    cluster.hosts[1]!.step({ type: 'seeds', addresses: [cluster.hosts[0]!.address], complete: true })
+    expect(cluster.until(() => cluster.whole, 30_000)).not.toBeNull()
+    expect(eventsOf(cluster.hosts[0]!, 'dissolve')).toHaveLength(1)
+  })
+
   test('clusters with different names ignore each other', () => {
     const cluster = new SimCluster({ seed: 1, hosts: 2, clusterName: (i) => `name-${i}`, start: true })
     cluster.run(20_000)

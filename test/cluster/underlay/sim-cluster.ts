@@ -26,6 +26,8 @@ export interface SimClusterOptions {
   expect?: number
   /** Whether to start all nodes immediately. */
   start?: boolean
+  /** Whether the nodes believe that the operating system chose their ports. */
+  ephemeralPorts?: boolean
   clusterName?: (index: number) => string
   /** Length of node ids, to get realistic packet sizes. Default: as short as possible. */
   idLength?: number
@@ -217,6 +219,7 @@ export class SimHost {
     loop.run(
       {
         address: this.address,
+        ephemeralPort: options.ephemeralPorts ?? false,
         metadata: this.metadata,
         connect: (handlers) => this.#connect(handlers),
         lookup: (done) => clock.after(2, () => done({ seeds: seeds(), missing: [], own: null })),

@@ -94,6 +94,7 @@ function interpreter(): (command: string) => string[] {
         incarnation: 1,
         startedMs: 1_000_000_000_000,
         address: placeOf('h1'),
+        ephemeralPort: false,
         metadata: new Map(),
         seeded: true,
         expect: 0,

@@ -23,6 +23,8 @@ export interface BootstrapOptions {
   /** The wall clock time at which this node started, in ms since 1970. */
   startedMs: number
   address: Address
+  /** True if the operating system chose the gossip port (`cluster.port` is 0). */
+  ephemeralPort: boolean
   /** Whether any seed address is configured. */
   seeded: boolean
   /**
@@ -177,7 +179,9 @@ export class ClusterBootstrap {
         this.#onHello(input.from, input.header, input.hello, now)
         break
       case 'other-cluster':
-        this.#sendHello(input.from, true, now)
+        // An ephemeral port may have belonged to a member of an unrelated cluster, which still probes it. Such a node
+        // asks for no reply, so it meets the other cluster only if it is one of the sender's seeds.
+        this.#sendHello(input.from, !this.#options.ephemeralPort, now)
         break
       case 'self':
         this.#selfAddresses.add(input.from)
@@ -290,13 +294,17 @@ export class ClusterBootstrap {
       header.clusterId === ''
         ? null
         : { id: header.clusterId, formedAtMs: hello.formedAtMs, lonely: false, founding: false }
+    let wantsReply = hello.wantsReply
     if (this.#cluster === null) {
       if (cluster !== null) return this.#adopt(cluster, hello.address)
       this.#recordDiscovery(from, header, hello, now)
-    } else if (cluster !== null && cluster.id !== this.#cluster.id) this.#onOtherCluster(cluster, hello, now)
+    } else if (cluster !== null && cluster.id !== this.#cluster.id) {
+      this.#onOtherCluster(cluster, hello, now)
+      wantsReply ||= this.#seeds.includes(from) || this.#seeds.includes(hello.address)
+    }
     // Reply to a discovery message only if this node belongs to a cluster. Otherwise no reply is needed, because the
     // node sends its own discovery messages periodically.
-    if (hello.wantsReply && this.#cluster !== null) this.#sendHello(from, false, now)
+    if (wantsReply && this.#cluster !== null) this.#sendHello(from, false, now)
   }
 
   #recordDiscovery(from: Address, header: Header, hello: Hello, now: number): void {
