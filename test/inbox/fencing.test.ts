@@ -1,4 +1,4 @@
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import type { InboxId } from '../../src/base/ids.ts'
 import type { Command, Effect, NodeCommand, NodeEffect, Response } from '../../src/inbox/store/command.ts'
 import { inboxCoprocessor } from '../../src/inbox/store/coprocessor.ts'
@@ -287,3 +287,15 @@ describe('after a merge', () => {
 function isFence(effect: Effect): boolean {
   return effect.type === 'node' && effect.isFence
 }
+
+test('the session lookup of a CONNECT uses only reads that the read cache serves', () => {
+  const ranges = new Ranges()
+  ranges.apply(ALL, attach('known', 'n1', 1))
+  const reader = ranges.reader(ALL)
+  const uncached = [vi.spyOn(reader, 'getMany'), vi.spyOn(reader, 'cursor')]
+  const head = (name: string) =>
+    inboxCoprocessor.query({ type: 'head', key: key(name), wills: true }, reader, { nowMs: START_MS, boundary: ALL })
+  expect(head('known')).toMatchObject({ connection: 'n1/1/known' })
+  expect(head('unknown')).toBeNull()
+  for (const read of uncached) expect(read).not.toHaveBeenCalled()
+})
