@@ -151,8 +151,7 @@ export class Quotas implements QuotaIndex, MetricSource {
 
   #tickAt(tickAtMs: number): void {
     const { clock } = this.#options
-    const refillAtMs = this.#allocator.hasWaiters ? nextMultiple(clock.monotonic(), WAITING_REFILL_MS) : tickAtMs
-    this.#endTicks = atMonotonic(clock, Math.min(refillAtMs, tickAtMs), () => {
+    const run = (): void => {
       const nowMs = clock.monotonic()
       if (nowMs < tickAtMs) {
         this.#allocator.refillWaiting(nowMs)
@@ -162,7 +161,12 @@ export class Quotas implements QuotaIndex, MetricSource {
       for (const tenant of this.#stored?.changes() ?? []) this.#allocator.storedChanged(tenant)
       if (this.#allocator.tick(nowMs)) this.#sendReport(nowMs)
       this.#scheduleTick()
-    })
+    }
+    // A refill resumes waiting clients. On an aligned timer, their work would run back to back with the node's periodic
+    // work, and delay other tenants for longer (benchmark: `isolation tls-storm`).
+    this.#endTicks = this.#allocator.hasWaiters
+      ? clock.after(WAITING_REFILL_MS, run)
+      : atMonotonic(clock, tickAtMs, run)
   }
 
   #sendReport(nowMs: number): void {
