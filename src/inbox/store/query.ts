@@ -6,6 +6,7 @@
 import { compareBytes, earlierEnd, laterStart, within } from '../../kv/engine/bytes.ts'
 import type { Scan } from '../../kv/engine/engine.ts'
 import { readFirst, rowsOf } from '../../kv/engine/scan.ts'
+import { getMany } from '../../kv/range/boundary.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { InboxHead, InboxSubscription, PersistentMembers } from '../contract.ts'
 import type { InboxQueryResult, InboxRef, Location, Query } from './command.ts'
@@ -48,13 +49,8 @@ import {
 
 export function query(request: Query, reader: Reader, context: QueryContext): InboxQueryResult {
   switch (request.type) {
-    case 'head': {
-      if (isConnectorStart(request.key)) return null
-      if (request.wills && hasPendingWill(reader, request.key)) return 'will-pending'
-      const session = readSession(reader, request.key)
-      if (session === null || sessionEndMs(session) <= context.nowMs) return null
-      return headOf(request.key, session, readQueueState(reader, request.key)!)
-    }
+    case 'head':
+      return readHead(request, reader, context.nowMs)
     case 'open': {
       const session = readSession(reader, request.key)
       const owned =
@@ -148,9 +144,16 @@ function lastSequence(reader: Reader, prefix: Buffer): number {
   }
 }
 
-function hasPendingWill(reader: Reader, key: Uint8Array): boolean {
-  const numbers = reader.get(withKind(key, KIND_NUMBERS))
-  return numbers !== undefined && decodeNumbers(numbers).firing.length > 0
+/** Every CONNECT of a clean session runs this, so both records are fetched in one read (benchmark: `connect`). */
+function readHead({ key, wills }: Extract<Query, { type: 'head' }>, reader: Reader, nowMs: number): InboxQueryResult {
+  if (isConnectorStart(key)) return null
+  const kinds = wills ? [KIND_SESSION, KIND_NUMBERS] : [KIND_SESSION]
+  const keys = kinds.map((kind) => withKind(key, kind))
+  const [stored, numbers] = getMany(reader, keys)
+  if (numbers !== undefined && decodeNumbers(numbers).firing.length > 0) return 'will-pending'
+  const session = stored === undefined ? null : decodeSession(stored)
+  if (session === null || sessionEndMs(session) <= nowMs) return null
+  return headOf(key, session, readQueueState(reader, key)!)
 }
 
 /**

@@ -13,8 +13,8 @@ export interface Engine {
   /** The value of `key`, or undefined. */
   get(family: Family, key: Uint8Array): Uint8Array | undefined
   /**
-   * The values of `keys`, in the same order. An engine offers it if that is cheaper than one `get` per key. It is for
-   * keys that are read once, so it does not add them to a cache.
+   * The values of `keys`, in the same order. An engine offers it if that is cheaper than one `get` per key. Only a
+   * batch of one or two keys uses the read cache.
    */
   getMany?(family: Family, keys: readonly Uint8Array[]): (Uint8Array | undefined)[]
   /** Opens a cursor over a snapshot of [start, end). The caller must close it. */

@@ -71,8 +71,8 @@ export interface Coprocessor<Command, Response, Query, QueryResult, Effect> {
 export interface Reader {
   get(key: Uint8Array): Uint8Array | undefined
   /**
-   * Reads several keys at once, which is cheaper than one `get` per key. It bypasses the read cache, so use `get` for
-   * keys that are read repeatedly. This method is optional, so call it through the helper `getMany` in `boundary.ts`.
+   * Reads several keys at once, which is cheaper than one `get` per key. This method is optional, so call it through
+   * the helper `getMany` in `boundary.ts`.
    */
   getMany?(keys: readonly Uint8Array[]): (Uint8Array | undefined)[]
   cursor(bounds?: Bounds): Cursor

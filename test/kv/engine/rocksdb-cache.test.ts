@@ -150,6 +150,9 @@ test.each([1, 2, 3])('reads agree with the database during concurrent writes, se
       const key = name()
       const found = get(engine, key)
       expect([persisted.get(key), after.get(key)]).toContain(found)
+      const pair = [name(), name()]
+      for (const [i, value] of getMany(engine, pair).entries())
+        expect([persisted.get(pair[i]!), after.get(pair[i]!)]).toContain(value)
     }
     if (random.below(3) > 0) await done
     else await Promise.all([done, ...Array.from({ length: 3 }, () => engine.write({ writes: [], sync: false }))])
@@ -158,8 +161,24 @@ test.each([1, 2, 3])('reads agree with the database during concurrent writes, se
     for (let probe = 0; probe < 5; probe++) {
       const key = name()
       expect([key, get(engine, key)]).toEqual([key, persisted.get(key)])
+      const pair = [name(), name()]
+      expect(getMany(engine, pair)).toEqual(pair.map((each) => persisted.get(each)))
     }
   }
+  await engine.close()
+})
+
+test('a batched read of two keys is cached, including a missing key, and a larger one is not', async () => {
+  const engine = await RocksEngine.open({ path: newDirectory(MEMORY), tuning: SMALL })
+  const writes = ['a', 'b', 'c', 'd'].map((key) => ({ family: 'inbox' as Family, write: put(key, key) }))
+  await engine.write({ writes, sync: false })
+  // Each read from RocksDB returns a new buffer, so only the cache can return the same one twice.
+  const isCached = (keys: string[]) => {
+    const [, second, third] = [1, 2, 3].map(() => engine.getMany('inbox', keys.map(bytes))[0]!)
+    return second === third
+  }
+  expect(isCached(['a', 'missing'])).toBe(true)
+  expect(isCached(['b', 'c', 'd'])).toBe(false)
   await engine.close()
 })
 
@@ -172,6 +191,10 @@ function apply(model: Map<string, string>, write: Write): void {
 function get(engine: RocksEngine, key: string): string | undefined {
   const value = engine.get('inbox', bytes(key))
   return value === undefined ? undefined : text(value)
+}
+
+function getMany(engine: RocksEngine, keys: string[]): (string | undefined)[] {
+  return engine.getMany('inbox', keys.map(bytes)).map((value) => value && text(value))
 }
 
 function text(data: Uint8Array): string {

@@ -50,6 +50,11 @@ export interface RocksOptions extends DiskEngineOptions {
 /** The default values of the RocksDB engine's options. */
 const READ_CACHE_BYTES = 32 * 1024 * 1024
 const PREFETCH_FROM_BYTES = 256 * 1024 * 1024
+/**
+ * The largest batched read that uses the read cache. Such a batch is a lookup that tends to be repeated, like that of a
+ * reconnecting client. Larger batches read queued messages once, and would evict useful entries.
+ */
+const CACHED_BATCH_KEYS_MAX = 2
 /** The size in bytes of the cache for deduplicated values, which are stored once and referenced by many keys. */
 const SHARED_CACHE_BYTES = 4 * 1024 * 1024
 /**
@@ -176,17 +181,13 @@ export class RocksEngine extends DiskEngine implements Engine {
   }
 
   getMany(family: Family, keys: readonly Uint8Array[]): (Uint8Array | undefined)[] {
-    const options = { column: this.#column(family), valueEncoding: 'buffer' } as const
-    return this.#readConsistent(() => {
-      try {
-        return this.#binding.db_get_many_sync(this.#database, keys, options).map((stored, i) => {
-          if (stored === null) return this.#getStored(family, keys[i]!)
-          return stored === undefined ? undefined : this.#resolve(stored)
-        })
-      } catch (cause) {
-        throw readFailed(cause)
-      }
-    })
+    const cache = keys.length <= CACHED_BATCH_KEYS_MAX ? this.#cache.of(family) : undefined
+    if (cache === undefined) return this.#getManyStored(family, keys)
+    const known = keys.map((key) => cache.find(key))
+    if (known.every((entry) => entry !== undefined)) return known.map(({ value }) => value)
+    const values = this.#getManyStored(family, keys)
+    for (let i = 0; i < keys.length; i++) if (known[i] === undefined) cache.keep(keys[i]!, values[i])
+    return values
   }
 
   cursor(family: Family, bounds: Bounds): Cursor {
@@ -252,6 +253,20 @@ export class RocksEngine extends DiskEngine implements Engine {
       try {
         const stored = this.#binding.db_get_many_sync(this.#database, [key], options)[0]
         return stored === undefined ? undefined : this.#resolve(stored)
+      } catch (cause) {
+        throw readFailed(cause)
+      }
+    })
+  }
+
+  #getManyStored(family: Family, keys: readonly Uint8Array[]): (Uint8Array | undefined)[] {
+    const options = { column: this.#column(family), valueEncoding: 'buffer' } as const
+    return this.#readConsistent(() => {
+      try {
+        return this.#binding.db_get_many_sync(this.#database, keys, options).map((stored, i) => {
+          if (stored === null) return this.#getStored(family, keys[i]!)
+          return stored === undefined ? undefined : this.#resolve(stored)
+        })
       } catch (cause) {
         throw readFailed(cause)
       }
