@@ -23,6 +23,11 @@ const BYTES_MAX = 8 * 1024 * 1024
  * constantly therefore cannot displace the events of others.
  */
 const CLIENT_EVENTS_MAX = 50
+/**
+ * The most client-requested disconnects that are recorded per tenant and second. Recording all of them would make short
+ * connections slower (benchmark: `connect`), and would push other events out of the history within seconds.
+ */
+const REQUESTED_DISCONNECTS_MAX = 100
 /** Maximum bytes of events in one response. Further events are left for the next page. */
 const PAGE_BYTES = 1024 * 1024
 /** Routine events, such as connects, are recorded for this many ms after an operator last read the recent events. */
@@ -78,6 +83,8 @@ export class RecentEvents {
    * increasing across a restart.
    */
   #sequence: number
+  /** The number of disconnects that each tenant's clients requested in the current second. */
+  #requested = { second: 0, counts: new Map<string, number>() }
   #watchedUntilMs = 0
   #endWatch: (() => void) | null = null
 
@@ -85,7 +92,7 @@ export class RecentEvents {
     this.#bus = bus
     this.#clock = clock
     this.#sequence = Math.floor(clock.now()) * 1_000
-    bus.add({ name: 'recent-events', types: NOTABLE, report: (event) => this.#record(event) })
+    bus.add({ name: 'recent-events', types: NOTABLE, report: (event) => this.#recordNotable(event) })
   }
 
   /**
@@ -113,6 +120,17 @@ export class RecentEvents {
       types: ROUTINE,
       report: (event) => this.#recordRoutine(event),
     })
+  }
+
+  #recordNotable(event: BrokerEvent): void {
+    if (event.type === 'client.disconnected' && !isProblem(event)) {
+      const second = Math.floor(event.timeMs / 1_000)
+      if (second !== this.#requested.second) this.#requested = { second, counts: new Map() }
+      const count = this.#requested.counts.get(event.tenant) ?? 0
+      if (count === REQUESTED_DISCONNECTS_MAX) return
+      this.#requested.counts.set(event.tenant, count + 1)
+    }
+    this.#record(event)
   }
 
   #recordRoutine(event: BrokerEvent): void {

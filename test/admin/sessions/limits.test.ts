@@ -35,6 +35,21 @@ describe('recent events', () => {
     expect(read('acme').events.map(({ clientId }) => clientId)).toEqual(['seen'])
   })
 
+  test('keep 100 requested disconnects per tenant and second, and every other disconnect', async () => {
+    const { world, bus, read } = setUp()
+    const end = (tenant: string, client: string, initiator: string) =>
+      bus.report('client.disconnected', tenant as TenantId, client, 0, { reason: 'by-client', initiator })
+    for (let i = 0; i < 300; i++) end('acme', `device-${i}`, 'client')
+    end('acme', 'kicked', 'broker')
+    end('globex', 'quiet', 'client')
+    expect(read('acme').events).toHaveLength(101)
+    expect(read('acme', 'kicked').events).toHaveLength(1)
+    expect(read('globex').events).toHaveLength(1)
+    await world.run(1_000)
+    end('acme', 'later', 'client')
+    expect(read('acme', 'later').events).toHaveLength(1)
+  })
+
   test('of one tenant or client survive a flood from another', () => {
     const { bus, read, end } = setUp()
     end('acme', 'quiet')
