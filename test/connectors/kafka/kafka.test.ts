@@ -1,5 +1,4 @@
 /** The Kafka connector against a real Kafka. All these tests share one Kafka process, because its start is expensive. */
-import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { type AddressInfo, createServer, type Socket } from 'node:net'
@@ -115,8 +114,9 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
 
     test("chooses the partitions that Java's producer would", async () => {
       await Promise.all([createTopic('ours', 7), createTopic('theirs', 7)])
+      // The keys are distinct. Their lengths leave every remainder of the hash function's 4-byte blocks.
       const keys = numbers(200).map(
-        (index) => `${'é'.repeat(index % 5)}${randomBytes(index % 23).toString('hex')}${index}`,
+        (index) => `${index}${'abcdefghijklmnopqrstuvw'.slice(index % 23)}${'é'.repeat(index % 5)}`,
       )
       const { connection } = await open({ out: [{ filter: '#', topic: 'ours' }] })
       await connection.send(keys.map((key) => outbound(key, 'x')))
