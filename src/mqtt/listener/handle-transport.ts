@@ -19,6 +19,8 @@ const READ_BYTES = 64 * 1024
  * That covers 8 MiB, which is more than Linux's default limit for a receive buffer.
  */
 const FINAL_READS_MAX = 128
+/** The libuv status for the end of a stream. It is the same on every platform. */
+const UV_EOF = -4095
 const readBuffer = Buffer.allocUnsafeSlow(READ_BYTES)
 
 /**
@@ -180,6 +182,7 @@ function onClosed(this: Handle): void {
 
 /** Converts a libuv status to an error. Returns null for a normal end of stream. */
 function errorOf(status: number): Error | null {
+  if (status === UV_EOF) return null
   const code = getSystemErrorName(status)
-  return code === 'EOF' ? null : Object.assign(new Error(`read ${code}`), { code })
+  return Object.assign(new Error(`read ${code}`), { code })
 }

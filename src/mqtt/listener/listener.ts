@@ -19,7 +19,7 @@ import type {
 import { HandleTransport } from './handle-transport.ts'
 import type { Handoff } from './handoff.ts'
 import { type HandshakeFailure, type Origin, type Outcome, plainAddress, quoted } from './handshake.ts'
-import { type Handle, hookAccept, peerOf, socketOf } from './node-internals.ts'
+import { type Handle, hookAccept, peerOf, setKeepAlive, socketOf } from './node-internals.ts'
 import { SocketTransport } from './socket-transport.ts'
 import { Stages } from './stages.ts'
 import type { Port } from './tls-offload/messages.ts'
@@ -28,6 +28,8 @@ import { clearUnixPath } from './unix-path.ts'
 
 /** TCP keep-alive idle time. It detects dead peers that have disabled MQTT keep-alive. */
 const TCP_KEEPALIVE_SECONDS = 60
+/** On Linux, an accepted socket has the keep-alive settings of the listening socket. That saves four system calls. */
+const INHERITS_KEEPALIVE = process.platform === 'linux'
 const ERROR_LOG_MS = 10_000
 const nothing = () => {}
 const immediately = (accept: () => void) => accept()
@@ -204,6 +206,7 @@ export class OpenListener implements Listener {
         server.on('error', (error) => this.#onAcceptError(error))
         if (this.#context.bareHandles !== false) {
           const { pace = immediately } = this.#context
+          if (INHERITS_KEEPALIVE) setKeepAlive(server, TCP_KEEPALIVE_SECONDS)
           hookAccept(server, {
             pace,
             admit: (handle) => this.#admit(handle),
@@ -241,7 +244,7 @@ export class OpenListener implements Listener {
 
   #onHandle(handle: Handle): void {
     handle.setNoDelay?.(true)
-    handle.setKeepAlive?.(true, TCP_KEEPALIVE_SECONDS)
+    if (!INHERITS_KEEPALIVE) handle.setKeepAlive?.(true, TCP_KEEPALIVE_SECONDS)
     if (this.#offloads(handle)) return
     if (!this.#readsDirectly) return this.#onSocket(socketOf(handle))
     const peer = peerOf(handle)

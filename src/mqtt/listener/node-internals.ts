@@ -28,12 +28,12 @@ export interface Handle {
   shutdown(request: object): number
   close(closed?: (this: Handle) => void): void
   // The following TCP methods do not exist on the handle of a unix socket.
-  getpeername?(peer: { address?: string; port?: number }): number
+  getpeername?(peer: { address: string; port: number }): number
   setNoDelay?(on: boolean): number
   setKeepAlive?(on: boolean, idleSeconds: number): number
 }
 
-interface ServerHandle {
+interface ServerHandle extends Pick<Handle, 'setKeepAlive'> {
   onconnection?: (this: ServerHandle, status: number, client: Handle | undefined) => void
 }
 
@@ -66,7 +66,7 @@ const nothing = () => {}
  * wait for them.
  */
 export function hookAccept(server: Server, hooks: AcceptHooks): boolean {
-  const handle = (server as unknown as { _handle?: ServerHandle | null })._handle
+  const handle = handleOf(server)
   const original = handle?.onconnection
   if (!handle || typeof original !== 'function' || streams === null) return false
   let waiting = 0
@@ -87,6 +87,15 @@ export function hookAccept(server: Server, hooks: AcceptHooks): boolean {
   return true
 }
 
+/** Enables TCP keep-alive on a server's listening socket. It does nothing for a unix socket. */
+export function setKeepAlive(server: Server, idleSeconds: number): void {
+  handleOf(server)?.setKeepAlive?.(true, idleSeconds)
+}
+
+function handleOf(server: Server): ServerHandle | null | undefined {
+  return (server as unknown as { _handle?: ServerHandle | null })._handle
+}
+
 /** Wraps a handle in a paused socket. `onread` is the option of the same name in `net.connect`. */
 export function socketOf(handle: Handle, onread?: OnReadOpts): Socket {
   const options = { handle, pauseOnCreate: true, ...(onread && { onread }) }
@@ -94,8 +103,9 @@ export function socketOf(handle: Handle, onread?: OnReadOpts): Socket {
 }
 
 /** The remote address of the connection; empty for a unix socket and for a connection that is already reset. */
-export function peerOf(handle: Handle): { address?: string; port?: number } {
-  const peer = {}
+export function peerOf(handle: Handle): { address: string; port: number } {
+  // Node.js fills in existing properties faster than it adds new ones (benchmark: `connect`).
+  const peer = { address: '', family: '', port: 0 }
   handle.getpeername?.(peer)
   return peer
 }

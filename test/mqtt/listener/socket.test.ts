@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { existsSync, writeFileSync } from 'node:fs'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { createServer, type Server } from 'node:net'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
@@ -50,6 +50,24 @@ describe.each([
     expect(context.admission.open).toBe(0)
     expect(listener.counters.open).toBe(0)
   })
+
+  test.runIf(process.platform === 'linux')(
+    'an idle connection is probed with TCP keep-alive after a minute',
+    async () => {
+      const { listener, seen } = await open({}, { bareHandles })
+      const client = dial(listener)
+      await until(() => seen.length === 1 && client.socket.localPort)
+      const hex = (port: number) => port.toString(16).toUpperCase().padStart(4, '0')
+      const sockets = readFileSync('/proc/net/tcp', 'utf8')
+      // After the addresses come the state (01: established), the queues, and the timer (02: keep-alive) with its time left.
+      const row = new RegExp(`:${hex(listener.port)} \\w+:${hex(client.socket.localPort!)} 01 \\S+ 02:(\\w+)`).exec(
+        sockets,
+      )
+      const secondsLeft = Number.parseInt(row![1]!, 16) / 100
+      expect(secondsLeft).toBeGreaterThan(30)
+      expect(secondsLeft).toBeLessThan(70)
+    },
+  )
 
   test('reads of many clients do not mix', async () => {
     const { listener, seen } = await open({}, { bareHandles })

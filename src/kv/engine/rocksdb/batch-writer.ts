@@ -94,10 +94,7 @@ export class RocksBatchWriter implements BatchWriter {
   }
 
   getInternal(key: Uint8Array): Uint8Array | undefined {
-    return binding.db_get_many_sync(this.#database, [key], {
-      column: this.#internal.column,
-      valueEncoding: 'buffer',
-    })[0]
+    return binding.db_get_many_sync(this.#database, [key], this.#internal)[0]
   }
 
   putInternal(key: Uint8Array, value: Uint8Array): void {

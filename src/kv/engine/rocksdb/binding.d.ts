@@ -71,7 +71,7 @@ declare module 'rocksdb/binding.js' {
     db_get_many_sync(
       database: Database,
       keys: readonly [Uint8Array],
-      options: { column: Column; valueEncoding: 'buffer' },
+      options: { column: Column },
     ): [Uint8Array | undefined]
     /**
      * Reads the values of several keys at once. Once the values read exceed 2 GiB, the remaining keys are skipped and
@@ -80,7 +80,7 @@ declare module 'rocksdb/binding.js' {
     db_get_many_sync(
       database: Database,
       keys: readonly Uint8Array[],
-      options: { column: Column; valueEncoding: 'buffer' },
+      options: { column: Column },
     ): (Uint8Array | undefined | null)[]
     /** Deletes [gte, lt) with one range tombstone, as a separate unsynced write. */
     db_clear(database: Database, options: { column: Column; gte: Uint8Array; lt: Uint8Array }): void

@@ -248,7 +248,7 @@ export class RocksEngine extends DiskEngine implements Engine {
   }
 
   #getStored(family: Family, key: Uint8Array): Uint8Array | undefined {
-    const options = { column: this.#column(family), valueEncoding: 'buffer' } as const
+    const options = { column: this.#column(family) }
     return this.#readConsistent(() => {
       try {
         const stored = this.#binding.db_get_many_sync(this.#database, [key], options)[0]
@@ -260,7 +260,7 @@ export class RocksEngine extends DiskEngine implements Engine {
   }
 
   #getManyStored(family: Family, keys: readonly Uint8Array[]): (Uint8Array | undefined)[] {
-    const options = { column: this.#column(family), valueEncoding: 'buffer' } as const
+    const options = { column: this.#column(family) }
     return this.#readConsistent(() => {
       try {
         return this.#binding.db_get_many_sync(this.#database, keys, options).map((stored, i) => {
@@ -279,7 +279,7 @@ export class RocksEngine extends DiskEngine implements Engine {
     const key = sharedKeyOf(reference)
     const known = this.#sharedValues.find(key)?.value
     if (known !== undefined) return known
-    const options = { column: this.#columns[INTERNAL_FAMILY]!, valueEncoding: 'buffer' } as const
+    const options = { column: this.#columns[INTERNAL_FAMILY]! }
     const value = this.#binding.db_get_many_sync(this.#database, [key], options)[0]
     if (value === undefined)
       throw readFailed(new Error('a key refers to a deduplicated value that is missing from the database'))
