@@ -1,5 +1,6 @@
 import { defineConfig } from 'vitest/config'
 import { BaseSequencer, type TestSpecification } from 'vitest/node'
+import { plainExports } from './plain-exports.ts'
 
 /**
  * Test files that are short but run for minutes. Vitest starts the largest files first, so these would start last and
@@ -16,9 +17,16 @@ class SlowFilesFirst extends BaseSequencer {
 }
 
 export default defineConfig({
+  plugins: [plainExports],
   test: {
-    // The simulations allocate many short-lived objects, and run faster with a larger young generation.
-    execArgv: ['--min-semi-space-size=64', '--max-semi-space-size=128'],
+    execArgv: [
+      // The simulations allocate many short-lived objects, and run faster with a larger young generation.
+      '--min-semi-space-size=64',
+      '--max-semi-space-size=128',
+      // A worker runs hundreds of files. It should neither collect its large heap often nor compile the broker twice.
+      '--initial-old-space-size=512',
+      '--no-flush-bytecode',
+    ],
     sequence: { sequencer: SlowFilesFirst },
   },
 })
