@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { createServer, type Server } from 'node:net'
 import { join } from 'node:path'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { Admission, openListeners } from '../../../src/mqtt/listener/index.ts'
 import { hookAccept } from '../../../src/mqtt/listener/node-internals.ts'
 import { cleanup, dial, listenerContext, listenerOptions, open, temporaryDirectory, until } from './harness.ts'
@@ -58,12 +58,11 @@ describe.each([
       const client = dial(listener)
       await until(() => seen.length === 1 && client.socket.localPort)
       const hex = (port: number) => port.toString(16).toUpperCase().padStart(4, '0')
-      const sockets = readFileSync('/proc/net/tcp', 'utf8')
       // After the addresses come the state (01: established), the queues, and the timer (02: keep-alive) with its time left.
-      const row = new RegExp(`:${hex(listener.port)} \\w+:${hex(client.socket.localPort!)} 01 \\S+ 02:(\\w+)`).exec(
-        sockets,
-      )
-      const secondsLeft = Number.parseInt(row![1]!, 16) / 100
+      const row = new RegExp(`:${hex(listener.port)} \\w+:${hex(client.socket.localPort!)} 01 \\S+ 02:(\\w+)`)
+      // A read of the socket table may skip rows while other sockets open and close.
+      const [, ticksLeft] = await vi.waitUntil(() => row.exec(readFileSync('/proc/net/tcp', 'utf8')), 20_000)
+      const secondsLeft = Number.parseInt(ticksLeft!, 16) / 100
       expect(secondsLeft).toBeGreaterThan(30)
       expect(secondsLeft).toBeLessThan(70)
     },
