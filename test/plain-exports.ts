@@ -1,7 +1,7 @@
 import type { Plugin } from 'vitest/config'
 
 /**
- * Vitest turns every export into a getter, which V8 cannot inline across modules. This code runs at the end of each
+ * Vitest turns every export into a getter, which is slower to read than a value. This code runs at the end of each
  * module and replaces the getters with their values. `__vite_ssr_exports__` is Vite's name for the module's exports.
  * The second statement makes the object a prototype, so that V8 stores it in its fast form.
  */
