@@ -17,6 +17,7 @@ const THREADS = [
   'auth/hash-threads/worker',
 ]
 const PROCESSES = {
+  'loadgen/fleet/main': 'src/loadgen/fleet/main.ts',
   'mqtt/listener/tls-offload/main': 'src/mqtt/listener/tls-offload/main.ts',
   'node/workers/main': 'src/node/workers/main.ts',
 }

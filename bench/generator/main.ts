@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto'
 import { cleanUp } from '../../src/loadgen/cleanup.ts'
 import { runConnect, runIdle } from '../../src/loadgen/connects.ts'
-import type { Context, Scenario } from '../../src/loadgen/context.ts'
+import { type Context, nodeOptions, type Scenario } from '../../src/loadgen/context.ts'
 import { setOnLost } from '../../src/loadgen/link.ts'
 import { Meter } from '../../src/loadgen/meter.ts'
 import { runPersistentOffline } from '../../src/loadgen/offline.ts'
@@ -65,7 +65,9 @@ async function start({ spec, target, run }: Order): Promise<Measured> {
   }
   const measured = await scenario(context)
   // The cleanup would take over the sessions of subscribers that are still connected.
-  const remaining = onlineSessionScenarios.includes(spec.scenario) ? null : await cleanUp(context)
+  const remaining = onlineSessionScenarios.includes(spec.scenario)
+    ? null
+    : await cleanUp(nodeOptions(context), context.leftovers)
   if (remaining !== null) throw remaining.error
   return measured
 }

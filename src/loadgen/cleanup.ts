@@ -1,11 +1,14 @@
 /** Cleans up after a benchmark run, by removing the persistent sessions and retained messages that it created. */
 import { disconnectPacket, encodePublish } from './codec.ts'
-import { type Context, forEachBounded, nodeOptions, untilDone } from './context.ts'
+import { type Context, forEachBounded, sleep, untilDone } from './context.ts'
 import { Link, type LinkOptions } from './link.ts'
+import { loopbackSource } from './source-address.ts'
 
 /** Most retained messages that are being cleared at a time. */
 const clearsInFlightMax = 256
 const stallMs = 5000
+/** Maximum time to wait for a free source port. A closed port stays in TIME_WAIT for a minute. */
+const portWaitSecondsMax = 70
 
 /** The numbers of sessions and retained messages that {@link cleanUp} failed to remove, and the first error. */
 export interface Remaining {
@@ -18,15 +21,18 @@ export interface Remaining {
  * Removes the persistent sessions and retained messages that a benchmark run left behind. Call it after the run's
  * clients have disconnected. Returns null if everything was removed.
  */
-export async function cleanUp(context: Context): Promise<Remaining | null> {
-  const { sessions, retained } = context.leftovers
-  const nodes = new Failover(nodeOptions(context))
+export async function cleanUp(
+  brokers: readonly LinkOptions[],
+  { sessions, retained }: Context['leftovers'],
+): Promise<Remaining | null> {
+  const nodes = new Failover(brokers)
   let sessionsLeft = 0
-  await forEachBounded(sessions, async ({ clientId, node }) => {
+  await forEachBounded(sessions, async ({ clientId, node }, i) => {
     // Delete the persistent session by connecting with the same client id and a clean session, and then disconnecting.
     const removed = await nodes.attempt(node, async (options) => {
-      const link = new Link({ ...options, clientId })
-      await link.open()
+      const localAddress = loopbackSource(options.host, i)
+      const link = new Link({ ...options, clientId, ...(localAddress === undefined ? {} : { localAddress }) })
+      await openWhenPortIsFree(link)
       await link.close(disconnectPacket)
     })
     if (!removed) sessionsLeft++
@@ -37,6 +43,17 @@ export async function cleanUp(context: Context): Promise<Remaining | null> {
     (await nodes.attempt(0, (options) => new Cleaner({ ...options, clientId: `${options.clientId}x` }).clear(topics)))
   if (sessionsLeft === 0 && cleared) return null
   return { sessions: sessionsLeft, retained: cleared ? 0 : topics.length, error: nodes.firstError }
+}
+
+async function openWhenPortIsFree(link: Link): Promise<void> {
+  for (let seconds = 0; ; seconds++) {
+    try {
+      return await link.open()
+    } catch (error) {
+      if (seconds === portWaitSecondsMax || !String(error).includes('EADDRNOTAVAIL')) throw error
+      await sleep(1000)
+    }
+  }
 }
 
 /**
@@ -80,7 +97,7 @@ class Cleaner extends Link {
   #rejected = 0
 
   async clear(topics: readonly string[]): Promise<void> {
-    await this.open()
+    await openWhenPortIsFree(this)
     this.#topics = topics
     this.onChunkEnd()
     await untilDone(
@@ -103,8 +120,8 @@ class Cleaner extends Link {
     const end = Math.min(this.#topics.length, this.#acked + Math.min(clearsInFlightMax, this.receiveMaximum))
     for (; this.#sent < end; this.#sent++) {
       const topic = this.#topics[this.#sent]!
-      const packet = encodePublish({ version, qos: 1, retain: true, topic, payload: new Uint8Array(0) })
-      packet.writeUInt16BE((this.#sent % 65_535) + 1, packet.length - (version === 5 ? 3 : 2))
+      const packetId = (this.#sent % 65_535) + 1
+      const packet = encodePublish({ version, qos: 1, retain: true, topic, payload: new Uint8Array(0), packetId })
       this.append(packet, 0, packet.length)
     }
     this.flush()

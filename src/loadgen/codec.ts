@@ -15,6 +15,7 @@ export const PUBREC = 5
 export const PUBREL = 6
 export const PUBCOMP = 7
 export const SUBACK = 9
+export const PINGRESP = 13
 
 /**
  * Size of the stamp at the start of every payload, little-endian: publisher u32, sequence u32, time u32 in us, 4 unused
@@ -29,7 +30,7 @@ export interface ConnectOptions {
   clean: boolean
   /** The Session Expiry Interval (MQTT 5 only). With 0, the session ends when the connection closes. */
   sessionExpirySeconds?: number
-  will?: { topic: string; payload: string; qos: Qos }
+  will?: { topic: string; payload: string; qos: Qos; retain?: boolean }
   username?: string
   password?: Buffer
   /** Default 0, which turns keep-alive off. */
@@ -41,7 +42,7 @@ export function encodeConnect(options: ConnectOptions): Buffer {
   const { version, clientId, clean, will, username, password, keepAliveSeconds = 0 } = options
   const v5 = version === 5
   const login = (username === undefined ? 0 : 0x80) | (password === undefined ? 0 : 0x40)
-  const flags = (clean ? 0x02 : 0) | (will ? 0x04 | (will.qos << 3) : 0) | login
+  const flags = (clean ? 0x02 : 0) | (will ? 0x04 | (will.qos << 3) | (will.retain ? 0x20 : 0) : 0) | login
   const expiry = options.sessionExpirySeconds ?? 0
   const properties = v5 ? (expiry > 0 ? [5, 0x11, ...u32(expiry)] : [0]) : []
   const body = [
@@ -74,15 +75,13 @@ export interface PublishOptions {
   retain: boolean
   topic: string
   payload: Uint8Array
+  /** For QoS 1 and 2. Default 0, which `PublishRing.stamp` replaces just before the packet is sent. */
+  packetId?: number
 }
 
-/**
- * Encodes a PUBLISH. For QoS 1 and 2, the packet id is written as 0. `PublishRing.stamp` sets the real id just before
- * the packet is sent.
- */
 export function encodePublish(options: PublishOptions): Buffer {
-  const { version, qos, retain, topic, payload } = options
-  const middle = Buffer.from([...(qos > 0 ? [0, 0] : []), ...(version === 5 ? [0] : [])])
+  const { version, qos, retain, topic, payload, packetId = 0 } = options
+  const middle = Buffer.from([...(qos > 0 ? [packetId >> 8, packetId & 255] : []), ...(version === 5 ? [0] : [])])
   return packet(0x30 | (qos << 1) | (retain ? 1 : 0), Buffer.concat([text(topic), middle, payload]))
 }
 
@@ -98,7 +97,13 @@ export function writeAck(into: Uint8Array, at: number, type: number, packetId: n
   return at + 4
 }
 
-export interface RingOptions extends Omit<PublishOptions, 'topic' | 'payload'> {
+export function encodeAck(type: number, packetId: number): Buffer {
+  const ack = Buffer.allocUnsafe(4)
+  writeAck(ack, 0, type, packetId)
+  return ack
+}
+
+export interface RingOptions extends Omit<PublishOptions, 'topic' | 'payload' | 'packetId'> {
   /**
    * The payload size in bytes. It must be at least `STAMP_BYTES`, to hold the publisher, sequence number and send time.
    */

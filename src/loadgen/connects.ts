@@ -8,13 +8,8 @@ import { type Context, closeAll, forEachBounded, linkOptions, noMessages, sleep 
 import { clockMicros } from './latency.ts'
 import { Link } from './link.ts'
 import { rssMib } from './proc.ts'
+import { loopbackSource } from './source-address.ts'
 import type { Measured } from './spec.ts'
-
-/**
- * Spreads connections over source addresses, because each has only 28,000 ports and a closed port stays in TIME_WAIT
- * for a minute.
- */
-const sourceAddresses = 200
 
 /**
  * Runs the connection rate benchmark. Each of `inFlight` concurrent clients repeatedly connects, waits for CONNACK and
@@ -94,9 +89,6 @@ async function timedOpen(context: Context, link: Link): Promise<void> {
 function newLink(context: Context, i: number): Link {
   const { will } = context.spec
   const options = linkOptions(context, `c${i}`, 'publisher', i)
-  // Use multiple loopback source addresses only on Linux. Other systems do not assign all of 127.0.0.0/8 to the
-  // loopback interface.
-  const isLoopback = process.platform === 'linux' && /^127(\.\d+){3}$/.test(options.host)
-  const local = isLoopback ? { localAddress: `127.0.1.${1 + (i % sourceAddresses)}` } : {}
-  return new Link({ ...options, will, ...local })
+  const localAddress = loopbackSource(options.host, i)
+  return new Link({ ...options, will, ...(localAddress === undefined ? {} : { localAddress }) })
 }

@@ -353,6 +353,6 @@ export class Link implements Received {
  * Formats a response code from the broker in hexadecimal, followed by its name.
  * @param reasonCode the MQTT 5 equivalent of `code`, used to look up the name
  */
-function describeCode(code: number, reasonCode = code): string {
+export function describeCode(code: number, reasonCode = code): string {
   return `0x${code.toString(16)} (${reasonName(reasonCode)})`
 }

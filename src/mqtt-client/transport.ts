@@ -60,11 +60,17 @@ export async function openSocket(url: URL, { tls, caSetting }: TransportOptions,
 }
 
 /** Starts connecting. `opened` is the name of the event that the socket emits once it is writable. */
-async function startConnecting(url: URL, tls: TransportOptions['tls']): Promise<{ socket: Duplex; opened: string }> {
+export async function startConnecting(
+  url: URL,
+  tls: TransportOptions['tls'],
+  localAddress?: string,
+): Promise<{ socket: Duplex; opened: string }> {
+  const source = localAddress === undefined ? {} : { localAddress }
   const { host, port } = hostAndPort(url)
   if (url.protocol === 'mqtt+unix:')
     return { socket: connectSocket(decodeURIComponent(url.pathname)), opened: 'connect' }
-  if (url.protocol === 'mqtt:') return { socket: connectSocket({ host, port, noDelay: true }), opened: 'connect' }
+  if (url.protocol === 'mqtt:')
+    return { socket: connectSocket({ host, port, noDelay: true, ...source }), opened: 'connect' }
   if (url.protocol === 'mqtts:') {
     return {
       socket: connectTls({
@@ -73,13 +79,14 @@ async function startConnecting(url: URL, tls: TransportOptions['tls']): Promise<
         servername: isIP(host) === 0 ? host : '',
         ALPNProtocols: ['mqtt'],
         ...tls,
+        ...source,
       }).setNoDelay(),
       opened: 'secureConnect',
     }
   }
   const { createWebSocketStream, WebSocket } = await import('ws')
   const address = `${url.protocol}//${url.hostname}:${port}${url.pathname === '/' ? '/mqtt' : url.pathname}${url.search}`
-  const socket = new WebSocket(address, 'mqtt', { ...tls, perMessageDeflate: false })
+  const socket = new WebSocket(address, 'mqtt', { ...tls, ...source, perMessageDeflate: false })
   const stream = createWebSocketStream(socket)
   socket.once('open', () => stream.emit('open'))
   return { socket: stream, opened: 'open' }

@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { connectAsync } from 'mqtt'
 import { afterAll, beforeAll, describe, test, vi } from 'vitest'
 import { run } from '../../src/cli/index.ts'
+import type { FleetResult } from '../../src/loadgen/fleet/result.ts'
 import type { BenchResult } from '../../src/loadgen/remote/result.ts'
 import { runCli, spawnCli } from '../cli/run-cli.ts'
 import { hasMosquittoBroker, Program } from '../clients/programs.ts'
@@ -21,7 +22,7 @@ const INTACT = { lost: 0, duplicated: 0, outOfOrder: 0, rejected: 0, cleanedUp: 
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-bench-'))
 afterAll(() => rmSync(directory, { recursive: true, force: true }))
 
-async function bench(...args: string[]): Promise<BenchResult> {
+async function bench<Result = BenchResult>(...args: string[]): Promise<Result> {
   const { code, stdout, stderr } = await runCli(['bench', ...args, '--json'])
   if (code !== 0) throw new Error(`Exit code ${code}: ${stderr}`)
   return JSON.parse(stdout)
@@ -75,6 +76,28 @@ describe.concurrent('against FlockMQ', () => {
     expect(html).toContain('&#60;script&#62;&#38;/')
     expect(html).not.toMatch(/<script|src=|href=/)
     expect(html + JSON.stringify(result)).not.toContain(PASSWORD)
+  })
+
+  test('a fleet comes online over all transports, reaches its back end, and leaves nothing', async ({ expect }) => {
+    const { cert, key } = authority.issue('device', '/CN=device')
+    const tlsPort = broker.listeners.find(({ type }) => type === 'tls')!.address.replace(/.*:/, '')
+    const urls = [tcp, `ws://127.0.0.1:${broker.wsPort}/mqtt`, `mqtts://127.0.0.1:${tlsPort}`]
+    const report = join(directory, 'fleet.html')
+    const result = await bench<FleetResult>(
+      ...'fleet -n 6 --arrival 1 --interval 1 --seconds 6 --back-end --mqtt-version 5'.split(' '),
+      ...urls.flatMap((url) => ['--url', url]),
+      ...[...LOGIN, '--ca', authority.ca.cert, '--cert', cert, '--key', key, '--report', report],
+    )
+    expect(result).toMatchObject({ online: 6, attempts: 6, disconnects: 0, outages: [], cleanedUp: true })
+    expect(result.backEnd).toMatchObject({ statuses: 6, lost: 0, disconnects: 0 })
+    expect(result.backEnd?.received).toBeGreaterThan(0)
+    expect(result.allOnlineSeconds).toBeGreaterThan(0.8)
+    expect(result.timeline.at(-1)).toMatchObject({ online: 6 })
+    const html = readFileSync(report, 'utf8')
+    expect(html.match(/<path class="s\d" d="M[\d. HLM]+"/g)).toHaveLength(7)
+    expect(html + JSON.stringify(result)).not.toContain(PASSWORD)
+    expect(await listing('retained')).not.toContain(result.topicPrefix)
+    await vi.waitFor(async () => expect(await listing('sessions')).not.toContain(result.clientIdPrefix))
   })
 
   test('persistent-offline delivers every message and leaves no session', async ({ expect }) => {
@@ -166,6 +189,12 @@ test.for([
   ['pairs -P secret', 'A password needs --user'],
   ['pairs --report .', 'it is a directory'],
   ['idle --qos 1', '--qos does not apply to the idle scenario'],
+  ['pairs --arrival 1', '--arrival does not apply to the pairs scenario'],
+  ['pairs --back-end', '--back-end applies only to the fleet scenario'],
+  ['fleet --rate 5', '--rate does not apply to the fleet scenario'],
+  ['fleet --connect-rate 5', 'use --arrival'],
+  ['fleet --arrival 1m', '--seconds (30) must be more than --arrival (60)'],
+  ['fleet --source-address here', 'is not an IP address'],
   ['retained --qos 0', 'needs --qos 1 or 2'],
   ['retained --messages 5', 'must not exceed --messages'],
 ])('bench %s is a usage error', async ([line, message], { expect }) => {

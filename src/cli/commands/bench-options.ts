@@ -28,6 +28,19 @@ const BENCH_SCENARIOS = {
   },
   connect: { about: 'connect and disconnect repeatedly', defaults: { inFlight: 64, warmup: 1, seconds: 10 } },
   idle: { about: 'open connections and hold them', defaults: { connections: 1000, inFlight: 64, seconds: 10 } },
+  fleet: {
+    about: 'devices with sessions and wills arrive, send messages, and retry after any failure',
+    defaults: {
+      connections: 1000,
+      arrival: 5,
+      interval: 10,
+      timeout: 15,
+      retryPause: 5,
+      payload: 100,
+      seconds: 30,
+      processes: 1,
+    },
+  },
 } as const
 
 /** The numeric flags of `flockmq bench`. Each entry has the flag, its minimum, its maximum and its help text. */
@@ -36,7 +49,7 @@ const NUMBERS = [
     '-n, --connections <n>',
     1,
     100_000,
-    'pairs; subscribers in fan-out; publishers in fan-in and shared; clients in idle',
+    'pairs; subscribers in fan-out; publishers in fan-in and shared; clients in idle; devices in fleet',
   ],
   ['-q, --qos <level>', 0, 2, 'quality of service'],
   ['--payload <n>', 16, 16_000_000, 'payload size in bytes'],
@@ -47,6 +60,11 @@ const NUMBERS = [
   ['--group <n>', 1, 1000, 'subscribers in shared'],
   ['--messages <n>', 1, 1_000_000, 'messages per session in persistent-offline; in total in retained'],
   ['--connect-rate <n>', 1, 100_000, 'ramp up with at most this many new connections per second'],
+  ['--arrival <seconds>', 0, 3600, 'in fleet, the time over which the devices start'],
+  ['--interval <seconds>', 0, 3600, 'in fleet, the time between the messages of a device; 0 sends none'],
+  ['--timeout <seconds>', 1, 600, 'in fleet, how long a device waits for a reply'],
+  ['--retry-pause <seconds>', 0, 600, 'in fleet, the longest pause before a device retries; 0 retries immediately'],
+  ['--processes <n>', 1, 64, 'in fleet, the minimum number of processes that run the devices'],
 ] as const
 
 export function addBench(program: Command, finish: (exitCode: number) => void): void {
@@ -68,6 +86,12 @@ export function addBench(program: Command, finish: (exitCode: number) => void): 
   }
   const scenarios = Object.entries(BENCH_SCENARIOS).map(([name, { about }]) => `  ${name.padEnd(20)}${about}`)
   command
+    .option('--clean', 'in fleet, use clean sessions')
+    .option(
+      '--back-end',
+      'in fleet, add a persistent subscriber of all data and status topics, and count lost messages',
+    )
+    .option('--source-address <ip>', 'in fleet, a local address to connect from; repeat it for more ports', collect)
     .option('--topic-prefix <topic>', 'first levels of every topic', 'bench')
     .option('--id-prefix <text>', 'start of every client id', 'bench')
     .option('--report <file>', 'write an HTML report with throughput and latency plots')
@@ -80,11 +104,12 @@ export function addBench(program: Command, finish: (exitCode: number) => void): 
         'flockmq bench pairs --url mqtt://127.0.0.1:1883',
         'flockmq bench latency --url mqtt://n1.example --url mqtt://n2.example --rate 5000 -q 1 --report run.html',
         'flockmq bench idle --url mqtts://broker.example --ca ca.pem -u alice --password -n 10k --connect-rate 500',
+        'flockmq bench fleet --url mqtt://n1.example --url mqtt://n2.example -n 30k --seconds 3m --back-end',
       ),
     )
     .action(async (scenario, flags) => {
-      const { bench } = await import('./bench.ts')
       const { defaults } = BENCH_SCENARIOS[scenario as keyof typeof BENCH_SCENARIOS]
-      finish(await bench(scenario, defaults, flags))
+      if (scenario === 'fleet') finish(await (await import('./bench-fleet.ts')).benchFleet(defaults, flags))
+      else finish(await (await import('./bench.ts')).bench(scenario, defaults, flags))
     })
 }

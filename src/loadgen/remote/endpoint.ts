@@ -5,8 +5,6 @@ import { formatAddress, hostAndPort, openSocket, type TransportOptions } from '.
 import type { LinkOptions } from '../link.ts'
 import type { Spec } from '../spec.ts'
 
-const keepAliveSeconds = 60
-
 /** A broker, or one node of a cluster, and how to log in to it. */
 export interface Endpoint extends Pick<Connect, 'username' | 'password'> {
   url: URL
@@ -17,7 +15,12 @@ export interface Endpoint extends Pick<Connect, 'username' | 'password'> {
  * Makes one test connection, so that a wrong address or password fails before any load is sent. Also checks that the
  * broker's limits allow the workload in `spec`. Returns the connection options for the load test.
  */
-export async function probeEndpoint(endpoint: Endpoint, spec: Spec, clientId: string): Promise<Partial<LinkOptions>> {
+export async function probeEndpoint(
+  endpoint: Endpoint,
+  spec: Spec,
+  clientId: string,
+  keepAliveSeconds = 60,
+): Promise<Partial<LinkOptions>> {
   const { url, transport, username, password } = endpoint
   const connect: Connect = {
     type: 'connect',

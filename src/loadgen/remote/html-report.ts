@@ -4,6 +4,7 @@
 import { escapeText } from '../../base/escape.ts'
 import {
   type BenchResult,
+  type BenchRun,
   countsConnections,
   formatCount,
   formatMicros,
@@ -26,19 +27,38 @@ path { fill: none; stroke: currentColor; stroke-width: 2; stroke-linejoin: round
 rect { fill: #8882 } .legend { margin: 0 } .legend span { margin-right: 1rem; font-weight: 600 }
 .s0 { color: var(--s0) } .s1 { color: var(--s1) } path.s1 { stroke-dasharray: 5 5 } .s2 { color: var(--s2) }`
 
-interface Plot {
+/** One interval of a plot's time axis. */
+type Interval = Pick<Sample, 'at' | 'seconds'> & Partial<Pick<Sample, 'phase'>>
+
+export interface Plot<Step = Sample> {
   title: string
   /**
    * The lines of the plot, by name. Each function returns its line's value for a sample, or undefined to leave a gap.
    */
-  lines: Record<string, (sample: Sample) => number | undefined>
+  lines: Record<string, (sample: Step) => number | undefined>
   format(value: number): string
 }
 
+export const latencyPlot: Plot<Pick<Sample, 'latencyMicros'>> = {
+  title: 'Latency',
+  lines: { p50: (s) => s.latencyMicros?.p50, p99: (s) => s.latencyMicros?.p99, max: (s) => s.latencyMicros?.max },
+  format: formatMicros,
+}
+
 export function htmlReport(result: BenchResult): string {
+  return htmlPage(result, summaryRows(result), plotsOf(result), result.timeline)
+}
+
+export function htmlPage<Step extends Interval>(
+  result: BenchRun,
+  summary: readonly [string, string][],
+  plots: readonly Plot<Step>[],
+  samples: readonly Step[],
+): string {
+  const isShaded = samples.some(({ phase }) => phase === 'measuring')
   const title = escapeHtml(`flockmq bench ${result.scenario}`)
   const rows: [string, string][] = [
-    ...summaryRows(result),
+    ...summary,
     ['brokers', result.urls.join(', ')],
     ['started', result.startedAt],
     ['settings', formatSettings(result)],
@@ -55,10 +75,8 @@ export function htmlReport(result: BenchResult): string {
 <table>
 ${rows.map(([name, value]) => `<tr><th>${escapeHtml(name)}</th><td>${escapeHtml(value)}</td></tr>`).join('\n')}
 </table>
-<p>The shaded part of each plot is the measured window.</p>
-${plotsOf(result)
-  .map((plot) => renderPlot(plot, result.timeline))
-  .join('\n')}
+${isShaded ? '<p>The shaded part of each plot is the measured window.</p>' : ''}
+${plots.map((plot) => renderPlot(plot, samples)).join('\n')}
 </html>
 `
 }
@@ -71,15 +89,14 @@ function plotsOf({ scenario }: BenchResult): Plot[] {
         lines: { received: (s) => s.receivedPerSecond, sent: (s) => s.sentPerSecond },
         format: formatCount,
       }
-  const latency: Plot = {
-    title: 'Latency',
-    lines: { p50: (s) => s.latencyMicros?.p50, p99: (s) => s.latencyMicros?.p99, max: (s) => s.latencyMicros?.max },
-    format: formatMicros,
-  }
-  return [throughput, latency, { title: 'Clients', lines: { connected: (s) => s.connections }, format: formatCount }]
+  return [
+    throughput,
+    latencyPlot,
+    { title: 'Clients', lines: { connected: (s) => s.connections }, format: formatCount },
+  ]
 }
 
-function renderPlot({ title, lines, format }: Plot, samples: readonly Sample[]): string {
+function renderPlot<Step extends Interval>({ title, lines, format }: Plot<Step>, samples: readonly Step[]): string {
   const readers = Object.values(lines)
   const highest = samples.reduce((most, sample) => Math.max(most, ...readers.map((read) => read(sample) ?? 0)), 5)
   const yTicks = ticks(highest)

@@ -2,14 +2,18 @@
 import type { Latency, ScenarioName } from '../spec.ts'
 import type { Sample } from './timeline.ts'
 
-export interface BenchResult {
-  scenario: ScenarioName
+/** What was run. */
+export interface BenchRun<Scenario extends string = string> {
+  scenario: Scenario
   urls: string[]
   startedAt: string
   /** The settings that the benchmark scenario used. Each key is a command-line flag's name in camel case. */
-  settings: Record<string, string | number>
+  settings: Record<string, string | number | true>
   topicPrefix: string
   clientIdPrefix: string
+}
+
+export interface BenchResult extends BenchRun<ScenarioName> {
   /** The duration of the measurement. `received`, `receivedPerSecond` and the latency cover only this period. */
   seconds: number
   /**
@@ -56,11 +60,7 @@ export function summaryRows(result: BenchResult): [string, string][] {
   const rows: [string, string][] = [
     ['throughput', `${formatCount(result.receivedPerSecond)} ${connects ? 'connections' : 'messages'}/s (${total})`],
   ]
-  if (latency !== null) {
-    const values = { p50: latency.p50, p99: latency.p99, 'p99.9': latency.p999, max: latency.max }
-    const parts = Object.entries(values).map(([name, micros]) => `${name} ${formatMicros(micros)}`)
-    rows.push(['latency', parts.join(', ')])
-  }
+  if (latency !== null) rows.push(['latency', formatLatency(latency)])
   if (storedPerSecond !== null) rows.push(['stored', `${formatCount(storedPerSecond)} messages/s`])
   if (!connects) {
     const { sent, lost, duplicated, outOfOrder, rejected } = result
@@ -76,9 +76,9 @@ export function summaryRows(result: BenchResult): [string, string][] {
 }
 
 /** Formats a benchmark's settings as command-line flags, with which the run can be repeated. */
-export function formatSettings({ settings }: Pick<BenchResult, 'settings'>): string {
+export function formatSettings({ settings }: Pick<BenchRun, 'settings'>): string {
   return Object.entries(settings)
-    .map(([name, value]) => `${flagOf(name)} ${value}`)
+    .map(([name, value]) => (value === true ? flagOf(name) : `${flagOf(name)} ${value}`))
     .join(' ')
 }
 
@@ -102,6 +102,12 @@ export function formatSample(sample: Sample, scenario: ScenarioName): string {
 
 export function formatCount(value: number): string {
   return String(Math.round(value)).replace(/\B(?=(\d{3})+$)/g, ',')
+}
+
+export function formatLatency({ p50, p99, p999, max }: Latency): string {
+  return Object.entries({ p50, p99, 'p99.9': p999, max })
+    .map(([name, micros]) => `${name} ${formatMicros(micros)}`)
+    .join(', ')
 }
 
 export function formatMicros(micros: number): string {

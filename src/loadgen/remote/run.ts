@@ -4,7 +4,7 @@ import { BrokerError, errorMessage } from '../../base/errors.ts'
 import { formatAddress } from '../../mqtt-client/transport.ts'
 import { cleanUp, type Remaining } from '../cleanup.ts'
 import { runConnect, runIdle } from '../connects.ts'
-import type { Context, Scenario } from '../context.ts'
+import { type Context, nodeOptions, type Scenario } from '../context.ts'
 import { type LinkOptions, setOnLost } from '../link.ts'
 import { Meter } from '../meter.ts'
 import { runPersistentOffline } from '../offline.ts'
@@ -90,10 +90,8 @@ export async function runLoadTest(test: LoadTest): Promise<Outcome> {
   ended.abort()
   if (context.leftovers.retained.length > 0) await group.settle()
   await group.close()
-  const remaining = await cleanUp({
-    ...context,
-    linkOverrides: supervised(test, nodes, new LinkGroup(test.connectRate)),
-  })
+  const linkOverrides = supervised(test, nodes, new LinkGroup(test.connectRate))
+  const remaining = await cleanUp(nodeOptions({ ...context, linkOverrides }), context.leftovers)
   if (remaining !== null) test.onWarning(describeRemaining(remaining, spec, run))
   if (result.status === 'rejected') {
     throw new BrokerError('UNAVAILABLE', describeFailure(result.reason), { cause: result.reason })

@@ -1,0 +1,139 @@
+/** Reads and validates the flags that all scenarios of `flockmq bench` share. */
+import { accessSync, constants, existsSync, statSync, writeFileSync } from 'node:fs'
+import { dirname } from 'node:path'
+import { createSecureContext } from 'node:tls'
+import { errorMessage } from '../../base/errors.ts'
+import { isValidTopicName } from '../../base/topic.ts'
+import type { Endpoint } from '../../loadgen/remote/endpoint.ts'
+import { flagOf } from '../../loadgen/remote/result.ts'
+import type { TransportOptions } from '../../mqtt-client/transport.ts'
+import { CommandError, EXIT } from '../exit.ts'
+import { type AccessFlags, credentialsOf, localAddress, parseBrokerUrl, transportOf } from '../mqtt-connection.ts'
+import type { ShowFlags } from '../output.ts'
+import { promptHidden } from '../prompt.ts'
+
+const URLS_MAX = 64
+const PREFIX_BYTES_MAX = 128
+
+export const VERSIONS = { '3.1': 3, '3.1.1': 4, '5': 5 } as const
+const LOAD_FLAGS = [
+  'connections',
+  'qos',
+  'payload',
+  'rate',
+  'inFlight',
+  'seconds',
+  'warmup',
+  'group',
+  'messages',
+  'arrival',
+  'interval',
+  'timeout',
+  'retryPause',
+  'processes',
+] as const
+
+export type Load = Partial<Record<(typeof LOAD_FLAGS)[number], number>>
+
+export interface BenchFlags extends ShowFlags, AccessFlags, Load {
+  url?: string[]
+  mqttVersion: keyof typeof VERSIONS
+  connectRate?: number
+  topicPrefix: string
+  idPrefix: string
+  report?: string
+  quiet?: boolean
+  clean?: true
+  backEnd?: true
+  sourceAddress?: string[]
+}
+
+export function usageError(message: string): CommandError {
+  return new CommandError(EXIT.usage, message)
+}
+
+export function loadOf(scenario: string, defaults: Load, flags: Load): Load {
+  const load = { ...defaults }
+  for (const name of LOAD_FLAGS) {
+    const value = flags[name]
+    if (value === undefined) continue
+    if (defaults[name] === undefined) throw usageError(`${flagOf(name)} does not apply to the ${scenario} scenario`)
+    load[name] = value
+  }
+  return load
+}
+
+export function checkPrefixes({ topicPrefix, idPrefix }: BenchFlags): void {
+  if (
+    !isValidTopicName(topicPrefix) ||
+    topicPrefix.startsWith('$') ||
+    Buffer.byteLength(topicPrefix) > PREFIX_BYTES_MAX
+  ) {
+    throw usageError(`--topic-prefix must have 1 to ${PREFIX_BYTES_MAX} bytes, without + or #, and not start with $`)
+  }
+  if (!/^[!-~]*$/.test(idPrefix) || idPrefix.length > PREFIX_BYTES_MAX) {
+    throw usageError(`--id-prefix must have at most ${PREFIX_BYTES_MAX} ASCII characters, without spaces`)
+  }
+}
+
+export async function endpointsOf(flags: BenchFlags): Promise<Endpoint[]> {
+  const urls = (flags.url ?? [await localAddress(flags)]).map(parseBrokerUrl)
+  if (urls.length > URLS_MAX) throw usageError(`--url may be given at most ${URLS_MAX} times`)
+  if ((flags.cert === undefined) !== (flags.key === undefined))
+    throw usageError('--cert and --key must be used together')
+  const access = flags.password === true ? { ...flags, password: await promptHidden('Password: ') } : flags
+  const endpoints: Endpoint[] = []
+  for (const url of urls) {
+    const credentials = await credentialsOf(access, url)
+    if (credentials.username === null && credentials.password !== null && flags.mqttVersion !== '5') {
+      throw usageError('A password needs --user, or --mqtt-version 5')
+    }
+    endpoints.push({ url, transport: withSecureContext(transportOf(flags, url)), ...credentials })
+  }
+  return endpoints
+}
+
+/**
+ * Parses the TLS certificates into one context that all benchmark connections share, so that they are parsed only once.
+ */
+function withSecureContext(transport: TransportOptions): TransportOptions {
+  const { tls } = transport
+  try {
+    return { ...transport, tls: { ...tls, secureContext: createSecureContext(tls) } }
+  } catch (error) {
+    throw usageError(`Cannot use --cert and --key: ${errorMessage(error)}`)
+  }
+}
+
+/**
+ * Returns an AbortSignal that fires on the first SIGINT or SIGTERM, so that the benchmark can clean up. A second SIGINT
+ * or SIGTERM exits the process immediately.
+ */
+export function abortOnSignal(): AbortSignal {
+  const controller = new AbortController()
+  const onSignal = () => (controller.signal.aborted ? process.exit(EXIT.failed) : controller.abort())
+  process.on('SIGINT', onSignal).on('SIGTERM', onSignal)
+  return controller.signal
+}
+
+/**
+ * Throws if the report file cannot be written. Called before the benchmark, so that a mistyped path does not waste a
+ * run.
+ */
+export function checkWritable(file: string): void {
+  try {
+    const exists = existsSync(file)
+    if (exists && statSync(file).isDirectory()) throw new Error('it is a directory')
+    accessSync(exists ? file : dirname(file), constants.W_OK)
+  } catch (error) {
+    throw usageError(`Cannot write the report "${file}": ${errorMessage(error)}`)
+  }
+}
+
+export function writeReport(file: string, html: string): void {
+  try {
+    writeFileSync(file, html)
+  } catch (error) {
+    throw new CommandError(EXIT.failed, `Cannot write the report "${file}": ${errorMessage(error)}`)
+  }
+}

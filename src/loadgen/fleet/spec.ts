@@ -1,0 +1,89 @@
+/** The description of a fleet of imitated devices, and what is counted about it. Both are sent between processes. */
+import type { TransportOptions } from '../../mqtt-client/transport.ts'
+import type { ConnectOptions } from '../codec.ts'
+import type { Version } from '../spec.ts'
+
+/** The keep-alive that devices request. */
+export const KEEP_ALIVE_SECONDS = 120
+
+/** One node of the cluster under test, and how to log in to it. */
+export interface Broker extends Pick<ConnectOptions, 'username' | 'password' | 'keepAliveSeconds'> {
+  url: string
+  /** Must hold no `secureContext`, which cannot be sent to another process. */
+  transport?: TransportOptions
+}
+
+export interface FleetSpec {
+  brokers: readonly Broker[]
+  /** The local addresses to connect from. If empty, the system chooses, except for a broker on the loopback interface. */
+  sourceAddresses: readonly string[]
+  devices: number
+  version: Version
+  clean: boolean
+  /** The devices make their first attempt evenly over this time. */
+  arrivalSeconds: number
+  /** The time between two messages of a device. With 0, devices send none after their status. */
+  intervalSeconds: number
+  /** How long a device waits for each reply before it closes the connection. */
+  timeoutSeconds: number
+  /** After a failure, a device waits for a random time from a fifth of this to all of it. */
+  retryPauseSeconds: number
+  payloadBytes: number
+  /** The start of every topic, with its trailing slash. */
+  topicPrefix: string
+  clientIdPrefix: string
+}
+
+/** Every attempt ends as an arrival, a refusal, a timeout or a local error, unless it is still in progress. */
+export interface Counts {
+  /** Devices that are connected, have subscribed, and have had their status acknowledged. */
+  online: number
+  attempts: number
+  /** Attempts that brought a device online. */
+  arrivals: number
+  /** Arrivals whose CONNACK reported a stored session. */
+  resumed: number
+  /** Attempts that failed to connect, or that the broker rejected or closed. */
+  refusals: number
+  /** Attempts that the device abandoned, because a reply was late. */
+  timeouts: number
+  /** Attempts for which this machine had no free port or file descriptor. */
+  localErrors: number
+  /** Online devices whose connection was closed by the broker or the network. */
+  disconnects: number
+  /** Online devices that closed their connection, because a PUBACK or PINGRESP was late. */
+  ackTimeouts: number
+  /** Data messages that the broker acknowledged. */
+  acknowledged: number
+  /** Data messages that an MQTT 5 broker acknowledged with an error. */
+  rejected: number
+}
+
+export function zeroCounts(): Counts {
+  return {
+    online: 0,
+    attempts: 0,
+    arrivals: 0,
+    resumed: 0,
+    refusals: 0,
+    timeouts: 0,
+    localErrors: 0,
+    disconnects: 0,
+    ackTimeouts: 0,
+    acknowledged: 0,
+    rejected: 0,
+  }
+}
+
+/** Returns the name of a device, which is the end of its client id and a level of its topics. */
+export function deviceName(device: number): string {
+  return `d${String(device).padStart(7, '0')}`
+}
+
+export function statusTopic({ topicPrefix }: Pick<FleetSpec, 'topicPrefix'>, device: number): string {
+  return `${topicPrefix}status/${deviceName(device)}`
+}
+
+export function commandFilter({ topicPrefix }: Pick<FleetSpec, 'topicPrefix'>, device: number): string {
+  return `${topicPrefix}cmd/${deviceName(device)}/#`
+}
