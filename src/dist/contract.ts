@@ -20,6 +20,8 @@ export interface Dist {
    * promise per route.
    */
   changeWith(change: RouteChange, done: (error: Error | null) => void): void
+  /** Whether this node's route table has exactly this route, including its options and incarnation. */
+  has(route: Route): boolean
   /**
    * Returns all receivers that match a topic name, synchronously and from memory. The result is cached: the same object
    * is returned until a matching route changes. Its `alive` flag then turns false and the next call builds a new entry.

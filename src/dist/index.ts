@@ -17,6 +17,7 @@ export { type PickOptions, pickMember } from './shared-selection.ts'
 export { type RouteCoprocessor, routeCoprocessor } from './store/coprocessor.ts'
 export { findRoute, verifyDist } from './store/verify.ts'
 export type { RouteChanged, RouteRanges } from './store-client.ts'
+export { sameOptions } from './subscription-options.ts'
 
 export interface DistOptions extends RouteTableOptions {
   /**

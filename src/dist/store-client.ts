@@ -62,6 +62,10 @@ export class DistStoreClient implements Dist {
     })
   }
 
+  has(route: Route): boolean {
+    return this.#table.has(route)
+  }
+
   get groupQueues(): GroupQueues {
     return this.#table.groupQueues
   }

@@ -18,3 +18,7 @@ export function unpackOptions(packed: number): SubscriptionOptions {
     subscriptionId: packed >>> 4,
   }
 }
+
+export function sameOptions(a: SubscriptionOptions, b: SubscriptionOptions): boolean {
+  return packOptions(a) === packOptions(b)
+}

@@ -66,6 +66,8 @@ export interface RetainPageRequest {
   after: Uint8Array | null
   messagesMax: number
   bytesMax: number
+  /** The timeout of each query to a range, if it is not the range client's default. */
+  deadlineMs?: number
 }
 
 export interface RetainPage {

@@ -3,6 +3,7 @@ import { BrokerError } from '../base/errors.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { Message } from '../base/message.ts'
 import { hasWildcard, isShared, isValidTopicFilter } from '../base/topic.ts'
+import type { CallOptions } from '../kv/client/client.ts'
 import type { PeerClocks } from '../rpc/index.ts'
 import type { Retain, RetainPage, RetainPageRequest, RetainResult, RetainSetOptions, RetainStats } from './contract.ts'
 import { RetainFull } from './errors.ts'
@@ -88,11 +89,12 @@ export class RetainStoreClient implements Retain {
     const { start } = new TopicMatcher(tenant, filter)
     if (after !== null) checkPosition(tenant, after)
     else await Promise.all([this.#pendingWrites.ended(tenant), this.#remoteWrites?.ended(tenant)])
-    if (!hasWildcard(filter)) return after === null ? this.#page(start, { type: 'get', key: start }) : LAST_PAGE
+    if (!hasWildcard(filter))
+      return after === null ? this.#page(start, { type: 'get', key: start }, request) : LAST_PAGE
     let page: RetainPage = { messages: [], next: after ?? start }
     for (let slice = 0; slice < SLICES_MAX && page.next !== null && page.messages.length === 0; slice++) {
       const from: Uint8Array = page.next
-      page = await this.#page(from, { type: 'match', tenant, filter, from, messagesMax, bytesMax })
+      page = await this.#page(from, { type: 'match', tenant, filter, from, messagesMax, bytesMax }, request)
     }
     return page
   }
@@ -159,8 +161,8 @@ export class RetainStoreClient implements Retain {
     return result
   }
 
-  async #page(key: Uint8Array, query: RetainQuery): Promise<RetainPage> {
-    const answer = await this.#ranges.query(key, query)
+  async #page(key: Uint8Array, query: RetainQuery, options?: CallOptions): Promise<RetainPage> {
+    const answer = await this.#ranges.query(key, query, options)
     if (answer.type !== 'page') throw unexpected()
     return { messages: answer.messages, next: answer.next }
   }

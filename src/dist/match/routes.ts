@@ -106,6 +106,11 @@ export class RouteLists {
     return id
   }
 
+  /** Whether the route `id` has this incarnation and the options of `receiver`. */
+  equals(id: number, receiver: Receiver, incarnation: number): boolean {
+    return this.incarnation(id) === incarnation && (this.detail(id) | 0) === ((detailOf(receiver) ?? 0) | 0)
+  }
+
   /**
    * Updates the routing table entry `id` with a subscription's current options. Returns true if the change affects
    * subscriber lookups.

@@ -89,6 +89,11 @@ export class RouteTable implements RangeObserver<RouteChange> {
     return this.#cache.find(tenant, topic) ?? this.#matchNew(tenant, topic)
   }
 
+  has({ tenant, filter, receiver, incarnation }: Route): boolean {
+    const id = this.#trie.find(tenant, filter, receiver)
+    return id !== 0 && this.#trie.routes.equals(id, receiver, incarnation)
+  }
+
   touch(tenant: TenantId, filter: string): void {
     this.#cache.invalidate(tenant, filter)
   }

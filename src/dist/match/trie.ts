@@ -90,10 +90,15 @@ export class RouteTrie {
     return true
   }
 
+  /** Returns the id of a route, or 0 if it does not exist. */
+  find(tenant: TenantId, filter: string, receiver: Receiver): number {
+    const list = this.#findList(tenant, filter)
+    return list === 0 ? 0 : this.routes.find(list, receiver)
+  }
+
   /** Removes a route. Returns true if it existed. */
   remove(tenant: TenantId, filter: string, receiver: Receiver): boolean {
-    const list = this.#findList(tenant, filter)
-    const id = list === 0 ? 0 : this.routes.find(list, receiver)
+    const id = this.find(tenant, filter, receiver)
     if (id === 0) return false
     this.removeRoute(id)
     return true

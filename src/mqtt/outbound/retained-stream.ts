@@ -31,6 +31,11 @@ const LIVE_TOPICS_MAX = 10_000
  */
 const RETRY_DELAY_MS_MAX = 5_000
 
+/**
+ * The read that checks whether a filter matches any retained message. A SUBACK waits for it, so its timeout is short.
+ */
+const FIRST_MESSAGE: RetainPageRequest = { after: null, messagesMax: 1, bytesMax: PAGE_BYTES, deadlineMs: 1_000 }
+
 export type RetainedServices = Services<'clock' | 'defer' | 'events' | 'inbox' | 'retain'>
 
 /** The sending side of a client's connection, to which retained messages are written. */
@@ -140,6 +145,19 @@ export class RetainedStream {
    */
   markPending(filter: string): void {
     this.#pendingFilters.add(filter)
+  }
+
+  /**
+   * Resolves with true if an active subscription matches no retained message, which completes its read. Resolves with
+   * false if it matches some, or if the store does not respond in time.
+   */
+  async matchesNothing(filter: string): Promise<boolean> {
+    const { tenant, clientId, traffic } = this.#client
+    const page = await this.#services.retain.match(tenant, filter, FIRST_MESSAGE).catch(() => null)
+    if (page === null || page.messages.length > 0 || page.next !== null) return false
+    traffic.retainReads++
+    this.#services.events.report('retain.matched', tenant, clientId, 0, { filter, count: 0 })
+    return true
   }
 
   add(filter: string, options: SubscriptionOptions): void {

@@ -118,4 +118,6 @@ export interface FilterOutcome {
   request: FilterRequest
   refusal: number
   fresh: boolean
+  /** True if the filter is already known to match no retained message, so that none needs to be read. */
+  matchesNoRetained?: true
 }

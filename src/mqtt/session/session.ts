@@ -202,8 +202,8 @@ export class Session {
       }
       this.#emit({ type: 'send', packet: { type: 'suback', packetId, reasonCodes, properties: {} } })
     }
-    for (const { request, refusal, fresh } of outcomes) {
-      if (refusal !== 0 || !getsRetained(request, fresh)) continue
+    for (const { request, refusal, fresh, matchesNoRetained } of outcomes) {
+      if (refusal !== 0 || matchesNoRetained || !getsRetained(request, fresh)) continue
       this.#emit({ type: 'retained', filter: request.filter, options: request.options })
     }
   }

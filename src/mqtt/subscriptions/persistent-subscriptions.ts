@@ -1,6 +1,6 @@
 import { BrokerError, isTemporary } from '../../base/errors.ts'
 import { isShared, parseSharedFilter } from '../../base/topic.ts'
-import type { SubscriptionOptions } from '../../dist/index.ts'
+import { type SubscriptionOptions, sameOptions } from '../../dist/index.ts'
 import type { Feed, FeedEntry, FeedSink, GroupKey, InboxSubscription, SessionHandle } from '../../inbox/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { Client, ClientCloser } from '../connection/client-info.ts'
@@ -33,6 +33,16 @@ const LOST_SESSION_REASONS = {
   closed: REASON.SERVER_SHUTTING_DOWN,
 } as const
 
+interface Entry {
+  readonly options: SubscriptionOptions
+  /**
+   * - `resumed`: the session had this subscription, complete, when the connection attached.
+   * - `checking`: the client has repeated it, and a read of its retained messages is in flight.
+   * - `changed`: it was pending at the attach, or this connection has proposed a command for it.
+   */
+  state: 'resumed' | 'checking' | 'changed'
+}
+
 export type PersistentServices = Services<'clock' | 'events' | 'inbox' | 'log' | 'routes'>
 
 /**
@@ -45,17 +55,18 @@ export class PersistentSubscriptions implements Subscriptions {
   readonly #services: PersistentServices
   readonly #owner: SessionHandle
   /** The session's subscription options by topic filter. They are needed to remove a filter from the routing table. */
-  readonly #filters = new FilterMap<SubscriptionOptions>()
+  readonly #filters = new FilterMap<Entry>()
   /**
    * Bytes of the topic filters that are being written to the stored session. They already count against the session's
    * limit on filter bytes.
    */
   #claimedBytes = 0
-  readonly #groups = new Map<string, Feed>()
-  /**
-   * The promises of subscription changes that are still being written to the stored session or to the routing table.
-   */
-  readonly #changes = new Set<Promise<unknown>>()
+  /** The feeds of the session's shared subscriptions, by filter. Null until there is one. */
+  #groups: Map<string, Feed> | null = null
+  /** Number of subscription changes that are still being written to the stored session or to the routing table. */
+  #changes = 0
+  /** Resolves the promise of {@link settled}, which only the closing connection waits for. */
+  #onSettled: (() => void) | null = null
   readonly #feed: Feed
 
   /** @param subscriptions the stored subscriptions of a resumed session */
@@ -85,11 +96,16 @@ export class PersistentSubscriptions implements Subscriptions {
   }
 
   list(): Subscribed[] {
-    return [...this.#filters].map(([filter, options]) => ({ filter, options }))
+    return [...this.#filters].map(([filter, { options }]) => ({ filter, options }))
   }
 
   subscribe(requests: readonly FilterRequest[]): Promise<FilterOutcome[]> {
-    return this.#track(this.#subscribe(requests))
+    if (!requests.some((request) => this.#isRepeated(request))) return this.#track(this.#subscribe(requests))
+    // The filters are started in order, because a packet may name one filter twice.
+    const outcomes = requests.map((request) =>
+      this.#isRepeated(request) ? this.#repeat(request) : this.#subscribe([request]).then(([outcome]) => outcome!),
+    )
+    return this.#track(Promise.all(outcomes))
   }
 
   unsubscribe(filters: readonly string[]): Promise<boolean[]> {
@@ -98,23 +114,69 @@ export class PersistentSubscriptions implements Subscriptions {
 
   settingsChanged(): void {
     const { routes } = this.#services
-    for (const filter of this.#groups.keys()) void routes.renewLimits(this.#owner, filter, this.#filters.get(filter)!)
+    for (const filter of this.#groups?.keys() ?? [])
+      void routes.renewLimits(this.#owner, filter, this.#filters.get(filter)!.options)
   }
 
   close(): void {
     this.#feed.close()
-    for (const feed of this.#groups.values()) feed.close()
+    for (const feed of this.#groups?.values() ?? []) feed.close()
   }
 
   async settled(): Promise<void> {
-    while (this.#changes.size > 0) await Promise.allSettled(this.#changes)
+    while (this.#changes > 0) await new Promise<void>((resolve) => (this.#onSettled = resolve))
   }
 
   #track<Value>(change: Promise<Value>): Promise<Value> {
-    const end = () => void this.#changes.delete(change)
-    this.#changes.add(change)
+    const end = () => {
+      if (--this.#changes === 0) this.#onSettled?.()
+    }
+    this.#changes++
     change.then(end, end)
     return change
+  }
+
+  /**
+   * Whether a request only repeats a subscription of the resumed session. The route is looked up as well, so that a
+   * SUBSCRIBE still repairs a route that is missing, for example after an unsafe recovery.
+   */
+  #isRepeated({ filter, options, refusal }: FilterRequest): boolean {
+    const entry = this.#filters.get(filter)
+    if (refusal !== 0 || entry?.state !== 'resumed' || isShared(filter)) return false
+    return sameOptions(entry.options, options) && this.#services.routes.has(this.#owner, filter, options)
+  }
+
+  /**
+   * Grants a repeated subscription without changing its route. It needs a command only if the SUBACK promises retained
+   * messages: the subscription is then stored as pending, so that the next connection sends them if this one cannot.
+   */
+  async #repeat(request: FilterRequest): Promise<FilterOutcome> {
+    const { filter, options } = request
+    const { clock, inbox } = this.#services
+    const beganMs = clock.monotonic()
+    const outcome: FilterOutcome = { request, refusal: 0, fresh: false }
+    if (options.qos > 0 && getsRetained(request, false)) {
+      const entry = this.#filters.get(filter)!
+      entry.state = 'checking'
+      if (await this.#sender.retained!.matchesNothing(filter)) outcome.matchesNoRetained = true
+      // A later SUBSCRIBE or UNSUBSCRIBE may have changed the filter during the read, and must not be undone.
+      if (entry.state === 'checking') {
+        entry.state = outcome.matchesNoRetained ? 'resumed' : 'changed'
+        try {
+          if (entry.state === 'changed') await inbox.subscribe(this.#owner, [{ filter, options, pending: true }])
+        } catch (error) {
+          outcome.refusal = failureReason(error)
+        }
+      }
+    }
+    this.#client.traffic.subscribed('persistent', clock.monotonic() - beganMs)
+    return outcome
+  }
+
+  /** Records that a command for the filter is about to be proposed. */
+  #markChanged(filter: string): void {
+    const entry = this.#filters.get(filter)
+    if (entry !== undefined) entry.state = 'changed'
   }
 
   async #subscribe(requests: readonly FilterRequest[]): Promise<FilterOutcome[]> {
@@ -125,6 +187,7 @@ export class PersistentSubscriptions implements Subscriptions {
     const { clock } = this.#services
     const beganMs = clock.monotonic()
     const accepted = filters.filter(({ refusal }) => refusal === 0)
+    for (const { filter } of accepted) this.#markChanged(filter)
     const subscriptions = accepted.map(({ filter, options }) => ({ filter, options, pending: true }))
     try {
       const results = accepted.length === 0 ? [] : await this.#store(subscriptions, claimedBytes)
@@ -174,11 +237,16 @@ export class PersistentSubscriptions implements Subscriptions {
   }
 
   async #unsubscribe(filters: readonly string[]): Promise<boolean[]> {
+    for (const filter of filters) this.#markChanged(filter)
     const known = await this.#services.inbox.unsubscribe(this.#owner, filters)
     this.#client.traffic.unsubscribes[1]! += filters.length
     const gone = filters.filter((filter, i) => known[i] && this.#filters.has(filter))
     for (const filter of gone) this.#closeGroup(filter)
-    const subscriptions = gone.map((filter) => ({ filter, options: this.#filters.get(filter)!, pending: false }))
+    const subscriptions = gone.map((filter) => ({
+      filter,
+      options: this.#filters.get(filter)!.options,
+      pending: false,
+    }))
     for (const filter of gone) this.#filters.delete(filter)
     await this.#services.routes.remove(this.#owner, this.#owner.incarnation, subscriptions)
     return known
@@ -186,7 +254,7 @@ export class PersistentSubscriptions implements Subscriptions {
 
   /** Restores a stored subscription when the session resumes. */
   #resume({ filter, options, pending }: InboxSubscription): void {
-    this.#filters.set(filter, options)
+    this.#filters.set(filter, { options, state: pending ? 'changed' : 'resumed' })
     // Open the shared subscription's queue without waiting for the routing table update. The queue reveals which packet
     // ids are still unacknowledged, and the resumed connection cannot allocate new ids until it knows them.
     this.#openGroup(filter)
@@ -220,7 +288,7 @@ export class PersistentSubscriptions implements Subscriptions {
     const { filter, options } = request
     const { session } = this.#client
     try {
-      this.#filters.set(filter, options)
+      this.#filters.set(filter, { options, state: 'changed' })
       await this.#services.routes.add(this.#owner, filter, options)
       if (session.state === 'closed') await this.#assertSessionExists()
       // Record that the subscription's setup is complete, now that it is in the routing table. If retained messages
@@ -257,6 +325,7 @@ export class PersistentSubscriptions implements Subscriptions {
     // table was being updated.
     if (!this.#filters.has(filter)) return
     const feed = this.#openGroupFeed(group, filter)
+    this.#groups ??= new Map()
     this.#groups.set(filter, feed)
     this.#corkUntilOpen(feed)
   }
@@ -283,7 +352,7 @@ export class PersistentSubscriptions implements Subscriptions {
     const sink: FeedSink = {
       entries: (entries) => {
         for (const entry of entries) if (entry.qos === 0) this.#adapt(entry, filter)
-        this.#deliver(this.#groups.get(filter)!, entries)
+        this.#deliver(this.#groups!.get(filter)!, entries)
       },
       lost: (reason) => closeForLostSession(this.#client, reason),
     }
@@ -307,7 +376,7 @@ export class PersistentSubscriptions implements Subscriptions {
    */
   #rejoin(filter: string): void {
     const { session } = this.#client
-    const options = this.#filters.get(filter)
+    const options = this.#filters.get(filter)?.options
     if (options === undefined || session.state !== 'open') return
     this.#track(this.#services.routes.add(this.#owner, filter, options)).then(
       () => this.#openGroup(filter),
@@ -320,7 +389,7 @@ export class PersistentSubscriptions implements Subscriptions {
    * subscription. The session store does this for other messages, but not for these.
    */
   #adapt(entry: FeedEntry, filter: string): void {
-    const options = this.#filters.get(filter)
+    const options = this.#filters.get(filter)?.options
     if (options === undefined) return
     entry.retain &&= options.retainAsPublished
     if (options.subscriptionId !== 0) entry.subscriptionIds = [options.subscriptionId]
@@ -328,8 +397,8 @@ export class PersistentSubscriptions implements Subscriptions {
 
   #closeGroup(filter: string): void {
     if (parseSharedFilter(filter) === null) return
-    this.#groups.get(filter)?.close()
-    this.#groups.delete(filter)
+    this.#groups?.get(filter)?.close()
+    this.#groups?.delete(filter)
   }
 
   #feedOptions() {

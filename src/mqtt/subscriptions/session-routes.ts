@@ -82,6 +82,11 @@ export class SessionRoutes {
     } else await this.#join(owner, { tenant: owner.tenant, ...shared }, options)
   }
 
+  /** Whether this node's routing table has the route that {@link add} would add for a filter that is not shared. */
+  has({ tenant, inbox, incarnation }: SessionHandle, filter: string, options: SubscriptionOptions): boolean {
+    return this.#dist.has({ tenant, filter, receiver: { kind: 'inbox', inbox, options }, incarnation })
+  }
+
   /**
    * Removes a session's subscriptions from the routing table. Failures are only logged, because a stale route is also
    * removed when a message next matches it.

@@ -216,10 +216,10 @@ describe.each(VERSIONS)('with a client of version %i', (version) => {
     expect(await outcomeOf(harness, client)).toBe(version === 5 ? 'suback 97' : 'close')
   })
 
-  test('a failed repeat of a SUBSCRIBE keeps the subscription, waits before the close and is not counted as flapping', async () => {
+  test('a failed change of options keeps the subscription, waits before the close and is not counted as flapping', async () => {
     const flapping = { enabled: true, disconnectsMax: 1, windowSeconds: 60, banSeconds: 300, clientsMax: 100 }
     const harness = await new Harness({ options: { flapping } }).start()
-    ;(await harness.subscriber('a', 1, persistent(version))).send({ type: 'disconnect', reasonCode: 0, properties: {} })
+    ;(await harness.subscriber('a', 0, persistent(version))).send({ type: 'disconnect', reasonCode: 0, properties: {} })
     for (let attempt = 0; attempt < 3; attempt++) {
       const client = await harness.connect(persistent(version))
       await harness.settle()
