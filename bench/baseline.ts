@@ -9,7 +9,7 @@ import { flockmqProgram } from './brokers/flockmq.ts'
 import type { BrokerOptions } from './brokers/index.ts'
 import { LocalCluster } from './cluster/local-cluster.ts'
 import { load } from './cluster/workloads.ts'
-import { formatNumber, table } from './report.ts'
+import { formatNumber, medianOf, table } from './report.ts'
 import { runOnce } from './run.ts'
 
 type Build = 'current' | 'baseline' | 'mosquitto'
@@ -189,8 +189,7 @@ export function baselineText(results: readonly Series[]): string {
   const metrics = Object.keys(METRICS) as Metric[]
   const median = (name: string, build: string, metric: Metric) => {
     const runs = results.find((series) => series.name === name && series.build === build)?.runs ?? []
-    const sorted = runs.flatMap((run) => run[metric] ?? []).sort((a, b) => a - b)
-    return (sorted[Math.floor((sorted.length - 1) / 2)]! + sorted[Math.floor(sorted.length / 2)]!) / 2
+    return medianOf(runs.flatMap((run) => run[metric] ?? []))
   }
   const cell = (value: number) => (Number.isNaN(value) ? '' : formatNumber(value))
   const rows = results.map(({ name, build, runs, problems }) => [

@@ -21,6 +21,7 @@ import { clusterCommands } from './cluster/commands.ts'
 import { compare } from './compare.ts'
 import { connectorCommands } from './connectors/commands.ts'
 import { consoleCommand } from './console/command.ts'
+import { fleetCommands } from './fleet/commands.ts'
 import { durableTable, goals, goalTable } from './goals.ts'
 import { isolationCommand } from './isolation.ts'
 import { rangesCommands } from './kv/commands.ts'
@@ -144,6 +145,7 @@ brokerOptions(program.command('goals'))
 
 rangesCommands(program)
 clusterCommands(program)
+fleetCommands(program)
 apiCommands(program)
 scrapeCommand(program)
 sessionsCommand(program)

@@ -66,6 +66,12 @@ export function table(head: readonly string[], rows: readonly (readonly string[]
   return [line(head), widths.map((width) => '-'.repeat(width)).join('  '), ...rows.map(line)].join('\n')
 }
 
+/** Returns NaN if there are no values. */
+export function medianOf(values: readonly number[]): number {
+  const sorted = [...values].sort((a, b) => a - b)
+  return (sorted[Math.floor((sorted.length - 1) / 2)]! + sorted[Math.floor(sorted.length / 2)]!) / 2
+}
+
 /** Abbreviates a count, such as 1234567 to 1.23M. */
 export function count(value: number): string {
   if (value >= 1e6) return `${(value / 1e6).toFixed(2)}M`

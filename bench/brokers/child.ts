@@ -24,8 +24,8 @@ export interface Child {
   pid: number
   /** Returns the last 8 KiB of its output, for error messages. */
   output(): string
-  /** Sends SIGTERM, then SIGKILL after 5 s. Resolves when the process has exited. */
-  stop(): Promise<void>
+  /** Sends SIGTERM, then SIGKILL after `msMax` (5 s). Resolves when the process has exited. */
+  stop(msMax?: number): Promise<void>
 }
 
 export interface ChildOptions {
@@ -71,10 +71,10 @@ export function startPinned(
       resolve()
     })
   })
-  const stop = async () => {
+  const stop = async (msMax = stopTimeoutMs) => {
     if (child.exitCode !== null || child.signalCode !== null) return
     child.kill('SIGTERM')
-    const timer = setTimeout(() => child.kill('SIGKILL'), stopTimeoutMs)
+    const timer = setTimeout(() => child.kill('SIGKILL'), msMax)
     await gone
     clearTimeout(timer)
   }
@@ -112,8 +112,8 @@ export function keepAwake(): () => Promise<unknown> {
  * Ports come from below Linux's ephemeral range. Within that range, an outgoing connection could take a port before its
  * server has started.
  */
-const FIRST_PORT = 25_000
-const PORT_COUNT = 7_000
+const FIRST_PORT = 27_000
+const PORT_COUNT = 5_000
 let portsTried = process.pid * 101
 
 /** Returns a port that was free a moment ago. Successive calls return different ports. */

@@ -1,5 +1,7 @@
 /** Runs a cluster of real FlockMQ processes on this machine. */
+import { once } from 'node:events'
 import { NODE_FLAGS } from '../../deploy/node-flags.ts'
+import { cpuMicros, rssMib } from '../../src/loadgen/proc.ts'
 import type { Target } from '../../src/loadgen/spec.ts'
 import { type Child, freePort, startPinned } from '../brokers/child.ts'
 import { flockmqProgram } from '../brokers/flockmq.ts'
@@ -21,6 +23,8 @@ export interface LocalClusterNode {
   name: string
   child: Child
   target: Target
+  /** The arguments of Node.js, with which the node is restarted. */
+  args: readonly string[]
 }
 
 export class LocalCluster {
@@ -65,8 +69,36 @@ export class LocalCluster {
     for (const { target } of this.nodes) removeDirectory(target.directory!)
   }
 
-  async kill(node: LocalClusterNode): Promise<void> {
-    node.child.process.kill('SIGKILL')
+  /** Sends SIGKILL, and resolves when the process has exited. */
+  async kill({ child }: LocalClusterNode): Promise<void> {
+    if (child.process.kill('SIGKILL')) await once(child.process, 'exit')
+  }
+
+  /** Starts a node that has exited, with its former ports and data. Does not wait until it is ready. */
+  relaunch(node: LocalClusterNode): void {
+    node.child = startPinned(null, process.execPath, node.args)
+    node.target.pid = node.child.pid
+  }
+
+  async untilReady(nodes = this.nodes, msMax?: number): Promise<void> {
+    const isReady = async ({ name, child, target }: LocalClusterNode) => {
+      const end = child.process.exitCode ?? child.process.signalCode
+      if (end !== null) throw new Error(`Node ${name} exited (${end}). Its output:\n${child.output()}`)
+      const response = await fetch(`http://${target.host}:${target.apiPort}/readyz`).catch(() => null)
+      await response?.body?.cancel()
+      return response?.ok === true
+    }
+    await until('all nodes are ready', async () => (await Promise.all(nodes.map(isReady))).every(Boolean), msMax)
+  }
+
+  /** The CPU time of the running nodes and their child processes. */
+  cpuMicros(): number {
+    return this.running.reduce((sum, { child }) => sum + (cpuMicros(child.pid) ?? 0), 0)
+  }
+
+  /** The resident memory of each running node, with its child processes. */
+  rssMib(): number[] {
+    return this.running.map(({ child }) => rssMib(child.pid) ?? 0)
   }
 
   /**
@@ -104,16 +136,11 @@ export class LocalCluster {
   }
 
   /** Starts nodes until the cluster has `nodes` of them, and waits until all are ready. */
-  async grow(nodes: number): Promise<void> {
+  async grow(nodes: number, msMax?: number): Promise<void> {
     const seed = this.#seed
     for (let i = this.nodes.length; i < nodes; i++)
       this.nodes.push(await launch(i, i === 0 ? null : seed, { ...this.#options, port: seed }))
-    await until('all nodes are ready', async () => {
-      const ready = await Promise.all(
-        this.nodes.map(({ target }) => fetch(`http://${target.host}:${target.apiPort}/readyz`).catch(() => null)),
-      )
-      return ready.every((answer) => answer?.ok === true)
-    })
+    await this.untilReady(this.nodes, msMax)
   }
 
   async #start(): Promise<void> {
@@ -141,10 +168,11 @@ async function launch(
   { port: own, set, nodeOptions, checkout }: LocalClusterOptions & { port: number },
 ): Promise<LocalClusterNode> {
   const name = `n${index + 1}`
-  const [port, apiPort] = [await freePort(), await freePort()]
+  const [port, apiPort, rpcPort] = [await freePort(), await freePort(), await freePort()]
+  const gossipPort = seed === null ? own : await freePort()
   const directory = temporaryDirectory(name)
   const settings = [
-    ...[`node.name=${name}`, `cluster.port=${seed === null ? own : 0}`, 'rpc.port=0', `api.port=${apiPort}`],
+    ...[`node.name=${name}`, `cluster.port=${gossipPort}`, `rpc.port=${rpcPort}`, `api.port=${apiPort}`],
     ...[`mqtt.listeners.tcp.port=${port}`, 'mqtt.listeners.ws.enabled=false', 'log.level=warn'],
     ...set,
   ]
@@ -155,5 +183,5 @@ async function launch(
   ]
   // Do not pin the nodes, so that all of them can use both cores.
   const child = startPinned(null, process.execPath, args)
-  return { name, child, target: { host: '127.0.0.1', port, pid: child.pid, apiPort, directory } }
+  return { name, child, args, target: { host: '127.0.0.1', port, pid: child.pid, apiPort, directory } }
 }

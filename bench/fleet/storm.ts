@@ -1,0 +1,77 @@
+/** `fleet storm`: a fleet arrives at a new cluster, and then nodes fail while the devices keep retrying. */
+import type { FleetSpec } from '../../src/loadgen/fleet/spec.ts'
+import { LocalCluster, type LocalClusterNode } from '../cluster/local-cluster.ts'
+import { fleetSpec } from './devices.ts'
+import { runTrials, type TrialEvent, type TrialOptions, type TrialsResult } from './trials.ts'
+
+export const FAULTS = ['kill', 'restart', 'rolling', 'none'] as const
+type Fault = (typeof FAULTS)[number]
+
+/** Time for a graceful stop, before the node is killed. */
+const STOP_MS_MAX = 60_000
+
+export interface StormOptions extends TrialOptions {
+  nodes: number
+  devices: number
+  arrival: number
+  interval: number
+  timeout: number
+  retryPause: number
+  clean?: boolean
+  faults: Fault[]
+  set: string[]
+  checkout?: string
+  cpuProf?: string
+}
+
+export async function storm(options: StormOptions): Promise<TrialsResult> {
+  const { nodes, set, checkout, cpuProf, log } = options
+  if (nodes < 3 && options.faults.includes('kill')) throw new Error('The fault "kill" needs at least 3 --nodes')
+  const nodeOptions = cpuProf === undefined ? [] : ['--cpu-prof', `--cpu-prof-dir=${cpuProf}`]
+  const cluster = await LocalCluster.start({ nodes, set, checkout, nodeOptions })
+  const spec: FleetSpec = fleetSpec(cluster.nodes, {
+    devices: options.devices,
+    clean: options.clean === true,
+    arrivalSeconds: options.arrival,
+    intervalSeconds: options.interval,
+    timeoutSeconds: options.timeout,
+    retryPauseSeconds: options.retryPause,
+  })
+  try {
+    const events = options.faults.flatMap((fault) => eventsOf(fault, cluster))
+    return await runTrials(cluster, spec, events, options)
+  } finally {
+    for (const { name, child } of cluster.nodes) log(`last output of ${name}:\n${child.output()}`)
+    await cluster.stop()
+  }
+}
+
+function eventsOf(fault: Fault, cluster: LocalCluster): TrialEvent[] {
+  if (fault === 'none') return []
+  if (fault === 'kill') return [killLeader(cluster)]
+  const restartAll = async () => {
+    await Promise.all(cluster.running.map((node) => cluster.kill(node)))
+    for (const node of cluster.nodes) cluster.relaunch(node)
+  }
+  if (fault === 'restart') return [['kill -9 and start all', restartAll]]
+  const restart = async (node: LocalClusterNode) => {
+    await node.child.stop(STOP_MS_MAX)
+    cluster.relaunch(node)
+    await cluster.untilReady([node])
+  }
+  const rolling = async () => {
+    // A node that an earlier fault killed goes first, so that only one node is down at a time.
+    const running = cluster.running
+    for (const node of [...cluster.nodes.filter((each) => !running.includes(each)), ...running]) await restart(node)
+  }
+  return [['rolling restart', rolling]]
+}
+
+/** Kills the leader of an inbox range, which is the worst node to lose. */
+export function killLeader(cluster: LocalCluster): TrialEvent {
+  const kill = async () => {
+    const leader = (await cluster.ranges.list()).find(({ service }) => service === 'inbox')?.leader
+    await cluster.kill(cluster.running.find(({ name }) => name === leader) ?? cluster.running[0]!)
+  }
+  return ['kill -9 of a node', kill]
+}

@@ -1,0 +1,147 @@
+/** Runs one event after another against a cluster with a fleet, and records how the devices fare in each. */
+import { setTimeout as delay } from 'node:timers/promises'
+import { BackEnd } from '../../src/loadgen/fleet/back-end.ts'
+import { Fleet } from '../../src/loadgen/fleet/fleet.ts'
+import { type FleetMeasurement, fleetRows, formatFleetSample } from '../../src/loadgen/fleet/result.ts'
+import { measurementOf, startBackEnd } from '../../src/loadgen/fleet/run.ts'
+import type { Counts, FleetSpec } from '../../src/loadgen/fleet/spec.ts'
+import type { LocalCluster } from '../cluster/local-cluster.ts'
+import { formatNumber, table } from '../report.ts'
+import { untilOnline } from './devices.ts'
+import { type ClusterEvents, ClusterWatcher } from './watcher.ts'
+
+/** Time for the devices to notice an event, before their count is trusted. */
+const NOTICE_MS = 1000
+
+export interface TrialOptions {
+  /** A trial fails if not all devices are online this long after its event. */
+  limit: number
+  /** Seconds for which a trial continues after all devices are online. */
+  hold: number
+  backEnd: boolean
+  processes?: number
+  log(line: string): void
+}
+
+/** The counts cover the time from the event to the end of the hold. */
+export interface Trial extends Counts, ClusterEvents {
+  name: string
+  /** The time from the start of the event until it had ended and all devices were online. Null if they never were. */
+  seconds: number | null
+  onlineMin: number
+  /** The highest p99 of any second, and the highest single value, of the time from PUBLISH to PUBACK. */
+  p99Millis: number
+  maxMillis: number
+  /** The CPU use of all nodes. */
+  cores: number
+  /** The highest resident memory of any node. */
+  peakMib: number
+}
+
+export interface TrialsResult {
+  trials: Trial[]
+  fleet: Omit<FleetMeasurement, 'cleanedUp'>
+}
+
+/** What happens to the cluster. It resolves when it has ended. */
+export type TrialEvent = [name: string, happen: () => Promise<unknown>]
+
+/** Starts the fleet, and then causes each event. Stops at the first one from which the devices do not recover. */
+export async function runTrials(
+  cluster: LocalCluster,
+  spec: FleetSpec,
+  events: readonly TrialEvent[],
+  options: TrialOptions,
+): Promise<TrialsResult> {
+  const backEnd = options.backEnd ? new BackEnd(spec) : null
+  const watcher = new ClusterWatcher(cluster)
+  const usage = { cpuMicros: 0, peakMib: 0, lastCpuMicros: cluster.cpuMicros() }
+  if (backEnd !== null) await startBackEnd(backEnd, spec)
+  const fleet = new Fleet(spec, {
+    processes: options.processes,
+    onSample: (sample) => {
+      const [cpuMicros, rssMib] = [cluster.cpuMicros(), cluster.rssMib()]
+      // The sum falls when a node exits.
+      const used = Math.max(0, cpuMicros - usage.lastCpuMicros)
+      usage.lastCpuMicros = cpuMicros
+      usage.cpuMicros += used
+      usage.peakMib = Math.max(usage.peakMib, ...rssMib)
+      const nodes = `nodes ${(used / 10_000).toFixed(0)} % CPU, ${rssMib.map(Math.round).join(' ')} MiB`
+      options.log(`${formatFleetSample(sample)}  ${nodes}`)
+    },
+  })
+  const trial = async ([name, happen]: TrialEvent, limit: number): Promise<Trial> => {
+    const { counts, timeline } = fleet.recorder
+    const before = { ...(await watcher.read()), ...counts }
+    const began = { seconds: fleet.seconds, samples: timeline.length }
+    Object.assign(usage, { cpuMicros: 0, peakMib: 0 })
+    options.log(`--- ${name}`)
+    await Promise.all([happen(), delay(NOTICE_MS)])
+    const isOnline = await untilOnline(fleet, limit)
+    const seconds = isOnline ? fleet.seconds - began.seconds : null
+    if (isOnline) await delay(options.hold * 1000)
+    const after = { ...(await watcher.read()), ...counts }
+    const samples = timeline.slice(began.samples)
+    for (const key of Object.keys(after) as (keyof typeof after)[]) if (key !== 'online') after[key] -= before[key]
+    const highest = (key: 'p99' | 'max') => Math.max(0, ...samples.map((each) => each.latencyMicros?.[key] ?? 0)) / 1000
+    return {
+      name,
+      seconds,
+      ...after,
+      onlineMin: Math.min(before.online, ...samples.map(({ online }) => online)),
+      p99Millis: highest('p99'),
+      maxMillis: highest('max'),
+      cores: usage.cpuMicros / 1e6 / (fleet.seconds - began.seconds),
+      peakMib: usage.peakMib,
+    }
+  }
+  const trials: Trial[] = []
+  let seconds = 0
+  try {
+    await Promise.all([fleet.start(), watcher.read()])
+    trials.push(
+      await trial([`arrive within ${spec.arrivalSeconds} s`, async () => {}], spec.arrivalSeconds + options.limit),
+    )
+    for (const event of events) if (trials.at(-1)!.seconds !== null) trials.push(await trial(event, options.limit))
+    seconds = fleet.seconds
+  } finally {
+    await fleet.stop(true)
+  }
+  const measured = await measurementOf(fleet, backEnd, seconds)
+  await backEnd?.stop(true)
+  return { trials, fleet: measured }
+}
+
+/** True if the devices recovered from every event, and the back end received every acknowledged message. */
+export function hasPassed({ trials, fleet }: TrialsResult): boolean {
+  return trials.every(({ seconds }) => seconds !== null) && (fleet.backEnd?.lost ?? 0) === 0
+}
+
+export function trialsText({ trials, fleet }: TrialsResult): string {
+  const rows: [string, (trial: Trial) => number | null][] = [
+    ['all online after, s', (trial) => trial.seconds],
+    ['fewest online', (trial) => trial.onlineMin],
+    ['online at the end', (trial) => trial.online],
+    ['attempts', (trial) => trial.attempts],
+    ['refused', (trial) => trial.refusals],
+    ['timed out', (trial) => trial.timeouts],
+    ['online and disconnected', (trial) => trial.disconnects],
+    ['online and timed out', (trial) => trial.ackTimeouts],
+    ['PUBACK, worst p99 of a second, ms', (trial) => trial.p99Millis],
+    ['slowest PUBACK, ms', (trial) => trial.maxMillis],
+    ['elections', (trial) => trial.elections],
+    ['suspicions', (trial) => trial.suspicions],
+    ['fences', (trial) => trial.fences],
+    ['cores of all nodes', (trial) => trial.cores],
+    ['largest node, MiB', (trial) => trial.peakMib],
+  ]
+  const cell = (value: number | null) => (value === null ? 'never' : formatNumber(value))
+  return [
+    table(
+      ['', ...trials.map(({ name }) => name)],
+      rows.map(([name, read]) => [name, ...trials.map((trial) => cell(read(trial)))]),
+    ),
+    '',
+    ...fleetRows(fleet).map(([name, value]) => `${name.padEnd(14)}${value}`),
+  ].join('\n')
+}
