@@ -1,5 +1,6 @@
 import { type Clock, type Random, seededRandom } from '../../src/base/clock.ts'
 import { type CrashOptions, SimulatedEngine } from '../../src/kv/engine/memory/simulated.ts'
+import { EventLoop, type Phase } from './event-loop.ts'
 import { Network, type NetworkOptions, type Receive } from './network.ts'
 import { TimerHeap } from './timer-heap.ts'
 
@@ -26,6 +27,8 @@ export class World {
   readonly #startMs: number
   #wallOffsetMs = 0
   #elapsedMs = 0
+  /** See {@link runAhead}. */
+  #aheadMs = 0
   #deferred: (() => void)[] = []
   #deferredAt = 0
   #spends = false
@@ -34,10 +37,11 @@ export class World {
   constructor(options: WorldOptions) {
     this.#startMs = options.startMs ?? 1_000_000_000_000
     this.random = seededRandom(options.seed)
+    const monotonic = () => Math.max(this.#elapsedMs, this.#aheadMs)
     this.clock = {
-      now: () => Math.floor(this.#startMs + this.#wallOffsetMs + this.#elapsedMs),
-      monotonic: () => this.#elapsedMs,
-      after: (delayMs, callback) => this.#timers.add(this.#elapsedMs + Math.max(0, delayMs), callback),
+      now: () => this.wallMsAt(monotonic()),
+      monotonic,
+      after: (delayMs, callback) => this.at(monotonic() + Math.max(0, delayMs), callback),
     }
     this.network = new Network(this.clock, this.random, options.network)
   }
@@ -45,6 +49,24 @@ export class World {
   /** Milliseconds since the start. */
   get elapsedMs(): number {
     return this.#elapsedMs
+  }
+
+  /** The reading of the wall clock at a monotonic time. */
+  wallMsAt(monotonicMs: number): number {
+    return Math.floor(this.#startMs + this.#wallOffsetMs + monotonicMs)
+  }
+
+  /** Calls `callback` at a monotonic time. Returns a function that cancels the call. */
+  at(monotonicMs: number, callback: () => void): () => void {
+    return this.#timers.add(monotonicMs, callback)
+  }
+
+  /**
+   * Sets {@link clock} forward for the rest of the current event. A process with its own {@link EventLoop} calls this as
+   * it spends time, so that its packets and disk writes start late while the other processes are not delayed.
+   */
+  runAhead(monotonicMs: number): void {
+    this.#aheadMs = monotonicMs
   }
 
   /** The simulated setImmediate: runs `callback` after the current event, without advancing time. */
@@ -68,12 +90,13 @@ export class World {
   }
 
   /** Creates a simulated process with its own clock, deferred work and disks. */
-  process(name: string): SimulatedProcess {
-    return new SimulatedProcess(this, name)
+  process(name: string, { finiteCpu = false } = {}): SimulatedProcess {
+    return new SimulatedProcess(this, name, finiteCpu ? new EventLoop(this) : null)
   }
 
   /** Runs one event. Returns false if there is none. */
   step(): boolean {
+    this.#aheadMs = 0
     const callback = this.#deferred[this.#deferredAt]
     if (callback !== undefined) {
       this.#deferredAt++
@@ -96,6 +119,7 @@ export class World {
     const endMs = this.#elapsedMs + maxMs
     for (;;) {
       await settle()
+      this.#aheadMs = 0
       if (this.#error !== null) throw this.#error.cause
       if (condition()) return
       if (this.#elapsedMs > endMs) throw new Error(`The condition does not hold after ${maxMs} simulated ms`)
@@ -137,6 +161,8 @@ export function settle(): Promise<void> {
 /** One process on its own machine. A crash cancels its timers and deferred work, and its disks keep what was synced. */
 export class SimulatedProcess {
   readonly name: string
+  /** Its event loop if its CPU is finite. If null, each callback runs when it is due and takes no time. */
+  readonly loop: EventLoop | null
   /** Maximum time for a disk write. */
   writeMsMax = 5
   /** The error of its wall clock. */
@@ -150,7 +176,8 @@ export class SimulatedProcess {
   /** The callbacks queued while it is paused, or null while it runs. */
   #held: (() => void)[] | null = null
 
-  constructor(world: World, name: string) {
+  constructor(world: World, name: string, loop: EventLoop | null) {
+    this.loop = loop
     this.#world = world
     this.name = name
   }
@@ -165,16 +192,30 @@ export class SimulatedProcess {
 
   /** Returns the clock of the current incarnation. Its timers stop at a crash, so get a new one after a restart. */
   clock(): Clock {
-    const world = this.#world.clock
+    const world = this.#world
+    const monotonic = this.loop?.nowMs ?? (() => world.elapsedMs)
     return {
-      now: () => world.now() + this.skewMs,
-      monotonic: world.monotonic,
-      after: (ms, callback) => world.after(ms, this.guard(callback)),
+      now: () => world.wallMsAt(monotonic()) + this.skewMs,
+      monotonic,
+      after: (ms, callback) => this.#timer(monotonic() + Math.max(0, ms), callback),
+    }
+  }
+
+  #timer(atMs: number, callback: () => void): () => void {
+    if (this.loop === null) return this.#world.at(atMs, this.guard(callback))
+    // A timer that is due can still be cancelled while it waits for its phase.
+    let cancelled = false
+    const fire = () => void (cancelled || callback())
+    const cancel = this.#world.at(atMs, this.guard(fire, 'timers'))
+    return () => {
+      cancelled = true
+      cancel()
     }
   }
 
   /** Returns the setImmediate of the current incarnation. See {@link clock}. */
   defer(): (callback: () => void) => void {
+    if (this.loop !== null) return (callback) => this.guard(callback, 'immediates')()
     return (callback) => this.#world.defer(this.guard(callback))
   }
 
@@ -215,6 +256,7 @@ export class SimulatedProcess {
     this.#alive = false
     this.#held = null
     this.#generation++
+    this.loop?.clear()
     this.#world.network.detach(this.name)
     for (const [name, disk] of this.#disks) {
       const survivors = this.#world.random.below(disk.undurable + 1)
@@ -237,14 +279,19 @@ export class SimulatedProcess {
     })
   }
 
-  /** Wraps a callback for an external event, so that it is delayed during a pause and dropped after a crash. */
-  guard<Args extends unknown[]>(callback: (...args: Args) => void): (...args: Args) => void {
+  /**
+   * Wraps a callback for an external event, so that it is delayed during a pause and dropped after a crash. With a
+   * finite CPU, it also waits for its phase of the event loop.
+   */
+  guard<Args extends unknown[]>(callback: (...args: Args) => void, phase: Phase = 'input'): (...args: Args) => void {
     const generation = this.#generation
-    const guarded = (...args: Args): void => {
+    const { loop } = this
+    const run = (...args: Args): void => {
       if (generation !== this.#generation) return
       if (this.#held === null) callback(...args)
       else this.#held.push(() => guarded(...args))
     }
+    const guarded = loop === null ? run : (...args: Args) => loop.post(phase, () => run(...args))
     return guarded
   }
 }

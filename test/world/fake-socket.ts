@@ -158,6 +158,8 @@ class BrokerEnd implements Transport {
   readonly #line: FakeSocket
   /** Runs a callback in the node's process, if that is still alive. */
   readonly #within: (act: () => void) => void
+  /** The events that occurred while the connection waits to be accepted. Null afterwards. */
+  #early: (() => void)[] | null = null
   #unread: Buffer[] = []
   #paused = false
   /** The client has closed its side. As on a socket, the broker notices that after it has read everything before. */
@@ -167,13 +169,27 @@ class BrokerEnd implements Transport {
 
   constructor(line: FakeSocket, within: (act: () => void) => void) {
     this.#line = line
-    this.#within = within
+    this.#within = (act) => (this.#early === null ? within(act) : void this.#early.push(act))
+  }
+
+  /** Waits in the kernel's accept queue of a node with a finite CPU. Its input is read only after `accept` has run. */
+  joinBacklog(accept: (nowMs: number) => void): void {
+    const { process, budget } = this.#line.machine
+    const early: (() => void)[] = []
+    this.#early = early
+    const accepted = () => {
+      accept(process.loop!.nowMs())
+      this.#early = null
+      for (const act of early) this.#within(act)
+    }
+    budget!.connect(accepted, () => this.#line.open)
   }
 
   // --- called by the MQTT layer
 
   write(buffer: Buffer): boolean {
     if (this.#ended) return false
+    this.#line.machine.budget?.charge('socketCall')
     this.#line.deliver(Buffer.from(buffer))
     return this.writableBytes === 0
   }
@@ -237,6 +253,7 @@ class BrokerEnd implements Transport {
     while (!this.#paused && !this.#ended) {
       const next = this.#unread.shift()
       if (next === undefined) return this.#inputEnded ? this.#close() : undefined
+      this.#line.machine.budget?.chargeRead(next)
       const size = next.copy(shared)
       this.onData(shared.subarray(0, size))
       shared.fill(0xa5, 0, size)
@@ -246,6 +263,7 @@ class BrokerEnd implements Transport {
   #close(): void {
     if (this.#closed) return
     this.#closed = true
+    this.#line.machine.budget?.charge('close')
     this.#line.noteBrokerClosed()
     this.#ended = true
     const { onClose } = this

@@ -22,6 +22,7 @@ import { LinkedPeers } from '../../src/rpc/peers/peers.ts'
 import { Quotas, SettingsSource } from '../../src/tenant/index.ts'
 import { secretOf } from '../rpc/link/sim-links.ts'
 import type { SimulatedProcess } from '../sim/world.ts'
+import { Budget, type Costs } from './budget.ts'
 import { SimGossipTransport } from './gossip.ts'
 import { MachineClock } from './machine-clock.ts'
 import { MQTT_OPTIONS, SETTINGS, watchLog } from './setup.ts'
@@ -46,6 +47,8 @@ export class Machine {
   readonly rpcAddress: string
   readonly process: SimulatedProcess
   readonly time: MachineClock
+  /** Null if work takes no time. */
+  readonly budget: Budget | null
   /** The id in its data directory, which changes when the disk is wiped. */
   hostId: NodeId
   gossipState = NO_GOSSIP_STATE
@@ -55,12 +58,13 @@ export class Machine {
   node: Node | null = null
   #disks = 1
 
-  constructor(world: BrokerWorld, index: number) {
+  constructor(world: BrokerWorld, index: number, costs?: Costs) {
     this.index = index
     this.ip = `10.0.0.${index + 1}`
     this.gossipAddress = `${this.ip}:7946` as Address
     this.rpcAddress = `${this.ip}:${RPC_PORT}`
-    this.process = world.world.process(this.gossipAddress)
+    this.process = world.world.process(this.gossipAddress, { finiteCpu: costs !== undefined })
+    this.budget = costs === undefined ? null : new Budget(world.world, this.process, costs)
     this.time = new MachineClock(this.process)
     this.hostId = `n${index + 1}` as NodeId
   }
@@ -104,6 +108,8 @@ export class Node {
   /** No quota is enforced until a test starts them. */
   readonly quotas: Quotas
   readonly mqtt: MqttServer
+  /** Whether {@link stop} has been called. */
+  stopping = false
   readonly #overlay: Overlay
   readonly #wires: BrokerWorld['wires']
   readonly #endListening: () => void
@@ -111,14 +117,15 @@ export class Node {
 
   constructor(it: BrokerWorld, machine: Machine, seeds: readonly Address[]) {
     const { world, wires } = it
-    const { process, hostId: node, gossipAddress: address } = machine
+    const { process, budget, hostId: node, gossipAddress: address } = machine
     const { random } = world
     this.machine = machine
     this.#wires = wires
     process.restart()
     const [clock, defer, log] = [machine.time.start(), process.defer(), watchLog(it, machine.name)]
     this.clock = clock
-    const engine = process.disk(machine.disk)
+    const disk = process.disk(machine.disk)
+    const engine = budget?.engine(disk) ?? disk
     const identity = { name: machine.name, version: '0', zone: null, roles: SERVICES, rpc: String(RPC_PORT) }
     const fatal = (error: Error) => it.nodeFailed(this, error)
     const save = (state: SavedState) => {
@@ -167,14 +174,16 @@ export class Node {
       defer,
       clock: clock.system,
       clusterClock: clock,
-      transport: guardedTransport(wires.transport(machine.rpcAddress), process),
+      transport: guardedTransport(wires.transport(machine.rpcAddress), machine),
       links: LINK_OPTIONS,
       pendingMax: 100_000,
       streamsMax: 64,
       unauthenticatedMax: 256,
       sessionsMax: 1_024,
     })
-    this.#endListening = wires.listen(machine.rpcAddress, (wire) => guarded(this.peers.accept(wire), process))
+    this.#endListening = wires.listen(machine.rpcAddress, (wire) =>
+      guarded(this.peers.accept(budget?.wire(wire) ?? wire), machine),
+    )
     this.#endJoining = syncPeersWithMembership(this.gossip, this.peers)
     const overlay = new Overlay({ underlay: this.gossip, clock, random })
     this.#overlay = overlay
@@ -206,7 +215,7 @@ export class Node {
       log,
       node,
       plugins,
-      ranges: this.ranges,
+      ranges: budget?.ranges(this.ranges) ?? this.ranges,
       defer,
       hlc: clock.hlc,
       incarnations: { next: () => ++machine.lives },
@@ -221,7 +230,8 @@ export class Node {
     })
     watchAlive(this.gossip, this.peers.clocks, 'mqtt', (alive) => it.nodeLosses.sees(machine, alive))
     this.ranges.start()
-    const auth = new GuardedAuth(new NoAuth(), { clock, logger: log, events, trusted: true })
+    const provider = new NoAuth()
+    const auth = new GuardedAuth(budget?.auth(provider) ?? provider, { clock, logger: log, events, trusted: true })
     this.mqtt = new MqttServer(
       {
         ...this.services.parts,
@@ -246,6 +256,7 @@ export class Node {
 
   /** Shuts down as on SIGTERM, in the same order as `assemble`. */
   async stop(): Promise<void> {
+    this.stopping = true
     const clock = this.machine.process.clock()
     await this.ranges.drain(LEADERS_MS_MAX)
     await this.mqtt.stop()
@@ -271,16 +282,22 @@ export class Node {
 }
 
 /** Delivers network events only while the process that they were meant for is alive. */
-function guarded(events: WireEvents, process: SimulatedProcess): WireEvents {
+function guarded(events: WireEvents, { process, budget }: Machine): WireEvents {
   return {
-    packet: process.guard((bytes) => events.packet(bytes)),
+    packet: process.guard((bytes) => {
+      budget?.chargeFrame(bytes)
+      events.packet(bytes)
+    }),
     closed: process.guard((reason) => events.closed(reason)),
   }
 }
 
-function guardedTransport(transport: LinkTransport, process: SimulatedProcess): LinkTransport {
+function guardedTransport(transport: LinkTransport, machine: Machine): LinkTransport {
   return {
-    dial: (target, events) =>
-      transport.dial(target, { ...guarded(events, process), connected: process.guard(() => events.connected()) }),
+    dial: (target, events) => {
+      const connected = machine.process.guard(() => events.connected())
+      const wire = transport.dial(target, { ...guarded(events, machine), connected })
+      return machine.budget?.wire(wire) ?? wire
+    },
   }
 }

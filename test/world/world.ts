@@ -3,6 +3,7 @@ import type { ConnectionInfo } from '../../src/mqtt/listener/index.ts'
 import type { BrokerEvent } from '../../src/plugin/index.ts'
 import { Wires } from '../sim/wires.ts'
 import { World } from '../sim/world.ts'
+import type { Costs } from './budget.ts'
 import { FakeSocket, type FakeSocketEvents } from './fake-socket.ts'
 import { Machine, Node } from './node.ts'
 import { NodeLossLog } from './node-loss-log.ts'
@@ -10,6 +11,8 @@ import { NodeLossLog } from './node-loss-log.ts'
 export interface BrokerWorldOptions {
   seed: number
   nodes: number
+  /** Gives each node a finite CPU and disk. By default, work takes no time. */
+  costs?: Costs
 }
 
 /** A simulated cluster of complete brokers: machines, the network between them, and client connections. */
@@ -21,6 +24,8 @@ export class BrokerWorld {
   hasUserData = false
   /** Events of all nodes. */
   onEvent: (node: string, event: BrokerEvent) => void = () => {}
+  /** Called for each new incarnation of a node. */
+  onStart: (node: Node) => void = () => {}
   /** Receives each node log line and each packet that clients send or receive. */
   onLogLine: (line: string) => void = () => {}
   /** How long all nodes have been up and connected to each other, in ms. */
@@ -36,11 +41,11 @@ export class BrokerWorld {
   #lines = new Set<FakeSocket>()
   readonly #cuts = new Set<string>()
 
-  constructor({ seed, nodes }: BrokerWorldOptions) {
+  constructor({ seed, nodes, costs }: BrokerWorldOptions) {
     this.world = new World({ seed })
     this.wires = new Wires(this.world)
     this.nodeLosses = new NodeLossLog(this.world)
-    this.machines = Array.from({ length: nodes }, (_, index) => new Machine(this, index))
+    this.machines = Array.from({ length: nodes }, (_, index) => new Machine(this, index, costs))
   }
 
   get up(): Machine[] {
@@ -57,6 +62,7 @@ export class BrokerWorld {
     // Only the first node bootstraps the cluster, and only on its original disk.
     const founds = machine.index === 0 && machine.disk === 'disk-1'
     machine.node = new Node(this, machine, founds ? [] : seeds)
+    this.onStart(machine.node)
   }
 
   /** Stops the process as with SIGTERM, and runs the simulation until it has exited. */
@@ -129,7 +135,8 @@ export class BrokerWorld {
       certificateTenant: null,
       acceptedAtMs: process.clock().monotonic(),
     }
-    process.guard(() => node.mqtt.accept(line.transport, info))()
+    if (machine.budget === null) process.guard(() => node.mqtt.accept(line.transport, info))()
+    else line.transport.joinBacklog((acceptedAtMs) => node.mqtt.accept(line.transport, { ...info, acceptedAtMs }))
     return line
   }
 

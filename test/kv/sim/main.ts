@@ -16,6 +16,9 @@ interface Given {
   pairs?: number
   rate?: number
   seconds?: number
+  scenario?: string
+  devices?: number
+  slowdown?: number
   workers: number
 }
 
@@ -35,9 +38,12 @@ const command = new Command('sim')
   .description('Simulate stores or whole brokers under faults. Exits with 1 if a seed fails; replay it with --seed.')
   .addHelpText(
     'after',
-    '\nThe world "scale" runs one seed without faults, and reports how a growing cluster spreads its writes.',
+    '\nThe world "scale" runs one seed without faults, and reports how a growing cluster spreads its writes.' +
+      '\nThe world "overload" runs one seed of a fleet of devices on nodes with a finite CPU, and prints a timeline.',
   )
-  .addArgument(new Argument('[world]', 'what to simulate').choices(['stores', 'broker', 'scale']).default('stores'))
+  .addArgument(
+    new Argument('[world]', 'what to simulate').choices(['stores', 'broker', 'scale', 'overload']).default('stores'),
+  )
   .option('--seeds <count>', 'number of seeds to run', integer, 100)
   .option('--from <seed>', 'first seed', integer, 1)
   .option('--seed <seed>', 'run only this seed', integer)
@@ -46,11 +52,17 @@ const command = new Command('sim')
   .option('--pairs <count>', 'scale only: publishers, each with a persistent subscriber (default: 600)', integer)
   .option('--rate <count>', 'scale only: messages per simulated second (default: 2000)', integer)
   .option('--seconds <count>', 'scale only: simulated time after the nodes are added (default: 60)', integer)
+  .option('--scenario <name>', 'overload only: what happens to the fleet (default: arrival)')
+  .option('--devices <count>', 'overload only: size of the fleet', integer)
+  .option('--slowdown <factor>', 'overload only: how many times slower than a real core the nodes are', integer)
   .option('--workers <count>', 'processes', integer, WORKERS)
   .parse()
-const { seeds, from, seed, nodes, long, workers, ...load } = command.opts<Given>()
-const world = command.processedArgs[0] as Task['world'] | 'scale'
+const { seeds, from, seed, nodes, long, workers, scenario, devices, slowdown, ...load } = command.opts<Given>()
+const world = command.processedArgs[0] as Task['world'] | 'scale' | 'overload'
 if (long && world !== 'broker') command.error('error: --long is for the world "broker"')
+for (const [name, value] of Object.entries({ scenario, devices, slowdown })) {
+  if (value !== undefined && world !== 'overload') command.error(`error: --${name} is for the world "overload"`)
+}
 if (world === 'scale') {
   const { SCALE_DEFAULTS, simulateScale } = await import('../../world/scale.ts')
   const given = { ...SCALE_DEFAULTS, ...load, ...(seed && { seed }), ...(nodes && { nodes }) }
@@ -59,6 +71,22 @@ if (world === 'scale') {
   process.exit(passed ? 0 : 1)
 }
 for (const name of Object.keys(load)) command.error(`error: --${name} is for the world "scale"`)
+if (world === 'overload') {
+  if (nodes !== undefined) command.error('error: the world "overload" always has three nodes')
+  const { OVERLOAD_DEFAULTS, SCENARIOS, simulateOverload } = await import('../../world/overload.ts')
+  const names = Object.keys(SCENARIOS) as (keyof typeof SCENARIOS)[]
+  const name = names.find((each) => each === (scenario ?? 'arrival'))
+  if (name === undefined) command.error(`error: --scenario must be one of ${names.join(', ')}`)
+  const given = {
+    ...OVERLOAD_DEFAULTS,
+    ...(seed && { seed }),
+    ...(devices && { devices }),
+    ...(slowdown && { slowdown }),
+  }
+  const missed = await simulateOverload(name!, given, (line) => process.stderr.write(`${line}\n`))
+  await new Promise((resolve) => process.stdout.write(`${missed.join('\n') || 'All goals are met.'}\n`, resolve))
+  process.exit(missed.length === 0 ? 0 : 1)
+}
 
 const options = { ...(long && LONG), ...(nodes !== undefined && { stores: nodes, nodes }) }
 const todo = seed === undefined ? Array.from({ length: seeds }, (_, i) => from + i) : [seed]

@@ -1,0 +1,130 @@
+/** `npm run sim -- overload`: the storms that a cluster must survive, on nodes with a finite CPU and disk. */
+import type { FleetOptions } from './fleet.ts'
+import { type Log, Trial, type TrialOptions } from './overload-trial.ts'
+
+export const OVERLOAD_DEFAULTS: TrialOptions = { seed: 1, devices: 1_200, slowdown: 55 }
+
+/** After a storm, all devices must be online within this multiple of the time of the fastest paced arrival. */
+const SLACK = 1.3
+/** The devices of a storm arrive within this time. */
+const STORM_MS = 5_000
+/** The fastest paced arrival has this many devices in flight per real core. More would only wait longer. */
+const PACED_WINDOW = 2_000
+const PACED_MS_MAX = 300_000
+const READY_MS_MAX = 30_000
+/** Clients of another tenant arrive during a storm, and must be online this soon after the last one has started. */
+const NEWCOMERS = { devices: 9, overMs: 9_000, msMax: 5_000 }
+
+interface Scenario {
+  fleet?: Partial<FleetOptions>
+  /** Whether the devices are online when the scenario starts. */
+  online?: true
+  /** @param msMax the time within which the cluster must recover */
+  play(trial: Trial, msMax: number): Promise<unknown>
+}
+
+const allOnline = (trial: Trial, msMax: number) => trial.reach('all online', () => trial.fleet.allOnline, msMax)
+
+function arrive(trial: Trial, msMax: number): Promise<unknown> {
+  trial.fleet.arrive(STORM_MS)
+  return allOnline(trial, msMax)
+}
+
+/** Waits for the devices of a node that has just ended to notice that. */
+async function disconnected({ it, fleet }: Trial): Promise<void> {
+  await it.world.run(100)
+  if (fleet.allOnline) throw new Error('No device was disconnected')
+}
+
+export const SCENARIOS = {
+  arrival: { play: arrive },
+  clean: { fleet: { clean: true }, play: arrive },
+  impatient: { fleet: { timeoutMs: 2_000 }, play: arrive },
+  'no-pause': { fleet: { retryMs: [0, 0] }, play: arrive },
+  'node-loss': {
+    online: true,
+    async play(trial, msMax) {
+      const { it } = trial
+      it.kill(it.machines.find(({ node }) => node!.ranges.led('inbox').length > 0)!)
+      await disconnected(trial)
+      await allOnline(trial, msMax)
+    },
+  },
+  'restart-all': {
+    online: true,
+    async play(trial, msMax) {
+      const { it } = trial
+      for (const machine of it.machines) it.kill(machine)
+      await disconnected(trial)
+      for (const machine of it.machines) it.start(machine)
+      await allOnline(trial, msMax)
+    },
+  },
+  'rolling-restart': {
+    online: true,
+    async play(trial, msMax) {
+      const { it } = trial
+      for (const machine of it.machines) {
+        await it.stop(machine)
+        it.start(machine)
+        await trial.reach(`${machine.name} ready`, () => machine.node!.ready, READY_MS_MAX)
+      }
+      await allOnline(trial, msMax)
+    },
+  },
+  vanish: {
+    online: true,
+    play(trial, msMax) {
+      const { fleet } = trial
+      fleet.vanish()
+      return trial.reach('all wills delivered', () => fleet.reported('offline') === fleet.options.devices, msMax)
+    },
+  },
+  'two-tenants': {
+    async play(trial, msMax) {
+      const { fleet, it } = trial
+      fleet.arrive(STORM_MS)
+      await it.world.run(STORM_MS / 2)
+      const others = trial.addFleet({ tenant: 'other', devices: NEWCOMERS.devices })
+      others.arrive(NEWCOMERS.overMs)
+      const tookMs = await trial.reach(
+        'other tenant online',
+        () => others.allOnline,
+        NEWCOMERS.overMs + NEWCOMERS.msMax,
+      )
+      await allOnline(trial, msMax - tookMs - STORM_MS / 2)
+    },
+  },
+} satisfies Record<string, Scenario>
+
+export type ScenarioName = keyof typeof SCENARIOS
+
+/** Measures the time in which the fleet comes online if it arrives exactly as fast as the cluster can serve it. */
+export async function pacedArrivalMs(options: TrialOptions, clean = false): Promise<number> {
+  const trial = await Trial.start(options, { clean }, () => {})
+  const { fleet } = trial
+  trial.begin()
+  fleet.arriveInTurn(Math.ceil(PACED_WINDOW / options.slowdown))
+  const tookMs = await allOnline(trial, PACED_MS_MAX)
+  const failures = fleet.counts.refused + fleet.counts.timeouts
+  if (failures > 0 || trial.missed().length > 0) {
+    throw new Error(`The paced arrival had ${failures} failed attempts. ${trial.missed().join('. ')}`)
+  }
+  return tookMs
+}
+
+/** Plays a scenario, and returns the goals that the cluster missed. */
+export async function play(name: ScenarioName, options: TrialOptions, pacedMs: number, log: Log): Promise<string[]> {
+  const scenario: Scenario = SCENARIOS[name]
+  const trial = await Trial.start(options, scenario.fleet ?? {}, log)
+  if (scenario.online) await trial.bringOnline(trial.fleet)
+  trial.begin()
+  await scenario.play(trial, SLACK * pacedMs)
+  return trial.missed()
+}
+
+export async function simulateOverload(name: ScenarioName, options: TrialOptions, log: Log): Promise<string[]> {
+  const pacedMs = await pacedArrivalMs(options, name === 'clean')
+  log(`The fastest paced arrival takes ${(pacedMs / 1_000).toFixed(1)} s`)
+  return await play(name, options, pacedMs, log)
+}
