@@ -1,5 +1,5 @@
 /** Configuration keys, and the environment variables that set them. */
-import type { Facts, Schema } from './facts.ts'
+import { declaredFields, type Facts, type Schema } from './facts.ts'
 import type { Installation } from './installation.ts'
 
 /** Stands for a name that the user chooses, as in `tenants.NAME.maximumQos`. */
@@ -12,6 +12,10 @@ const SAMPLES = [
   'Name:value',
   '/sample',
 ]
+/** The value for a key such as `api.tokenFile`, which names a file with the value of `api.token`. */
+const SECRET_FILE = 'test/compat/sample-secret.txt'
+/** A connector's keys depend on its type, so they are compared in the schema and not tried together. */
+const CONNECTOR = `connectors.${NAME}`
 /** A variable that no build knows. Its error proves that `config check` names the variables that it rejects. */
 const UNKNOWN = 'FLOCKMQ_NO_SUCH_KEY'
 
@@ -24,6 +28,19 @@ export async function schemaKeys(flockmq: Installation): Promise<Map<string, Sch
     return [[path.join('.'), schema]]
   }
   return new Map(walk(JSON.parse(await flockmq.output(['config', 'schema'])), []))
+}
+
+/** The keys of every type of connector, with their types and enumerations. Null if the build has no connectors. */
+export function connectorKeys(keys: Map<string, Schema>): Facts | null {
+  const schema = keys.get(CONNECTOR)
+  if (schema === undefined) return null
+  return new Map(
+    schema.anyOf!.map(({ allOf }) => {
+      const [selector, variant] = allOf!
+      const type = selector!.properties!.type!.anyOf![0]!.const
+      return [`connector-config ${type}`, declaredFields(variant!, '$', true)]
+    }),
+  )
 }
 
 /** For each key, the values that the release accepts among its default, its bounds, its enumeration and the samples. */
@@ -39,7 +56,13 @@ export async function recordConfigValues(release: Installation): Promise<Facts> 
     ...[...(schema.anyOf ?? []), ...(schema.items ? [schema.items] : [])].flatMap(valuesOf),
   ]
   const candidates: Facts = new Map()
-  for (const [key, schema] of await schemaKeys(release)) {
+  const keys = await schemaKeys(release)
+  for (const [key, schema] of keys) {
+    if (key === CONNECTOR) continue
+    if (key.endsWith('File') && keys.has(key.slice(0, -'File'.length))) {
+      candidates.set(key, [SECRET_FILE])
+      continue
+    }
     const values = valuesOf(schema)
       .flat()
       .filter((value) => value !== null && value !== undefined)
@@ -57,15 +80,19 @@ export async function recordConfigValues(release: Installation): Promise<Facts> 
 export async function acceptedValues(flockmq: Installation, values: Facts): Promise<Facts> {
   const variableOf = (key: string) => `FLOCKMQ_${key.replaceAll('.', '_').toUpperCase()}`
   const accepted: Facts = new Map([...values.keys()].map((key) => [key, []]))
-  for (let round = 0; ; round++) {
-    const tried = [...values]
-      .filter(([, each]) => round < each.length)
-      .map(([key, each]) => [key, each[round]!] as const)
-    if (tried.length === 0) return accepted
+  // A secret and its file exclude each other, so the files have a run of their own.
+  const files: [string, string][] = []
+  const rounds: [string, string][][] = []
+  for (const [key, each] of values) {
+    for (const [round, value] of each.entries())
+      (value === SECRET_FILE ? files : (rounds[round] ??= [])).push([key, value])
+  }
+  for (const tried of [...rounds, files]) {
     const env = Object.fromEntries([[UNKNOWN, '1'], ...tried.map(([key, value]) => [variableOf(key), value])])
     const { stderr } = await flockmq.run(['config', 'check'], { env })
     const rejected = new Set(stderr.match(/FLOCKMQ_\w+/g))
     if (!rejected.has(UNKNOWN)) throw new Error(`config check did not name ${UNKNOWN}: ${stderr}`)
     for (const [key, value] of tried) if (!rejected.has(variableOf(key))) accepted.get(key)!.push(value)
   }
+  return accepted
 }

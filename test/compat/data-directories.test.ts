@@ -1,15 +1,22 @@
-/** The current build opens data directories that release a8d99db wrote, and serves all that is in them. */
+/** The current build opens the data directories and restores the backups of the releases, and serves all that is in them. */
 import { execFileSync } from 'node:child_process'
-import { mkdtempSync, rmSync } from 'node:fs'
+import { once } from 'node:events'
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { json } from 'node:stream/consumers'
 import type { IPublishPacket } from 'mqtt-packet'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { builtMain } from '../build.ts'
+import { BACKLOG, CONNECTOR, PASSWORD } from './administration.ts'
 import { Client, type ConnectOptions } from './client.ts'
 import {
   archiveOf,
+  BACKUP_ENGINE,
   BINARY,
+  backupOf,
   ENGINES,
   FAN_OUT,
   GROUPS,
@@ -19,9 +26,11 @@ import {
   PROPERTIES,
   QUEUED,
   TENANT_SETTINGS,
+  tokenFileOf,
   UNRELEASED,
 } from './data-directory.ts'
 import { Installation, killAll, type RunningNode, until } from './installation.ts'
+import { isFirst, RELEASES } from './release.ts'
 
 const text = ({ payload }: IPublishPacket) => payload.toString()
 
@@ -45,7 +54,13 @@ async function received(messages: IPublishPacket[], payload: string): Promise<vo
   )
 }
 
-describe.each(ENGINES)('a %s data directory of the release', (engine) => {
+const FIXTURES = RELEASES.flatMap((release) => [
+  ...ENGINES.map((engine) => [`${engine} data directory`, release, engine] as const),
+  ...(isFirst(release) ? [] : [['backup', release, BACKUP_ENGINE] as const]),
+])
+
+describe.each(FIXTURES)('the %s of release %s', (kind, release, engine) => {
+  const isBackup = kind === 'backup'
   const current = new Installation('.')
   let data: string
   let node: RunningNode
@@ -54,10 +69,13 @@ describe.each(ENGINES)('a %s data directory of the release', (engine) => {
   beforeAll(async () => {
     await builtMain()
     data = mkdtempSync(join(tmpdir(), 'flockmq-compat-'))
-    execFileSync('tar', ['-xzf', archiveOf(engine), '--no-same-owner', '-C', data])
-    await current.output(['check', data])
+    if (!isBackup) {
+      execFileSync('tar', ['-xzf', archiveOf(release, engine), '--no-same-owner', '-C', data])
+      await current.output(['check', data])
+    }
     node = await current.start(data)
     await node.ready()
+    if (isBackup) await current.output(['restore', backupOf(release), '--data', data])
     publisher = await Client.connect(node.mqttPort, 'new-publisher', { clean: true })
   })
   afterAll(async () => {
@@ -107,7 +125,15 @@ describe.each(ENGINES)('a %s data directory of the release', (engine) => {
     ])
   })
 
-  test('a QoS 2 publish that is sent again before its PUBREL is delivered once', async () => {
+  // A backup keeps the packet id, but not which queues have the message: after a restore, it may arrive again.
+  test.runIf(isBackup)('a QoS 2 publish that awaits its PUBREL can be completed', async () => {
+    const sender = await resume('qos2-sender')
+    sender.send({ cmd: 'pubrel', messageId: UNRELEASED })
+    expect((await sender.next('pubcomp')).reasonCode).toBe(0)
+    expect(text(await (await resume('qos2-watcher')).next('publish'))).toBe('once')
+  })
+
+  test.skipIf(isBackup)('a QoS 2 publish that is sent again before its PUBREL is delivered once', async () => {
     const sender = await resume('qos2-sender')
     for (const [payload, dup] of [
       ['once', true],
@@ -161,13 +187,67 @@ describe.each(ENGINES)('a %s data directory of the release', (engine) => {
     expect((await new Client(node.mqttPort, 'second', acme).next('connack')).reasonCode).toBe(0x97)
   })
 
-  test('wills of lost connections are published once, and a delayed will when its session ends', async () => {
-    const messages = consume(await resume('will-watcher'))
-    for (const name of ['clean', 'persistent']) await received(messages, name)
-    expect(messages.map(text).sort()).toEqual(['clean', 'persistent'])
-    await Client.connect(node.mqttPort, 'will-delayed', { clean: true })
-    await received(messages, 'delayed')
-    expect(messages.slice(2)).toMatchObject([{ topic: 'wills/delayed', qos: 1 }])
+  // A backup has no wills.
+  test.skipIf(isBackup)(
+    'wills of lost connections are published once, and a delayed will when its session ends',
+    async () => {
+      const messages = consume(await resume('will-watcher'))
+      for (const name of ['clean', 'persistent']) await received(messages, name)
+      expect(messages.map(text).sort()).toEqual(['clean', 'persistent'])
+      await Client.connect(node.mqttPort, 'will-delayed', { clean: true })
+      await received(messages, 'delayed')
+      expect(messages.slice(2)).toMatchObject([{ topic: 'wills/delayed', qos: 1 }])
+    },
+  )
+
+  describe.skipIf(isFirst(release))('administration', () => {
+    const reasonCode = async (clientId: string, options?: ConnectOptions) =>
+      (await new Client(node.mqttPort, clientId, { clean: true, ...options }).next('connack')).reasonCode
+
+    test('an API token keeps its secret, role and tenant', async () => {
+      const headers = { authorization: `Bearer ${readFileSync(tokenFileOf(release, engine), 'utf8').trim()}` }
+      const status = async (path: string) => (await fetch(`${node.api}/api/v1/tenants/${path}`, { headers })).status
+      expect(await status('acme/settings')).toBe(200)
+      expect(await status('acme/tokens')).toBe(403)
+      expect(await status('default/settings')).toBe(403)
+    })
+
+    test('bans are enforced until they expire', async () => {
+      expect(await reasonCode('banned')).toBe(0x8a)
+      expect(await reasonCode('banned-in-2020')).toBe(0)
+      expect(await node.call('GET', '/bans')).toMatchObject({ bans: [{ kind: 'address', value: '203.0.113.0/24' }] })
+    })
+
+    test('a paused connector keeps its secret, its route and its backlog', async () => {
+      const posted: string[] = []
+      const endpoint = createServer(async (request, response) => {
+        const { messages } = (await json(request)) as { messages: { payload: string }[] }
+        posted.push(...messages.map(({ payload }) => `${request.headers.authorization} ${payload}`))
+        response.end()
+      }).listen(0, '127.0.0.1')
+      onTestFinished(() => void endpoint.close())
+      await once(endpoint, 'listening')
+      await publisher.publish('alarms/door', 'new')
+      // An update that omits a secret keeps the stored one.
+      const url = `http://127.0.0.1:${(endpoint.address() as AddressInfo).port}/`
+      const input = JSON.stringify({ ...CONNECTOR, url, headers: undefined })
+      await current.output(['connectors', 'update', 'hook', '--data', data], { input })
+      await node.call('POST', '/tenants/default/connectors/hook/resume')
+      await until('the backlog', () => posted.length > BACKLOG.length)
+      expect(posted).toEqual([...BACKLOG, 'new'].map((payload) => `Bearer sample ${payload}`))
+    })
+
+    test('users keep their passwords and roles', async () => {
+      expect((await node.process.stop('SIGTERM')).code).toBe(0)
+      node = await current.start(data, ['plugins.auth=builtin'])
+      await node.ready()
+      const password = Buffer.from(PASSWORD)
+      const alice = await Client.connect(node.mqttPort, 'alice', { username: 'alice', password, clean: true })
+      await alice.publish('sensors/alice/1', 'allowed')
+      await expect(alice.publish('sensors/bob/1', 'denied')).rejects.toThrow(`code ${0x87}`)
+      expect(await reasonCode('wrong', { username: 'alice', password: Buffer.from('wrong') })).toBe(0x86)
+      expect(await reasonCode('disabled', { username: 'disabled', password })).toBe(0x87)
+    })
   })
 
   test('the node stops cleanly and leaves an undamaged data directory', async () => {

@@ -1,12 +1,19 @@
-/** The content of the data directories in `released/`, and the code that makes the release write them. */
+/** The content of the data directories and backups in `released/`, and the code that makes a release write them. */
 import { execFileSync } from 'node:child_process'
-import { readdirSync, readFileSync, rmSync } from 'node:fs'
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
+import { type Command, writeAdministration } from './administration.ts'
 import { Client, type ConnectOptions, NEVER } from './client.ts'
 import { type Installation, type RunningNode, until } from './installation.ts'
+import { fixtureOf, isFirst, type Release } from './release.ts'
 
 export const ENGINES = ['rocksdb', 'lmdb'] as const
-export const archiveOf = (engine: string) => `test/compat/released/${engine}.tar.gz`
+export const archiveOf = (release: Release, engine: string): string => fixtureOf(release, `${engine}.tar.gz`)
+/** The file with the secret of the API token in that data directory. */
+export const tokenFileOf = (release: Release, engine: string): string => fixtureOf(release, `${engine}.token`)
+export const backupOf = (release: Release): string => fixtureOf(release, 'cluster.backup')
+/** The backup is taken from the node with this engine, just before it is killed. */
+export const BACKUP_ENGINE = 'rocksdb'
 
 export const numbered = (prefix: string, count: number) => Array.from({ length: count }, (_, i) => `${prefix}${i + 1}`)
 
@@ -41,16 +48,26 @@ const ANONYMOUS = {
 }
 
 /** The first run ends with a clean stop and the second with SIGKILL, so the data is in both tables and the log. */
-export async function recordDataDirectory(release: Installation, engine: string, data: string): Promise<void> {
-  for (const [write, signal] of [
-    [writeSessions, 'SIGTERM'],
-    [writeInFlightState, 'SIGKILL'],
-  ] as const) {
+export async function recordDataDirectory(
+  name: Release,
+  release: Installation,
+  { engine, data }: { engine: string; data: string },
+): Promise<void> {
+  const flockmq: Command = (args, options) => release.output([...args, '--data', data], { ...ANONYMOUS, ...options })
+  const start = async () => {
     const node = await release.start(data, [`store.engine=${engine}`, 'node.name=fixture'], ANONYMOUS)
     await node.ready()
-    await write(node, (...args) => release.output([...args, '--data', data]))
-    await node.process.stop(signal)
+    return node
   }
+  const first = await start()
+  await writeSessions(first, flockmq)
+  if (!isFirst(name)) writeFileSync(tokenFileOf(name, engine), `${await writeAdministration(first, flockmq)}\n`)
+  await first.process.stop('SIGTERM')
+  const second = await start()
+  await writeInFlightState(second)
+  if (!isFirst(name) && engine === BACKUP_ENGINE) await flockmq(['backup', backupOf(name)])
+  await second.process.stop('SIGKILL')
+
   // The pid file holds the boot id of the machine, and LMDB's lock file is shared memory.
   for (const file of ['flockmq.pid', 'store/lmdb/lock.mdb']) rmSync(join(data, file), { force: true })
   for (const entry of readdirSync(data, { recursive: true, withFileTypes: true })) {
@@ -59,16 +76,14 @@ export async function recordDataDirectory(release: Installation, engine: string,
     if (path !== undefined) throw new Error(`${entry.name} contains the local path ${path}`)
   }
   const neutral = ['--owner=0', '--group=0', '--numeric-owner', '--sort=name', '--mtime=2020-01-01']
-  execFileSync('tar', [...neutral, '-czf', archiveOf(engine), '-C', data, '.'])
+  execFileSync('tar', [...neutral, '-czf', archiveOf(name, engine), '-C', data, '.'])
 }
 
-type Command = (...args: string[]) => Promise<string>
-
 async function writeSessions(node: RunningNode, flockmq: Command): Promise<void> {
-  await flockmq('settings', 'set', '--all-tenants', `sessionExpirySecondsMax=${NEVER}`)
-  await flockmq('settings', 'set', 'acme', ...Object.entries(TENANT_SETTINGS).map((entry) => entry.join('=')))
-  await flockmq('traffic', 'set', 'gold', '--tag', 'premium')
-  await flockmq('retained', 'set', '--tenant', 'acme', 'retained/plain', 'of acme')
+  await flockmq(['settings', 'set', '--all-tenants', `sessionExpirySecondsMax=${NEVER}`])
+  await flockmq(['settings', 'set', 'acme', ...Object.entries(TENANT_SETTINGS).map((entry) => entry.join('='))])
+  await flockmq(['traffic', 'set', 'gold', '--tag', 'premium'])
+  await flockmq(['retained', 'set', '--tenant', 'acme', 'retained/plain', 'of acme'])
 
   const subscribeOffline = async (clientId: string, filter: string, options: ConnectOptions = {}) => {
     const client = await Client.connect(node.mqttPort, clientId, options)

@@ -3,26 +3,36 @@
  * compatible if it has every recorded fact. It may have more.
  */
 import { readFileSync, writeFileSync } from 'node:fs'
+import { fixtureOf, type Release } from './release.ts'
 
 export type Facts = Map<string, string[]>
 
-const FILE = 'test/compat/released/interface.txt'
+const FILE = 'interface.txt'
 const SEPARATOR = ' => '
 
-export function readRecordedFacts(): Facts {
-  const lines = readFileSync(FILE, 'utf8').trimEnd().split('\n')
+export function readRecordedFacts(release: Release): Facts {
+  const lines = readFileSync(fixtureOf(release, FILE), 'utf8').trimEnd().split('\n')
   return new Map(lines.map((line) => line.split(SEPARATOR)).map(([subject, facts]) => [subject!, facts!.split(' ')]))
 }
 
-export function writeRecordedFacts(all: Facts): void {
+export function writeRecordedFacts(release: Release, all: Facts): void {
   const lines = [...all].map(([subject, facts]) => {
     // Among fields, `a.b:string` implies `a` and `a.b`.
-    const isFields = /^(json|response|route|event) /.test(subject)
+    const isFields = /^(json|response|route|event|connector-config) /.test(subject)
     const implied = (fact: string) =>
       isFields && facts.some((other) => [':', '.', '[]'].some((next) => other.startsWith(fact + next)))
     return `${subject}${SEPARATOR}${[...new Set(facts)].filter((fact) => !implied(fact)).join(' ')}\n`
   })
-  writeFileSync(FILE, lines.join(''))
+  writeFileSync(fixtureOf(release, FILE), lines.join(''))
+}
+
+/** Every fact that is in one of `all`. */
+export function unionOf(all: readonly Facts[]): Facts {
+  const union: Facts = new Map()
+  for (const [subject, facts] of all.flatMap((each) => [...each])) {
+    union.set(subject, [...new Set([...(union.get(subject) ?? []), ...facts])])
+  }
+  return union
 }
 
 /** The subjects that begin with `kind`, without that word. */
@@ -47,6 +57,7 @@ export function fieldsOf(value: unknown, path = '$'): string[] {
 
 export interface Schema {
   type?: string | string[]
+  const?: unknown
   enum?: unknown[]
   default?: unknown
   minimum?: number
@@ -55,6 +66,7 @@ export interface Schema {
   properties?: Record<string, Schema>
   additionalProperties?: Schema | boolean
   items?: Schema
+  allOf?: Schema[]
   anyOf?: Schema[]
   oneOf?: Schema[]
 }

@@ -1,16 +1,17 @@
-/** The current build has everything that release a8d99db offered to operators, scripts and plugins. */
+/** The current build has everything that the releases offered to operators, scripts and plugins. */
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { builtMain, builtTypes } from '../build.ts'
-import { acceptedValues, schemaKeys } from './config-keys.ts'
-import { type Facts, fieldsOf, missingFacts, ofKind, readRecordedFacts } from './facts.ts'
+import { acceptedValues, connectorKeys, schemaKeys } from './config-keys.ts'
+import { type Facts, fieldsOf, missingFacts, ofKind, readRecordedFacts, unionOf } from './facts.ts'
 import { Installation, killAll } from './installation.ts'
 import { compilePlugin } from './plugin-types.ts'
 import { Probe } from './probe.ts'
+import { RELEASES } from './release.ts'
 
-const recorded = readRecordedFacts()
+const recorded = unionOf(RELEASES.map(readRecordedFacts))
 const current = new Installation('.')
 const scratch = mkdtempSync(join(tmpdir(), 'flockmq-compat-'))
 
@@ -20,10 +21,10 @@ afterAll(async () => {
   rmSync(scratch, { recursive: true, force: true })
 })
 
-describe('a node that is used as the release was', () => {
+describe('a node that is used as the releases were', () => {
   let facts: Facts
   beforeAll(async () => {
-    facts = await new Probe(current, scratch, recorded).run(recorded.get('events types')!)
+    facts = await new Probe(current, scratch, recorded).run(RELEASES.at(-1)!, recorded.get('events types')!)
   }, 180_000)
 
   test.each([
@@ -50,6 +51,12 @@ test('every configuration key is in the schema, and its environment variable acc
   expect(missingFacts(config, await acceptedValues(current, config))).toEqual([])
 })
 
+test('every type of connector has its configuration keys', async () => {
+  const released = ofKind(recorded, 'connector-config')
+  expect(released.size).toBe(3)
+  expect(missingFacts(released, ofKind(connectorKeys(await schemaKeys(current))!, 'connector-config'))).toEqual([])
+})
+
 test('the build names the metrics that appear only in a cluster or with an optional feature', () => {
   const files = readdirSync('build', { recursive: true, encoding: 'utf8' })
   const shipped = files.filter((file) => file.endsWith('.js') && !file.startsWith('dev/'))
@@ -59,7 +66,7 @@ test('the build names the metrics that appear only in a cluster or with an optio
   expect(recorded.get('conditional-metrics documented')!.filter((name) => !names.has(name))).toEqual([])
 })
 
-test('a plugin written against the released types compiles', async () => {
+test('a plugin and a program written against the released types compile', async () => {
   await builtTypes()
   expect(compilePlugin(current, recorded, join(scratch, 'plugin'))).toBe('')
 })

@@ -2,9 +2,11 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
+import { CONNECTOR, PASSWORD } from './administration.ts'
 import { Client } from './client.ts'
 import { declaredFields, type Facts, fieldsOf, type Schema } from './facts.ts'
 import { ANY_PORTS, type Installation, type RunningNode, type RunOptions } from './installation.ts'
+import { isFirst, type Release } from './release.ts'
 
 const TOKEN = 'a-sample-token-of-more-than-32-characters'
 const TENANT = '/tenants/default'
@@ -46,6 +48,31 @@ const CHANGING_COMMANDS = [
   ...['kick online', 'sessions end offline', 'sessions expire --idle 86400', 'drain n1 --cancel'],
 ]
 
+/** The GET routes that the first release lacks. */
+const LATER_QUERIES = [
+  ...['/whoami', '/tokens', '/bans', '/audit', '/connectors'],
+  ...['/users', '/users/alice', '/users/alice/access?action=publish&topic=a', '/roles', '/roles/sensor', '/bans']
+    .concat('/connectors', '/connectors/hook')
+    .map((path) => `${TENANT}${path}`),
+]
+/** The commands that it lacks. They run once, in this order, with `--json`. `_` is a space within an argument. */
+const LATER_COMMANDS: readonly [command: string, input?: string][] = [
+  ['roles set sensor allow_publish_a'],
+  ['users add alice --role sensor --stdin', PASSWORD],
+  ['users test alice publish a'],
+  ['tokens create reader --role read'],
+  ['bans add client banned --for 1h --reason floods'],
+  ['bans add user banned --all-tenants'],
+  ['connectors create hook', JSON.stringify(CONNECTOR)],
+  ['connectors pause hook'],
+  ['users'],
+  ['roles'],
+  ['tokens'],
+  ['bans'],
+  ['audit'],
+  ['connectors'],
+]
+
 interface Operation {
   'x-role'?: string
   parameters?: { name: string; in: string; required?: boolean; schema: Schema }[]
@@ -68,8 +95,11 @@ export class Probe {
     this.#expected = expected
   }
 
-  /** @param eventTypes an event plugin subscribes to these, and the node refuses to start if it does not know one */
-  async run(eventTypes: readonly string[]): Promise<Facts> {
+  /**
+   * @param release the probe uses only what this release has
+   * @param eventTypes an event plugin subscribes to these, and the node refuses to start if it does not know one
+   */
+  async run(release: Release, eventTypes: readonly string[]): Promise<Facts> {
     const { scripts, bin, exports } = this.#flockmq.manifest
     for (const [name, entries] of Object.entries({ scripts, bin, exports }))
       this.#add(`package ${name}`, Object.keys(entries))
@@ -82,7 +112,9 @@ export class Probe {
     await node.ready()
     await this.#populate(node)
     await this.#declaredRoutes(node)
-    await this.#responses(node)
+    const others = ['/healthz', '/readyz', '/api/docs', `/api/v1${TENANT}/sessions/unknown`, `/api/v1${TENANT}/explain`]
+    await this.#responses(node, [...others, ...QUERIES.map((query) => `/api/v1${query}`)])
+    if (!isFirst(release)) await this.#administration(node)
     await this.#metrics(node)
     await this.#commandOutput()
     await this.#exitCode('stop', ['stop', '--data', this.#data])
@@ -195,9 +227,24 @@ export class Probe {
     }
   }
 
-  async #responses(node: RunningNode): Promise<void> {
-    const others = ['/healthz', '/readyz', '/api/docs', `/api/v1${TENANT}/sessions/unknown`, `/api/v1${TENANT}/explain`]
-    for (const path of [...others, ...QUERIES.map((query) => `/api/v1${query}`)]) {
+  async #administration(node: RunningNode): Promise<void> {
+    const data = ['--data', this.#data]
+    for (const [command, input = ''] of LATER_COMMANDS) {
+      const args = command.split(' ').map((word) => word.replaceAll('_', ' '))
+      this.#add(`json ${command}`, await this.#json([...args, ...data], { input }))
+    }
+    await this.#responses(
+      node,
+      LATER_QUERIES.map((query) => `/api/v1${query}`),
+    )
+    const file = join(this.#scratch, 'cluster.backup')
+    this.#add('json backup', await this.#json(['backup', file, ...data]))
+    this.#add('json backup verify', await this.#json(['backup', 'verify', file]))
+    this.#add('json restore', await this.#json(['restore', file, '--dry-run', '--on-conflict', 'skip', ...data]))
+  }
+
+  async #responses(node: RunningNode, paths: readonly string[]): Promise<void> {
+    for (const path of paths) {
       await this.#observe(`response ${path}`, async () => {
         const response = await node.fetch('GET', path)
         const body = await response.text()
@@ -218,8 +265,8 @@ export class Probe {
     })
   }
 
-  async #json(args: readonly string[]): Promise<string[]> {
-    const { code, stdout, stderr } = await this.#flockmq.run([...args, '--json'])
+  async #json(args: readonly string[], options?: RunOptions): Promise<string[]> {
+    const { code, stdout, stderr } = await this.#flockmq.run([...args, '--json'], options)
     if (stdout === '') throw new Error(`"${args.join(' ')} --json" printed nothing, and exited with ${code}: ${stderr}`)
     return [`exit=${code}`, ...fieldsOf(JSON.parse(stdout))]
   }

@@ -1,22 +1,23 @@
-/** `npm run upgrade-test`: a rolling upgrade from the release to the current build, under load. */
+/** `npm run upgrade-test`: a rolling upgrade from a release to the current build, under load. */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Command, Option } from 'commander'
 import { Installation, killAll, until } from '../installation.ts'
-import { obtainRelease, RELEASE } from '../release.ts'
+import { obtainRelease, RELEASES, type Release } from '../release.ts'
 import { Cluster, NODES } from './cluster.ts'
 import { Workload } from './workload.ts'
 
 const VIOLATIONS_SHOWN = 30
 
 const options = new Command('npm run upgrade-test --')
-  .description(`Upgrade three nodes of ${RELEASE} to the current build, one at a time, under load.`)
-  .option('--from <dir>', `use the built release in this directory (default: build ${RELEASE} from git)`)
+  .description('Upgrade three nodes of a release to the current build, one at a time, under load.')
+  .addOption(new Option('--release <commit>', 'build this release from git').choices(RELEASES).default(RELEASES[0]))
+  .addOption(new Option('--from <dir>', 'use the built release in this directory instead').conflicts('release'))
   .addOption(new Option('--engine <name>', 'storage engine').choices(['auto', 'rocksdb', 'lmdb']).default('auto'))
   .option('--kill', 'stop each node with SIGKILL instead of SIGTERM')
   .parse()
-  .opts<{ from?: string; engine: string; kill?: boolean }>()
+  .opts<{ release: Release; from?: string; engine: string; kill?: boolean }>()
 
 const report = (text: string) => console.log(`${(performance.now() / 1000).toFixed(0).padStart(4)} s  ${text}`)
 
@@ -26,7 +27,7 @@ async function upgrade(release: Installation, cluster: Cluster, workload: Worklo
   await cluster.healthy()
   await workload.start()
   await workload.exercise()
-  report(`Three nodes of ${RELEASE} are under load`)
+  report(`Three nodes of ${options.from ?? options.release} are under load`)
 
   const found: string[] = []
   // The second node goes back once: that must work until the last node is upgraded.
@@ -69,7 +70,7 @@ const scratch = mkdtempSync(join(tmpdir(), 'flockmq-upgrade-'))
 for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => void killAll().then(() => process.exit(1)))
 let failures: string[]
 try {
-  const release = obtainRelease(options.from, scratch)
+  const release = obtainRelease(options.release, options.from, scratch)
   // The offline subscriber's queue must hold the whole run, also on a slow machine.
   const cluster = await Cluster.create(scratch, [
     `store.engine=${options.engine}`,
