@@ -3,7 +3,7 @@ import { type Delivery, type History, newHistory, type Publish } from '../durabi
 import { ChaosChecker, type CheckName } from './checker.ts'
 import type { StaleDelivery } from './clients.ts'
 import { FaultLog } from './fault-log.ts'
-import { type FaultAction, planRound } from './plan.ts'
+import { type FaultAction, isOverload, planRound } from './plan.ts'
 
 const NONE_GONE = () => false
 
@@ -72,6 +72,15 @@ test.each([
   const checker = new ChaosChecker(given, [], faultLog)
   checker.withdrawn({ id: 'mortal1-1', node, sentMs: 1_000, closedMs, endedByBroker })
   expect(checker.round([], NONE_GONE)).toHaveLength(findings)
+})
+
+test('a storm and a slow disk do not excuse a will after the DISCONNECT of an MQTT 3.1.1 client', () => {
+  const faultLog = new FaultLog()
+  faultLog.begin({ kind: 'storm', devices: 9 }, 900)
+  faultLog.begin({ kind: 'slow-disk', disks: [0], delayMs: 10 }, 900)
+  const checker = new ChaosChecker(history(), [], faultLog)
+  checker.withdrawn({ id: 'mortal1-1', node: 'n1', sentMs: 1_000, closedMs: 1_020, endedByBroker: null })
+  expect(checker.counts).toMatchObject({ withdrawnWills: 1, uncertainWithdrawals: 0 })
 })
 
 test('an older connection must receive nothing that was sent after the CONNACK of a newer one', () => {
@@ -162,4 +171,12 @@ test('the seed decides the faults of each round', () => {
     .flat()
     .map(({ deed }) => deed.kind)
   expect(new Set(kinds)).toEqual(new Set(['kill', 'restart', 'stop']))
+})
+
+test('storms and slow disks are added to a round without changing its other faults', () => {
+  const options = { nodes: 3, ms: 60_000, powers: { cuts: true, slows: true } }
+  const round = planRound(7, 2, { ...options, storm: 100, slowDisks: true })
+  const added = round.filter(({ deed }) => isOverload(deed))
+  expect(added.map(({ deed }) => deed.kind).sort()).toEqual(['slow-disk', 'slow-disk', 'storm'])
+  expect(round.filter((fault) => !added.includes(fault))).toEqual(planRound(7, 2, options))
 })

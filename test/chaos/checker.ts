@@ -1,7 +1,7 @@
 import { check, type History, type Publish, type Violation } from '../durability/checker.ts'
 import type { StaleDelivery, Withdrawal } from './clients.ts'
 import { FaultLog } from './fault-log.ts'
-import { nodeName } from './plan.ts'
+import { isOverload, nodeName } from './plan.ts'
 import { describeOvertaken, mayOvertake } from './reordering.ts'
 
 /**
@@ -107,7 +107,8 @@ export class ChaosChecker {
     const nodeFailed = faults.some(
       ({ deed }) => 'nodes' in deed && deed.nodes.some((index) => nodeName(index) === node),
     )
-    const interrupted = endedByBroker ?? this.#faultLog.between(sentMs - WITHDRAWAL_MS_MAX, closedMs).length > 0
+    const recent = this.#faultLog.between(sentMs - WITHDRAWAL_MS_MAX, closedMs)
+    const interrupted = endedByBroker ?? recent.some(({ deed }) => !isOverload(deed))
     const certain = !nodeFailed && !interrupted && closedMs - sentMs < WITHDRAWAL_MS_MAX
     this.counts[certain ? 'withdrawnWills' : 'uncertainWithdrawals']++
     if (certain) this.#cancelled.add(id)

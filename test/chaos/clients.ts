@@ -81,7 +81,7 @@ export interface Withdrawal {
   endedByBroker: boolean | null
 }
 
-/** A client with a clean session and a new will on each connection, which the watching client must receive. */
+/** A client with a new will on each connection, which the watching client must receive. */
 export class WillClient extends Peer {
   #will: Publish | null = null
   #polite = false
@@ -93,8 +93,8 @@ export class WillClient extends Peer {
   /** Ids of all wills. */
   readonly wills: string[] = []
 
-  constructor(options: PeerOptions) {
-    super({ ...options, transient: true })
+  constructor(options: PeerOptions, transient = true) {
+    super({ ...options, transient })
   }
 
   protected override get introduction(): Partial<IConnectPacket> {

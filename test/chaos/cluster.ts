@@ -7,8 +7,17 @@ import { runCli } from '../cli/run-cli.ts'
 import { eventually, Fleet, type NodeProcess } from '../cluster/node/fleet.ts'
 import { Network } from '../cluster/node/network.ts'
 import { type Dial, dialTcp } from '../durability/peer.ts'
+import { SlowDisk } from '../support/slow-disk.ts'
 import { FaultLog } from './fault-log.ts'
-import { type DirectedLink, describeFault, type Fault, type NetworkCapabilities, type Round } from './plan.ts'
+import {
+  type DirectedLink,
+  describeFault,
+  type Fault,
+  isOverload,
+  type NetworkCapabilities,
+  type Overload,
+  type Round,
+} from './plan.ts'
 
 const TOKEN = 'chaos'
 const PORTS = {
@@ -34,6 +43,8 @@ export interface ClusterOptions {
   set: readonly string[]
   /** Whether to inject network faults, if this machine supports that. */
   network: boolean
+  /** Whether the nodes run on disks that can be slowed. Default false. */
+  slowDisks?: boolean
 }
 
 /** Runs the nodes as separate processes on RocksDB and injects faults into them. */
@@ -42,6 +53,8 @@ export class Cluster {
   /** Why network faults are disabled, or null if they are enabled. */
   readonly noNetwork: string | null
   readonly #network: Network | null
+  /** By node. Empty if disks cannot be slowed. */
+  readonly #disks: SlowDisk[] = []
   readonly #fleet = new Fleet(TOKEN)
   readonly #addresses: readonly string[]
   /** Number of active faults, by node. */
@@ -63,13 +76,14 @@ export class Cluster {
   /** The `kill` faults that hit only one worker, and the `stop` faults that hit only the main process. */
   readonly #partial = new WeakSet<Fault['deed']>()
 
-  static async start({ nodes, workers = 1, set, network }: ClusterOptions): Promise<Cluster> {
+  static async start({ nodes, workers = 1, set, network, slowDisks }: ClusterOptions): Promise<Cluster> {
     const reason = network ? Network.unavailableReason() : 'disabled with --no-network'
     const opened = reason === null ? Network.open(nodes) : null
     const noSlow = opened === null ? reason : await opened.enableDelays()
     const cluster = new Cluster(nodes, opened, { cuts: opened !== null, slows: noSlow === null }, noSlow)
     cluster.#workers = workers
     try {
+      for (let i = 0; slowDisks && i < nodes; i++) cluster.#disks.push(new SlowDisk())
       await cluster.#begin([`node.workers=${workers}`, ...set])
       return cluster
     } catch (error) {
@@ -99,6 +113,11 @@ export class Cluster {
     return this.#fleet.nodes
   }
 
+  /** The number of syncs that slow disks have delayed. */
+  get delayedSyncs(): number {
+    return this.#disks.reduce((sum, { delayedSyncs }) => sum + delayedSyncs, 0)
+  }
+
   /** The first node's HTTP API. */
   get api(): Api {
     return { url: this.nodes[0]!.api, token: TOKEN }
@@ -121,7 +140,7 @@ export class Cluster {
     return this.#touches[node]! > 0 || this.#touchedMs[node]! >= sinceMs
   }
 
-  /** Injects the faults of a round, and resolves when all have been repaired. */
+  /** Injects the faults of a round, and resolves when all have been repaired. The workload supplies the storms. */
   async perform(round: Round, log: (line: string) => void): Promise<void> {
     await Promise.all(
       round.map(async (fault) => {
@@ -183,6 +202,7 @@ export class Cluster {
     for (const index of this.nodes.keys()) this.#signalWorkers(index, 'SIGCONT')
     await this.#fleet.end()
     this.#network?.end()
+    for (const disk of this.#disks) disk.end()
   }
 
   async #begin(set: readonly string[]): Promise<void> {
@@ -198,7 +218,8 @@ export class Cluster {
       const own = ['cluster.host', 'api.host', 'mqtt.listeners.tcp.host'].map((key) => `${key}=${address}`)
       const seed = i === 0 ? [] : ['--seed', `${this.#addresses[0]}:${PORTS['cluster.port']}`]
       const args = [...[...common, ...own].flatMap((text) => ['--set', text]), ...seed]
-      await this.#start(this.#fleet.add(args, this.#network?.prefix(i) ?? []))
+      const prefix = [...(this.#network?.prefix(i) ?? []), ...(this.#disks[i]?.prefix ?? [])]
+      await this.#start(this.#fleet.add(args, prefix))
     }
     await this.#fleet.waitUntilFormed()
     await this.#fleet.replicated(this.size)
@@ -217,6 +238,7 @@ export class Cluster {
   }
 
   #begins({ deed }: Fault): void {
+    if (isOverload(deed)) return this.#delayDisks()
     for (const node of touchedBy(deed)) this.#touches[node]!++
     if ('ways' in deed) return this.#route(deed.ways)
     const turn = this.counts.get(deed.kind)!
@@ -233,6 +255,7 @@ export class Cluster {
   }
 
   async #ends({ deed }: Fault): Promise<void> {
+    if (isOverload(deed)) return this.#delayDisks()
     if ('ways' in deed) this.#route(deed.ways)
     else if (deed.kind !== 'kill' || !this.#partial.has(deed)) {
       await Promise.all(
@@ -285,6 +308,16 @@ export class Cluster {
     await node.kill(signal)
   }
 
+  /** Gives each disk the longest delay of its active faults. */
+  #delayDisks(): void {
+    for (const [node, disk] of this.#disks.entries()) {
+      const delays = [...this.#faults].map(({ deed }) =>
+        deed.kind === 'slow-disk' && deed.disks.includes(node) ? deed.delayMs : 0,
+      )
+      disk.setDelay(Math.max(0, ...delays))
+    }
+  }
+
   /** Configures each link to match the active faults. A cut takes precedence over a delay. */
   #route(ways: readonly DirectedLink[]): void {
     for (const { from, to } of ways) {
@@ -301,7 +334,7 @@ function goes(deed: Fault['deed'], from: number, to: number): boolean {
   return 'ways' in deed && deed.ways.some((way) => way.from === from && way.to === to)
 }
 
-function touchedBy(deed: Fault['deed']): Set<number> {
+function touchedBy(deed: Exclude<Fault['deed'], Overload>): Set<number> {
   return new Set('ways' in deed ? deed.ways.flatMap(({ from, to }) => [from, to]) : deed.nodes)
 }
 

@@ -6,6 +6,7 @@ import { writeFileSync } from 'node:fs'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { hasMosquittoBroker } from '../clients/programs.ts'
 import { skipsKafka } from '../support/kafka/server.ts'
+import { SlowDisk } from '../support/slow-disk.ts'
 import { type CheckName, checkNames } from './checker.ts'
 import { describeOutage, planOutages } from './connectors/outages.ts'
 import { type TargetType, targetTypes } from './connectors/target.ts'
@@ -21,6 +22,8 @@ interface Given {
   rate: number
   round: number
   network: boolean
+  storm: number | false
+  slowDisks: boolean
   set: string[]
   without: CheckName[]
   connectors?: TargetType[] | false
@@ -34,6 +37,11 @@ const positive = (text: string): number => {
   return number
 }
 
+const count = (text: string): number => {
+  if (!Number.isInteger(positive(text))) throw new InvalidArgumentError('It must be an integer.')
+  return Number(text)
+}
+
 const given = new Command('chaos')
   .description(
     'Run real nodes under load and inject faults. Exits with 1 if a guarantee is violated. The same seed gives the same fault plan.',
@@ -45,6 +53,9 @@ const given = new Command('chaos')
   .option('--rate <n>', 'total publishes per second', positive, 200)
   .option('--round <seconds>', 'length of the part of each round in which faults start', positive, 40)
   .option('--no-network', 'inject no network faults, and run the nodes on loopback')
+  .option('--storm <devices>', 'number of short-lived devices that arrive together, once per round', count, 1_000)
+  .option('--no-storm', 'add no storms')
+  .option('--no-slow-disks', 'slow no disks')
   .option(
     '--set <key=value>',
     'set a configuration option on all nodes (repeatable)',
@@ -69,11 +80,14 @@ const log = (line: string) => process.stderr.write(`${(performance.now() / 1_000
 const isInstalled = (type: TargetType): boolean =>
   type === 'http' || (type === 'mqtt' ? hasMosquittoBroker : !skipsKafka())
 const connectors = given.connectors === false ? [] : (given.connectors ?? targetTypes.filter(isInstalled))
+const noSlowDisks = given.slowDisks ? SlowDisk.unavailableReason() : 'disabled with --no-slow-disks'
+if (noSlowDisks !== null) log(`no disk is slowed: ${noSlowDisks}`)
+const overloads = { storm: given.storm || 0, slowDisks: noSlowDisks === null }
 
 if (given.plan) {
   for (let round = 1; round <= Math.max(3, given.minutes); round++) {
     const powers = { cuts: given.network, slows: given.network }
-    const plan = planRound(given.seed, round, { nodes: given.nodes, ms: given.round * 1_000, powers })
+    const plan = planRound(given.seed, round, { nodes: given.nodes, ms: given.round * 1_000, powers, ...overloads })
     const outages = connectors.length > 0 ? planOutages(given.seed, round, plan) : []
     const lines = [...plan.map(describeFault), ...outages.map(describeOutage)]
     process.stdout.write(`round ${round}\n${lines.map((line) => `  ${line}\n`).join('')}`)
@@ -81,7 +95,7 @@ if (given.plan) {
 } else {
   for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(130))
   const { minutes, round, plan: _plan, ...rest } = given
-  const report = await chaos({ ...rest, connectors, ms: minutes * 60_000, roundMs: round * 1_000 }, log)
+  const report = await chaos({ ...rest, ...overloads, connectors, ms: minutes * 60_000, roundMs: round * 1_000 }, log)
   const text = given.report?.endsWith('.json') ? `${JSON.stringify(report, null, 2)}\n` : `${markdown(report)}\n`
   if (given.report === undefined) process.stdout.write(text)
   else writeFileSync(given.report, text)

@@ -36,6 +36,8 @@ test.each<[string, FaultAction, boolean]>([
   ['the new node was restarted', { kind: 'restart', nodes: [1] }, false],
   ['a link between other nodes is cut', { kind: 'cut', ways: [{ from: 1, to: 3 }] }, false],
   ["the old node's link is slow", { kind: 'slow', ways: [{ from: 0, to: 2 }], delayMs: 99, lossPercent: 0 }, false],
+  ["the old node's disk is slow", { kind: 'slow-disk', disks: [0], delayMs: 999 }, false],
+  ['a storm arrives', { kind: 'storm', devices: 9 }, false],
 ])('a publisher moves from n1 to n2 with its subscriber on n3, while %s', (_, deed, isAllowed) => {
   const faultLog = new FaultLog()
   faultLog.begin(deed, 0)

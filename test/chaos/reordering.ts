@@ -1,6 +1,6 @@
 import type { ConnectionRecord, Overtaken } from '../durability/checker.ts'
 import type { FaultLog } from './fault-log.ts'
-import { describeFaultAction, type FaultAction, nodeName } from './plan.ts'
+import { describeFaultAction, type FaultAction, isOverload, nodeName } from './plan.ts'
 
 /**
  * The longest that a CONNECT waits for its client's earlier publishes on another node: see src/mqtt/client-registry.
@@ -29,7 +29,7 @@ export function mayOvertake({ late, later, delivery }: Overtaken, faultLog: Faul
 
 /** Whether the fault can both hide the old connection from the new node and hold back the messages of `oldNode`. */
 function delays(deed: FaultAction, oldNode: string, subscriberNode: string | undefined): boolean {
-  if (deed.kind === 'slow') return false
+  if (deed.kind === 'slow' || isOverload(deed)) return false
   if (deed.kind === 'cut')
     return deed.ways.some(({ from, to }) => nodeName(from) === oldNode || nodeName(to) === oldNode)
   const stopped = deed.nodes.map(nodeName)

@@ -14,6 +14,7 @@ export function markdown(report: ChaosReport): string {
     `Seed ${seed}, ${nodes} nodes, ${minutes} minutes, ${rate} publishes per second. **${verdict(report)}**`,
     `Workers per node: ${options.workers ?? 1}.`,
     `Connectors: ${options.connectors?.join(', ') || 'none'}.`,
+    `Devices per storm: ${options.storm ?? 0}. Slow disks: ${options.slowDisks ? 'yes' : 'no'}.`,
     ...(without.length > 0 ? [`Not checked: ${without.join(', ')}.`] : []),
     ...(noNetwork === null ? [] : [`No network faults were injected: ${noNetwork}.`]),
     '',

@@ -15,6 +15,8 @@ export interface ChaosOptions extends ClusterOptions {
   /** Length of the part of each round in which faults start, in ms. */
   roundMs: number
   rate: number
+  /** The number of devices in each round's storm. Default 0. */
+  storm?: number
   without: readonly CheckName[]
   /** The connectors to run. Default: none. */
   connectors?: readonly TargetType[]
@@ -97,7 +99,13 @@ export async function chaos(options: ChaosOptions, log: (line: string) => void):
       rssMibMax,
       noNetwork: cluster.noNetwork,
       faults: { ...Object.fromEntries(cluster.counts), ...connectors.outages },
-      counts: { ...crowd.checker.counts, subacksProbed: probes.passed, ...connectors.counts },
+      counts: {
+        ...crowd.checker.counts,
+        subacksProbed: probes.passed,
+        stormArrivals: crowd.stormArrivals,
+        delayedSyncs: cluster.delayedSyncs,
+        ...connectors.counts,
+      },
       findings: crowd.checker.findings,
       errors: cluster.errors,
     }
@@ -124,11 +132,12 @@ async function playRound(
 ): Promise<Omit<RoundReport, 'round' | 'atMs'>> {
   const { checker } = crowd
   const { seed, roundMs: ms } = options
-  const plan = options.plan?.[round - 1] ?? planRound(seed, round, { nodes: cluster.size, ms, powers: cluster.powers })
+  const plan = options.plan?.[round - 1] ?? planRound(seed, round, { ...options, ms, powers: cluster.powers })
   const outages = options.connectors?.length ? planOutages(seed, round, plan) : []
   log(`round ${round}: ${plan.length} faults`)
   const before = crowd.acknowledged
   crowd.begin()
+  crowd.scheduleStorms(plan)
   probes.begin()
   await Promise.all([cluster.perform(plan, log), connectors.perform(outages)])
   crowd.calm()

@@ -8,6 +8,8 @@ import { Subscriber, type SubscriberOptions } from '../durability/subscriber.ts'
 import type { ChaosChecker, Finding } from './checker.ts'
 import { CleanSubscriber, RoamingSubscriber, type StaleDelivery, WillClient } from './clients.ts'
 import type { Cluster } from './cluster.ts'
+import type { Round } from './plan.ts'
+import { StormDevice } from './storm.ts'
 
 const TOPICS = ['t/a', 't/b', 't/c', 't/d']
 const FILTERS = ['t/#', 't/a', 't/+', 't/b', '+/c']
@@ -62,6 +64,8 @@ export class ChaosWorkload {
   readonly #passers: CleanSubscriber[]
   readonly #mortals: WillClient[]
   readonly #watcher: Subscriber
+  /** The same devices return in each storm. */
+  readonly #stormDevices: StormDevice[] = []
   #timers: NodeJS.Timeout[] = []
   /** Number of publishes in finished rounds. */
   #old = 0
@@ -73,15 +77,8 @@ export class ChaosWorkload {
     this.#silenceMs = silenceMs
     this.#log = log
     this.checker = createChecker(this.history)
-    const common = (clientId: string, i: number): PeerOptions => ({
-      clientId,
-      version: i % 2 === 0 ? 5 : 4,
-      surroundings: this.#surroundings(),
-      patienceMs: PATIENCE_MS,
-      redialMsMax: REDIAL_MS_MAX,
-    })
     const many = <T>(count: number, name: string, make: (options: PeerOptions, i: number) => T) =>
-      Array.from({ length: count }, (_, i) => make(common(`${name}${i + 1}`, i), i))
+      Array.from({ length: count }, (_, i) => make(this.#optionsOf(`${name}${i + 1}`, i), i))
     const subscriber = (options: PeerOptions, i: number): SubscriberOptions => ({
       ...options,
       filter: FILTERS[i % FILTERS.length]!,
@@ -108,7 +105,13 @@ export class ChaosWorkload {
       (options, i) => new CleanSubscriber({ ...subscriber(options, i), transient: true }),
     )
     this.#mortals = many(6, 'mortal', (options) => new WillClient(options))
-    this.#watcher = new Subscriber({ ...common('watcher', 0), filter: 'w/#', qos: 2, ackMsMax: 1, refusable: true })
+    this.#watcher = new Subscriber({
+      ...this.#optionsOf('watcher', 0),
+      filter: 'w/#',
+      qos: 2,
+      ackMsMax: 1,
+      refusable: true,
+    })
   }
 
   get #subscribers(): Subscriber[] {
@@ -116,7 +119,12 @@ export class ChaosWorkload {
   }
 
   get #all(): Peer[] {
-    return [...this.#publishers, ...this.#subscribers, ...this.#passers, ...this.#mortals]
+    return [...this.#publishers, ...this.#subscribers, ...this.#passers, ...this.#mortals, ...this.#stormDevices]
+  }
+
+  /** The number of times that a device of a storm was served. */
+  get stormArrivals(): number {
+    return this.#stormDevices.reduce((sum, { served }) => sum + served, 0)
   }
 
   get acknowledged(): number {
@@ -152,6 +160,18 @@ export class ChaosWorkload {
     this.#timers = [setInterval(pace, PACE_MS), setInterval(() => this.#disturb(), DISTURB_MS)]
   }
 
+  /** Schedules the arrivals of the round's storm. {@link drain} waits until all its devices have been served. */
+  scheduleStorms(round: Round): void {
+    for (const { atMs, forMs, deed } of round) {
+      if (deed.kind !== 'storm') continue
+      for (let i = 0; i < deed.devices; i++) {
+        // The checker knows the clients that have a will by the prefix of their names.
+        this.#stormDevices[i] ??= new StormDevice(this.#optionsOf(`mortal-device${i + 1}`, i), i % 4 < 2)
+        this.#stormDevices[i]!.arriveAfter(atMs + (i * forMs) / deed.devices)
+      }
+    }
+  }
+
   /** Stops starting new client actions. */
   calm(): void {
     for (const timer of this.#timers) clearInterval(timer)
@@ -166,6 +186,7 @@ export class ChaosWorkload {
   async drain(): Promise<void> {
     const everybody = [...this.#subscribers, ...this.#passers, ...this.#mortals]
     for (const peer of everybody) peer.join()
+    await this.#must(this.#stormDevices, ({ gone }) => gone, 'it has not been served')
     await this.#must(this.#publishers, ({ idle }) => idle, 'its publishes are not acknowledged')
     await this.#must(everybody, ({ online }) => online, 'it cannot connect')
     await this.#must(this.#passers, ({ subscribed }) => subscribed, 'it has no SUBACK')
@@ -281,6 +302,16 @@ export class ChaosWorkload {
     const comer = this.#one<Peer>([...this.#flappers, ...this.#passers, this.#members[0]!])
     if (this.#flip()) comer.join()
     else comer.leave(this.#flip())
+  }
+
+  #optionsOf(clientId: string, i: number): PeerOptions {
+    return {
+      clientId,
+      version: i % 2 === 0 ? 5 : 4,
+      surroundings: this.#surroundings(),
+      patienceMs: PATIENCE_MS,
+      redialMsMax: REDIAL_MS_MAX,
+    }
   }
 
   /** Lets each client choose the nodes that it connects to. */
