@@ -2,6 +2,7 @@ import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { InboxId, TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
+import { shortLived } from '../base/slab.ts'
 import type { SubscriptionOptions } from '../dist/index.ts'
 import { compareBytes } from '../kv/engine/bytes.ts'
 import type { RangeDescriptor } from '../kv/range/coprocessor.ts'
@@ -59,6 +60,7 @@ import {
   groupInbox,
   inboxStart,
   isTransientMember,
+  keyOf,
   nameOf,
   pageBounds,
   parseStart,
@@ -188,7 +190,7 @@ export class InboxStoreClient implements Inbox {
       send: (owner, filters) => this.#confirm(owner, filters),
     })
     const refused = (messages: readonly { name: string }[]) => {
-      for (const { name } of messages) this.#countDropped(parseStart(Buffer.from(name, 'latin1')), 'offline')
+      for (const { name } of messages) this.#countDropped(parseStart(keyOf(name)), 'offline')
     }
     this.#qos0 = new Qos0Router({
       ranges,
@@ -331,10 +333,9 @@ export class InboxStoreClient implements Inbox {
   }
 
   open(owner: SessionHandle, options: FeedOptions, sink: FeedSink): Feed {
-    const key = startOf(owner)
-    const name = nameOf(key)
+    const name = nameOf(startOf(owner))
     this.#observer.feeds.get(name)?.close()
-    const feed = new SessionFeed(this.#scheduler, key, name, owner, options, sink)
+    const feed = new SessionFeed(this.#scheduler, name, owner, options, sink)
     this.#observer.feeds.set(name, feed)
     let feeds = this.#feeds.get(owner.tenant)
     if (feeds === undefined) this.#feeds.set(owner.tenant, (feeds = new Map()))
@@ -595,7 +596,7 @@ function fenceOf(owner: SessionHandle): Fenced {
 function copyWill({ message, delaySeconds }: Will): Will {
   const { payload, properties } = message
   return {
-    message: { ...message, payload: Uint8Array.from(payload), properties: Uint8Array.from(properties) },
+    message: { ...message, payload: shortLived.copy(payload), properties: shortLived.copy(properties) },
     delaySeconds,
   }
 }

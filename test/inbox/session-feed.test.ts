@@ -46,7 +46,7 @@ function feedOn(ranges: object): { feed: SessionFeed; client: Client } {
     pages: new QueueReadScheduler({ after: () => () => {} }),
   } as unknown as FeedScheduler
   const client = new Client()
-  const feed = new SessionFeed(host, key, nameOf(key), owner, { credit: 10, bytesMax: 1_000_000 }, client)
+  const feed = new SessionFeed(host, nameOf(key), owner, { credit: 10, bytesMax: 1_000_000 }, client)
   return { feed, client }
 }
 

@@ -87,10 +87,11 @@ export function buildEntry(trie: RouteTrie, tenant: TenantId, topic: string, cou
     const list = trie.matched[i]!
     merger.read(trie.head(list), trie.filterOf(list))
   }
-  if (merger.nodes.length > 0) entry.nodes = merger.nodes
-  if (merger.inboxes.length > 0) entry.inboxes = merger.inboxes
-  if (merger.groups.length > 0) entry.groups = merger.groups
-  if (merger.plugins.length > 0) entry.plugins = merger.plugins
+  // The lists are copied to their exact size, because V8 grows an empty array to 17 slots on the first push.
+  if (merger.nodes.length > 0) entry.nodes = merger.nodes.slice()
+  if (merger.inboxes.length > 0) entry.inboxes = merger.inboxes.slice()
+  if (merger.groups.length > 0) entry.groups = merger.groups.slice()
+  if (merger.plugins.length > 0) entry.plugins = merger.plugins.slice()
   entry.bytes += merger.bytes
   return entry
 }

@@ -11,6 +11,7 @@ import { conflict } from '../errors.ts'
 import { HeldQos0 } from '../held-qos0.ts'
 import type { InboxQueryResult, Response, TrimCommand } from '../store/command.ts'
 import { decodeEntry, packetIdOf, RELEASED_VALUE, SEQUENCES_MAX, unqueuedEntry } from '../store/queue-entry-codec.ts'
+import { keyOf } from '../store/schema.ts'
 import { lookaheadOf } from '../store/session.ts'
 import type { FeedUpdate } from './remote/codec.ts'
 import type { WatchingFeed } from './remote/watch-client.ts'
@@ -36,9 +37,11 @@ const PUSHED_ENTRIES = 512
  */
 const TRIM_ENTRIES = 64
 
+/** Stands in for a feed's own map until it pushes its first entry, because most devices receive few messages. */
+const NONE_OUTSTANDING = new Map<number, number>()
+
 export class SessionFeed implements Feed, WatchingFeed {
   readonly owner: SessionHandle
-  readonly key: Uint8Array
   readonly name: string
   readonly watchedAs = ''
   remote = false
@@ -74,7 +77,7 @@ export class SessionFeed implements Feed, WatchingFeed {
    */
   #allowed = 0
   /** Size in bytes of each queue entry that the client has not acknowledged, in ascending order of sequence number. */
-  readonly #outstanding = new Map<number, number>()
+  #outstanding = NONE_OUTSTANDING
   #outstandingBytes = 0
   #acknowledged: number[] = []
   #acknowledgedBytes = 0
@@ -87,20 +90,16 @@ export class SessionFeed implements Feed, WatchingFeed {
   /** QoS 0 messages that wait until the session's earlier queued messages have been sent, or null if there are none. */
   #held: HeldQos0 | null = null
 
-  constructor(
-    scheduler: FeedScheduler,
-    key: Uint8Array,
-    name: string,
-    owner: SessionHandle,
-    options: FeedOptions,
-    sink: FeedSink,
-  ) {
+  constructor(scheduler: FeedScheduler, name: string, owner: SessionHandle, options: FeedOptions, sink: FeedSink) {
     this.#scheduler = scheduler
-    this.key = key
     this.name = name
     this.owner = owner
     this.#options = options
     this.#sink = sink
+  }
+
+  get key(): Uint8Array {
+    return keyOf(this.name)
   }
 
   /**
@@ -135,7 +134,8 @@ export class SessionFeed implements Feed, WatchingFeed {
     if (this.#state === 'closed') return
     this.#allowed = 0
     const { incarnation, connection } = this.owner
-    this.#scheduler.ranges.query(this.key, { type: 'open', key: this.key, incarnation, connection }, { here }).then(
+    const { key } = this
+    this.#scheduler.ranges.query(key, { type: 'open', key, incarnation, connection }, { here }).then(
       (response) => (response === 'conflict' && here ? this.resync(false) : this.#opened(response)),
       (error: unknown) => this.#scheduler.retry(this, () => this.resync(), error),
     )
@@ -153,7 +153,7 @@ export class SessionFeed implements Feed, WatchingFeed {
   received(sequence: number, packetId: number, done: (error: Error | null) => void): void {
     const { incarnation, connection } = this.owner
     const command = { type: 'received', key: this.key, incarnation, connection, sequence } as const
-    this.#scheduler.ranges.mutateWith(this.key, command, (error, response) => {
+    this.#scheduler.ranges.mutateWith(command.key, command, (error, response) => {
       if (error === null && response === 'conflict') {
         this.lost('taken-over')
         return done(conflict(this.owner))
@@ -337,6 +337,7 @@ export class SessionFeed implements Feed, WatchingFeed {
     }
     this.#batch.push(entry)
     if (entry.qos === 0) return this.#queueForTrim(sequence, bytes)
+    if (this.#outstanding === NONE_OUTSTANDING) this.#outstanding = new Map()
     this.#outstanding.set(sequence, bytes)
     this.#outstandingBytes += bytes
   }
@@ -377,7 +378,7 @@ export class SessionFeed implements Feed, WatchingFeed {
       bytesMax: Math.min(PAGE_BYTES, bytesMax - this.#outstandingBytes),
     } as const
     this.#scheduler.ranges
-      .query(this.key, query)
+      .query(query.key, query)
       .finally(done)
       .then(
         (response) => this.#onPage(response),
@@ -434,7 +435,9 @@ export class SessionFeed implements Feed, WatchingFeed {
 
   #submit(command: TrimCommand): void {
     this.#trim = command
-    this.#scheduler.ranges.mutateWith(this.key, command, (error, response) => this.#trimmed(command, error, response))
+    this.#scheduler.ranges.mutateWith(command.key, command, (error, response) =>
+      this.#trimmed(command, error, response),
+    )
   }
 
   #trimmed(command: TrimCommand, error: Error | null, response: Response | null): void {

@@ -1,7 +1,7 @@
 import type { Done } from '../../kv/client/client.ts'
 import type { InboxRanges } from '../feed/types.ts'
 import type { DetachCommand, Response } from '../store/command.ts'
-import { nameOf } from '../store/schema.ts'
+import { keyOf, nameOf } from '../store/schema.ts'
 
 /** A client connection on this node that is attached to a persistent session, and so has the exclusive use of it. */
 export interface AttachedSession {
@@ -20,6 +20,27 @@ export interface AttachedSession {
   /** Stops or resumes all reads and writes of the connection. */
   suspend: (isSuspended: boolean) => void
   isSuspended: boolean
+}
+
+/** An attached session that keeps its key as a string: see {@link keyOf}. */
+class TrackedSession implements AttachedSession {
+  readonly nodeIncarnation: number
+  readonly lost: AttachedSession['lost']
+  readonly suspend: AttachedSession['suspend']
+  isSuspended: boolean
+  readonly #name: string
+
+  constructor(session: AttachedSession) {
+    this.nodeIncarnation = session.nodeIncarnation
+    this.lost = session.lost
+    this.suspend = session.suspend
+    this.isSuspended = session.isSuspended
+    this.#name = nameOf(session.key)
+  }
+
+  get key(): Uint8Array {
+    return keyOf(this.#name)
+  }
 }
 
 interface PendingDetach {
@@ -51,7 +72,7 @@ export class AttachedSessions {
   changing = 0
 
   add(connection: string, owner: AttachedSession): void {
-    this.#here.set(connection, owner)
+    this.#here.set(connection, new TrackedSession(owner))
   }
 
   /** Stops tracking a closed connection. Returns the session that it was attached to, or null if it had none. */

@@ -81,6 +81,14 @@ export function nameOf(start: Uint8Array): string {
 }
 
 /**
+ * The inverse of {@link nameOf}. Long-lived objects keep the name and call this when they need the key: a small `Buffer`
+ * is a view of an 8 KiB pool, and would keep all of it in memory.
+ */
+export function keyOf(name: string): Buffer {
+  return Buffer.from(name, 'latin1')
+}
+
+/**
  * Parses the key prefix of a stored session or group queue, as built by {@link inboxStart}, into its tenant and name.
  */
 export function parseStart(start: Uint8Array): InboxKey {

@@ -15,7 +15,7 @@ import type { TrafficCounters } from '../metrics/traffic-counters.ts'
 import type { Publication } from '../routing/publication.ts'
 import type { LocalTarget, Subscriber } from '../routing/subscriber.ts'
 import type { Services } from '../services.ts'
-import { type DropReason, Outbound } from '../session/outbound.ts'
+import { type DropReason, Outbound, type SentPacket } from '../session/outbound.ts'
 import { mayRepeat, type UnackedSharedMessage } from '../session/shared-inflight.ts'
 import {
   type RetainedServices,
@@ -47,9 +47,8 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
    * remain briefly after the ACL changes.
    */
   filtersDeliveries = false
-  #streaming = false
   #lostMessages = 0
-  /** Sends retained messages. Created on the client's first SUBSCRIBE. */
+  /** Sends retained messages. It exists only from a SUBSCRIBE until its retained messages are sent. */
   #retained: RetainedStream | null = null
   readonly #client: Client
   readonly #acks: AckWriter
@@ -81,9 +80,9 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
       target: output,
       traffic: this.traffic,
       nowMs: services.nowMs,
-      dropped: (count, reason, topic, qos) => this.dropped(count, reason, topic, qos),
+      dropped: this.dropped.bind(this),
       watch: services.events,
-      sent: (packet) => this.#services.events.report('deliver.sent', this.#client.tenant, this.clientId, 0, packet),
+      sent: this.#reportSent.bind(this),
     })
   }
 
@@ -93,11 +92,13 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   }
 
   get streaming(): boolean {
-    return this.#streaming
+    return this.#retained !== null
   }
 
-  setStreaming(streaming: boolean): void {
-    this.#streaming = streaming
+  retainedEnded(stream: RetainedStream): void {
+    if (this.#retained !== stream) return
+    this.#retained = null
+    this.outbound.onRoom = null
   }
 
   mayReceive(topic: string): boolean {
@@ -112,7 +113,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     if (this.filtersDeliveries && target.group !== null && !this.mayReceive(message.topic)) {
       return this.#reportDenied(message.topic, message.qos)
     }
-    if (this.#streaming) this.noteLive(message.topic, message.timestamp)
+    if (this.#retained !== null) this.noteLive(message.topic, message.timestamp)
     this.outbound.deliver(message, target)
   }
 
@@ -141,6 +142,10 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
    */
   #reportDenied(topic: string, qos: number): void {
     this.#services.events.drop('not-authorized', this.#client.tenant, this.clientId, topic, qos as QoS)
+  }
+
+  #reportSent(packet: SentPacket): void {
+    this.#services.events.report('deliver.sent', this.#client.tenant, this.clientId, 0, packet)
   }
 
   noteLive(topic: string, timestamp: number): void {
@@ -183,7 +188,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     this.#retained?.wake()
   }
 
-  /** The sender of this client's retained messages. Null until the first SUBSCRIBE calls {@link expectRetained}. */
+  /** The sender of this client's retained messages. Null unless a SUBSCRIBE or its retained messages are pending. */
   get retained(): RetainedStream | null {
     return this.#retained
   }
@@ -206,7 +211,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
    * are no longer needed, for example because the client already gets a newer message on the same topic.
    */
   withoutStaleRetained(feed: Feed, entries: readonly FeedEntry[]): readonly FeedEntry[] {
-    return this.#streaming ? this.#retained!.filterEntries(feed, entries) : entries
+    return this.#retained?.filterEntries(feed, entries) ?? entries
   }
 
   /** Called when the connection has closed. Hands unacknowledged shared-subscription messages to other group members. */

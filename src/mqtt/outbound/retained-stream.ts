@@ -44,10 +44,10 @@ export interface RetainedTarget {
   readonly output: Readonly<Pick<WriteBuffer, 'waitingBytes' | 'queued'>>
   readonly outputBytesMax: number
   /**
-   * Called when the sending of retained messages to the client starts or ends. In between, newly published messages
-   * must be reported to {@link RetainedStream.noteLive}, so that no older retained message follows them.
+   * Called when the stream has nothing left to send, and can be dropped. Until then, newly published messages must be
+   * reported to {@link RetainedStream.noteLive}, so that no older retained message follows them.
    */
-  setStreaming(streaming: boolean): void
+  retainedEnded(stream: RetainedStream): void
 }
 
 /** The topic filters to which a client is currently subscribed. */
@@ -127,7 +127,6 @@ export class RetainedStream {
    */
   expect(): void {
     this.#expected++
-    this.#target.setStreaming(true)
   }
 
   /**
@@ -413,8 +412,7 @@ export class RetainedStream {
 
   #idle(): void {
     if (this.#running || this.#expected > 0 || this.#waiting.length + this.#retrying > 0 || this.#stopped) return
-    this.#target.setStreaming(false)
-    this.#live.clear()
+    this.#target.retainedEnded(this)
     if (this.#pendingFilters.size === 0) return
     const { persistent, owner } = this.#client
     if (persistent) this.#services.inbox.confirm(owner!, [...this.#pendingFilters])

@@ -23,6 +23,9 @@ const OVERLAPPING_BYTES = 24
  */
 const WIDE = 1_000
 
+/** The empty list that all topics share. A fleet has several topics per device, and most of their lists are empty. */
+const NONE: readonly never[] = []
+
 /**
  * The subscribers of one topic, grouped for fast delivery. The result is cached per topic until the subscriptions
  * change.
@@ -32,19 +35,19 @@ export class Fanout {
    * Subscribers that can all be sent the same encoded QoS 0 PUBLISH without RETAIN. There is one list for MQTT 3 and
    * one for MQTT 5.
    */
-  readonly plain3: Subscriber[] = []
-  readonly plain5: Subscriber[] = []
+  plain3: readonly Subscriber[] = NONE
+  plain5: readonly Subscriber[] = NONE
   /** Subscribers that need individual handling because of subscription identifiers, No Local or topic aliases. */
-  readonly special: LocalTarget[] = []
+  special: readonly LocalTarget[] = NONE
   /**
    * All subscribers of the topic on this node. This includes those that share one encoded packet and those that need
    * their own.
    */
-  readonly targets: LocalTarget[] = []
+  targets: readonly LocalTarget[] = NONE
   /** Routes to the other nodes that have subscribers. */
-  readonly remotes: NodeRoute[] = []
+  remotes: readonly NodeRoute[] = NONE
   /** The ids of the other nodes that this topic's messages are forwarded to, in the same order as {@link remotes}. */
-  readonly remoteNodes: string[] = []
+  remoteNodes: readonly string[] = NONE
   /** The tenant's quota on delivered bytes per second. Deliveries to subscribers on this node count against it. */
   readonly rate: RateQuota
   /** The approximate memory in bytes of this topic's cached subscriber lists, not counting {@link inserts}. */
@@ -94,8 +97,8 @@ export class Fanout {
       else {
         remote = true
         if (others === null) continue
-        this.remotes.push(others.route(matched.node, entry.tenant, entry.topic, matched.filters))
-        this.remoteNodes.push(matched.node)
+        this.remotes = appended(this.remotes, others.route(matched.node, entry.tenant, entry.topic, matched.filters))
+        this.remoteNodes = appended(this.remoteNodes, matched.node)
       }
     }
     this.transientOnly = entry.inboxes.length === 0 && entry.groups.length === 0 && entry.plugins.length === 0
@@ -130,17 +133,23 @@ export class Fanout {
 
   #addTarget(target: LocalTarget, topic: string): void {
     if (target.subscriber.mayReceive?.(topic) === false) return
-    this.targets.push(target)
+    this.targets = appended(this.targets, target)
     this.bytes += TARGET_BYTES + (target.overlapping?.length ?? 0) * OVERLAPPING_BYTES
     const subscriber = target.subscriber
     if (target.noLocal || target.subscriptionIds.length > 0 || subscriber.individual) {
-      this.special.push(target)
+      this.special = appended(this.special, target)
       return
     }
-    if (subscriber.version === 5) this.plain5.push(subscriber)
-    else this.plain3.push(subscriber)
+    if (subscriber.version === 5) this.plain5 = appended(this.plain5, subscriber)
+    else this.plain3 = appended(this.plain3, subscriber)
     if (subscriber.clientPacketBytesMax < this.packetBytesMax) this.packetBytesMax = subscriber.clientPacketBytesMax
   }
+}
+
+function appended<Item>(list: readonly Item[], item: Item): readonly Item[] {
+  if (list === NONE) return [item]
+  ;(list as Item[]).push(item)
+  return list
 }
 
 function isConnector({ inbox }: MatchedInbox): boolean {

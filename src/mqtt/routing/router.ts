@@ -374,7 +374,7 @@ export class Router {
   #cachedTargets(publication: Publication, entry: TopicEntry): InsertTarget[] {
     const targets = insertTargets(publication, entry)
     this.#parts.dist.addCacheCost(entry, targets.length * INSERT_BYTES)
-    return targets
+    return targets.slice() // The copy has no spare capacity.
   }
 
   #toSubBroker(tenant: TenantId, message: Message, route: MatchedPlugin, waiter: PublishCompletion): void {

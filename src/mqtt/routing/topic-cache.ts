@@ -69,7 +69,7 @@ export class TopicCache {
    */
   keep(tenant: TenantId, buffer: Uint8Array, start: number, end: number, entry: TopicEntry): TopicSlot {
     const reserved = this.#reserved.has(tenant, entry.topic)
-    const bytes = Uint8Array.from(buffer.subarray(start, end))
+    const bytes = new Uint8Array(buffer.subarray(start, end))
     const slot = { tenant, bytes, entry, reserved, hasControlCharacters: hasControlCharacters(entry.topic) }
     if (end - start > TOPIC_BYTES_MAX) return slot
     const hash = hashBytes(buffer, start, end)

@@ -1,9 +1,12 @@
 import { assert } from '../../base/assert.ts'
 
-const FIRST_SIZE = 16
-const NO_TYPES = new Uint8Array(0)
-const NO_IDS = new Uint16Array(0)
-const NO_REASONS = new Int16Array(0)
+/** The reason code of an acknowledgement whose publish has no outcome yet. */
+const UNKNOWN = 0x100
+const REASON_MASK = 0x1ff
+const TYPE_SHIFT = 9
+const ID_SHIFT = 13
+
+const NO_SLOTS: number[] = []
 
 /**
  * Callback that writes a publish acknowledgement to the client, called once all earlier acknowledgements are written.
@@ -18,12 +21,11 @@ export type AckWriter = (type: number, packetId: number, reasonCode: number) => 
  * directly.
  */
 export class AckOrder {
-  // The packet types of the waiting acknowledgements. Allocated lazily, because most connections never publish with QoS
-  // 1 or 2.
-  #types = NO_TYPES
-  #ids = NO_IDS
-  /** The reason codes of the waiting acknowledgements. -1 means that the outcome of that publish is not known yet. */
-  #reasons = NO_REASONS
+  /**
+   * A ring of the waiting acknowledgements, each packed into 29 bits: packet id, packet type and reason code. It starts
+   * small and is a plain array, because most devices have one publish in flight and a typed array takes 200 bytes.
+   */
+  #slots = NO_SLOTS
   #first = 0
   #end = 0
   readonly #write: AckWriter
@@ -55,40 +57,29 @@ export class AckOrder {
    * publishes. Returns a number to pass to {@link settle} once the outcome is known.
    */
   open(type: number, packetId: number): number {
-    if (this.#end - this.#first === this.#ids.length) this.#grow()
-    const at = this.#end & (this.#ids.length - 1)
-    this.#types[at] = type
-    this.#ids[at] = packetId
-    this.#reasons[at] = -1
+    if (this.#end - this.#first === this.#slots.length) this.#grow()
+    this.#slots[this.#end & (this.#slots.length - 1)] = (packetId << ID_SHIFT) | (type << TYPE_SHIFT) | UNKNOWN
     return this.#end++
   }
 
   settle(ticket: number, reasonCode: number): void {
     assert(ticket >= this.#first && ticket < this.#end, 'An acknowledgement is settled only once')
-    this.#reasons[ticket & (this.#ids.length - 1)] = reasonCode
+    const at = ticket & (this.#slots.length - 1)
+    this.#slots[at] = (this.#slots[at]! & ~REASON_MASK) | reasonCode
     while (this.#first < this.#end) {
-      const at = this.#first & (this.#ids.length - 1)
-      const reason = this.#reasons[at]!
-      if (reason < 0) return
+      const slot = this.#slots[this.#first & (this.#slots.length - 1)]!
+      if ((slot & UNKNOWN) !== 0) return
       this.#first++
-      this.#write(this.#types[at]!, this.#ids[at]!, reason)
+      this.#write((slot >> TYPE_SHIFT) & 0xf, slot >> ID_SHIFT, slot & REASON_MASK)
     }
   }
 
   #grow(): void {
-    const size = Math.max(FIRST_SIZE, this.#ids.length * 2)
-    const types = new Uint8Array(size)
-    const ids = new Uint16Array(size)
-    const reasons = new Int16Array(size)
+    const size = Math.max(2, this.#slots.length * 2)
+    const slots = new Array<number>(size).fill(0)
     for (let ticket = this.#first; ticket < this.#end; ticket++) {
-      const from = ticket & (this.#ids.length - 1)
-      const to = ticket & (size - 1)
-      types[to] = this.#types[from]!
-      ids[to] = this.#ids[from]!
-      reasons[to] = this.#reasons[from]!
+      slots[ticket & (size - 1)] = this.#slots[ticket & (this.#slots.length - 1)]!
     }
-    this.#types = types
-    this.#ids = ids
-    this.#reasons = reasons
+    this.#slots = slots
   }
 }

@@ -132,8 +132,11 @@ export class Outbound {
   readonly #options: OutboundOptions
   readonly #ids: PacketIds
   readonly #aliases: OutboundAliases | null
-  /** The messages from stored queues that were sent to the client and are not fully acknowledged, by packet id. */
-  #entries: Map<number, Outstanding>
+  /**
+   * The messages from stored queues that were sent to the client and are not fully acknowledged, by packet id. The map
+   * is allocated for the first one.
+   */
+  #entries = NO_ENTRIES
   /** Messages that wait for the client's Receive Maximum or for buffer space, in order. */
   readonly #queue = new Fifo<Queued>()
   #queueBytes = 0
@@ -166,14 +169,10 @@ export class Outbound {
   /** The packet id whose acknowledgement latency is being sampled (0 if none), and when it was sent. */
   #timedId = 0
   #timedSinceMs = 0
-  readonly #resume = () => this.resume()
 
   constructor(options: OutboundOptions) {
     this.#options = options
     this.#mayAckEarlierConnection = options.resumed === true
-    // Only a persistent session has its own stored queue whose unacknowledged messages must be tracked. For a clean
-    // session, the map is allocated later, if it ever reads from a shared subscription's queue.
-    this.#entries = options.persistent ? new Map() : NO_ENTRIES
     this.#ids = new PacketIds(options.persistent ? OTHER_IDS : 1, 65_535)
     this.#aliases = options.clientTopicAliasMax > 0 ? new OutboundAliases(options.clientTopicAliasMax) : null
   }
@@ -429,7 +428,7 @@ export class Outbound {
     // have received the message under it on an earlier connection.
     if (entry.packetId >= OTHER_IDS) this.#ids.reserve(entry.packetId, RESERVED)
     this.#held.push({ feed, entry })
-    this.#options.target.onRoom = this.#resume
+    this.#resumeOnRoom()
   }
 
   #sendEntry(feed: Feed, entry: FeedEntry): void {
@@ -600,7 +599,11 @@ export class Outbound {
     }
     this.#queue.push({ message, qos, retain, subscriptionIds, bytes, group })
     this.#queueBytes += bytes
-    this.#options.target.onRoom = this.#resume
+    this.#resumeOnRoom()
+  }
+
+  #resumeOnRoom(): void {
+    this.#options.target.onRoom ??= this.resume.bind(this)
   }
 
   #sendQueued(queued: Queued): void {
