@@ -1,5 +1,6 @@
 /** Runs a cluster of real FlockMQ processes on this machine. */
 import { once } from 'node:events'
+import { cpSync } from 'node:fs'
 import { NODE_FLAGS } from '../../deploy/node-flags.ts'
 import { cpuMicros, rssMib } from '../../src/loadgen/proc.ts'
 import type { Target } from '../../src/loadgen/spec.ts'
@@ -17,6 +18,10 @@ export interface LocalClusterOptions {
   nodeOptions: readonly string[]
   /** The directory of another built FlockMQ checkout to run instead of this one. */
   checkout?: string | undefined
+  /** A data directory, from a copy of which the first node starts. */
+  firstData?: string
+  /** The longest wait for nodes to become ready. */
+  msMax?: number
 }
 
 export interface LocalClusterNode {
@@ -36,6 +41,7 @@ export class LocalCluster {
   readonly #options: LocalClusterOptions
   /** The gossip port of the first node. */
   #seed = 0
+  readonly #firstDirectory = temporaryDirectory('n1')
 
   private constructor(options: LocalClusterOptions) {
     this.#options = options
@@ -80,7 +86,7 @@ export class LocalCluster {
     node.target.pid = node.child.pid
   }
 
-  async untilReady(nodes = this.nodes, msMax?: number): Promise<void> {
+  async untilReady(nodes = this.nodes): Promise<void> {
     const isReady = async ({ name, child, target }: LocalClusterNode) => {
       const end = child.process.exitCode ?? child.process.signalCode
       if (end !== null) throw new Error(`Node ${name} exited (${end}). Its output:\n${child.output()}`)
@@ -88,7 +94,11 @@ export class LocalCluster {
       await response?.body?.cancel()
       return response?.ok === true
     }
-    await until('all nodes are ready', async () => (await Promise.all(nodes.map(isReady))).every(Boolean), msMax)
+    await until(
+      'all nodes are ready',
+      async () => (await Promise.all(nodes.map(isReady))).every(Boolean),
+      this.#options.msMax,
+    )
   }
 
   /** The CPU time of the running nodes and their child processes. */
@@ -136,15 +146,19 @@ export class LocalCluster {
   }
 
   /** Starts nodes until the cluster has `nodes` of them, and waits until all are ready. */
-  async grow(nodes: number, msMax?: number): Promise<void> {
+  async grow(nodes: number): Promise<void> {
     const seed = this.#seed
-    for (let i = this.nodes.length; i < nodes; i++)
-      this.nodes.push(await launch(i, i === 0 ? null : seed, { ...this.#options, port: seed }))
-    await this.untilReady(this.nodes, msMax)
+    for (let i = this.nodes.length; i < nodes; i++) {
+      const directory = i === 0 ? this.#firstDirectory : temporaryDirectory(`n${i + 1}`)
+      this.nodes.push(await launch(i, i === 0 ? null : seed, { ...this.#options, port: seed, directory }))
+    }
+    await this.untilReady()
   }
 
   async #start(): Promise<void> {
     const { nodes } = this.#options
+    const { firstData } = this.#options
+    if (firstData !== undefined) cpSync(firstData, this.#firstDirectory, { recursive: true })
     const began = performance.now()
     this.#seed = await freePort()
     await this.grow(nodes)
@@ -165,12 +179,11 @@ export class LocalCluster {
 async function launch(
   index: number,
   seed: number | null,
-  { port: own, set, nodeOptions, checkout }: LocalClusterOptions & { port: number },
+  { port: own, set, nodeOptions, checkout, directory }: LocalClusterOptions & { port: number; directory: string },
 ): Promise<LocalClusterNode> {
   const name = `n${index + 1}`
   const [port, apiPort, rpcPort] = [await freePort(), await freePort(), await freePort()]
   const gossipPort = seed === null ? own : await freePort()
-  const directory = temporaryDirectory(name)
   const settings = [
     ...[`node.name=${name}`, `cluster.port=${gossipPort}`, `rpc.port=${rpcPort}`, `api.port=${apiPort}`],
     ...[`mqtt.listeners.tcp.port=${port}`, 'mqtt.listeners.ws.enabled=false', 'log.level=warn'],

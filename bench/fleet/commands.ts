@@ -2,6 +2,7 @@
 import { writeFileSync } from 'node:fs'
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { type CostOptions, costText, measureCosts } from './cost.ts'
+import { type SessionsOptions, sessionsText, storedSessions } from './sessions.ts'
 import { FAULTS, type StormOptions, storm } from './storm.ts'
 import { hasPassed, trialsText } from './trials.ts'
 
@@ -39,11 +40,27 @@ export function fleetCommands(program: Command): void {
         .choices(FAULTS)
         .default(['kill']),
     )
-    .option('--checkout <directory>', 'run the FlockMQ built in this checkout')
     .action(async (options: StormOptions & Output) => {
       const result = await storm({ ...options, log: logOf(options) })
       finish(options, result, trialsText(result))
       if (!hasPassed(result)) process.exitCode = 1
+    })
+  trialOptions(fleet.command('sessions'))
+    .description('many stored sessions with routes: start time, memory, adding nodes, and kill -9 under traffic')
+    .option('--sessions <n>', 'stored sessions', atLeast(1), 100_000)
+    .option(
+      '--devices <n>',
+      'sessions that resume and send messages; 0 skips the trials under traffic',
+      atLeast(0),
+      2000,
+    )
+    .option('--interval <seconds>', 'time between the messages of a device', atLeast(1), 4)
+    .option('--keep <directory>', 'keep the filled data directory here, and reuse it; its sessions expire after a week')
+    .option('--fill-only', 'fill the directory for --keep, and measure nothing')
+    .action(async (options: SessionsOptions & Output) => {
+      const result = await storedSessions({ ...options, log: logOf(options) })
+      if (!options.fillOnly) finish(options, result, sessionsText(result))
+      if (result.traffic !== null && !hasPassed(result.traffic)) process.exitCode = 1
     })
 }
 
@@ -57,6 +74,7 @@ function common(command: Command): Command {
 
 function trialOptions(command: Command): Command {
   return common(command)
+    .option('--checkout <directory>', 'run the FlockMQ built in this checkout')
     .option('--limit <seconds>', 'longest wait until all devices are online', atLeast(1), 180)
     .option('--hold <seconds>', 'how long each trial continues after all are online', atLeast(0), 5)
     .option('--processes <n>', 'minimum number of processes that run the devices', atLeast(1))

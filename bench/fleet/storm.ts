@@ -49,11 +49,7 @@ export async function storm(options: StormOptions): Promise<TrialsResult> {
 function eventsOf(fault: Fault, cluster: LocalCluster): TrialEvent[] {
   if (fault === 'none') return []
   if (fault === 'kill') return [killLeader(cluster)]
-  const restartAll = async () => {
-    await Promise.all(cluster.running.map((node) => cluster.kill(node)))
-    for (const node of cluster.nodes) cluster.relaunch(node)
-  }
-  if (fault === 'restart') return [['kill -9 and start all', restartAll]]
+  if (fault === 'restart') return [restartAll(cluster)]
   const restart = async (node: LocalClusterNode) => {
     await node.child.stop(STOP_MS_MAX)
     cluster.relaunch(node)
@@ -65,6 +61,14 @@ function eventsOf(fault: Fault, cluster: LocalCluster): TrialEvent[] {
     for (const node of [...cluster.nodes.filter((each) => !running.includes(each)), ...running]) await restart(node)
   }
   return [['rolling restart', rolling]]
+}
+
+export function restartAll(cluster: LocalCluster): TrialEvent {
+  const restart = async () => {
+    await Promise.all(cluster.running.map((node) => cluster.kill(node)))
+    for (const node of cluster.nodes) cluster.relaunch(node)
+  }
+  return ['kill -9 and start all', restart]
 }
 
 /** Kills the leader of an inbox range, which is the worst node to lose. */

@@ -1,0 +1,144 @@
+/**
+ * `fleet sessions`: a cluster that stores many offline sessions, each with a route. One node starts from a filled data
+ * directory, and two empty ones join it. Some of the devices then resume and send messages, while a fourth node joins and
+ * nodes are killed.
+ */
+import { execFileSync } from 'node:child_process'
+import { existsSync, mkdirSync } from 'node:fs'
+import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
+import { removeDirectory, temporaryDirectory } from '../brokers/index.ts'
+import { LocalCluster } from '../cluster/local-cluster.ts'
+import { until } from '../cluster/until.ts'
+import { formatNumber, table } from '../report.ts'
+import { fleetSpec } from './devices.ts'
+import { COLLECT_ON_SIGNAL, liveBytes } from './heap.ts'
+import { checkSessions, fillDirectory } from './stored-sessions.ts'
+import { killLeader, restartAll } from './storm.ts'
+import { runTrials, type TrialEvent, type TrialOptions, type TrialsResult, trialsText } from './trials.ts'
+
+export interface SessionsOptions extends TrialOptions {
+  sessions: number
+  /** The sessions that resume. With 0, only the steps without traffic run. */
+  devices: number
+  interval: number
+  /** Where filled data directories are kept for later runs. */
+  keep?: string
+  fillOnly?: boolean
+  set: string[]
+  checkout?: string
+  cpuProf?: string
+}
+
+/** A step without traffic. The memory and the disk are those of the largest node afterwards. */
+interface Step {
+  name: string
+  seconds: number
+  cpuSeconds: number
+  residentMib: number
+  liveMib: number
+  diskMib: number
+}
+
+export interface SessionsResult {
+  steps: Step[]
+  traffic: TrialsResult | null
+}
+
+const MIB = 2 ** 20
+const ARRIVALS_PER_SECOND = 200
+const STATUS_POLL_MS = 500
+
+export async function storedSessions(options: SessionsOptions): Promise<SessionsResult> {
+  const { sessions, devices, keep, set, checkout, cpuProf, log } = options
+  if (devices >= sessions) throw new Error('--devices must be less than --sessions')
+  if (options.fillOnly && keep === undefined) throw new Error('--fill-only needs --keep')
+  const parent = keep ?? temporaryDirectory('filled')
+  const firstData = join(parent, `sessions-${sessions}`)
+  const profile = cpuProf === undefined ? [] : ['--cpu-prof', `--cpu-prof-dir=${cpuProf}`]
+  const nodeOptions = { set, checkout, nodeOptions: [...COLLECT_ON_SIGNAL, ...profile], msMax: options.limit * 1000 }
+  try {
+    mkdirSync(parent, { recursive: true })
+    if (!existsSync(firstData)) await fillDirectory(firstData, sessions, nodeOptions, log)
+    if (options.fillOnly) return { steps: [], traffic: null }
+    const cluster = await LocalCluster.start({ ...nodeOptions, nodes: 1, firstData })
+    try {
+      return await measure(cluster, options)
+    } finally {
+      for (const { name, child } of cluster.nodes) log(`last output of ${name}:\n${child.output()}`)
+      await cluster.stop()
+    }
+  } finally {
+    if (keep === undefined) removeDirectory(parent)
+  }
+}
+
+async function measure(cluster: LocalCluster, options: SessionsOptions): Promise<SessionsResult> {
+  const { sessions, devices, log } = options
+  const steps: Step[] = []
+  const record = async (name: string, ms: number, cpuMicros: number) => {
+    const residentMib = Math.max(...cluster.rssMib())
+    const live = await Promise.all(cluster.nodes.map((node) => liveBytes(cluster, [node])))
+    const diskMib = Math.max(...cluster.nodes.map(({ target }) => diskMibOf(target.directory!)))
+    steps.push({
+      name,
+      seconds: ms / 1000,
+      cpuSeconds: cpuMicros / 1e6,
+      residentMib,
+      liveMib: Math.max(...live) / MIB,
+      diskMib,
+    })
+    log(JSON.stringify(steps.at(-1)))
+    await checkSessions(cluster, devices, sessions)
+  }
+  const grow = async (nodes: number) => {
+    await cluster.grow(nodes)
+    await untilBalanced(cluster, options.limit)
+  }
+  await record('start one node', cluster.readyMs, cluster.cpuMicros())
+  const before = { ms: performance.now(), cpuMicros: cluster.cpuMicros() }
+  await grow(3)
+  await record('grow to three nodes', performance.now() - before.ms, cluster.cpuMicros() - before.cpuMicros)
+  if (devices === 0) return { steps, traffic: null }
+
+  const arrivalSeconds = Math.ceil(devices / ARRIVALS_PER_SECOND)
+  const spec = fleetSpec(cluster.nodes, { devices, arrivalSeconds, intervalSeconds: options.interval })
+  const startKilled = async () => {
+    for (const node of cluster.nodes) if (!cluster.running.includes(node)) cluster.relaunch(node)
+    await cluster.untilReady()
+  }
+  const events: TrialEvent[] = [
+    killLeader(cluster),
+    ['start it again', startKilled],
+    restartAll(cluster),
+    ['add a node', () => grow(4)],
+  ]
+  const traffic = await runTrials(cluster, spec, events, options)
+  log(trialsText(traffic))
+  const { resumed, arrivals } = traffic.fleet
+  if (resumed < arrivals) throw new Error(`${arrivals - resumed} of ${arrivals} arrivals did not find their session`)
+  await checkSessions(cluster, devices, sessions)
+  return { steps, traffic }
+}
+
+/** Waits until every range has three voters, and the balancers have nothing left to do. */
+function untilBalanced(cluster: LocalCluster, secondsMax: number): Promise<void> {
+  const { host, apiPort } = cluster.target
+  const isBalanced = async () => {
+    await delay(STATUS_POLL_MS)
+    const response = await fetch(`http://${host}:${apiPort}/api/v1/status`)
+    const { balancing } = (await response.json()) as { balancing?: { finished: boolean } }
+    return balancing?.finished === true && (await cluster.ranges.list()).every(({ voters }) => voters === 3)
+  }
+  return until('balancing has finished', isBalanced, secondsMax * 1000)
+}
+
+function diskMibOf(directory: string): number {
+  return Number.parseInt(execFileSync('du', ['-sk', directory], { encoding: 'utf8' }), 10) / 1024
+}
+
+export function sessionsText({ steps, traffic }: SessionsResult): string {
+  const rows = steps.map(({ name, ...values }) => [name, ...Object.values(values).map(formatNumber)])
+  const head = ['without traffic', 'seconds', 'CPU seconds', 'resident MiB', 'live heap MiB', 'disk MiB']
+  return [table(head, rows), ...(traffic === null ? [] : [trialsText(traffic)])].join('\n\n')
+}
