@@ -1,5 +1,5 @@
 import type { TenantId } from '../../base/ids.ts'
-import { compareBytes, equalKeys, within } from '../../kv/engine/bytes.ts'
+import { compareBytes, equalKeys } from '../../kv/engine/bytes.ts'
 import type { Bounds, Write } from '../../kv/engine/engine.ts'
 import type { MutateContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { CountEffect, Effect, Fenced } from './command.ts'
@@ -42,6 +42,7 @@ import {
   withKind,
 } from './schema.ts'
 import { SequenceTable } from './sequence-table.ts'
+import { WrittenKeys } from './written-keys.ts'
 
 interface Codec<Value> {
   kind: number
@@ -249,11 +250,7 @@ export class InboxTxn {
   #latest: InboxState | null = null
   /** Keys written with `put` or `delete` in this batch (null means deleted). */
   readonly #plain = new Map<string, Uint8Array | null>()
-  /**
-   * An index of the keys written in this batch, for fast scans. Keys are grouped by their prefix, which is the key
-   * without its trailing sequence number.
-   */
-  readonly #byPrefix = new Map<string, Map<string, { key: Uint8Array; value: Uint8Array }>>()
+  readonly #written = new WrittenKeys()
 
   constructor(reader: Reader, context: MutateContext) {
     this.reader = reader
@@ -299,17 +296,14 @@ export class InboxTxn {
   put(key: Uint8Array, value: Uint8Array): void {
     const name = nameOf(key)
     this.#plain.set(name, value)
-    const start = name.slice(0, -NUMBER_BYTES)
-    const samePrefix = this.#byPrefix.get(start)
-    if (samePrefix === undefined) this.#byPrefix.set(start, new Map([[name, { key, value }]]))
-    else samePrefix.set(name, { key, value })
+    this.#written.put(name, key, value)
     this.#writes.push({ type: 'put', key, value })
   }
 
   delete(key: Uint8Array): void {
     const name = nameOf(key)
     this.#plain.set(name, null)
-    this.#byPrefix.get(name.slice(0, -NUMBER_BYTES))?.delete(name)
+    this.#written.delete(name)
     this.#writes.push({ type: 'delete', key })
   }
 
@@ -368,7 +362,7 @@ export class InboxTxn {
    * small results.
    */
   scan(bounds: Bounds, limit = Number.POSITIVE_INFINITY): { key: Uint8Array; value: Uint8Array }[] {
-    const found = this.#written(bounds)
+    const found = this.#written.within(bounds)
     const cursor = this.reader.cursor(bounds)
     try {
       for (let left = limit; left > 0 && cursor.next(); ) {
@@ -386,7 +380,7 @@ export class InboxTxn {
   /** Returns the last key within `bounds`, taking this batch's puts and deletes into account. */
   last(bounds: Bounds): Uint8Array | null {
     let last: Uint8Array | null = null
-    for (const { key } of this.#written(bounds)) if (last === null || compareBytes(key, last) > 0) last = key
+    for (const { key } of this.#written.within(bounds)) if (last === null || compareBytes(key, last) > 0) last = key
     const cursor = this.reader.cursor(bounds)
     try {
       let found = cursor.seekBefore()
@@ -408,22 +402,6 @@ export class InboxTxn {
   }
 
   /**
-   * Returns the keys within `bounds` that this batch of commands has written, with their values. An index by key prefix
-   * keeps this fast when the batch has written many keys.
-   */
-  #written(bounds: Bounds): { key: Uint8Array; value: Uint8Array }[] {
-    const found: { key: Uint8Array; value: Uint8Array }[] = []
-    if (this.#byPrefix.size === 0) return found
-    const [from, to] = [bounds.start, bounds.end].map((bound) => (bound === undefined ? undefined : nameOf(bound)))
-    for (const [start, samePrefix] of this.#byPrefix) {
-      if (samePrefix.size === 0 || (to !== undefined && start >= to)) continue
-      if (from !== undefined && start < from && !from.startsWith(start)) continue
-      for (const each of samePrefix.values()) if (within(each.key, bounds)) found.push(each)
-    }
-    return found
-  }
-
-  /**
    * Turns off the counting of tenant usage while a connector's queue is accessed. A connector's queue has its own
    * limits and does not count towards the tenant's quotas.
    */
@@ -441,9 +419,6 @@ export class InboxTxn {
     this.#tenantStart = `${tenant}\0`
   }
 }
-
-/** Length in bytes of the sequence number at the end of a session store key. */
-const NUMBER_BYTES = 8
 
 function noCount(tenant: TenantId): CountEffect {
   const stored = { sessions: 0, attached: 0, messages: 0, bytes: 0, subscriptions: 0, members: 0 }
