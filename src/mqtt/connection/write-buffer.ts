@@ -66,6 +66,8 @@ export class WriteBuffer {
    * Called after this write buffer was flushed or the socket drained. Set only while a sender waits for buffer space.
    */
   onRoom: (() => void) | null = null
+  /** The client, while the connection sweep skips it as idle. The next output ends that. */
+  idleClient: { idleUntilMs: number } | null = null
   /** Where output is written: the client's transport, or a rate limiter that wraps it. */
   sink: Sink
   readonly #queue: FlushQueue
@@ -195,7 +197,7 @@ export class WriteBuffer {
    */
   suspend(isSuspended: boolean): void {
     this.#suspended = isSuspended
-    if (!isSuspended && !this.queued) this.#queue.add(this)
+    if (!isSuspended) this.#addPending(0)
   }
 
   /**
@@ -265,7 +267,11 @@ export class WriteBuffer {
   #addPending(size: number): void {
     this.pendingBytes += size
     this.#queue.pendingBytes += size
-    if (!this.queued) this.#queue.add(this)
+    if (this.queued) return
+    this.#queue.add(this)
+    if (this.idleClient === null) return
+    this.idleClient.idleUntilMs = 0
+    this.idleClient = null
   }
 
   #unshare(): void {

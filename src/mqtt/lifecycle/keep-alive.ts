@@ -18,6 +18,10 @@ export interface SweptClient extends Pick<ClientInfo, 'traffic' | 'quota'> {
   readonly heldBytes: number
   readonly inFlight: number
   readonly deadlineMs: number
+  /** The connection needs no check before this monotonic time. Any input or output resets it to 0. */
+  readonly idleUntilMs: number
+  /** Called when the connection buffers nothing and has nothing in flight. Sets {@link idleUntilMs} to its deadline. */
+  markIdle(): void
   checkOutput(): void
   step(input: { type: 'tick' }): void
 }
@@ -26,7 +30,9 @@ export type SweepServices = Services<'clock' | 'defer'>
 
 /**
  * Checks the deadlines of all connections and adds up their buffered bytes. The work is spread over several event loop
- * turns, because 15,000 idle clients would otherwise delay all messages by 5 ms (bench: `isolation`).
+ * turns, because 15,000 clients would otherwise delay all messages by 5 ms (bench: `isolation`).
+ *
+ * A check reads a dozen objects that are not in the CPU cache, so idle connections are skipped until their deadline.
  */
 export class ConnectionSweep {
   readonly #services: SweepServices
@@ -67,6 +73,8 @@ export class ConnectionSweep {
   }
 
   #check(connection: SweptClient): void {
+    // The tenant's memory total must be renewed even if all its connections are idle.
+    if (this.#beganMs < connection.idleUntilMs) return connection.quota.addMemory(0, this.#round)
     connection.checkOutput()
     const { heldBytes, traffic, inFlight, quota } = connection
     this.#heldBytes += heldBytes
@@ -74,5 +82,6 @@ export class ConnectionSweep {
     quota.addMemory(heldBytes, this.#round)
     traffic.countedInFlight += inFlight
     if (connection.deadlineMs <= this.#beganMs) connection.step({ type: 'tick' })
+    else if (heldBytes + inFlight === 0) connection.markIdle()
   }
 }

@@ -82,6 +82,7 @@ export type DriverServices = Services<
 export class SessionDriver implements SessionHandler, AttachingClient {
   readonly socket: ConnectionInfo
   token: ClaimedConnection['token'] = null
+  idleUntilMs = 0
   readonly #services: DriverServices
   readonly #session: Session
   readonly #connection: Connection
@@ -212,7 +213,15 @@ export class SessionDriver implements SessionHandler, AttachingClient {
     return session.state === 'open' && this.#connection.paused ? session.identityUntilMs : session.deadlineMs
   }
 
+  markIdle(): void {
+    const { output } = this.#connection
+    if (output.queued) return
+    this.idleUntilMs = this.deadlineMs
+    output.idleClient = this
+  }
+
   onActivity(nowMs: number): void {
+    this.idleUntilMs = 0
     this.#session.lastInputAtMs = nowMs
   }
 
@@ -264,6 +273,7 @@ export class SessionDriver implements SessionHandler, AttachingClient {
   /** Feeds one input to the session and performs the resulting effects. */
   step(input: Input): void {
     const session = this.#session
+    this.idleUntilMs = 0
     const effects = session.step(input, this.#services.clock.monotonic())
     // Packets for a client are held back while this node cannot confirm that it still owns the client's session. On
     // close, drop them and send only the DISCONNECT, because another connection may own the session by now.

@@ -1,5 +1,6 @@
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { SlotList } from '../../../src/base/slot-list.ts'
+import { Connection } from '../../../src/mqtt/connection/connection.ts'
 import { ConnectionSweep, type SweepServices, type SweptClient } from '../../../src/mqtt/lifecycle/keep-alive.ts'
 import { TrafficCounters } from '../../../src/mqtt/metrics/traffic-counters.ts'
 import { Harness } from './harness.ts'
@@ -71,4 +72,29 @@ test('with many clients, the last one also times out, and buffered bytes are cou
   expect(clients.filter(({ closed }) => closed)).toHaveLength(0)
   await run(2_500)
   expect(clients.filter(({ closed }) => closed)).toHaveLength(300)
+})
+
+test('an idle connection is skipped until its next input, output or deadline', async () => {
+  const harness = await new Harness().start()
+  const subscriber = await harness.subscriber('a', 1, { keepAliveSeconds: 10 })
+  const publisher = await harness.connect({ keepAliveSeconds: 0 })
+  const checks = vi.spyOn(Connection.prototype, 'checkOutput')
+  const checksIn = async (ms: number) => {
+    checks.mockClear()
+    await harness.run(ms)
+    return checks.mock.calls.length
+  }
+  await checksIn(1_000)
+  expect(await checksIn(5_000)).toBe(0)
+
+  // The publisher has input and becomes idle again. The subscriber has output, which stays in flight.
+  publisher.publish('a', 'x', { qos: 1, packetId: 1 })
+  const { packetId } = await subscriber.expect('publish')
+  expect(await checksIn(1_000)).toBe(1 + 4)
+  subscriber.send({ type: 'puback', packetId, reasonCode: 0, properties: {} })
+  expect(await checksIn(14_500)).toBe(1)
+  expect(subscriber.closed).toBe(false)
+  expect(await checksIn(1_000)).toBe(1)
+  expect([subscriber.closed, publisher.closed]).toEqual([true, false])
+  checks.mockRestore()
 })
