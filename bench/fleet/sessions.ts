@@ -4,6 +4,7 @@
  * nodes are killed.
  */
 import { execFileSync } from 'node:child_process'
+import { once } from 'node:events'
 import { existsSync, mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -14,8 +15,9 @@ import { formatNumber, table } from '../report.ts'
 import { fleetSpec } from './devices.ts'
 import { COLLECT_ON_SIGNAL, liveBytes } from './heap.ts'
 import { checkSessions, fillDirectory } from './stored-sessions.ts'
-import { killLeader, restartAll } from './storm.ts'
+import { inboxLeader, restartAll } from './storm.ts'
 import { runTrials, type TrialEvent, type TrialOptions, type TrialsResult, trialsText } from './trials.ts'
+import { killAndTimeWill } from './will-probe.ts'
 
 export interface SessionsOptions extends TrialOptions {
   sessions: number
@@ -42,7 +44,8 @@ interface Step {
 
 export interface SessionsResult {
   steps: Step[]
-  traffic: TrialsResult | null
+  /** `willSeconds` is the time from the kill to the will of a client that does not return. */
+  traffic: (TrialsResult & { willSeconds: number }) | null
 }
 
 const MIB = 2 ** 20
@@ -103,22 +106,28 @@ async function measure(cluster: LocalCluster, options: SessionsOptions): Promise
 
   const arrivalSeconds = Math.ceil(devices / ARRIVALS_PER_SECOND)
   const spec = fleetSpec(cluster.nodes, { devices, arrivalSeconds, intervalSeconds: options.interval })
+  let will = Promise.resolve(0)
+  const kill = async () => {
+    const node = await inboxLeader(cluster)
+    will = killAndTimeWill(cluster, node, options.limit)
+    await Promise.race([will, once(node.child.process, 'exit')])
+  }
   const startKilled = async () => {
     for (const node of cluster.nodes) if (!cluster.running.includes(node)) cluster.relaunch(node)
     await cluster.untilReady()
   }
   const events: TrialEvent[] = [
-    killLeader(cluster),
+    ['kill -9 of a node', kill],
+    ['wait for its wills', () => will],
     ['start it again', startKilled],
     restartAll(cluster),
     ['add a node', () => grow(4)],
   ]
   const traffic = await runTrials(cluster, spec, events, options)
-  log(trialsText(traffic))
   const { resumed, arrivals } = traffic.fleet
   if (resumed < arrivals) throw new Error(`${arrivals - resumed} of ${arrivals} arrivals did not find their session`)
   await checkSessions(cluster, devices, sessions)
-  return { steps, traffic }
+  return { steps, traffic: { ...traffic, willSeconds: await will } }
 }
 
 /** Waits until every range has three voters, and the balancers have nothing left to do. */
@@ -140,5 +149,7 @@ function diskMibOf(directory: string): number {
 export function sessionsText({ steps, traffic }: SessionsResult): string {
   const rows = steps.map(({ name, ...values }) => [name, ...Object.values(values).map(formatNumber)])
   const head = ['without traffic', 'seconds', 'CPU seconds', 'resident MiB', 'live heap MiB', 'disk MiB']
-  return [table(head, rows), ...(traffic === null ? [] : [trialsText(traffic)])].join('\n\n')
+  if (traffic === null) return table(head, rows)
+  const will = `The will of a client that did not return arrived ${formatNumber(traffic.willSeconds)} s after the kill.`
+  return [table(head, rows), trialsText(traffic), will].join('\n\n')
 }

@@ -43,8 +43,8 @@ export async function fillDirectory(
     const args = [
       ...NODE_FLAGS,
       flockmqProgram(options.checkout),
-      'restore',
-      file,
+      // With `skip`, the restore needs no first pass that looks for conflicts.
+      ...['restore', file, '--on-conflict', 'skip', '--timeout', '600'],
       '--api',
       `http://${host}:${apiPort}`,
     ]

@@ -48,7 +48,7 @@ export async function storm(options: StormOptions): Promise<TrialsResult> {
 
 function eventsOf(fault: Fault, cluster: LocalCluster): TrialEvent[] {
   if (fault === 'none') return []
-  if (fault === 'kill') return [killLeader(cluster)]
+  if (fault === 'kill') return [['kill -9 of a node', async () => cluster.kill(await inboxLeader(cluster))]]
   if (fault === 'restart') return [restartAll(cluster)]
   const restart = async (node: LocalClusterNode) => {
     await node.child.stop(STOP_MS_MAX)
@@ -71,11 +71,8 @@ export function restartAll(cluster: LocalCluster): TrialEvent {
   return ['kill -9 and start all', restart]
 }
 
-/** Kills the leader of an inbox range, which is the worst node to lose. */
-export function killLeader(cluster: LocalCluster): TrialEvent {
-  const kill = async () => {
-    const leader = (await cluster.ranges.list()).find(({ service }) => service === 'inbox')?.leader
-    await cluster.kill(cluster.running.find(({ name }) => name === leader) ?? cluster.running[0]!)
-  }
-  return ['kill -9 of a node', kill]
+/** Returns the leader of an inbox range, which is the worst node to lose. */
+export async function inboxLeader(cluster: LocalCluster): Promise<LocalClusterNode> {
+  const leader = (await cluster.ranges.list()).find(({ service }) => service === 'inbox')?.leader
+  return cluster.running.find(({ name }) => name === leader) ?? cluster.running[0]!
 }

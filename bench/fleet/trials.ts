@@ -83,6 +83,7 @@ export async function runTrials(
     const after = { ...(await watcher.read()), ...counts }
     const samples = timeline.slice(began.samples)
     for (const key of Object.keys(after) as (keyof typeof after)[]) if (key !== 'online') after[key] -= before[key]
+    options.log(`--- ${name}: ${seconds === null ? 'failed' : `${formatNumber(seconds)} s`} ${JSON.stringify(after)}`)
     const highest = (key: 'p99' | 'max') => Math.max(0, ...samples.map((each) => each.latencyMicros?.[key] ?? 0)) / 1000
     return {
       name,
