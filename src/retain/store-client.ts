@@ -14,7 +14,7 @@ import type { RetainRanges } from './ranges.ts'
 import { type OtherNodes, RemoteWriteBarrier } from './remote-write-barrier.ts'
 import { checkLimits, type RetainCommand, type RetainResponse } from './store/codec.ts'
 import type { RetainQuery } from './store/coprocessor.ts'
-import { TopicMatcher } from './store/matcher.ts'
+import { scanStart } from './store/matcher.ts'
 import { messageSlot, tenantStart, topicKey } from './store/schema.ts'
 
 /**
@@ -86,7 +86,7 @@ export class RetainStoreClient implements Retain {
       )
     }
     checkTenant(tenant)
-    const { start } = new TopicMatcher(tenant, filter)
+    const start = scanStart(tenant, filter)
     if (after !== null) checkPosition(tenant, after)
     else await Promise.all([this.#pendingWrites.ended(tenant), this.#remoteWrites?.ended(tenant)])
     if (!hasWildcard(filter))

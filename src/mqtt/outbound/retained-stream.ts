@@ -295,7 +295,7 @@ export class RetainedStream {
         messagesMax: Math.min(PAGE_MESSAGES, matchesMax - count),
         bytesMax: PAGE_BYTES,
       })
-      await this.#waitForRate(page.messages)
+      if (page.messages.length > 0) await this.#waitForRate(page.messages)
       for (const message of page.messages) {
         while (this.#isWanted(job) && !this.#send(message, job)) await this.#waitForCapacity()
         if (!this.#isWanted(job)) return

@@ -361,7 +361,7 @@ function match(
   if (compareBytes(from, end) < 0) {
     const cursor = reader.cursor({ start: from, end })
     try {
-      for (let found = cursor.seek(from); found; ) {
+      for (let found = cursor.next(); found; ) {
         const { key } = cursor
         if (cost >= QUERY_COST_MAX) return page(key.slice())
         const behind = afterUsageIndex(key)

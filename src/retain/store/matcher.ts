@@ -11,6 +11,7 @@ export type Verdict = 'match' | 'next' | 'seek' | 'done'
 const LEVEL_END = 0x01
 const DOLLAR = 0x24
 const PLUS = null
+const WILDCARD = /[+#]/
 
 /**
  * Matches a topic filter against the sorted keys of retained messages, and tells the storage cursor where to continue.
@@ -37,9 +38,7 @@ export class TopicMatcher {
     this.#subtree = levels.at(-1) === '#'
     if (this.#subtree) levels.pop()
     this.#levels = levels.map((level) => (level === '+' ? PLUS : levelBytes(level)))
-    const first = levels.indexOf('+')
-    const literal = first < 0 ? levels : levels.slice(0, first)
-    this.start = literal.length === 0 ? this.#tenant : topicKey(tenant, literal.join('/'))
+    this.start = scanStart(tenant, filter)
     this.end = hasWildcard(filter) ? afterSubtree(this.start) : Buffer.concat([this.start, Buffer.of(0)])
     this.target = this.start
   }
@@ -92,6 +91,13 @@ export class TopicMatcher {
     this.target = afterSubtree(key.subarray(0, siblingAt))
     return 'seek'
   }
+}
+
+/** Returns the first key that a valid filter can match, which is that of its levels before the first wildcard. */
+export function scanStart(tenant: TenantId, filter: string): Buffer {
+  const wildcard = filter.search(WILDCARD)
+  if (wildcard === 0) return tenantStart(tenant)
+  return topicKey(tenant, wildcard < 0 ? filter : filter.slice(0, wildcard - 1))
 }
 
 /**
