@@ -423,6 +423,8 @@ export interface Dedup {
    * publisher.
    */
   floor?: number
+  /** Set by the inbox client once the feature gate `recent-publishers` is open. See `store/dedup.ts`. */
+  keepsRecent?: true
 }
 
 export interface InsertTarget {

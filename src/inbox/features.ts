@@ -16,4 +16,16 @@ export const TRANSIENT_MEMBERS = 'transient-members'
 /** Feature gate for the queries and commands that back up and restore sessions and retained messages. */
 export const BACKUP_GATE = 'backup'
 
-export const INBOX_FEATURES: readonly string[] = [QOS0_ORDER, TRANSIENT_MEMBERS, FAST_TAKEOVER, BACKUP_GATE]
+/**
+ * Feature gate that lets a queue keep the deduplication state of all its recent publishers, instead of at most 1,024.
+ * It adds a flag to the command `insert`, and changes which state that command evicts.
+ */
+export const RECENT_PUBLISHERS = 'recent-publishers'
+
+export const INBOX_FEATURES: readonly string[] = [
+  QOS0_ORDER,
+  TRANSIENT_MEMBERS,
+  FAST_TAKEOVER,
+  BACKUP_GATE,
+  RECENT_PUBLISHERS,
+]

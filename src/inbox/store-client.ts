@@ -36,7 +36,7 @@ import type {
   WillPublisher,
 } from './contract.ts'
 import { conflict } from './errors.ts'
-import { TRANSIENT_MEMBERS } from './features.ts'
+import { RECENT_PUBLISHERS, TRANSIENT_MEMBERS } from './features.ts'
 import { GroupFeed, type GroupMemberOptions } from './feed/group-feed.ts'
 import { PacketIdBarrier } from './feed/packet-id-barrier.ts'
 import type { FeedUpdate } from './feed/remote/codec.ts'
@@ -318,7 +318,9 @@ export class InboxStoreClient implements Inbox {
     return (response as Extract<Response, { type: 'unsubscribed' }>).existed
   }
 
-  insert(tenant: TenantId, insert: Insert, done: InsertDone): void {
+  insert(tenant: TenantId, given: Insert, done: InsertDone): void {
+    const keepsRecent = given.dedup !== null && this.#isOpen(RECENT_PUBLISHERS)
+    const insert: Insert = keepsRecent ? { ...given, dedup: { keepsRecent, ...given.dedup! } } : given
     insertAll(
       this.#qos0,
       tenant,

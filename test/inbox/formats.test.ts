@@ -57,6 +57,20 @@ const commands: EachType<Command> = {
     },
     '01012101054318bcfe568000000000012c00030002000000020000612f6270310101686901000574006331007dac02000205ac020270319003de02',
   ],
+  'insert that keeps recent publishers': [
+    {
+      type: 'insert',
+      key,
+      incarnation: 300,
+      qos: 1,
+      retain: true,
+      standing: true,
+      subscriptionIds: [5, 300],
+      message,
+      dedup: { publisher: 'p1' as InboxId, number: 400, floor: 350, keepsRecent: true },
+    },
+    '01012101054318bcfe568000000000012c00030002000000020000612f627031010168690100057400633100fdac02000205ac020270319003de02',
+  ],
   trim: [
     { type: 'trim', ...owner, number: 2, ranges: [1, 3, 5, 300], messages: 4, bytes: 500, floor: 3, window: 600 },
     '01000101057400633100ac020278310204010305ac0204f40303d804',

@@ -132,6 +132,22 @@ describe('insert', () => {
     expect(await put('q', 100)).toEqual(['repeated'])
     expect(world.keys).toBeLessThanOrEqual(1_024 + 20)
   })
+
+  test('keeps the deduplication state of all recent publishers, and evicts that of the others', async () => {
+    const world = new World()
+    const owner = await world.owner('c', { limits: { ...LIMITS, messagesMax: 10, dropPolicy: 'oldest' } })
+    const fleet = async (name: string) => {
+      const put = (i: number) =>
+        world.insert('m', [owner], 1, { publisher: `${i}${name}` as never, number: 1, keepsRecent: true })
+      return new Set((await Promise.all(Array.from({ length: 3_000 }, (_, i) => put(i)))).flat())
+    }
+    for (const name of 'abcde') {
+      await world.advance(3_600_001)
+      expect(await fleet(name)).toEqual(new Set(['ok']))
+      expect(await fleet(name)).toEqual(new Set(['repeated']))
+    }
+    expect(world.keys).toBeLessThan(2 * 3_000)
+  })
 })
 
 describe('acknowledge', () => {

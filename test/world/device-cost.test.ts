@@ -1,8 +1,10 @@
 /** The Raft commands and queries that one device costs, and the guarantees that the shortcut for a resume must keep. */
 import { afterEach, describe, expect, test, vi } from 'vitest'
 import { BrokerError } from '../../src/base/errors.ts'
+import type { InboxId } from '../../src/base/ids.ts'
 import { DistStoreClient } from '../../src/dist/store-client.ts'
 import { RoutedClient } from '../../src/kv/client/routed-client.ts'
+import { Wills } from '../../src/node/wills.ts'
 import { RetainStoreClient } from '../../src/retain/store-client.ts'
 import { connected, PERSISTENT_SESSION, type ScriptedClient } from './scripted-client.ts'
 import { settledCluster } from './settled-cluster.ts'
@@ -74,6 +76,26 @@ test.each([1, 3])('the cost of a first arrival, a will and a resume on %i node(s
     expect(await costOf(it, () => device.line.cut())).toEqual({ commands: ['detach', 'fired', 'set'], queries: [] })
     expect(await costOf(it, () => arrive(index))).toEqual({ commands: ['attach'], queries })
   }
+})
+
+test('a persistent subscriber drops a repeated will, although a whole fleet has gone offline in between', async () => {
+  const it = await cluster(1)
+  const backEnd = await connected(it, it.machines[0]!, { id: 'back-end', filters: ['status/#'], ...PERSISTENT_SESSION })
+  const publishWill = vi.spyOn(Wills.prototype, 'publishWill')
+  ;(await connected(it, it.machines[0]!, DEVICE)).line.cut()
+  await it.world.run(1_000)
+  const wills = publishWill.mock.contexts[0] as Wills
+  const [owner, will, dedup] = publishWill.mock.calls[0]!
+  for (let wave = 0; wave < 3; wave++) {
+    const others = Array.from({ length: 500 }, (_, i) => `other-${wave}-${i}` as InboxId)
+    await it.world.resolve(
+      Promise.all(others.map((publisher) => wills.publishWill(owner, will, { publisher, number: 1 }))),
+    )
+    await it.world.run(1_000)
+  }
+  await it.world.resolve(wills.publishWill(owner, will, dedup))
+  await it.world.run(1_000)
+  expect(backEnd.got).toHaveLength(1 + 1_500)
 })
 
 describe('a resumed session that repeats its subscription', () => {

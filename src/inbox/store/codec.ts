@@ -64,6 +64,7 @@ const IDENTIFIERS = 8
 const DEDUP = 16
 const FLOOR = 32
 const STANDING = 64
+const KEEPS_RECENT = 128
 
 export function encodeCommands(commands: readonly Command[]): Uint8Array {
   const messages: Message[] = []
@@ -210,6 +211,7 @@ function writeInsert(writer: BinaryWriter, command: InsertCommand, messageIndex:
   let flags: number = qos | (retain ? RETAIN : 0) | (subscriptionIds.length > 0 ? IDENTIFIERS : 0)
   if (standing) flags |= STANDING
   if (dedup !== null) flags |= dedup.floor === undefined ? DEDUP : DEDUP | FLOOR
+  if (dedup?.keepsRecent) flags |= KEEPS_RECENT
   writer.u8(flags)
   writer.varint(command.incarnation)
   writer.varint(messageIndex)
@@ -412,6 +414,7 @@ function readInsert(reader: RecordReader, key: Uint8Array, messages: readonly Me
   const message = readMessageAt(reader, messages)
   const subscriptionIds = (flags & IDENTIFIERS) !== 0 ? reader.varints() : NO_IDS
   const dedup = (flags & DEDUP) !== 0 ? readDedup(reader, (flags & FLOOR) !== 0) : null
+  if (dedup !== null && (flags & KEEPS_RECENT) !== 0) dedup.keepsRecent = true
   const qos = (flags & 3) as QoS
   const retain = (flags & RETAIN) !== 0
   const standing = (flags & STANDING) !== 0

@@ -2,6 +2,7 @@
  * Keeps duplicate messages out of a session's queue. Two kinds of message carry a sequence number by which duplicates
  * are recognized: wills, and QoS 2 messages published by persistent sessions.
  */
+import { hashText } from '../../base/hash.ts'
 import type { Dedup } from '../contract.ts'
 import { type DedupMarks, decodeMarks, encodeMarks, type QueueState } from './records.ts'
 import { after, PART_MARKS, partStart, textKey } from './schema.ts'
@@ -13,10 +14,22 @@ import type { InboxState, InboxTxn } from './transaction.ts'
  */
 const SEEN_MAX = 1_024
 /**
- * Maximum number of publishers for which one session's queue keeps deduplication state. At this limit, the least
- * recently seen ones are evicted.
+ * A queue evicts no deduplication state while it has fewer publishers than this. For a command without `keepsRecent`, it
+ * is also the maximum: the least recently seen half is then evicted.
  */
 export const PUBLISHERS_MAX = 1_024
+/**
+ * With `keepsRecent`, a publisher's state is kept for at least this long, unless the queue has `RECENT_MAX` publishers.
+ * When a fleet goes offline, one subscriber receives the wills of all devices before the first of them is retried.
+ */
+const RECENT_MS = 3_600_000
+const RECENT_MAX = 1_048_576
+/**
+ * One in `SAMPLE_EVERY` new publishers makes the queue examine `SAMPLE` others for eviction. The work per command is
+ * thus bounded, and under a steady stream of new publishers about half of those stored are recent.
+ */
+const SAMPLE_EVERY = 256
+const SAMPLE = 512
 /**
  * Maximum number of message sequence numbers kept per publisher for deduplication. It equals the number of packet ids,
  * because a client cannot have more QoS 2 publishes in flight than that.
@@ -34,7 +47,7 @@ export function isRepeated(txn: InboxTxn, inbox: InboxState, queue: QueueState, 
  */
 export function remember(txn: InboxTxn, inbox: InboxState, queue: QueueState, dedup: Dedup): void {
   const known = readMarks(txn, inbox, queue, dedup.publisher)
-  if (known === null) countPublisher(txn, inbox, queue)
+  if (known === null) countPublisher(txn, inbox, queue, dedup)
   const marks = known ?? { floor: 0, lastMs: 0, seen: [] }
   const { seen } = marks
   let at = seen.length
@@ -48,9 +61,32 @@ export function remember(txn: InboxTxn, inbox: InboxState, queue: QueueState, de
   txn.put(marksKey(inbox, queue, dedup.publisher), encodeMarks(marks))
 }
 
-function countPublisher(txn: InboxTxn, inbox: InboxState, queue: QueueState): void {
-  if (queue.publishers >= PUBLISHERS_MAX) forgetOldest(txn, inbox, queue)
+function countPublisher(txn: InboxTxn, inbox: InboxState, queue: QueueState, dedup: Dedup): void {
+  if (queue.publishers >= PUBLISHERS_MAX) {
+    if (dedup.keepsRecent) forgetStale(txn, inbox, queue, dedup.publisher)
+    else forgetOldest(txn, inbox, queue)
+  }
   queue.publishers++
+}
+
+/**
+ * Samples the publishers whose keys follow that of a new one, and deletes the state of those that are not recent. A full
+ * queue deletes the older half of the sample, whatever its age.
+ */
+function forgetStale(txn: InboxTxn, inbox: InboxState, queue: QueueState, publisher: string): void {
+  const isFull = queue.publishers >= RECENT_MAX
+  if (!isFull && hashText(publisher) % SAMPLE_EVERY !== 0) return
+  const prefix = partStart(inbox.key, queue.incarnation, PART_MARKS)
+  const from = textKey(prefix, publisher)
+  const rows = txn.scan({ start: from, end: after(prefix) }, SAMPLE)
+  if (rows.length < SAMPLE) rows.push(...txn.scan({ start: prefix, end: from }, SAMPLE - rows.length))
+  const gone = oldestFirst(rows).filter(({ lastMs }, i) => txn.nowMs - lastMs > RECENT_MS || (isFull && i < SAMPLE / 2))
+  for (const { key } of gone) txn.delete(key)
+  queue.publishers -= gone.length
+}
+
+function oldestFirst(rows: readonly { key: Uint8Array; value: Uint8Array }[]): { key: Uint8Array; lastMs: number }[] {
+  return rows.map(({ key, value }) => ({ key, lastMs: decodeMarks(value).lastMs })).sort((a, b) => a.lastMs - b.lastMs)
 }
 
 /**
@@ -60,9 +96,7 @@ function countPublisher(txn: InboxTxn, inbox: InboxState, queue: QueueState): vo
 function forgetOldest(txn: InboxTxn, inbox: InboxState, queue: QueueState): void {
   const prefix = partStart(inbox.key, queue.incarnation, PART_MARKS)
   const all = txn.scan({ start: prefix, end: after(prefix) })
-  const byAge = all.map(({ key, value }) => ({ key, lastMs: decodeMarks(value).lastMs }))
-  byAge.sort((a, b) => a.lastMs - b.lastMs)
-  const gone = byAge.slice(0, PUBLISHERS_MAX / 2)
+  const gone = oldestFirst(all).slice(0, PUBLISHERS_MAX / 2)
   for (const { key } of gone) txn.delete(key)
   queue.publishers = all.length - gone.length
 }
