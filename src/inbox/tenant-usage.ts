@@ -1,15 +1,14 @@
 import { isConnectorInbox } from '../base/connector-inbox.ts'
 import type { TenantId } from '../base/ids.ts'
 import { OTHER_TENANTS } from '../events/index.ts'
-import { compareBytes } from '../kv/engine/bytes.ts'
 import type { Cursor } from '../kv/engine/engine.ts'
 import type { Reader } from '../kv/range/coprocessor.ts'
 import type { InboxUsage, InboxUsageByTenant } from './contract.ts'
 import { decodeGroup } from './store/group-record.ts'
 import { decodeQueueState, decodeSession } from './store/records.ts'
+import { skipInbox } from './store/scan.ts'
 import {
   GROUP_MARK,
-  inboxEnd,
   isTransientMember,
   KIND_GROUP,
   KIND_INDEX,
@@ -27,11 +26,6 @@ import {
  * for.
  */
 const SLICE = 64
-/**
- * When counting each tenant's stored sessions, the cursor steps over at most this many keys to reach the next session.
- * After that it seeks, which costs as much as ten steps.
- */
-const STEPS_BEFORE_SEEK = 8
 
 export function emptyInboxUsage(): InboxUsage {
   return { sessions: 0, attached: 0, messages: 0, bytes: 0, subscriptions: 0, members: 0 }
@@ -213,11 +207,12 @@ export class InboxUsageScan {
 
   #countOne(): void {
     const cursor = this.#cursor
-    const start = startOf(cursor.key)
-    if (start === null) {
+    const own = startOf(cursor.key)
+    if (own === null) {
       this.#more = cursor.seek(rangeMetadataEnd(undefined)) // Skip the metadata keys at the start of the first range.
       return
     }
+    const start = Buffer.from(own)
     const { length } = start
     // Only sessions are counted, so skip the index of timer deadlines. That index is stored just before the range's
     // first session, under the same key prefix.
@@ -225,7 +220,6 @@ export class InboxUsageScan {
       this.#more = cursor.seek(withKind(start, KIND_SESSION))
       return
     }
-    const end = inboxEnd(start)
     const { tenant, inbox } = parseStart(start)
     const stored = emptyInboxUsage()
     const isAt = (kind: number) => cursor.key[length] === kind && start.equals(cursor.key.subarray(0, length))
@@ -246,8 +240,6 @@ export class InboxUsageScan {
       stored.members += decodeGroup(cursor.value).members.filter((member) => !isTransientMember(member)).length
     }
     if (!isConnectorInbox(inbox)) this.#found(tenant, stored)
-    for (let left = STEPS_BEFORE_SEEK; this.#more && compareBytes(cursor.key, end) < 0; left--) {
-      this.#more = left > 0 ? cursor.next() : cursor.seek(end)
-    }
+    this.#more = skipInbox(cursor, start)
   }
 }

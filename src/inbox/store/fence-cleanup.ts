@@ -28,8 +28,9 @@ export function sweep(txn: InboxTxn): Response {
   let left = SWEEP_SLICE
   let sessions = 0
   const from = record.swept!.length === 0 ? start : record.swept!
-  record.swept = scanInboxes(txn.reader, { start: from, end }, (key) => {
+  record.swept = scanInboxes(txn.reader, { start: from, end }, (key, cursor) => {
     if (left-- === 0) return false
+    txn.inbox(key).session.preload(cursor)
     if (detachFenced(txn, key, node, record.fenced)) sessions++
     return true
   })

@@ -1,11 +1,15 @@
+import { compareBytes } from '../../kv/engine/bytes.ts'
 import type { Bounds, Cursor } from '../../kv/engine/engine.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
-import { inboxEnd, rangeMetadataEnd, startOf } from './schema.ts'
+import { inboxEnd, isEntryKey, rangeMetadataEnd, startOf } from './schema.ts'
+
+/** The cursor steps over at most this many keys to reach the next inbox. Then it seeks, which costs ten steps. */
+const STEPS_BEFORE_SEEK = 8
 
 /**
  * Calls `visit` for each stored session in `bounds`, skipping the queued messages. `visit` gets a cursor at the
- * session's first key, and may move it. If `visit` returns false, the scan stops and returns that session's key.
- * Otherwise the result is null.
+ * session's first key, and may move it up to the first key after the session. If `visit` returns false, the scan
+ * stops and returns that session's key. Otherwise the result is null.
  */
 export function scanInboxes(
   reader: Reader,
@@ -22,10 +26,23 @@ export function scanInboxes(
       }
       const own = Buffer.from(start)
       if (!visit(own, cursor)) return own
-      found = cursor.seek(inboxEnd(own))
+      found = skipInbox(cursor, own)
     }
   } finally {
     cursor.close()
   }
   return null
+}
+
+/**
+ * Moves the cursor to the first key after an inbox, and returns false if there is none. It seeks past queue entries,
+ * because stepping would read their payloads.
+ */
+export function skipInbox(cursor: Cursor, start: Uint8Array): boolean {
+  const end = inboxEnd(start)
+  let found = cursor.valid
+  for (let left = STEPS_BEFORE_SEEK; found && compareBytes(cursor.key, end) < 0; left--) {
+    found = left > 0 && !isEntryKey(cursor.key, start) ? cursor.next() : cursor.seek(end)
+  }
+  return found
 }

@@ -163,6 +163,11 @@ export function partStart(start: Uint8Array, incarnation: number, part: number):
   return key
 }
 
+/** Whether a key of the inbox with the prefix `start` is that of a queue entry. */
+export function isEntryKey(key: Uint8Array, start: Uint8Array): boolean {
+  return key[start.length] === KIND_PARTS && key[start.length + 9] === PART_ENTRY
+}
+
 export function sequenceKey(partStart: Uint8Array, sequence: number): Buffer {
   const key = Buffer.allocUnsafe(partStart.length + 8)
   key.set(partStart)

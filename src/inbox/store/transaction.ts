@@ -1,6 +1,6 @@
 import type { TenantId } from '../../base/ids.ts'
 import { compareBytes, equalKeys } from '../../kv/engine/bytes.ts'
-import type { Bounds, Write } from '../../kv/engine/engine.ts'
+import type { Bounds, Cursor, Write } from '../../kv/engine/engine.ts'
 import type { MutateContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { CountEffect, Effect, Fenced } from './command.ts'
 import { decodeGroup, encodeGroup, type SharedGroupRecord } from './group-record.ts'
@@ -82,6 +82,11 @@ class Slot<Value extends object> {
       this.#value = bytes === undefined ? null : this.#codec.decode(bytes)
     }
     return this.#value
+  }
+
+  /** Saves `get` its storage read, if the cursor is at this record. The cursor must come from the batch's reader. */
+  preload(cursor: Cursor): void {
+    if (this.#value === undefined && equalKeys(cursor.key, this.#key)) this.#value = this.#codec.decode(cursor.value)
   }
 
   /**
