@@ -35,7 +35,7 @@ export const STORE_OPTIONS = {
     max: 600_000,
     unit: 'ms',
     sentence:
-      'Duration after which a disk write counts as stalled. Until it completes, the node reports the stall in /readyz and refuses to store new messages.',
+      'Duration after which a disk write counts as stalled. Until it completes, the node reports the stall in /readyz, and requests that need its disk wait.',
   },
   acceptLoss: {
     type: 'boolean',

@@ -154,7 +154,7 @@ describe('a write that the disk refuses', () => {
   })
 })
 
-test('while a write hangs, requests that need space are refused, and afterwards they are served again', async () => {
+test('while a write hangs, requests that need the disk wait, and afterwards they are acknowledged', async () => {
   const order = `${root}/order-hang`
   const node = new ProcessNode(newPath(), ['store.engine=rocksdb', 'store.hangMs=300'], diskPreload(order))
   const talker = await withQueue(node)
@@ -164,7 +164,7 @@ test('while a write hangs, requests that need space are refused, and afterwards 
   writeFileSync(order, 'hang')
   send(talker, 1, 'hangs')
   await expect.poll(async () => (await node.readiness()).text, { timeout: 10_000 }).toContain('a disk write is stalled')
-  expect(await publish(other, 1, 'refused')).toBe(0x97)
+  const held = publish(other, 1, 'after')
   expect(await node.readiness()).toMatchObject({ ready: true, degraded: true })
   // Traffic that needs no disk continues.
   talker.send({ cmd: 'publish', topic: 'live', payload: 'now', qos: 0, retain: false, dup: false, properties: {} })
@@ -172,9 +172,7 @@ test('while a write hangs, requests that need space are refused, and afterwards 
   rmSync(order)
   expect((await talker.expect('puback', 1)).reasonCode ?? 0).toBe(0)
   await expect.poll(() => node.readiness(), { timeout: 30_000 }).toMatchObject({ ready: true, degraded: false })
-  // Publishes within a second of a refusal fail too, because their client may not have seen the refusal yet.
-  let id = 1
-  await expect.poll(() => publish(other, ++id, 'after'), { timeout: 10_000 }).toBe(0)
+  expect(await held).toBe(0)
   expect(await takeAll(node, 'after')).toEqual(['hangs', 'after'])
 })
 

@@ -16,7 +16,7 @@ export interface NodeView {
    * failed.
    */
   blocked: boolean
-  /** The node's disk is nearly full or hangs, so it rejects writes that need space. */
+  /** The node's disk is nearly full or hangs, so writes that need space fail or may have to wait. */
   diskFull: boolean
   /** The live nodes that this node cannot connect to. */
   failedLinks: ReadonlySet<string>

@@ -236,7 +236,8 @@ export type Input =
    */
   | { type: 'propose'; data: Uint8Array; context: number; early?: boolean }
   | { type: 'change'; change: ConfigChange; data: Uint8Array; context: number }
-  | { type: 'read'; context: number }
+  /** Requests a read index. An `urgent` read, which renews a lease, has as many places again as `readsMax`. */
+  | { type: 'read'; context: number; urgent?: boolean }
   | { type: 'transfer'; to: ReplicaId; context: number }
   /**
    * Makes the replica start an election without waiting for the election timeout. Used in a new Raft group or after a

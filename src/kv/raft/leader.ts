@@ -17,8 +17,16 @@ import type { RaftState } from './state.ts'
 import { Transfer } from './transfer.ts'
 
 const NO_BYTES = new Uint8Array(0)
-/** A disk write on the Raft leader that takes this many election timeouts is considered hung. */
-const HANGING_TIMEOUTS = 5
+/**
+ * A disk write on the Raft leader that takes this many election timeouts is considered hung. The limit is high, because
+ * an election among slow disks takes several of their syncs, during which no lease is granted.
+ */
+const HANGING_TIMEOUTS = 15
+/**
+ * A leader whose disk stalls transfers leadership only to a follower that has had no slow log write during the stall, and
+ * for at least this many election timeouts.
+ */
+const FAST_TIMEOUTS = 2
 const LEAVE_JOINT: ConfigChange = { members: [], leave: 'auto' }
 
 /**
@@ -74,7 +82,7 @@ export class Leader {
       case 'change':
         return this.#change(input)
       case 'read':
-        return this.#read(input.context)
+        return this.#read(input)
       case 'transfer':
         return this.#startTransfer(input.to, input.context)
       default:
@@ -247,16 +255,21 @@ export class Leader {
     }
   }
 
-  #read(context: number): void {
+  #read({ context, urgent = false }: Extract<Input, { type: 'read' }>): void {
     const { out, limits } = this.#replica
-    if (this.#reads.count < limits.readsMax) this.#reads.request(context)
+    if (this.#reads.count < limits.readsMax * (urgent ? 2 : 1)) this.#reads.request(context)
     else out.refuse(context, 'OVERLOADED', `Cannot read: ${this.#reads.count} reads are already waiting for a quorum`)
   }
 
   #startTransfer(to: ReplicaId, context: number): void {
     const { id, membership, out } = this.#replica
-    if (to !== id && membership.staysVoter(to)) this.#transfer.start(to, context)
-    else out.refuse(context, 'INVALID_ARGUMENT', `Cannot transfer leadership to replica ${to}: it is not another voter`)
+    const prefix = `Cannot transfer leadership to replica ${to}`
+    if (to === id || !membership.staysVoter(to))
+      out.refuse(context, 'INVALID_ARGUMENT', `${prefix}: it is not another voter`)
+    // A transfer blocks proposals until its target has caught up.
+    else if (this.#transfer.to !== to && this.#replication.isLate(to))
+      out.refuse(context, 'CONFLICT', `${prefix}: it is slow to persist entries`)
+    else this.#transfer.start(to, context)
   }
 
   #push(type: Entry['type'], data: Uint8Array, change: ConfigChange | null): number {
@@ -306,7 +319,8 @@ export class Leader {
     }
     if (this.#transfer.to !== null) return true
     const hangs = writes.oldestTicks >= HANGING_TIMEOUTS * limits.electionTicks
-    const successor = this.#triedTransfer ? null : this.#replication.successor(!hangs)
+    const fastTicks = Math.max(FAST_TIMEOUTS * limits.electionTicks, writes.oldestTicks)
+    const successor = this.#triedTransfer ? null : this.#replication.successor(hangs ? 0 : fastTicks)
     if (successor === null) return !this.#triedTransfer && !hangs
     this.#triedTransfer = true
     this.#transfer.start(successor)

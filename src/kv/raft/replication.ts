@@ -5,11 +5,6 @@ import type { RaftState } from './state.ts'
 
 /** A follower's log write counts as slow if it takes longer than this fraction of the minimum election timeout. */
 const LATE_SHARE = 0.25
-/**
- * A follower's disk counts as fast after this many election timeouts without a slow log write. A leader whose own disk
- * stalls prefers such a follower as its successor.
- */
-const FAST_TIMEOUTS = 2
 
 /**
  * The leader's log replication to its followers. Appends are sent only when the driver collects Raft's output (a
@@ -148,18 +143,26 @@ export class Replication {
   }
 
   /**
-   * Returns the most up-to-date active voter, or null. With `fastOnly`, considers only voters whose disks have been
-   * fast recently.
+   * Returns the most up-to-date active voter, or null. Considers only voters that have had no slow log write in the
+   * last `fastTicks` ticks.
    */
-  successor(fastOnly = false): ReplicaId | null {
-    const { membership, limits } = this.#replica
+  successor(fastTicks = 0): ReplicaId | null {
+    const { membership } = this.#replica
     let best: ReplicaId | null = null
     for (const [id, peer] of this.peers) {
       if (!membership.staysVoter(id) || !this.#isActive(peer) || peer.state === 'snapshot') continue
-      if (fastOnly && this.#tick - peer.lateTick < FAST_TIMEOUTS * limits.electionTicks) continue
+      if (this.#tick - peer.lateTick < fastTicks) continue
       if (best === null || peer.match > this.match(best)) best = id
     }
     return best
+  }
+
+  /** Whether a follower responds to heartbeats, but is currently slow to persist entries. */
+  isLate(id: ReplicaId): boolean {
+    const peer = this.peers.get(id)
+    return (
+      peer?.state === 'replicate' && this.#isActive(peer) && peer.lateTick === this.#tick && peer.match < this.#ends[0]!
+    )
   }
 
   heartbeat(round: number, quiesce = false): void {

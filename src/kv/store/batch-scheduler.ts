@@ -28,6 +28,11 @@ export interface BatchSchedulerOptions {
   listener: BatchListener
 }
 
+/** The disk counts as slow if a write takes this many ms, which is Raft's election timeout. */
+const SLOW_MS = 2_000
+/** After a slow sync, the disk counts as slow until the next fast one, but for at most this many ms. */
+const SLOW_MEMORY_MS = 30_000
+
 /**
  * Collects writes into batches and decides when to send each batch to the storage engine. Only one batch is in flight,
  * so a slower disk gets larger batches.
@@ -48,6 +53,8 @@ export class BatchScheduler {
   #lazyMs = 0
   #stopTimer: (() => void) | null = null
   #timerMs = 0
+  #startedMs = 0
+  #slowUntilMs = Number.NEGATIVE_INFINITY
 
   constructor(options: BatchSchedulerOptions) {
     this.#options = options
@@ -55,6 +62,12 @@ export class BatchScheduler {
 
   get pending(): boolean {
     return hasWrites(this.writeBatch)
+  }
+
+  /** Whether the write in flight or the latest sync is slow. */
+  get isSlow(): boolean {
+    const nowMs = this.#options.clock.monotonic()
+    return nowMs < this.#slowUntilMs || (this.writing && nowMs - this.#startedMs >= SLOW_MS)
   }
 
   /** Adds writes to the end of the storage engine's next write batch, and marks that batch to be synced to disk. */
@@ -85,10 +98,14 @@ export class BatchScheduler {
     this.#lazyMs = 0
     this.writing = true
     this.stop()
-    engine.write(this.#meter.begun(writeBatch, clock.monotonic())).then(
+    this.#startedMs = clock.monotonic()
+    engine.write(this.#meter.begun(writeBatch, this.#startedMs)).then(
       () => {
         this.writing = false
-        this.#meter.persisted(clock.monotonic())
+        const nowMs = clock.monotonic()
+        this.#meter.persisted(nowMs)
+        if (nowMs - this.#startedMs >= SLOW_MS) this.#slowUntilMs = nowMs + SLOW_MEMORY_MS
+        else if (writeBatch.sync) this.#slowUntilMs = Number.NEGATIVE_INFINITY
         listener.onBatchWritten(writeBatch.onPersisted)
       },
       (error: Error) => {

@@ -50,7 +50,7 @@ export function watched(replica: ServedReplica, runQueue: RunQueue): WatchedRepl
   const confirm: WatchedReplica['confirm'] = (done) => {
     if (!group.leads) return done(false)
     if (group.singleVoter && group.established) return done(true)
-    group.submit({ type: 'read' }, ({ type }) => done(type === 'granted' && group.leads))
+    group.submit({ type: 'read', urgent: true }, ({ type }) => done(type === 'granted' && group.leads))
     runQueue.wake(replica)
   }
   const propose: WatchedReplica['propose'] = (command, done) => {

@@ -157,10 +157,15 @@ export class Store implements MetricSource {
     )
   }
 
+  /** Returns the store that this store's replica of a range follows: null if none, undefined without such a replica. */
+  leaderOf(range: string): string | null | undefined {
+    return this.#registry.initializedReplica(range)?.group.leaderStore
+  }
+
   /** Returns the problems that currently prevent ranges from serving requests. */
   health(): HealthReason[] {
     const { freeSpace, state } = this.#context
-    return healthOf(freeSpace.lastingRefusal, state.failure, this.#registry.initializedReplicas())
+    return healthOf(freeSpace.lastingRefusal ?? freeSpace.stall, state.failure, this.#registry.initializedReplicas())
   }
 
   collect(sink: MetricSink): void {

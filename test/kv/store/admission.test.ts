@@ -26,7 +26,7 @@ test.each([
   ['10 % above the limit after being full', stats(5.6 * GIB, 100 * GIB), before, null],
   ['many files wait for compaction', stats(50 * GIB, 100 * GIB, { level0Files: 19 }), null, 'behind'],
   ['RocksDB slows writes down', stats(50 * GIB, 100 * GIB, { stalled: true }), null, 'behind'],
-  ['a write hangs', stats(50 * GIB, 100 * GIB, { oldestWriteMs: 6_000 }), null, 'write is stalled'],
+  ['a write hangs, which only delays others', stats(50 * GIB, 100 * GIB, { oldestWriteMs: 6_000 }), null, null],
 ] as const)('%s', (_name, given, held, wanted) => {
   const judged = checkDiskPressure(given, held, PRESSURE_LIMITS)
   if (wanted === null) expect(judged).toBeNull()
@@ -38,7 +38,7 @@ test.each([
   }
 })
 
-test('a slow disk is logged once a minute, separately from a full disk', async () => {
+test('a slow disk is logged once a minute, and a stalled one is reported but rejects nothing', async () => {
   const world = new World({ seed: 1 })
   const logged: string[] = []
   const record = (_: object, message: string) => void logged.push(message)
@@ -52,11 +52,11 @@ test('a slow disk is logged once a minute, separately from a full disk', async (
   expect(logged).toHaveLength(2)
   oldestWriteMs = 6_000
   await world.run(2_000)
+  expect([watch.stall?.message, watch.refusal]).toEqual([expect.stringContaining('stalled'), null])
   oldestWriteMs = 0
-  await world.run(2_000)
-  expect(logged.slice(2)).toEqual([
-    'Disk almost full or stalled: rejecting writes',
-    'Disk recovered: accepting writes again',
-  ])
+  await world.run(5_000)
+  expect(watch.stall).not.toBeNull()
+  await world.run(3_000)
+  expect([watch.stall, logged.length]).toEqual([null, 2])
   watch.stop()
 })

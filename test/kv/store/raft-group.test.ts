@@ -548,6 +548,8 @@ describe('a group of three under chaos', () => {
       cluster.start(store)
       cluster.engine(store).resume()
     }
+    // The stores can agree before a new leader has committed its predecessor's entries. A read waits for that.
+    await world.resolve(Promise.all(keys.map((key) => held.read(key))))
     await converged(held)
     expect(problems).toEqual([])
     expect(cluster.health()).toEqual([])

@@ -19,7 +19,7 @@ export interface PressureLimits {
    * RocksDB itself starts to slow writes at 20.
    */
   level0FilesMax: number
-  /** New writes are rejected while a disk write has been in flight for longer than this many ms. */
+  /** The disk counts as stalled while a write has been in flight for longer than this many ms. */
   writeMsMax: number
 }
 
@@ -61,8 +61,11 @@ export class FreeSpaceMonitor {
    * healthy or the problem is likely to be brief.
    */
   lastingRefusal: BrokerError | null = null
+  /** Set while a write is stalled. Nothing is rejected for that: other replicas may commit, or else clients wait. */
+  stall: Error | null = null
   readonly #options: FreeSpaceMonitorOptions
   #stopTimer: (() => void) | null = null
+  #stalledUntilMs = Number.NEGATIVE_INFINITY
   #warnedSlowMs = Number.NEGATIVE_INFINITY
 
   constructor(options: FreeSpaceMonitorOptions) {
@@ -78,18 +81,22 @@ export class FreeSpaceMonitor {
     const { engine, pressureLimits, log, clock } = this.#options
     const before = this.lastingRefusal
     const stats = engine.stats()
-    this.#warnIfSlow(stats.pressure?.oldestWriteMs ?? 0)
+    this.#checkLatency(stats.pressure?.oldestWriteMs ?? 0)
     this.refusal = checkDiskPressure(stats, before, { ...PRESSURE_LIMITS, ...pressureLimits })
     this.lastingRefusal = this.refusal !== null && refusesGrowth(this.refusal) ? this.refusal : null
     if (this.lastingRefusal !== null && before === null)
-      log.warn({ err: this.lastingRefusal }, 'Disk almost full or stalled: rejecting writes')
+      log.warn({ err: this.lastingRefusal }, 'Disk almost full: rejecting writes')
     if (this.lastingRefusal === null && before !== null) log.info({}, 'Disk recovered: accepting writes again')
     this.#stopTimer = clock.after(this.refusal === this.lastingRefusal ? POLL_MS : BACKLOG_POLL_MS, () => this.#poll())
   }
 
-  #warnIfSlow(waitMs: number): void {
-    const { log, clock } = this.#options
+  #checkLatency(waitMs: number): void {
+    const { log, clock, pressureLimits } = this.#options
     const nowMs = clock.monotonic()
+    const { writeMsMax = PRESSURE_LIMITS.writeMsMax } = pressureLimits ?? {}
+    // The report outlasts the stall until the next write could be stalled too, so that it is steady on a slow disk.
+    if (waitMs > writeMsMax) this.#stalledUntilMs = nowMs + writeMsMax + 2 * POLL_MS
+    this.stall = nowMs < this.#stalledUntilMs ? new Error('Writes are delayed: a disk write is stalled') : null
     if (waitMs < SLOW_MS || nowMs - this.#warnedSlowMs < WARN_INTERVAL_MS) return
     this.#warnedSlowMs = nowMs
     log.warn({ waitMs: Math.round(waitMs) }, 'Slow disk: a write is delaying clients; see flockmq_store_sync_seconds')
@@ -120,7 +127,6 @@ export function checkDiskPressure(
   }
   const { pressure } = stats
   if (pressure === undefined) return null
-  if (pressure.oldestWriteMs > limits.writeMsMax) return overloaded('a disk write is stalled')
   const isBehind = pressure.stalled || pressure.level0Files > limits.level0FilesMax
   return isBehind ? new BrokerError('OVERLOADED', 'Writes are delayed: disk compaction is falling behind') : null
 }

@@ -207,7 +207,7 @@ export class RaftGroup {
     request:
       | { type: 'propose'; data: Uint8Array; early: boolean }
       | Omit<Extract<Input, { type: 'change' }>, 'context'>
-      | { type: 'read' }
+      | { type: 'read'; urgent?: boolean }
       | { type: 'transfer'; to: number },
     done: (result: RaftRequestResult) => void,
   ): void {

@@ -27,6 +27,12 @@ import { ScheduledCommands } from './scheduled-commands.ts'
  * batch is queued, or if a write is to be acknowledged before it is on disk (bench: `cluster offline-acks`).
  */
 const ENTRIES_IN_FLIGHT_MAX = 4
+/**
+ * While commits are slow, one more entry is proposed every this many ms, up to the second limit. A command would
+ * otherwise wait for the slow disks twice: for the entry before its own, and then for its own.
+ */
+const SLOW_COMMIT_MS = 500
+const SLOW_ENTRIES_IN_FLIGHT_MAX = 48
 
 /**
  * An initialized replica of a range, which connects the range to its Raft group. It proposes requests to Raft, then
@@ -53,6 +59,9 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   readonly #reads = new PendingReads()
   /** The number of proposals submitted to Raft in this loop iteration that have no log index yet. */
   #submitted = 0
+  #proposedMs = 0
+  /** True if no entry has been proposed for `SLOW_COMMIT_MS`. */
+  #isProposalDue = false
   #closed: BrokerError | null = null
 
   constructor(range: ErasedRange, group: RaftGroup, owner: ReplicaOwner, context: StoreContext) {
@@ -160,6 +169,7 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     if (this.group.leads && proposes) {
       const due = this.#scheduled.take(nowMs, this.#context.limits.dueMax)
       if (due !== null) this.#proposals.pushScheduled(due, this.#scheduled.onCompleted, nowMs)
+      this.#isProposalDue = Math.abs(nowMs - this.#proposedMs) >= SLOW_COMMIT_MS
       while (this.#mayPropose && this.#propose(nowMs)) {}
     }
     this.#drainReady(nowMs, writeBatch, !proposes)
@@ -241,6 +251,7 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
 
   get #inFlightMax(): number {
     const { batchFull, wantsEarlyAck } = this.#proposals
+    if (!this.group.singleVoter && this.#isProposalDue) return SLOW_ENTRIES_IN_FLIGHT_MAX
     if (!this.group.singleVoter) return batchFull || wantsEarlyAck ? ENTRIES_IN_FLIGHT_MAX : 1
     // A sole voter with a full batch queued may have two log entries in flight, so that one is applied while the other
     // is written to disk. The second waits for a later event loop turn, because both would otherwise share one disk
@@ -278,6 +289,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
       proposal.entry = decodeEntry(data.slice(), (payload) => coprocessor.decode(payload))
     }
     this.#submitted++
+    this.#proposedMs = nowMs
+    this.#isProposalDue = false
     const early = proposal.type === 'commands' && proposal.early
     this.group.submit({ type: 'propose', data, early }, (result) => this.#proposed(proposal, result))
     return true

@@ -87,6 +87,9 @@ export class RaftRouter implements ReplicaOpenListener {
     if (localReplica.group.isGone(message.from))
       return this.#outbox.send(from, { type: 'gone', range, replica: message.from })
     localReplica.group.noteMessageFrom(message.from, from)
+    // A store with a slow disk declines leadership: it would know no leader until it had synced its vote. Raft cannot
+    // decide this, because an idle group has no writes by which to notice the slow disk.
+    if (message.type === 'timeout-now' && this.#context.batches.isSlow) return
     localReplica.group.step({ type: 'message', message })
     this.#context.runQueue.wake(localReplica)
   }

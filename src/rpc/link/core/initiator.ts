@@ -239,6 +239,7 @@ export class Initiator {
   #sendHello(nowMs: number): void {
     const { cluster, node, incarnation, peer, kind, authenticator } = this.#options
     this.#phase = 'hello'
+    this.#deadlineMs = nowMs + this.#options.handshakeMsMax
     this.#helloSentMs = nowMs
     this.#hello = this.#options.codec.encodeHello({
       version: LINK_VERSION,
@@ -290,6 +291,7 @@ export class Initiator {
     })
     const proof = this.#options.authenticator.prove(transcript('initiator', this.#hello, this.#challenge, terms))
     this.#phase = 'proof'
+    this.#deadlineMs = nowMs + this.#options.handshakeMsMax
     this.#ready.writes.push(this.#options.codec.encodeSealed('proof', terms, proof))
   }
 

@@ -32,7 +32,7 @@ export interface LinkOptions {
    * The connection counts as broken if nothing is received for this long. Must be at least twice {@link keepaliveMs}.
    */
   silenceMsMax: number
-  /** Time limit for connecting and completing the handshake. */
+  /** Time limit for connecting, and for each round trip of the handshake, so that two busy nodes can complete it. */
   handshakeMsMax: number
   /** The delay before retry n is min * 2^(n-1), capped at the maximum and then randomly reduced by up to half. */
   backoffMsMin: number
