@@ -79,7 +79,12 @@ export function createDist(options: DistOptions): DistService {
   if (leased === undefined) {
     return new DistStoreClient(serve(routeCoprocessor, table, { commandBytes }), table, null, changed)
   }
-  const barrier = new MatchBarrier({ ...leased, defer, isLoaded: (range) => table.isLoaded(range) })
+  const barrier = new MatchBarrier({
+    ...leased,
+    defer,
+    isLoaded: (range) => table.isLoaded(range),
+    isCutOff: (key): boolean => ranges.isCutOff(key),
+  })
   const { watch } = leased.leases
   const ranges = serve(routeCoprocessor, table, { commandBytes, watch, clientLimits: { attemptMs: ATTEMPT_MS } })
   return new DistStoreClient(ranges, table, barrier, changed)

@@ -1,8 +1,8 @@
 import type { Clock } from '../base/clock.ts'
 import { coalesce } from '../base/coalesce.ts'
 import { BrokerError } from '../base/errors.ts'
-import { Fifo } from '../base/fifo.ts'
 import type { TenantId } from '../base/ids.ts'
+import { HOLD_MS } from '../kv/client/client.ts'
 import { FIRST_KEY, overlaps, subtract } from '../kv/engine/bytes.ts'
 import type { LeasedSpan, MatchLeases } from '../kv/lease-driver/match-leases.ts'
 import { LAST_KEY, tenantEnd, tenantStart } from './store/schema.ts'
@@ -17,15 +17,16 @@ export interface MatchBarrierOptions {
   leases: RouteLeases
   /** Whether all subscriptions stored in the range have been loaded into the in-memory routing table. */
   isLoaded(range: string): boolean
+  /** Whether this node is cut off from the range that contains `key`. */
+  isCutOff(key: Uint8Array): boolean
   clock: Clock
   /** Runs a callback after the current task. */
   defer(callback: () => void): void
 }
 
 /**
- * Maximum time in ms that a publish waits for confirmation that this node's copy of the subscriptions is current. The
- * confirmation comes from a Raft leader, so the wait must allow for an election. It must also be shorter than a
- * publisher's timeout.
+ * Maximum time in ms that a publish waits for a match lease if another node may serve its client better, because this
+ * one is starting or cut off. Otherwise the publish waits for {@link HOLD_MS}.
  */
 const WAIT_MS = 4_500
 /**
@@ -33,8 +34,11 @@ const WAIT_MS = 4_500
  * poll because no event reports that the subscriptions have finished loading.
  */
 const POLL_MS = 50
-const WAITING_MAX = 10_000
+/** A client's reads pause while its publish waits, so there must be space for one from every connection. */
+const WAITING_MAX = 262_144
 const WAITING_BYTES_MAX = 64 * 1024 * 1024
+/** Maximum number of publishes that end their wait in one event loop turn, so that heartbeats are not delayed. */
+const RELEASE_SLICE = 1_024
 /**
  * Maximum number of tenants for which this node caches how long its copy of their subscriptions is guaranteed to be
  * current.
@@ -44,7 +48,8 @@ const TENANTS_MAX = 10_000
 interface Waiting {
   tenant: TenantId
   bytes: number
-  untilMs: number
+  sinceMs: number
+  waitMsMax: number
   done: (error: Error | null) => void
 }
 
@@ -74,7 +79,7 @@ export class MatchBarrier {
    * current. Used only while some range's lease is missing, so that tenants stored in other ranges can still publish.
    */
   readonly #tenants = new Map<TenantId, number>()
-  readonly #waiting = new Fifo<Waiting>()
+  #waiting: Waiting[] = []
   readonly #waitingOf = new Map<TenantId, number>()
   #waitingBytes = 0
   /**
@@ -137,10 +142,12 @@ export class MatchBarrier {
       return done(refusal(tenant, 'too many publishes are waiting for that lease'))
     }
     this.#waitingBytes += bytes
-    this.#waiting.push({ tenant, bytes, untilMs: this.#options.leases.now() + WAIT_MS, done })
+    const waitMsMax = this.#starting ? WAIT_MS : HOLD_MS
+    this.#waiting.push({ tenant, bytes, sinceMs: this.#options.leases.now(), waitMsMax, done })
     this.#waitingOf.set(tenant, (this.#waitingOf.get(tenant) ?? 0) + 1)
     this.#clearCachedExpiry()
-    this.#schedule()
+    // Later publishes are covered by the poll and by lease changes, and each check visits all that wait.
+    if (this.#stopPoll === null) this.#schedule()
   }
 
   #holds(tenant: TenantId, nowMs: number): boolean {
@@ -160,7 +167,7 @@ export class MatchBarrier {
   #checkLeases(tenant: TenantId, nowMs: number): boolean {
     const held = this.#held(nowMs)
     const all = untilOf(held, FIRST_KEY, LAST_KEY)
-    if (all !== null && this.#waiting.length === 0) {
+    if (all !== null && this.#waitingOf.size === 0) {
       this.#untilMs = all
       return true
     }
@@ -181,15 +188,33 @@ export class MatchBarrier {
    * those that can now be routed, and rejects those that have timed out.
    */
   #releaseWaiting(): void {
-    for (let left = this.#waiting.length; left > 0; left--) {
-      const waiting = this.#waiting.shift()!
-      // A publish may be routed only while this node's copy of the subscriptions is guaranteed to be current. That
-      // guarantee can expire during this loop, so read the clock again for each publish.
-      const nowMs = this.#options.leases.now()
-      const hasLease = this.#holds(waiting.tenant, nowMs)
-      if (hasLease || nowMs >= waiting.untilMs) this.#end(waiting, hasLease)
-      else this.#waiting.push(waiting)
+    const { leases, isCutOff } = this.#options
+    const all = this.#waiting
+    const count = all.length
+    const kept: Waiting[] = []
+    /** The tenants that were found to have no lease, and whether this node is cut off from their range. */
+    const unleased = new Map<TenantId, boolean>()
+    let nowMs = leases.now()
+    let at = 0
+    for (; at < count && at - kept.length < RELEASE_SLICE; at++) {
+      const waiting = all[at]!
+      const { tenant } = waiting
+      if (!unleased.has(tenant)) {
+        // A lease can expire during this loop, so read the clock again for each publish that may be routed.
+        nowMs = leases.now()
+        if (this.#holds(tenant, nowMs)) {
+          this.#end(waiting, null)
+          continue
+        }
+        unleased.set(tenant, isCutOff(tenantStart(tenant)))
+      }
+      const waitMsMax = unleased.get(tenant) ? WAIT_MS : waiting.waitMsMax
+      if (nowMs - waiting.sinceMs < waitMsMax) kept.push(waiting)
+      else this.#end(waiting, refusal(tenant, `no lease was granted within ${waitMsMax} ms`))
     }
+    // The callbacks may have appended publishes, which stay behind the older ones.
+    this.#waiting = kept.concat(all.slice(at))
+    if (at < all.length) return this.#schedule()
     if (this.#waiting.length === 0) return
     this.#stopPoll ??= this.#options.clock.after(POLL_MS, () => {
       this.#stopPoll = null
@@ -197,14 +222,14 @@ export class MatchBarrier {
     })
   }
 
-  #end({ tenant, bytes, done }: Waiting, hasLease: boolean): void {
+  #end({ tenant, bytes, done }: Waiting, error: Error | null): void {
     this.#waitingBytes -= bytes
     const others = this.#waitingOf.get(tenant)! - 1
     if (others === 0) this.#waitingOf.delete(tenant)
     else this.#waitingOf.set(tenant, others)
-    if (!hasLease) this.refused++
+    if (error !== null) this.refused++
     this.#starting = false
-    done(hasLease ? null : refusal(tenant, `no lease was granted within ${WAIT_MS} ms`))
+    done(error)
   }
 }
 

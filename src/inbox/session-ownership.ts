@@ -1,4 +1,4 @@
-import type { Clock } from '../base/clock.ts'
+import type { Clock, Random } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { AttachRequest, InboxHead } from './contract.ts'
 import type { InboxRanges } from './feed/types.ts'
@@ -9,22 +9,29 @@ import { nameOf } from './store/schema.ts'
 export interface SessionOwnershipOptions {
   ranges: InboxRanges
   clock: Clock
+  random: Random
   /** The leases that permit this node to serve persistent sessions. Null on a standalone node. */
   leases: InboxLeaseHolder | null
 }
 
 type Connecting = Pick<AttachRequest, 'lost' | 'suspend' | 'left' | 'waitedMs'>
 
+/** What became of an attempt to end a session on a dead node. A persistent session is never ended that way. */
+type Abandonment = 'ended' | 'held' | 'persistent'
+
 /**
- * Timeout for attaching a stored session to a connection or detaching it, so that a CONNECT is answered within 5 s even
- * if the session's range is unreachable.
+ * Time that a CONNECT waits for this node's lease, so that it is answered within 5 s even if the session's range is
+ * unreachable. It gets at least `LEASE_WAIT_MS_MIN`, even if it has used up that time waiting for other nodes.
  */
-const DEADLINE_MS = 4_000
+const LEASE_WAIT_MS = 4_000
+const LEASE_WAIT_MS_MIN = 1_000
 /**
- * A CONNECT always gets at least this many ms to open its stored session, even if it has used up its own deadline
- * waiting for other nodes.
+ * The options of an attach or a detach. It waits for a slow range, because a retry would only queue behind it, but fails
+ * as soon as this node is cut off. Its failure does not affect the publishes of connected clients.
  */
-const DEADLINE_MS_MIN = 1_000
+const COMMAND_OPTIONS = { deadlineMs: 20_000, independent: true } as const
+/** Timeout for looking up the node that holds a session. */
+const HEAD_MS = 4_000
 /**
  * Maximum time that a CONNECT waits for another node to release the client's session, by closing its old connection or
  * by being marked as failed.
@@ -32,9 +39,16 @@ const DEADLINE_MS_MIN = 1_000
 const FREE_MS = 15_000
 /**
  * Interval in ms at which a connecting client's node retries to take over a session that another node still holds. Each
- * retry also tells the leader of the session's range that a client is waiting.
+ * retry also tells the leader of the session's range that a client is waiting. The interval is shortened by up to half
+ * at random.
  */
 const RETRY_MS = 500
+/**
+ * The retry budget of all waiting CONNECTs together. When many wait, as after the loss of a node, their interval grows
+ * to fit it, up to `RETRY_MS_MAX`. A local replica of the range wakes them as soon as their sessions are free.
+ */
+const RETRIES_PER_SECOND = 100
+const RETRY_MS_MAX = 5_000
 
 /**
  * Takes over a stored session when its client connects to this node, and releases the session on disconnect. If another
@@ -98,14 +112,10 @@ export class SessionOwnership {
     const { key, connection } = command
     const { clock, ranges } = this.#options
     const { lost = () => {}, suspend = () => {}, waitedMs = 0 } = connecting
-    const startMs = clock.monotonic() - waitedMs
-    await leases.ready(key, Math.max(DEADLINE_MS_MIN, DEADLINE_MS - waitedMs))
+    await leases.ready(key, Math.max(LEASE_WAIT_MS_MIN, LEASE_WAIT_MS - waitedMs))
     const { incarnation: nodeIncarnation, discontinuities } = leases
     leases.owners.settleSession(nameOf(key), ranges, nodeIncarnation)
-    const response = await this.#whenFree(
-      { nodeIncarnation, ...command },
-      { lost, suspend, ...(connecting.left && { left: connecting.left }), waitedMs: clock.monotonic() - startMs },
-    )
+    const response = await this.#whenFree({ nodeIncarnation, ...command }, connecting)
     leases.check(clock.monotonic())
     if (leases.incarnation === nodeIncarnation && leases.discontinuities === discontinuities && leases.holds(key)) {
       leases.addOwner(connection, { key, nodeIncarnation, lost, suspend })
@@ -126,7 +136,7 @@ export class SessionOwnership {
     // so this one needs no command of its own.
     if (nodeIncarnation < incarnation) return 'done'
     try {
-      if (leases.holds(command.key)) return await ranges.mutate(command.key, command, { deadlineMs: DEADLINE_MS })
+      if (leases.holds(command.key)) return await ranges.mutate(command.key, command, COMMAND_OPTIONS)
     } catch (error) {
       if (error instanceof BrokerError && error.code === 'CLOSED') throw error
     }
@@ -134,9 +144,9 @@ export class SessionOwnership {
     return 'done'
   }
 
-  async #whenFree(command: AttachCommand, { left, waitedMs = 0 }: Connecting): Promise<AttachResponse> {
+  async #whenFree(command: AttachCommand, { left }: Connecting): Promise<AttachResponse> {
     const { clock } = this.#options
-    let deadlineMs = Math.max(DEADLINE_MS_MIN, DEADLINE_MS - waitedMs)
+    let mayBeAbandoned = true
     for (const untilMs = clock.monotonic() + FREE_MS; ; ) {
       // Another node may still be serving the session. Listen for its release before trying to take the session over,
       // or a release right after a failed attempt would be missed.
@@ -147,7 +157,7 @@ export class SessionOwnership {
         // attempt for the old connection could take the session away from the new one.
         if (left?.aborted)
           throw new BrokerError('CANCELLED', 'Cannot open a persistent session: the client has disconnected')
-        const response = await this.#propose(command, deadlineMs)
+        const response = await this.#propose(command, left)
         if (typeof response === 'object' && response.type === 'attached') return response
         if (response === 'none')
           throw new BrokerError('NOT_FOUND', "Cannot open a connector's queue: it does not exist")
@@ -164,8 +174,9 @@ export class SessionOwnership {
             'Cannot open a persistent session: another node still holds it, or it is being restored; try again',
           )
         }
-        if (!(await this.#endIfAbandoned(command.key))) await free.within(clock, RETRY_MS)
-        deadlineMs = DEADLINE_MS
+        const outcome: Abandonment = mayBeAbandoned ? await this.#endIfAbandoned(command.key) : 'persistent'
+        mayBeAbandoned = outcome !== 'persistent'
+        if (outcome !== 'ended') await free.within(clock, this.#retryMs())
       } finally {
         left?.removeEventListener('abort', free.fire)
         free.end()
@@ -173,10 +184,18 @@ export class SessionOwnership {
     }
   }
 
-  async #propose(command: AttachCommand, deadlineMs: number): Promise<Response> {
+  #retryMs(): number {
+    const budgetMs = (1_000 * this.#waiting.size) / RETRIES_PER_SECOND
+    return Math.min(RETRY_MS_MAX, Math.max(RETRY_MS, budgetMs)) * (1 - this.#options.random.float() / 2)
+  }
+
+  async #propose(command: AttachCommand, left: AbortSignal | undefined): Promise<Response> {
     const { ranges, leases } = this.#options
     try {
-      return await ranges.mutate(command.key, command, { deadlineMs })
+      return await ranges.mutate(command.key, command, {
+        signal: leases === null ? undefined : left,
+        ...COMMAND_OPTIONS,
+      })
     } catch (error) {
       // The request failed, but it may still have been committed and made this connection the session's owner. So queue
       // a command that releases the session again.
@@ -187,25 +206,25 @@ export class SessionOwnership {
 
   /**
    * Ends a client's session on a node that refuses TCP connections, without waiting for the cluster to declare that
-   * node failed. Returns true if the session was ended.
+   * node failed.
    *
    * The node could still be alive, so this is done only if no data can be lost. The session must have no stored
    * subscriptions and no expiry interval.
    */
-  async #endIfAbandoned(key: Uint8Array): Promise<boolean> {
+  async #endIfAbandoned(key: Uint8Array): Promise<Abandonment> {
     const { ranges, leases } = this.#options
-    const head = await ranges.query(key, { type: 'head', key }, { deadlineMs: DEADLINE_MS })
+    const head = await ranges.query(key, { type: 'head', key }, { deadlineMs: HEAD_MS })
     const { node = null, connection = null, incarnation, expirySeconds, subscriptions } = (head ?? {}) as InboxHead
-    if (node === null || connection === null || expirySeconds > 0 || subscriptions > 0) return false
-    if (!(await leases?.isDead(node))) return false
+    if (expirySeconds > 0 || subscriptions > 0) return 'persistent'
+    if (node === null || connection === null || !(await leases?.isDead(node))) return 'held'
     const command: DetachCommand = {
       ...undoAttach({ key, connection }),
       incarnation,
       discardWill: false,
       abandoned: true,
     }
-    await ranges.mutate(key, command, { deadlineMs: DEADLINE_MS })
-    return true
+    await ranges.mutate(key, command, COMMAND_OPTIONS)
+    return 'ended'
   }
 
   #listen(name: string): Signal {

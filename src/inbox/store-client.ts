@@ -1,4 +1,4 @@
-import type { Clock } from '../base/clock.ts'
+import { type Clock, type Random, systemRandom } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { InboxId, TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
@@ -75,6 +75,7 @@ export interface InboxStoreClientOptions {
   ranges: InboxRanges
   observer: InboxObserver
   clock: Clock
+  random?: Random
   defer: (callback: () => void) => void
   log: Logger
   /** The id of this node. */
@@ -107,7 +108,7 @@ export interface OtherInboxes {
 const WILL_POLL_MS_MIN = 4
 const WILL_POLL_MS_MAX = 250
 
-const NO_LEASES: LeaseWatch = { untilMs: Number.POSITIVE_INFINITY, check: () => {} }
+const NO_LEASES: LeaseWatch = { untilMs: Number.POSITIVE_INFINITY, answersPings: true, check: () => {} }
 
 /**
  * Maximum number of range queries used to fill one page of a session listing. Each query scans a bounded number of
@@ -146,6 +147,7 @@ export class InboxStoreClient implements Inbox {
     ranges,
     observer,
     clock,
+    random = systemRandom,
     defer,
     log,
     node,
@@ -156,7 +158,7 @@ export class InboxStoreClient implements Inbox {
     this.#isOpen = isOpen
     this.#leases = leases ?? null
     this.lease = leases?.holder ?? NO_LEASES
-    this.#ownership = new SessionOwnership({ ranges, clock, leases: leases?.holder ?? null })
+    this.#ownership = new SessionOwnership({ ranges, clock, random, leases: leases?.holder ?? null })
     this.connectors = new ConnectorInboxClient({ ranges, ownership: this.#ownership, clock, node })
     this.#ranges = ranges
     this.#observer = observer

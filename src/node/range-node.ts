@@ -52,7 +52,7 @@ export interface RangeNodeOptions {
   engine: Engine
   /** True if this node's disk has lost writes that the node had already acknowledged. */
   lossy: boolean
-  /** While a disk write has been in flight for longer than this many ms, writes that need space are rejected. */
+  /** While a disk write has been in flight for longer than this many ms, the node reports that its disk is stalled. */
   hangMs: number
   clock: ClusterClock
   random: Random
@@ -69,6 +69,8 @@ export interface RangeNodeOptions {
 const FEATURES: readonly string[] = [SHORT_LOGS, LOAD_BALANCING, ...INBOX_FEATURES, CONNECTORS_GATE, USERS_GATE]
 /** The services that store user data. The bootstrapping node creates their first ranges. */
 const SERVICES = STATEFUL_ROLES
+/** Deadline of calls to the metadata range. It is shorter than an API call's, so that the operator sees the cause. */
+const META_DEADLINE_MS = 10_000
 
 /** Wires this node's store to the cluster: Raft transport, store reports, balancers, leases and the metadata range. */
 export class RangeNode implements MetricSource {
@@ -170,17 +172,30 @@ export class RangeNode implements MetricSource {
     }
     const transport = this.#calls.join(service, local, codec, () => this.storeReports.rangesOf(service))
     transport.reachesMajority = (range) => hasMajority(range, this.#reachableNodes())
+    transport.leaderOf = ({ id }) => {
+      const local = this.store.leaderOf(id)
+      const leader = local === undefined ? this.storeReports.leaderOf(id) : local
+      return leader !== null && this.#reachableNodes().has(leader) ? leader : null
+    }
+    transport.isLeaderUnlinked = ({ id }) => {
+      const leader = this.storeReports.leaderOf(id)
+      return leader !== null && !this.#reachableNodes().has(leader) && this.#membersIn('alive').has(leader)
+    }
     return this.store.client(coprocessor, transport, options)
   }
 
   /**
-   * Returns the nodes that are alive according to gossip and also have a working Raft connection. The connection is
-   * checked because its failure shows within 3 s. Gossip probes one node at a time, and may take twice as long.
+   * Returns the nodes that have a working Raft connection, even if gossip suspects them, because a busy node misses
+   * probes. A connection's failure shows within 3 s. Gossip decides only for a node that was never dialled.
    */
   #reachableNodes(): ReadonlySet<string> {
     const { peers } = this.#options.cluster
-    const isLinked = (id: string) => ['open', 'idle'].includes(peers.linkState(id as NodeId, 'raft'))
-    return new Set([...this.#membersIn('alive')].filter(isLinked))
+    const alive = this.#membersIn('alive')
+    const isLinked = (id: string) => {
+      const state = peers.linkState(id as NodeId, 'raft')
+      return state === 'open' || (state === 'idle' && alive.has(id))
+    }
+    return new Set([...this.#membersIn('alive', 'suspect')].filter(isLinked))
   }
 
   /** Returns this node and the members in one of `states`, except those rejected for clock skew. */
@@ -337,6 +352,7 @@ export class RangeNode implements MetricSource {
     const { clock } = this.#options
     return this.serve(metaCoprocessor, this.meta as RangeObserver<MetaChange>, {
       commandBytes: metaCommandBytes,
+      clientLimits: { deadlineMs: META_DEADLINE_MS },
       watch: ({ group }) => ({
         leaderChanged: () => {
           if (group.leads) clock.establish()

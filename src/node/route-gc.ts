@@ -63,11 +63,12 @@ export class NodeRouteGc {
   /**
    * Restores this node's subscriptions after the cluster has removed them from the routing table. They are registered
    * under the node's new `incarnation`. Meanwhile this node routes no QoS 1 or 2 publishes, so that its subscribers
-   * miss no acknowledged message.
+   * miss no acknowledged message. Those that may have missed one already are disconnected.
    */
   async renew(incarnation: number): Promise<void> {
     const { dist, table, clock, log } = this.#parts
     const resume = dist.suspend()
+    table.routesLost()
     for (;;) {
       try {
         await table.renew(firstRouteOf(incarnation))

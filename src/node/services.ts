@@ -179,8 +179,7 @@ export function startServices(options: ServiceOptions): Services {
 }
 
 function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callback: () => void) => void }): Services {
-  const { clock, random, log, node, plugins, defer } = options
-  const { hlc = new HybridClock() } = options
+  const { clock, random, log, node, plugins, defer, hlc = new HybridClock() } = options
   const { matchLeases: leases } = ranges
   const dist = createDist({
     serve: (coprocessor, observer, serving) => ranges.serve(coprocessor, observer, serving),
@@ -198,6 +197,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
   const inbox = createInbox({
     serve: (coprocessor, observer, serving) => ranges.serve(coprocessor, observer, serving),
     clock,
+    random,
     defer,
     log,
     node,

@@ -15,7 +15,7 @@ function setup() {
     { range: 'right', start: cut, end: undefined, untilMs: 2_000 },
   ]
   const loaded = new Set(['left', 'right'])
-  const held = { checks: 0, requests: 0, onWant: () => {}, changed: () => {} }
+  const held = { checks: 0, requests: 0, isCutOff: false, onWant: () => {}, changed: () => {} }
   const certainty = new MatchBarrier({
     leases: {
       watch: () => {
@@ -35,6 +35,7 @@ function setup() {
       },
     },
     isLoaded: (range) => loaded.has(range),
+    isCutOff: () => held.isCutOff,
     clock: world.clock,
     defer: world.defer,
   })
@@ -138,6 +139,7 @@ test('publishes are rejected if they wait too long or exceed the limits', async 
   const { world, spans, held, certainty, log, wait } = setup()
   for (const span of spans) span.untilMs = 0
   held.changed()
+  held.isCutOff = true
   wait(A, 'long')
   await world.run(4_400)
   expect(log).toEqual([])
@@ -150,6 +152,25 @@ test('publishes are rejected if they wait too long or exceed the limits', async 
   await world.run(5_000)
   wait(Z, 'again', 40 * 1024 * 1024)
   expect([log.length, certainty.waiting]).toEqual([3, 1])
-  for (let i = 0; i < 10_000; i++) wait(A, 'many', 0)
-  expect([log.length, certainty.waiting]).toEqual([4, 10_000])
+  for (let i = 0; i < 262_144; i++) wait(A, 'many', 0)
+  expect([log.length, certainty.waiting]).toEqual([4, 262_144])
+})
+
+test('a node that is not cut off holds publishes for 30 s, and releases thousands in order over several turns', async () => {
+  const { world, spans, held, log, wait } = setup()
+  held.changed()
+  await world.run(3_000)
+  wait(A, 'first')
+  await world.run(29_900)
+  const names = Array.from({ length: 3_000 }, (_, i) => `${i}`)
+  for (const name of names) wait(A, name)
+  expect(log).toEqual([])
+  await world.run(200)
+  expect(log.splice(0)).toEqual([expect.stringMatching(/^first: .*30000 ms/)])
+  for (const span of spans) span.untilMs = 60_000
+  held.changed()
+  await world.runUntil(() => log.length > 0, 1_000)
+  expect(log).toHaveLength(1_024)
+  await world.run(0)
+  expect(log).toEqual(names)
 })

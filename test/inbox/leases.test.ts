@@ -47,6 +47,7 @@ class HolderFixture {
   readonly renewed: number[] = []
   gossipedRanges = [range('r', 1)]
   lonely = false
+  isCutOff = false
   enterAnswer: Response = 'done'
   finishRenewal = () => {}
   readonly leases: InboxLeaseHolder
@@ -81,7 +82,9 @@ class HolderFixture {
         this.finishRenewal = resolve
       })
     }
-    const ranges: Pick<InboxRanges, 'mutateWith' | 'mutate'> = {
+    const ranges: Pick<InboxRanges, 'mutateWith' | 'mutate' | 'isCutOff' | 'isReachable'> = {
+      isReachable: () => !this.isCutOff,
+      isCutOff: () => this.isCutOff,
       mutateWith: (_key, command, done) => {
         this.commands.push(command)
         done(null, command.type === 'enter' ? this.enterAnswer : 'done', 0)
@@ -132,8 +135,9 @@ const code = (promise: Promise<void>) =>
   )
 
 describe('a lease holder', () => {
-  test('registers its incarnation, and closes its connections before its lease ends', () => {
+  test('registers its incarnation, and closes its connections before its lease ends if it is cut off', () => {
     const fixture = new HolderFixture()
+    fixture.isCutOff = true
     fixture.grant()
     expect(fixture.commands).toMatchObject([{ type: 'enter', node: 'n1', incarnation: 5 }])
     fixture.owns('c', 'x')
@@ -145,19 +149,16 @@ describe('a lease holder', () => {
     expect(fixture.leases.closed).toBe(1)
   })
 
-  test('that was paused closes its connections at the first lease check, not at its next tick', () => {
+  test('that was paused suspends its connections at the first lease check, not at its next tick', () => {
     const fixture = new HolderFixture()
     fixture.grant()
     fixture.owns('c', 'x')
-    fixture.clock.nowMs += 8_700
+    fixture.clock.nowMs += 20_000
     fixture.leases.check(fixture.clock.monotonic())
-    expect(fixture.lost).toEqual([])
-    fixture.clock.nowMs += 200
-    fixture.leases.check(fixture.clock.monotonic())
-    expect(fixture.lost).toEqual(['c'])
+    expect([[...fixture.suspended], fixture.lost, fixture.leases.answersPings]).toEqual([['c'], [], false])
   })
 
-  test('closes its connections after a machine suspend, which the monotonic clock does not show', () => {
+  test('suspends its connections after a machine suspend, which the monotonic clock does not show', () => {
     const fixture = new HolderFixture()
     fixture.grant()
     fixture.owns('c', 'x')
@@ -165,7 +166,8 @@ describe('a lease holder', () => {
     fixture.clock.jumpedMs += 20_000
     fixture.clock.sleptMs += 20_000
     fixture.leases.tick()
-    expect(fixture.lost).toEqual(['c'])
+    expect([...fixture.suspended]).toEqual(['c'])
+    expect(fixture.leases.holds(Buffer.from('x'))).toBe(false)
   })
 
   test.each([5_000, -5_000, 86_400_000])('keeps its connections when the wall clock steps by %i ms', (stepMs) => {
@@ -188,6 +190,13 @@ describe('a lease holder', () => {
     const second = code(fixture.leases.ready(Buffer.from('x'), 4_000))
     fixture.pass(4_000)
     expect(await second).toBe('UNAVAILABLE')
+  })
+
+  test('sends one extra request however many attaches wait', () => {
+    const fixture = new HolderFixture()
+    fixture.requests.length = 0
+    for (let i = 0; i < 1_000; i++) void code(fixture.leases.ready(Buffer.from('x'), 4_000))
+    expect(fixture.requests).toHaveLength(1)
   })
 
   test('that is fenced closes everything, takes a new incarnation, and attaches nothing until its routes are restored', async () => {
@@ -254,6 +263,7 @@ describe('a lease holder', () => {
     fixture.requests.push(...rest)
     fixture.grant()
     fixture.requests.length = 0
+    fixture.isCutOff = true
     fixture.pass(6_500)
     expect(fixture.lost).toEqual(['right'])
   })
@@ -315,6 +325,30 @@ describe('a lease that is not renewed', () => {
     fixture.pass(4_000)
     fixture.grant()
     expect([[...fixture.suspended], fixture.lost]).toEqual([[], []])
+  })
+
+  test('resumes connections after it has expired, if the node was not fenced', () => {
+    const fixture = suspendedFixture()
+    fixture.pass(25_000)
+    expect([fixture.leases.holds(Buffer.from('k')), fixture.leases.answersPings]).toEqual([false, true])
+    fixture.grant()
+    expect([[...fixture.suspended], fixture.lost]).toEqual([[], []])
+  })
+
+  test('closes connections that have been suspended for 30 s, not counting a stall of this process', () => {
+    const fixture = suspendedFixture()
+    fixture.clock.nowMs += 60_000
+    fixture.pass(29_000)
+    expect(fixture.lost).toEqual([])
+    fixture.pass(1_000)
+    expect(fixture.lost).toEqual(['c'])
+  })
+
+  test('answers no pings while the node is cut off', () => {
+    const fixture = suspendedFixture()
+    fixture.isCutOff = true
+    fixture.pass(3_000)
+    expect(fixture.leases.answersPings).toBe(false)
   })
 
   test('keeps a connection in the child of a split suspended until the parent, which knows of any fence, grants too', () => {

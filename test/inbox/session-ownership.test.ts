@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { seededRandom } from '../../src/base/clock.ts'
 import type { InboxRanges } from '../../src/inbox/feed/types.ts'
 import { AttachedSessions } from '../../src/inbox/leases/attached-sessions.ts'
 import type { InboxLeaseHolder } from '../../src/inbox/leases/lease-holder.ts'
@@ -26,7 +27,7 @@ test('a detach that could not be stored is proposed before the next attach, so t
     check: () => {},
     addOwner: () => {},
   } as unknown as InboxLeaseHolder
-  const attaching = new SessionOwnership({ ranges, clock: new TestClock(), leases })
+  const attaching = new SessionOwnership({ ranges, clock: new TestClock(), random: seededRandom(1), leases })
 
   await attaching.detach({ type: 'detach', key, connection: 'old', discardWill: true } as DetachCommand)
   expect(proposed).toEqual([])

@@ -3,6 +3,7 @@ import { execFile } from 'node:child_process'
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { connectAsync, type IClientOptions, MqttClient } from 'mqtt'
 import { afterAll, expect, onTestFinished, test, vi } from 'vitest'
@@ -144,6 +145,47 @@ test('a killed worker loses only its own clients, publishes their wills, and is 
   expect((await a.metric('worker_restarts_total')).sort()).toEqual([0, 1])
   expect(await a.metric('tenant_connects_total')).toEqual([before])
   expect(await a.metric('listener_sockets')).toContain(2)
+})
+
+/** Stops processes for `ms`. This is the fault under test, so its length is fixed. */
+async function freeze(pids: readonly number[], ms: number): Promise<void> {
+  for (const pid of pids) process.kill(pid, 'SIGSTOP')
+  await delay(ms)
+  for (const pid of pids) process.kill(pid, 'SIGCONT')
+}
+
+test('a node that is frozen with its workers for longer than a lease keeps its clients', async () => {
+  const clients: MqttClient[] = []
+  for (const id of ['f0', 'f1', 'f2', 'f3']) {
+    const will = { topic: 'wills', payload: Buffer.from(id), qos: 1 } as const
+    clients.push(await a.client(id, { protocolVersion: 4, clean: id < 'f2', will }))
+  }
+  await freeze([a.pid, ...childrenOf(a.pid)], 11_000)
+  let acknowledged = 0
+  for (const client of clients) client.publish('thawed', '', { qos: 1 }, (error) => void (error || acknowledged++))
+  await vi.waitFor(() => expect(acknowledged).toBe(4), WAIT)
+  expect(clients.filter(({ connected }) => connected)).toHaveLength(4)
+})
+
+test('a worker that was stopped until it was fenced disconnects its clean subscribers', async () => {
+  await vi.waitFor(async () => expect(await a.metric('listener_sockets')).toEqual([0, 0, 0, 0]), WAIT)
+  // Consecutive connections go to different workers.
+  const clients = [await a.client('s0'), await a.client('s1')]
+  for (const client of clients) await client.subscribeAsync('live', { qos: 1 })
+  const texts = clients.map(received)
+  const worker = childrenOf(a.pid)[0]!
+  const fences = () => a.cli.stdout.split('Node fenced').length + a.cli.stderr.split('Node fenced').length
+  const before = fences()
+  process.kill(worker, 'SIGSTOP')
+  try {
+    await vi.waitFor(() => expect(fences()).toBeGreaterThan(before), WAIT)
+    for (const client of clients) client.publish('live', 'missed', { qos: 1 })
+    await vi.waitFor(() => expect(texts.flat()).toEqual(['missed']), WAIT)
+  } finally {
+    process.kill(worker, 'SIGCONT')
+  }
+  await vi.waitFor(() => expect(texts.flat()).toContain('disconnect 0x8b'), WAIT)
+  expect(clients.filter(({ connected }) => connected)).toHaveLength(1)
 })
 
 test('workers end with a killed node, and a restart with fewer workers keeps the data and removes the others', async () => {

@@ -32,6 +32,7 @@ export class ScriptedClient {
   expirySeconds: number | null = null
   readonly line: FakeSocket
   closed = false
+  pingResponses = 0
   readonly #version: 4 | 5
   readonly #it: BrokerWorld
   /** Callbacks that wait for a response, by packet id. 0 is the CONNECT. */
@@ -56,6 +57,10 @@ export class ScriptedClient {
 
   subscribe(topic: string, qos: QoS = 1): Promise<Answer> {
     return this.#ask({ cmd: 'subscribe', messageId: ++this.#lastId, subscriptions: [{ topic, qos }] })
+  }
+
+  unsubscribe(topic: string): Promise<Answer> {
+    return this.#ask({ cmd: 'unsubscribe', messageId: ++this.#lastId, unsubscriptions: [topic] })
   }
 
   /** Resolves with its PUBACK or PUBREC. */
@@ -98,6 +103,10 @@ export class ScriptedClient {
         return answer(packet.reasonCode ?? packet.returnCode, packet.sessionPresent)
       case 'disconnect':
         return this.#ended(packet.reasonCode ?? 0)
+      case 'pingresp':
+        return void this.pingResponses++
+      case 'unsuback':
+        return answer()
       case 'suback':
         return answer(packet.granted[0] as number)
       case 'puback':

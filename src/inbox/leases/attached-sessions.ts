@@ -52,6 +52,9 @@ interface PendingDetach {
  * Maximum number of concurrent retries of the command that marks a disconnected client's persistent session as offline.
  */
 const DETACHES_MAX = 256
+/** The delay before the next round of retries after a failed one, in ms. It doubles with each such round. */
+const BACKOFF_MS_MIN = 250
+const BACKOFF_MS_MAX = 2_000
 
 /**
  * Tracks the persistent sessions whose clients are connected to this node.
@@ -65,6 +68,9 @@ export class AttachedSessions {
    */
   readonly #pendingDetaches = new Map<string, PendingDetach[]>()
   #sending = 0
+  #hasFailed = false
+  #backoffMs = 0
+  #retryAtMs = 0
   /**
    * Number of in-flight writes that mark a persistent session as connected to this node or as offline. Until they
    * complete, it is unknown whether this node serves those sessions.
@@ -119,8 +125,14 @@ export class AttachedSessions {
    * from before this node lost its lease are dropped, because that loss marks all of the node's sessions as offline
    * anyway.
    */
-  settle(ranges: InboxRanges, nodeIncarnation: number): void {
+  settle(ranges: InboxRanges, nodeIncarnation: number, nowMs: number): void {
     if (this.#sending > 0) return
+    if (this.#hasFailed) {
+      this.#hasFailed = false
+      this.#backoffMs = Math.min(BACKOFF_MS_MAX, Math.max(BACKOFF_MS_MIN, 2 * this.#backoffMs))
+      this.#retryAtMs = nowMs + this.#backoffMs
+    }
+    if (nowMs < this.#retryAtMs) return
     for (const name of this.#pendingDetaches.keys()) {
       if (this.#sending >= DETACHES_MAX) return
       this.settleSession(name, ranges, nodeIncarnation)
@@ -141,7 +153,11 @@ export class AttachedSessions {
       this.#sending++
       const done: Done<Response> = (error) => {
         this.#sending--
-        if (error === null) this.#forget(name, owed)
+        if (error !== null) this.#hasFailed = true
+        else {
+          this.#backoffMs = 0
+          this.#forget(name, owed)
+        }
       }
       ranges.mutateWith(owed.command.key, owed.command, done)
     }

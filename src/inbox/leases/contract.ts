@@ -49,8 +49,13 @@ export interface LeaseWatch {
    */
   untilMs: number
   /**
-   * Checks this node's leases (time-limited rights to serve sessions). Suspends the connections whose lease was not
-   * renewed in time, and closes those whose lease has ended.
+   * Whether suspended connections may answer pings. They may while the ranges are reachable but slow to grant a lease.
+   * Otherwise the silence sends a client to another node.
+   */
+  readonly answersPings: boolean
+  /**
+   * Checks this node's leases (time-limited rights to serve sessions), and suspends the connections whose lease was not
+   * renewed in time.
    */
   check(nowMs: number): void
 }

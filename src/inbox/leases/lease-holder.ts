@@ -1,6 +1,7 @@
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
+import { HOLD_MS } from '../../kv/client/client.ts'
 import { FIRST_KEY, spanAt, within } from '../../kv/engine/bytes.ts'
 import { type LeaseRequest, type LeaseResponse, NodeHolder } from '../../kv/lease/index.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
@@ -41,14 +42,31 @@ const LAST_GRANT_MS = 750
  * for closing connections.
  */
 const SLEPT_MS = 500
+/** Minimum interval in ms between the extra lease requests that waiting CONNECTs cause. */
+const WANT_MS = 100
+/**
+ * One check accounts for at most this many ms of a suspension. The time for which this process was stalled thus does not
+ * count, because it could not renew its leases then.
+ */
+const CHECK_MS_MAX = 500
+/**
+ * Suspended connections answer pings once their range has been reachable for this many ms of the suspension. A node
+ * that is cut off or fenced knows that by then.
+ */
+const PINGS_AFTER_MS = 1_500
 
 /**
  * Obtains and renews this node's leases. A lease is a time-limited right to serve the sessions that one range of the
  * session store (`inbox`) holds. The node needs one from every such range, because its clients' sessions may be in any
  * of them.
+ *
+ * Connections are suspended while their lease is overdue. A lease that has expired is not a fence: the next grant proves
+ * that no leader has fenced this node, and resumes them. They are closed if the node is fenced, if it is cut off when
+ * the lease expires, or after {@link HOLD_MS}.
  */
 export class InboxLeaseHolder implements LeaseWatch {
   untilMs = Number.POSITIVE_INFINITY
+  answersPings = false
   /**
    * Number of connections that were closed because this node lost the right to serve their sessions. Either its lease
    * ended, or the cluster declared it failed.
@@ -88,7 +106,15 @@ export class InboxLeaseHolder implements LeaseWatch {
    * suspended until the range that kept the old id grants a new lease.
    */
   #unconfirmed: RangeDescriptor[] = []
-  #waiting: { key: Uint8Array; done: () => void }[] = []
+  /**
+   * By range id: for how long its connections have been suspended, for how much of the latest part of that time
+   * the range has been reachable, and whether they have been closed.
+   */
+  #overdue = new Map<string, { ms: number; reachableMs: number; isClosed: boolean }>()
+  #checkedMs = 0
+  /** The CONNECTs that wait for a lease. */
+  readonly #waiting = new Set<{ key: Uint8Array; done: () => void }>()
+  #wantedMs = Number.NEGATIVE_INFINITY
   /**
    * The total time in ms that the machine had spent asleep when this was last checked. An increase reveals that it has
    * slept since.
@@ -160,13 +186,15 @@ export class InboxLeaseHolder implements LeaseWatch {
   async ready(key: Uint8Array, msMax: number): Promise<void> {
     if (this.#isReady(key)) return
     await new Promise<void>((resolve) => {
-      const waiter = { key, done: () => resolve() }
-      this.#waiting.push(waiter)
-      this.#options.clock.after(msMax, () => {
-        this.#waiting = this.#waiting.filter((each) => each !== waiter)
+      const done = () => {
+        cancel()
+        this.#waiting.delete(waiter)
         resolve()
-      })
-      this.tick()
+      }
+      const waiter = { key, done }
+      const cancel = this.#options.clock.after(msMax, done)
+      this.#waiting.add(waiter)
+      if (this.#nowMs() - this.#wantedMs >= WANT_MS) this.tick()
     })
     if (this.#isReady(key)) return
     throw new BrokerError(
@@ -211,13 +239,15 @@ export class InboxLeaseHolder implements LeaseWatch {
     // not sent.
     this.#updateSuspended()
     this.#learnRanges()
-    if (this.#slept() && this.#machine.clockStalled().length > 0) this.#closeLost()
-    for (const { key } of this.#waiting) this.#machine.requestNow(spanAt(this.#spans, key)?.id ?? '')
-    const { requests, close } = this.#machine.tick(nowMs)
-    for (const { range, request } of requests) this.#request(range, request, nowMs)
-    if (close.length > 0) this.#closeLost()
+    if (this.#slept()) this.#machine.clockStalled()
+    if (this.#waiting.size > 0 && nowMs - this.#wantedMs >= WANT_MS) {
+      this.#wantedMs = nowMs
+      for (const { id } of this.#spans) if (!this.#isRangeActive(id, nowMs)) this.#machine.requestNow(id)
+    }
+    for (const { range, request } of this.#machine.tick(nowMs).requests) this.#request(range, request, nowMs)
     this.#settle()
-    this.owners.settle(this.#ranges, this.incarnation)
+    this.#closeExpired(this.#ranges, nowMs)
+    this.owners.settle(this.#ranges, this.incarnation, nowMs)
   }
 
   /**
@@ -233,7 +263,7 @@ export class InboxLeaseHolder implements LeaseWatch {
       const range = this.#spans.find((each) => each.id === id)
       if (range === undefined || incarnation === null) return null
       const key = range.start ?? FIRST_KEY
-      return ranges.mutate(key, { type: 'exit', key, node, incarnation }, { deadlineMs: 1_000 })
+      return ranges.mutate(key, { type: 'exit', key, node, incarnation }, { deadlineMs: 1_000, independent: true })
     })
     // Ignore failures to announce this node's shutdown to the ranges. They stop accepting this process's commands
     // anyway once the node restarts or its lease expires.
@@ -262,6 +292,8 @@ export class InboxLeaseHolder implements LeaseWatch {
       if (this.#isRangeActive(range.id, nowMs)) untilMs = Math.min(untilMs, this.#machine.activeUntilMs(range.id))
       else suspended.push(range)
     }
+    // While a lease is overdue, a check is due after any stall, because the node may have been fenced meanwhile.
+    if (suspended.length > 0) untilMs = Math.min(untilMs, nowMs + PINGS_AFTER_MS)
     this.untilMs = this.#options.ports.lonely() ? Number.POSITIVE_INFINITY : untilMs
     const before = this.#suspended
     if (before?.length === suspended.length && suspended.every(({ id }, i) => id === before[i]!.id)) return
@@ -324,10 +356,10 @@ export class InboxLeaseHolder implements LeaseWatch {
   #settle(): void {
     this.#updateSuspended()
     this.#enterHeld()
-    if (this.#waiting.length === 0) return
-    const ready = this.#waiting.filter(({ key }) => this.#isReady(key))
-    this.#waiting = this.#waiting.filter((each) => !ready.includes(each))
-    for (const { done } of ready) done()
+    if (this.#waiting.size === 0 || !this.#machine.mayAcknowledge) return
+    const nowMs = this.#nowMs()
+    if (!this.#spans.some(({ id }) => this.#isRangeActive(id, nowMs)) && !this.#options.ports.lonely()) return
+    for (const { key, done } of this.#waiting) if (this.#isReady(key)) done()
   }
 
   /**
@@ -369,17 +401,35 @@ export class InboxLeaseHolder implements LeaseWatch {
     }
     if (!changed) return
     this.#suspended = null
+    for (const overdue of this.#overdue.values()) overdue.isClosed = false
     for (const { id } of before) {
       if (spans.some((span) => span.id === id)) continue
       this.#machine.leave(id)
       this.#lastGrants.delete(id)
       this.#entered.delete(id)
     }
-    this.#closeLost()
+    this.#updateSuspended()
   }
 
-  #closeLost(): void {
-    this.#close((key) => !this.holds(key))
+  /** Closes the connections whose lease has expired, if waiting for a renewal is no longer their best chance. */
+  #closeExpired(ranges: InboxRanges, nowMs: number): void {
+    const elapsedMs = Math.min(CHECK_MS_MAX, nowMs - this.#checkedMs)
+    const hasStalled = nowMs - this.#checkedMs > PINGS_AFTER_MS
+    this.#checkedMs = nowMs
+    const before = this.#overdue
+    this.#overdue = new Map()
+    for (const range of this.#suspended ?? []) {
+      const key = range.start ?? FIRST_KEY
+      const last = before.get(range.id)
+      const ms = last === undefined ? 0 : last.ms + elapsedMs
+      const reachableMs =
+        last !== undefined && !hasStalled && ranges.isReachable(key) ? last.reachableMs + elapsedMs : 0
+      const closes = (ranges.isCutOff(key) || ms >= HOLD_MS) && !this.#machine.holds(range.id, nowMs)
+      this.#overdue.set(range.id, { ms, reachableMs, isClosed: closes })
+      if (closes && !last?.isClosed) this.#close((each) => within(each, range))
+    }
+    const overdue = [...this.#overdue.values()]
+    this.answersPings = overdue.length > 0 && overdue.every(({ reachableMs }) => reachableMs >= PINGS_AFTER_MS)
   }
 
   #close(isLost: (key: Uint8Array) => boolean): void {

@@ -1,6 +1,12 @@
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 
 /**
+ * How long in ms a client's request waits for ranges that are slow or electing a leader. Failing it sooner would cost
+ * more than it saves: an MQTT 3.x client is disconnected, its will is published, and it connects again.
+ */
+export const HOLD_MS = 30_000
+
+/**
  * Sends a service's commands and queries to the Raft group (range) that stores their key, on any node. It follows
  * redirects and splits. The caller gets a response, or a BrokerError after the deadline.
  *
@@ -24,6 +30,13 @@ export interface RangeClient<Command, Response, Query, QueryResult> {
   locate(key: Uint8Array): RangeDescriptor
   /** Returns the store believed to lead the range that contains `key`, or '' if the range is unknown. */
   leader(key: Uint8Array): string
+  /**
+   * Whether this node is cut off from the range that contains `key`, or knows no such range. Another node may then serve
+   * clients better. An outage is detected only while a caller polls this method.
+   */
+  isCutOff(key: Uint8Array): boolean
+  /** Whether this node has working links to a quorum of the range that contains `key`, and to its leader if it has one. */
+  isReachable(key: Uint8Array): boolean
   /** Closes the range client: rejects new calls and fails pending ones with CLOSED. */
   close(): Promise<void>
 }
@@ -42,8 +55,8 @@ export type Received = (tag: number) => void
 
 export interface CallOptions {
   /**
-   * The call's timeout in ms (default 10,000). A call that is queued behind others gets up to 20 s more, as long as the
-   * range keeps responding to those. When a call times out, the calls queued behind it for the same range fail too.
+   * The call's timeout in ms (default {@link HOLD_MS}). It fails after 4 s if this node is cut off from the range. When a
+   * command times out, the others that are pending for the same range fail too, so that none overtakes its retry.
    */
   deadlineMs?: number
 }
@@ -54,6 +67,13 @@ export interface MutateOptions extends CallOptions {
    * has received the command in memory, or at the latest just before the response.
    */
   received?: Received | undefined
+  /**
+   * True if later commands may overtake a retry of this one. Its timeout then fails no other command, and it fails as
+   * soon as this node is cut off from the range.
+   */
+  independent?: boolean
+  /** Fails an independent command with CANCELLED, and stops sending it. It may still be applied if it was sent. */
+  signal?: AbortSignal | undefined
 }
 
 export interface QueryOptions extends CallOptions {

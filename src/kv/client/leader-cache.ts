@@ -22,14 +22,21 @@ export class LeaderCache {
     return true
   }
 
+  /** Picks the next target after `target` did not respond: `leader` if that is known, and otherwise the next replica. */
+  onTimeout(descriptor: RangeDescriptor, target: string, leader: string | null): void {
+    if (leader === null) this.tryNextReplica(descriptor, null, target)
+    else this.#leaders.set(descriptor.id, leader)
+  }
+
   /**
    * Makes the range's next replica the target of requests, because the presumed leader did not respond or knows no
-   * leader.
+   * leader. Does nothing if the request went to an earlier `target`, so that many failed requests rotate only once.
    */
-  tryNextReplica(descriptor: RangeDescriptor, error: Error | null): void {
+  tryNextReplica(descriptor: RangeDescriptor, error: Error | null, target = this.of(descriptor)): void {
     const { id, replicas } = descriptor
     if (replicas.length === 0 || (error instanceof BrokerError && !suggestsWrongLeader(error))) return
-    const at = replicas.findIndex(({ store }) => store === this.of(descriptor))
+    if (target !== this.of(descriptor)) return
+    const at = replicas.findIndex(({ store }) => store === target)
     this.#leaders.set(id, replicas[(at + 1) % replicas.length]!.store)
   }
 }

@@ -14,6 +14,8 @@ export interface Call<Command, Response> {
   readonly bytes: number
   /** The command's deadline in monotonic time, rounded to whole ms so that V8 stores it without a heap allocation. */
   readonly deadlineMs: number
+  /** Null if the command's timeout also fails the other commands: see `MutateOptions.independent`. */
+  readonly independent: { readonly signal?: AbortSignal | undefined } | null
   number: number
   /**
    * Called once a quorum has the command in memory, possibly before it is on disk. Null if the caller did not ask for
@@ -68,6 +70,10 @@ export class ProposalStream<Command, Response> {
   attempt = 0
   /** The number of consecutive failed attempts to send the pending commands to the range. */
   failures = 0
+  /** The factor by which consecutive response timeouts have lengthened the next one. */
+  timeoutFactor = 1
+  /** The store to which the current attempt is sent. */
+  target = ''
   lastError: Error | null = null
   /** Whether a retry is waiting for its backoff timer. */
   waiting = false
@@ -90,8 +96,6 @@ export class ProposalStream<Command, Response> {
    * each response, and with the first command after an idle period.
    */
   answeredMs = 0
-  /** The monotonic time in ms of the last response from the range; 0 if there was none. */
-  servedMs = 0
   bytes = 0
   /**
    * The number of rejected commands whose callers have not received the error yet. A command is rejected when too many
@@ -317,11 +321,11 @@ export class ProposalStream<Command, Response> {
     return taken
   }
 
-  /** Whether any command that still awaits the range's response is past its deadline. */
-  overdue(nowMs: number): boolean {
+  /** Whether any command that still awaits the range's response matches the predicate. */
+  hasPending(matches: (call: Call<Command, Response>) => boolean): boolean {
     for (let at = this.#head; at < this.#calls.length; at++) {
       const call = this.#calls[at]!
-      if (call.deadlineMs <= nowMs && !call.answered) return true
+      if (!call.answered && matches(call)) return true
     }
     return false
   }

@@ -114,7 +114,6 @@ export class ProposalStreams<Command, Response> {
         fork = stream.fork(descriptor, stream.age === 0 ? age : stream.age)
         fork.progressMs = stream.progressMs
         fork.answeredMs = stream.answeredMs
-        fork.servedMs = stream.servedMs
         forks.set(descriptor.id, fork)
       }
       fork.adopt(call)

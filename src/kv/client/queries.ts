@@ -3,14 +3,9 @@ import { BrokerError, ERRORS } from '../../base/errors.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 import type { QueryOptions } from './client.ts'
 import { type LeaderCache, timeoutCode } from './leader-cache.ts'
+import { CUT_OFF_MS, type RangeMonitor } from './range-monitor.ts'
+import { backoffMs, nextTimeoutFactor, type RetryLimits, resendAfterMs } from './retry.ts'
 import type { RangeTransport } from './transport.ts'
-
-/**
- * A call to a range fails after this many ms without a response, provided that no quorum of the range is reachable. A
- * node that a network partition has cut off thus rejects requests within 5 s. If a quorum is reachable, the call waits
- * longer, because an election may be in progress.
- */
-const CUT_OFF_MS = 4_000
 
 /**
  * What is needed to send a read query to the right node: which range holds a key, which node leads that range, and the
@@ -20,6 +15,7 @@ interface QueriesContext {
   locate(key: Uint8Array): RangeDescriptor | undefined
   learn(error: BrokerError | null): boolean
   leaders: LeaderCache
+  monitor: RangeMonitor
   now(): number
 }
 
@@ -32,6 +28,9 @@ interface Pending<Query, QueryResult> {
   readonly startedMs: number
   attempt: number
   sentMs: number
+  /** The store to which the current attempt was sent. */
+  target: string
+  timeoutFactor: number
   lastError: BrokerError | null
   readonly resolve: (answer: QueryResult) => void
   readonly reject: (error: Error) => void
@@ -45,13 +44,13 @@ export class Queries<Query, QueryResult> {
   readonly #transport: RangeTransport<unknown, unknown, Query, QueryResult>
   readonly #clock: Clock
   readonly #random: Random
-  readonly #limits: { deadlineMs: number; attemptMs: number; backoffMsMin: number; backoffMsMax: number }
+  readonly #limits: RetryLimits & { deadlineMs: number }
   readonly #context: QueriesContext
   readonly #pending = new Set<Pending<Query, QueryResult>>()
 
   constructor(
     options: { transport: RangeTransport<never, unknown, Query, QueryResult>; clock: Clock; random: Random },
-    limits: { deadlineMs: number; attemptMs: number; backoffMsMin: number; backoffMsMax: number },
+    limits: RetryLimits & { deadlineMs: number },
     context: QueriesContext,
   ) {
     this.#transport = options.transport as RangeTransport<unknown, unknown, Query, QueryResult>
@@ -70,6 +69,8 @@ export class Queries<Query, QueryResult> {
         reject,
         attempt: 0,
         sentMs: 0,
+        target: '',
+        timeoutFactor: 1,
         lastError: null,
         startedMs: this.#context.now(),
         here: options?.here ?? false,
@@ -86,28 +87,27 @@ export class Queries<Query, QueryResult> {
    * still pending.
    */
   tick(nowMs: number): boolean {
+    const { monitor, leaders } = this.#context
+    let refreshed = false
     for (const pending of [...this.#pending]) {
       const range = this.#context.locate(pending.key)
-      const isCutOff = range !== undefined && this.isCutOff(range, nowMs - pending.startedMs)
+      const isCutOff = range !== undefined && monitor.isCutOff(range, nowMs) && nowMs - pending.startedMs >= CUT_OFF_MS
       if (isCutOff || pending.deadlineMs <= nowMs) {
         const message = `Query timed out: ${pending.lastError?.message ?? 'no response'}`
         const code = isCutOff ? 'NO_QUORUM' : timeoutCode(pending.lastError)
         this.#reject(pending, new BrokerError(code, message, { cause: pending.lastError }))
-      } else if (nowMs - pending.sentMs >= this.#limits.attemptMs) {
-        this.#context.learn(null)
-        if (range !== undefined) this.#context.leaders.tryNextReplica(range, null)
-        this.#send(pending)
+        continue
       }
+      const leader = range === undefined ? null : monitor.leaderOf(range, nowMs)
+      const { sentMs, timeoutFactor, target } = pending
+      if (nowMs - sentMs < resendAfterMs(this.#limits.attemptMs, timeoutFactor, target, leader)) continue
+      if (!refreshed) this.#context.learn(null)
+      refreshed = true
+      if (range !== undefined) leaders.onTimeout(range, target, leader)
+      pending.timeoutFactor = nextTimeoutFactor(timeoutFactor, this.#random)
+      this.#send(pending)
     }
     return this.#pending.size > 0
-  }
-
-  /**
-   * True if this node appears to be partitioned from the range: the range has not responded for {@link CUT_OFF_MS}, and
-   * no quorum of its voters is reachable.
-   */
-  isCutOff(range: RangeDescriptor, silentMs: number): boolean {
-    return silentMs >= CUT_OFF_MS && this.#transport.reachesMajority?.(range) === false
   }
 
   close(error: Error): void {
@@ -133,6 +133,7 @@ export class Queries<Query, QueryResult> {
     const { id, epoch } = range
     const request = { range: id, epochVersion: epoch.version, key, query, linearizable: linearizable && !isLocal }
     const store = isLocal ? this.#transport.here! : this.#context.leaders.of(range)
+    pending.target = store
     this.#transport.query(store, request, (error, answer) => {
       if (!this.#pending.has(pending)) return
       if (error === null) {
@@ -150,13 +151,13 @@ export class Queries<Query, QueryResult> {
     pending.lastError = error
     const learned = this.#context.learn(error)
     const range = this.#context.locate(pending.key)
-    if (!learned && range !== undefined) this.#context.leaders.tryNextReplica(range, error)
+    if (!learned && range !== undefined) this.#context.leaders.tryNextReplica(range, error, pending.target)
     if (learned && pending.attempt <= 3) {
       this.#send(pending)
       return
     }
     const attempt = pending.attempt
-    this.#clock.after(backoffMs(attempt, this.#limits, this.#random), () => {
+    this.#clock.after(backoffMs(attempt, this.#pending.size, this.#limits, this.#random), () => {
       if (this.#pending.has(pending) && attempt === pending.attempt) this.#send(pending)
     })
   }
@@ -165,13 +166,4 @@ export class Queries<Query, QueryResult> {
     this.#pending.delete(pending)
     pending.reject(error)
   }
-}
-
-/** Returns the delay before a retry: exponential in the number of failures, with jitter of up to half. */
-export function backoffMs(
-  failures: number,
-  limits: { backoffMsMin: number; backoffMsMax: number },
-  random: Random,
-): number {
-  return Math.min(limits.backoffMsMax, limits.backoffMsMin * 2 ** Math.min(failures, 20)) * (0.5 + random.float() / 2)
 }

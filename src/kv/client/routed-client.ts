@@ -5,12 +5,14 @@ import type { Logger } from '../../base/logging.ts'
 import { LOST } from '../range/client-sessions.ts'
 import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
 import type { Run } from '../range/entry.ts'
-import type { Done, MutateOptions, QueryOptions, RangeClient } from './client.ts'
+import { type Done, HOLD_MS, type MutateOptions, type QueryOptions, type RangeClient } from './client.ts'
 import { LeaderCache, suggestsWrongLeader, timeoutCode } from './leader-cache.ts'
 import { type Call, ProposalStream, type ProposalStreamLimits } from './proposal-stream.ts'
 import { ProposalStreams } from './proposal-streams.ts'
-import { backoffMs, Queries } from './queries.ts'
+import { Queries } from './queries.ts'
 import { RangeCache } from './range-cache.ts'
+import { CUT_OFF_MS, RangeMonitor } from './range-monitor.ts'
+import { backoffMs, nextTimeoutFactor, type RetryLimits, resendAfterMs } from './retry.ts'
 import { type RangeTransport, refusesGrowth } from './transport.ts'
 
 export interface RoutedClientOptions<Command, Response, Query, QueryResult> {
@@ -42,21 +44,13 @@ export interface RoutedClientOptions<Command, Response, Query, QueryResult> {
   refuses?: (command: Command) => BrokerError | null
 }
 
-export interface ClientLimits extends ProposalStreamLimits {
-  /** Default deadline of a call, in milliseconds. Default 10,000. */
+export interface ClientLimits extends ProposalStreamLimits, RetryLimits {
+  /** Default deadline of a call, in milliseconds. Default {@link HOLD_MS}. */
   deadlineMs: number
   /**
-   * How long to wait for a response before a batch of commands is resent, in ms. Each MiB in flight extends the wait by
-   * the same amount again. Default 1,000.
+   * Maximum pending commands and bytes per range. Further calls fail with OVERLOADED. Default 262,144 and 64 MiB.
+   * Backpressure pauses a client only after its request, so there must be space for one from every connection.
    */
-  attemptMs: number
-  /**
-   * The minimum and maximum delay before a retry, in ms. The delay doubles with each failure. The defaults are 5 ms and
-   * 100 ms.
-   */
-  backoffMsMin: number
-  backoffMsMax: number
-  /** Maximum pending commands and bytes per range. Further calls fail with OVERLOADED. Default 65,536 and 64 MiB. */
   commandsMax: number
   bytesMax: number
 }
@@ -64,11 +58,11 @@ export interface ClientLimits extends ProposalStreamLimits {
 const MIB = 1024 * 1024
 
 export const CLIENT_LIMITS: ClientLimits = {
-  deadlineMs: 10_000,
+  deadlineMs: HOLD_MS,
   attemptMs: 1_000,
   backoffMsMin: 5,
   backoffMsMax: 100,
-  commandsMax: 65_536,
+  commandsMax: 262_144,
   bytesMax: 64 * MIB,
   batchCommandsMax: 4_096,
   batchBytesMax: MIB,
@@ -96,6 +90,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   readonly #proposalStreams = new ProposalStreams<Command, Response>()
   readonly #queries: Queries<Query, QueryResult>
   readonly #leaders = new LeaderCache()
+  readonly #monitor: RangeMonitor
   #dirty: ProposalStream<Command, Response>[] = []
   #unrouted: Call<Command, Response>[] = []
   #streams = 0
@@ -117,10 +112,12 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     this.#options = options
     this.#limits = { ...CLIENT_LIMITS, ...options.limits }
     this.#rangeCache.update(options.transport.knownRanges())
+    this.#monitor = new RangeMonitor(options.transport)
     this.#queries = new Queries(options, this.#limits, {
       locate: (key) => this.#rangeCache.locate(key),
       learn: (error) => this.#learn(error),
       leaders: this.#leaders,
+      monitor: this.#monitor,
       now: () => this.#now(),
     })
   }
@@ -141,7 +138,20 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     const bytes = this.#options.commandBytes?.(command) ?? 64
     const deadlineMs = Math.ceil(this.#now() + (options?.deadlineMs ?? this.#limits.deadlineMs))
     const received = options?.received ?? null
-    const call = { key, command, done, tag, bytes, deadlineMs, number: 0, received, answered: false, response: null }
+    const independent = options?.independent ? options : null
+    const call = {
+      key,
+      command,
+      done,
+      tag,
+      bytes,
+      deadlineMs,
+      independent,
+      number: 0,
+      received,
+      answered: false,
+      response: null,
+    }
     const stream = this.#unrouted.length > 0 ? null : this.#streamOf(key)
     if (
       stream === null ? this.#closed || this.#unrouted.length >= this.#limits.commandsMax : this.#isFull(stream, bytes)
@@ -180,6 +190,16 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     return range === undefined ? '' : this.#leaders.of(range)
   }
 
+  isCutOff(key: Uint8Array): boolean {
+    const range = this.#rangeCache.locate(key) ?? this.#refreshed(key)
+    return range === undefined || this.#monitor.isCutOff(range, this.#options.clock.monotonic())
+  }
+
+  isReachable(key: Uint8Array): boolean {
+    const range = this.#rangeCache.locate(key)
+    return range !== undefined && this.#monitor.isReachable(range, this.#options.clock.monotonic())
+  }
+
   async close(): Promise<void> {
     if (this.#closed) return
     this.#closed = true
@@ -209,6 +229,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
       stream.progressMs = this.#now()
       stream.answeredMs = stream.progressMs
       stream.lastError = null
+      stream.timeoutFactor = 1
     }
     stream.push(call)
     this.#markDirty(stream)
@@ -309,7 +330,9 @@ export class RoutedClient<Command, Response, Query, QueryResult>
       const { attempt, answered } = stream
       const { id, epoch } = stream.descriptor
       const batch = { range: id, epochVersion: epoch.version, ...outgoing }
-      transport.propose(this.#leaders.of(stream.descriptor), batch, (error, responses) => {
+      const target = this.#leaders.of(stream.descriptor)
+      if (stream.sent === run.count) stream.target = target
+      transport.propose(target, batch, (error, responses) => {
         if (this.#closed) return
         if (error === null) this.#answered(stream, run, responses)
         else if (attempt === stream.attempt && run.stream === stream.stream) this.#failed(stream, run, answered, error)
@@ -326,8 +349,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     if (responses === null) return stream.receive(run, (call) => this.#received(call))
     stream.progressMs = this.#now()
     stream.answeredMs = stream.progressMs
-    stream.servedMs = stream.progressMs
     stream.failures = 0
+    stream.timeoutFactor = 1
     stream.answer(run, responses)
     this.#release(stream)
   }
@@ -401,7 +424,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     }
     if (stream.waiting) return
     stream.waiting = true
-    this.#options.clock.after(backoffMs(stream.failures, this.#limits, this.#options.random), () => {
+    this.#options.clock.after(backoffMs(stream.failures, stream.length, this.#limits, this.#options.random), () => {
       stream.waiting = false
       stream.waited = true
       stream.progressMs = this.#now()
@@ -449,20 +472,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     let busy = this.#queries.tick(nowMs) || this.#unrouted.length > 0
     for (const stream of [...this.#proposalStreams.all()]) {
       if (stream.length === 0) continue
-      const isCutOff = this.#queries.isCutOff(stream.descriptor, nowMs - stream.answeredMs)
-      // While the range keeps responding to earlier commands, extend the deadline of the queued ones. They will be
-      // served soon, so failing them would only cause retries.
-      const isProgressing = stream.servedMs > 0 && nowMs - stream.servedMs < this.#limits.attemptMs
-      const dueMs = isProgressing ? nowMs - 2 * this.#limits.deadlineMs : nowMs
-      if (isCutOff || stream.overdue(dueMs))
-        this.#expire(stream, isCutOff ? 'NO_QUORUM' : timeoutCode(stream.lastError))
-      if (stream.sent > 0 && !stream.waiting && nowMs - stream.progressMs >= this.#attemptTimeoutMs(stream)) {
-        const message = `No response from range "${stream.descriptor.id}" within ${Math.round(this.#attemptTimeoutMs(stream))} ms`
-        stream.lastError = new BrokerError('TIMEOUT', message)
-        this.#learn(null)
-        this.#leaders.tryNextReplica(stream.descriptor, stream.lastError)
-        this.#retry(stream, false)
-      }
+      this.#checkDeadlines(stream, nowMs)
+      if (stream.sent > 0 && !stream.waiting) this.#checkResponseTimeout(stream, nowMs)
     }
     // Keep the timeout timer running while any range has pending commands. This is checked in a separate, final loop
     // because the code above may have moved commands between ranges.
@@ -472,12 +483,38 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     if (busy && !this.#closed) this.#stopTick ??= this.#options.clock.after(TICK_MS, () => this.#tick())
   }
 
+  #checkDeadlines(stream: ProposalStream<Command, Response>, nowMs: number): void {
+    const isCutOff = this.#monitor.isCutOff(stream.descriptor, nowMs)
+    if (isCutOff && nowMs - stream.answeredMs >= CUT_OFF_MS) return this.#expire(stream, 'NO_QUORUM')
+    const isOver = ({ deadlineMs, independent }: Call<Command, Response>) =>
+      deadlineMs <= nowMs || (independent !== null && (isCutOff || independent.signal?.aborted === true))
+    if (!stream.hasPending(isOver)) return
+    const code = isCutOff ? 'NO_QUORUM' : timeoutCode(stream.lastError)
+    if (stream.hasPending((call) => call.independent === null && isOver(call))) return this.#expire(stream, code)
+    const calls = stream.extract((call) => !call.answered && isOver(call))
+    if (isCutOff) this.#options.transport.abandon?.(stream.descriptor)
+    const timedOut = timeoutError(stream, code)
+    const cancelled = new BrokerError('CANCELLED', `A command on range "${stream.descriptor.id}" was cancelled`)
+    for (const call of calls) this.#finish(call, call.independent?.signal?.aborted ? cancelled : timedOut, null)
+    this.#release(stream)
+  }
+
   /**
-   * Returns how long to wait for a range's response before resending. The timeout grows with the bytes in flight,
-   * because a large batch takes longer and resending it would only add load.
+   * Resends a range's commands if it has not responded for too long. The timeout grows with the bytes in flight, because
+   * a large batch takes longer and resending it would only add load.
    */
-  #attemptTimeoutMs({ sentBytes }: ProposalStream<Command, Response>): number {
-    return this.#limits.attemptMs * (1 + sentBytes / MIB)
+  #checkResponseTimeout(stream: ProposalStream<Command, Response>, nowMs: number): void {
+    const { descriptor, target, timeoutFactor } = stream
+    const leader = this.#monitor.leaderOf(descriptor, nowMs)
+    const attemptMs = this.#limits.attemptMs * (1 + stream.sentBytes / MIB)
+    const timeoutMs = resendAfterMs(attemptMs, timeoutFactor, target, leader)
+    if (nowMs - stream.progressMs < timeoutMs) return
+    const message = `No response from range "${descriptor.id}" within ${Math.round(timeoutMs)} ms`
+    stream.lastError = new BrokerError('TIMEOUT', message)
+    stream.timeoutFactor = nextTimeoutFactor(timeoutFactor, this.#options.random)
+    this.#learn(null)
+    this.#leaders.onTimeout(stream.descriptor, target, leader)
+    this.#retry(stream, false)
   }
 
   /**
@@ -485,8 +522,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
    * or merge, fail too. Their commands could otherwise overtake the retries of the failed ones.
    */
   #expire(stream: ProposalStream<Command, Response>, code: ErrorCode): void {
-    const message = `A command on range "${stream.descriptor.id}" timed out: ${stream.lastError?.message ?? 'no response'}`
-    const error = new BrokerError(code, message, { cause: stream.lastError })
+    const error = timeoutError(stream, code)
     const streams = [stream, ...this.#proposalStreams.behind(stream)]
     const calls = streams.flatMap((each) => each.extract(({ answered }) => !answered))
     this.#options.transport.abandon?.(stream.descriptor)
@@ -521,4 +557,12 @@ export class RoutedClient<Command, Response, Query, QueryResult>
       'Internal error: the completion callback of a write to a range threw an exception',
     )
   }
+}
+
+function timeoutError(
+  { descriptor, lastError }: { descriptor: RangeDescriptor; lastError: Error | null },
+  code: ErrorCode,
+): BrokerError {
+  const message = `A command on range "${descriptor.id}" timed out: ${lastError?.message ?? 'no response'}`
+  return new BrokerError(code, message, { cause: lastError })
 }

@@ -25,6 +25,10 @@ export interface RangeTransport<Command, Response, Query, QueryResult> {
    * method, the majority is assumed to be reachable.
    */
   reachesMajority?(range: RangeDescriptor): boolean
+  /** Returns true if the range's leader is alive according to gossip, but this node has no working link to it. */
+  isLeaderUnlinked?(range: RangeDescriptor): boolean
+  /** Returns the store that leads the range according to Raft or gossip, or null if none is known and reachable. */
+  leaderOf?(range: RangeDescriptor): string | null
   /**
    * Discards this range's commands that have timed out and are still undelivered. Otherwise they could be applied after
    * newer commands that the caller has since sent from another node. A transport that never delays commands can omit

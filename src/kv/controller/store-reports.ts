@@ -150,6 +150,11 @@ export class StoreReports {
     return known
   }
 
+  /** Returns the node that has reported leading the range in the highest term, or null. */
+  leaderOf(range: string): NodeId | null {
+    return this.#ranges().get(range)?.leader ?? null
+  }
+
   /**
    * Returns the gossiped status of every range, for the balancers. Call it regularly, because the age of a change of
    * leader, boundaries or replicas counts from the first call that sees it.

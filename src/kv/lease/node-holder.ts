@@ -21,8 +21,8 @@ export type NodeState =
 export interface NodeEffects {
   requests: { range: string; request: LeaseRequest }[]
   /**
-   * The ids of the ranges whose sessions this node must stop serving. The driver must immediately close every
-   * connection whose persistent session or will is stored in one of them.
+   * The ids of the ranges whose lease has ended. The driver must not act on their connections, and may close them. They
+   * may resume if the lease is granted again, because that shows that the node was not fenced.
    */
   close: string[]
 }
@@ -33,8 +33,8 @@ interface RangeLease {
   /** The time at which this node's lease on the range expires. */
   untilMs: number
   /**
-   * True if clients whose sessions are stored in this range might be connected to this node. They must be disconnected
-   * when this node's lease on the range expires.
+   * True if clients whose sessions are stored in this range might be connected to this node. They must not be served
+   * once this node's lease on the range has expired.
    */
   open: boolean
 }
@@ -42,7 +42,7 @@ interface RangeLease {
 /**
  * Tracks this node's leases. Each is granted by a range's leader, and lets the node serve the sessions stored in that
  * range for a limited time.
- * If a lease is not renewed, the node starts disconnecting those clients `closeMs` before the expiry. The leader starts
+ * If a lease is not renewed, the node stops serving those clients `closeMs` before the expiry. The leader starts
  * rejecting the node's requests only after the expiry, so a rejected node is never still serving.
  * Once any leader rejects it, the node closes all its sessions and takes a new incarnation number. It acknowledges no
  * client request until it has registered its sessions and subscriptions again.
@@ -135,7 +135,7 @@ export class NodeHolder {
   }
 
   /**
-   * Returns the earliest time at which this node must disconnect clients unless its lease to serve them is renewed.
+   * Returns the earliest time at which this node must stop serving clients unless its lease to serve them is renewed.
    * Returns Infinity if no connection is open.
    */
   endsMs(): number {
@@ -213,7 +213,7 @@ export class NodeHolder {
 
   /**
    * Drops this node's leases after a clock stall, such as a machine suspend, because they may have expired unnoticed.
-   * Returns the ids of the ranges whose clients this node must now disconnect.
+   * Returns the ids of the ranges whose clients this node must stop serving.
    */
   clockStalled(): string[] {
     for (const held of this.#ranges.values()) held.requests.forget()

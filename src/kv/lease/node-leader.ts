@@ -22,7 +22,7 @@ interface Tracked {
  * Grants nodes leases to serve the persistent sessions stored in one range. It runs on the range's leader, for one Raft
  * term.
  *
- * A node is fenced once all its leases have expired on the leader's clock, by which time it has closed the affected
+ * A node is fenced once all its leases have expired on the leader's clock, by which time it has suspended the affected
  * connections. A restarted node's previous incarnation is fenced immediately. Fencing marks the node's sessions as
  * offline, publishes their wills and removes the node's subscription routes.
  *

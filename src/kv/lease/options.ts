@@ -13,8 +13,8 @@ export interface LeaseOptions {
   /** The interval in ms at which a lease holder renews its lease. */
   renewMs: number
   /**
-   * A node stops relying on its lease this many ms before the lease expires. That leaves it time to close the client
-   * connections that it may serve only while it holds the lease.
+   * A node stops relying on its lease this many ms before the lease expires. If it is cut off, that leaves it time to
+   * close the client connections that depend on the lease.
    */
   closeMs: number
   /**
@@ -31,8 +31,8 @@ export const MATCH_LEASE: LeaseOptions = { leaseMs: 1_500, renewMs: 500, closeMs
 
 /**
  * The timing of the lease that lets a node serve the persistent sessions stored in one range. If the range's leader
- * crashes, a new one is elected within 5 s. The lease lasts longer than that, so the crash does not force the node to
- * close client connections. Session takeover uses shorter deadlines, which are in `takeover.ts`.
+ * crashes, a new one is elected within 5 s. The lease lasts longer than that, so that only a node that has failed is
+ * fenced. Session takeover uses shorter deadlines, which are in `takeover.ts`.
  */
 export const NODE_LEASE: LeaseOptions = {
   leaseMs: 10_000,

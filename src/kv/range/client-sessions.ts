@@ -13,7 +13,7 @@ export interface ResponseCodec {
 export interface StreamLimits {
   /**
    * Maximum number of responses that are cached for the retries of one client command stream. The oldest are evicted
-   * first. The default, 65,536, is the most commands that a client may have in flight.
+   * first. The default, 65,536, is more commands than fit into a client's window.
    */
   answersMax: number
   /**

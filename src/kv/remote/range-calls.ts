@@ -1,6 +1,7 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { NodeId } from '../../base/ids.ts'
 import { CHANNEL, type IncomingCall, type Peers, type RequestChannel } from '../../rpc/index.ts'
+import { HOLD_MS } from '../client/client.ts'
 import type { BatchCallback, CommandBatch, QueryCallback, QueryRequest, RangeTransport } from '../client/transport.ts'
 import { createFrameReader } from '../raft/frame-bytes.ts'
 import type { ResponseCodec } from '../range/client-sessions.ts'
@@ -37,12 +38,6 @@ const QUERY: RequestChannel<Uint8Array, Uint8Array> = {
   request: BYTES,
   answer: BYTES,
 }
-
-/**
- * Timeout of an RPC to a range on another node. The caller resends after one second without a response, so a much later
- * response is useless.
- */
-const CALL_MS_MAX = 10_000
 
 type AnyTransport = RangeTransport<unknown, unknown, unknown, unknown>
 
@@ -147,7 +142,7 @@ export class RangeCalls {
       return
     }
     const waiting = this.#waitingFor(store)
-    const options = { deadlineMs: CALL_MS_MAX }
+    const options = { deadlineMs: HOLD_MS }
     const pending = this.#peers.request(store as NodeId, channel, frame, options, (error, bytes) => {
       if (!waiting.delete(abort)) return
       if (error !== null || bytes === null) return answer(error === null ? unreadable() : asRetryable(error), null)

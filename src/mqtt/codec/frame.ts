@@ -10,6 +10,8 @@
  * Source: MQTT 5.0 section 2.1.
  */
 
+import { PACKET } from './packet-type.ts'
+
 export const FRAME_MORE = 0
 export const FRAME_READY = 1
 /** The frame is malformed: its Remaining Length field is longer than four bytes. */
@@ -113,6 +115,30 @@ export class FrameReader {
     }
     this.#chunk = Buffer.concat([this.buffer.subarray(this.start, this.end), this.#chunk.subarray(this.#at)])
     this.#at = 0
+  }
+
+  /**
+   * Removes the PINGREQ packets from the unread input, and returns their number. All other input keeps its order. The
+   * search ends at a DISCONNECT, and at an incomplete or malformed frame.
+   */
+  takePings(): number {
+    if (!this.pending()) return 0
+    const input = Buffer.concat([this.#carry.subarray(0, this.#carried), this.#chunk.subarray(this.#at)])
+    let kept = 0
+    let at = 0
+    while (input[at] !== PACKET.DISCONNECT << 4) {
+      const body = lengthEnd(input, at, input.length)
+      const end = body > 0 ? body + lengthValue(input, at + 1, body) : Number.POSITIVE_INFINITY
+      if (end > input.length) break
+      if (input[at] !== PACKET.PINGREQ << 4 || end - at > 2) kept += input.copy(input, kept, at, end)
+      at = end
+    }
+    if (kept === at) return 0
+    this.#chunk = input.subarray(0, kept + input.copy(input, kept, at))
+    this.#at = 0
+    this.#carry = NOTHING
+    this.#carried = 0
+    return (at - kept) / 2
   }
 
   /** Finds the next frame. A failure is final: the stream has lost its framing. */

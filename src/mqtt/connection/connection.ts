@@ -59,6 +59,14 @@ const TRANSPORT_VIOLATION = /^(WS_ERR_|ERR_SSL_)/
  */
 const DISCONNECT_SEARCH_MS = 1_000
 
+/**
+ * When reads have been paused for this many periodic checks (1 s), the connection reads ahead to answer pings. During a
+ * shorter pause, a PINGRESP keeps its place behind the responses to earlier packets.
+ */
+const READ_AHEAD_AFTER_CHECKS = 4
+/** A paused connection reads ahead only while it holds fewer bytes of input than this. */
+const READ_AHEAD_BYTES_MAX = 16 * 1024
+
 const ackView = new AckView()
 
 export type ConnectionServices = Services<
@@ -111,6 +119,10 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
   #open = false
   /** Number of outstanding requests to pause reading from the client. Nothing is read while it is above 0. */
   #pauses = 0
+  /** Number of periodic checks since reads were paused, up to `READ_AHEAD_AFTER_CHECKS`. */
+  #pausedChecks = 0
+  /** True if the client's close was read ahead. It is reported once the input before it has been handled. */
+  #closeIsDeferred = false
   #parsing = false
   #pendingSubscribes = 0
   #pendingRequests = 0
@@ -184,6 +196,29 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
       this.#slow = true
       this.#services.events.report('client.slow', this.#client.tenant, this.#client.clientId, 0, { unsentBytes })
     }
+  }
+
+  /**
+   * Answers the pings of a client whose reads have been paused for long, so that it does not take a slow broker for a
+   * dead one. Called periodically.
+   */
+  answerPings(): void {
+    if (this.#pauses === 0 || !this.#open || this.#transportClosed) return
+    if (this.#pausedChecks < READ_AHEAD_AFTER_CHECKS && ++this.#pausedChecks < READ_AHEAD_AFTER_CHECKS) return
+    const { output } = this
+    const { clock, events, inbox } = this.#services
+    inbox.lease.check(clock.monotonic())
+    if (!this.#open) return
+    const mayWrite = output.writtenBytes > 0 && output.unsentBytes === 0
+    const pings = mayWrite && (!output.suspended || inbox.lease.answersPings) ? this.#reader.takePings() : 0
+    if (pings > 0) {
+      const responses = Buffer.allocUnsafe(2 * pings)
+      for (let at = 0; at < responses.length; at = writePingresp(responses, at)) {
+        events.report('client.pinged', this.#client.tenant, this.#client.clientId, 0, {})
+      }
+      output.writeAhead(responses)
+    }
+    if (this.#reader.bufferedBytes < READ_AHEAD_BYTES_MAX) this.#transport.resume()
   }
 
   /** Writes all buffered output to the socket, ignoring the rate limit. This is the first step of closing. */
@@ -263,13 +298,16 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
   }
 
   pause(): void {
-    if (this.#pauses++ === 0) this.#transport.pause()
+    if (this.#pauses++ > 0) return
+    this.#transport.pause()
+    this.output.endIdle()
   }
 
   resume(): void {
     if (this.#client.session.state === 'closed' || --this.#pauses > 0) return
     this.#client.onActivity(this.#services.clock.monotonic())
-    this.#transport.resume()
+    this.#pausedChecks = 0
+    if (!this.#transportClosed) this.#transport.resume()
     if (!this.#parsing) this.#parse()
   }
 
@@ -338,7 +376,10 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
     if (nowMs >= lease.untilMs) lease.check(nowMs)
     if (!this.#hasInput && !this.#mayBeConnect(chunk)) return
     this.#reader.push(chunk)
-    if (this.#pauses > 0) return this.#reader.retain()
+    if (this.#pauses > 0) {
+      if (this.#reader.bufferedBytes >= READ_AHEAD_BYTES_MAX) this.#transport.pause()
+      return this.#reader.retain()
+    }
     const { readScheduler } = this.#services
     readScheduler.begin()
     // Postpone parsing if the event loop is too busy. CONNECTs are scheduled separately from other packets, because
@@ -354,6 +395,10 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
 
   #onClose(error: NodeJS.ErrnoException | null): void {
     this.#transportClosed = true
+    if (this.#open && this.#pausedChecks === READ_AHEAD_AFTER_CHECKS && error === null) {
+      this.#closeIsDeferred = true
+      return
+    }
     const code = String(error?.code)
     if (!TRANSPORT_VIOLATION.test(code)) return this.#client.onTransportClosed()
     this.#client.onTransportClosed(`The client sent invalid WebSocket or TLS data: ${code}`)
@@ -406,6 +451,7 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
     this.#inbound?.endRun()
     if (this.#pauses > 0) reader.retain()
     this.#services.flushQueue.flushIfFull()
+    if (this.#closeIsDeferred && this.#pauses === 0) this.#client.onTransportClosed()
   }
 
   /**

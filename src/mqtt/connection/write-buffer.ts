@@ -200,6 +200,28 @@ export class WriteBuffer {
     if (!isSuspended) this.#addPending(0)
   }
 
+  /** Makes the connection sweep check the client again. */
+  endIdle(): void {
+    if (this.idleClient === null) return
+    this.idleClient.idleUntilMs = 0
+    this.idleClient = null
+  }
+
+  get suspended(): boolean {
+    return this.#suspended
+  }
+
+  /**
+   * Writes whole packets ahead of the buffered output, even while that is suspended or held back. The caller must make
+   * sure that the CONNACK has been written.
+   */
+  writeAhead(packets: Buffer): void {
+    this.writtenBytes += packets.length
+    this.traffic.bytesWritten += packets.length
+    this.sink.write(packets)
+    this.#readUnsent()
+  }
+
   /**
    * Prepares a suspended connection for its final DISCONNECT: drops the buffered output and allows writing again. Does
    * nothing if writing is not suspended.
@@ -269,9 +291,7 @@ export class WriteBuffer {
     this.#queue.pendingBytes += size
     if (this.queued) return
     this.#queue.add(this)
-    if (this.idleClient === null) return
-    this.idleClient.idleUntilMs = 0
-    this.idleClient = null
+    this.endIdle()
   }
 
   #unshare(): void {

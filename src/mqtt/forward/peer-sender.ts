@@ -10,6 +10,7 @@ import type { TenantId } from '../../base/ids.ts'
 import type { Message, QoS } from '../../base/message.ts'
 import type { DropReason } from '../../events/index.ts'
 import type { GroupKey } from '../../inbox/index.ts'
+import { HOLD_MS } from '../../kv/client/client.ts'
 import type { SendResult } from '../../rpc/index.ts'
 import type { ProtocolVersion } from '../codec/index.ts'
 import { Publication } from '../routing/publication.ts'
@@ -48,7 +49,7 @@ export const NODE_LIMITS: NodeLimits = {
   qos0BytesMax: 8 * 1024 * 1024,
   heldBytesMax: 24 * 1024 * 1024,
   waitingBytesMax: 64 * 1024 * 1024,
-  waitMsMax: 10_000,
+  waitMsMax: HOLD_MS,
 }
 
 /** What a {@link PeerSender} needs from its environment: the link to the target node, a clock and callbacks. */
@@ -79,7 +80,9 @@ export interface NodeLink {
 /**
  * The state of a node to which messages are forwarded.
  * - `unknown`: its address is not known yet, so QoS 1 and 2 messages wait.
- * - `gone`: it is dead or has left, so it has no subscribers and publishers do not wait for it.
+ * - `gone`: gossip has declared it dead, or it has left, so publishers do not wait for it. It may only be stalled, so the
+ *   link still buffers QoS 1 and 2 messages for its subscribers, until it is fenced and loses its routes. Messages of
+ *   shared subscriptions go to other members instead.
  */
 export type NodeState = 'unknown' | 'joined' | 'gone'
 
@@ -93,6 +96,9 @@ interface Waiting {
 
 /** Estimated memory overhead in bytes of each message that waits to be forwarded to another node. */
 const WAITING_BYTES = 200
+
+/** Maximum wait in ms for a node whose address is unknown. It is short, because another node may know the address. */
+const UNKNOWN_NODE_MS_MAX = 10_000
 
 const scratch = new Publication()
 
@@ -162,8 +168,10 @@ export class PeerSender {
       !this.#hasCapacity(size, this.#limits.heldBytesMax)
     ) {
       if (this.state !== 'gone') return 'full'
-      this.#drop(topic, publication.qos, 1)
-      return 'dropped'
+      if (topic.names.group !== null || !this.#hasCapacity(size, this.#limits.heldBytesMax)) {
+        this.#drop(topic, publication.qos, 1)
+        return 'dropped'
+      }
     }
     this.#makeSpace(size)
     this.#batch.add(topic, publication, publication.redirected)
@@ -197,6 +205,7 @@ export class PeerSender {
   flush(): void {
     this.#flushScheduled = false
     if (!this.#batch.empty) this.#handOver()
+    if (this.state === 'gone') this.#batch.freeBuffer()
   }
 
   /**
@@ -206,8 +215,9 @@ export class PeerSender {
   tick(nowMs: number): void {
     this.#retryUnsent()
     if (this.state === 'joined') this.#admit()
+    const waitMsMax = Math.min(this.#limits.waitMsMax, this.state === 'joined' ? HOLD_MS : UNKNOWN_NODE_MS_MAX)
     for (let first = this.#waiting.peek(); first !== undefined; first = this.#waiting.peek()) {
-      if (nowMs - first.sinceMs < this.#limits.waitMsMax) break
+      if (nowMs - first.sinceMs < waitMsMax) break
       this.#shift(first, this.#refuse(first.topic, first.message.qos))
     }
   }
@@ -269,7 +279,7 @@ export class PeerSender {
     if (this.#unsent.length > 0) this.#retryUnsent()
     const result = this.#unsent.length > 0 ? 'buffer-full' : this.#link.send(batch)
     if (result === 'accepted') return
-    if (result === 'buffer-full' || result === 'unknown-peer') {
+    if (this.state !== 'gone' && (result === 'buffer-full' || result === 'unknown-peer')) {
       // The batch cannot be sent now: the connection to the target node is full of other traffic, or that node is about
       // to rejoin the cluster. Keep the batch for a retry, because its messages were already accepted from their
       // publishers.

@@ -215,7 +215,8 @@ export class SessionDriver implements SessionHandler, AttachingClient {
 
   markIdle(): void {
     const { output } = this.#connection
-    if (output.queued) return
+    // A paused connection stays in the sweep, which answers its pings.
+    if (output.queued || this.#connection.paused) return
     this.idleUntilMs = this.deadlineMs
     output.idleClient = this
   }
@@ -303,6 +304,7 @@ export class SessionDriver implements SessionHandler, AttachingClient {
 
   checkOutput(): void {
     this.#connection.checkOutput()
+    this.#connection.answerPings()
   }
 
   enforceAcl(): void {

@@ -101,6 +101,12 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     this.outbound.onRoom = null
   }
 
+  /** Disconnects the client, because it could not tell otherwise that it has missed acknowledged messages. */
+  onRoutesLost(): void {
+    const reason = 'This node was treated as failed, so its subscriptions may have missed messages: reconnect'
+    void this.#client.disconnect(REASON.SERVER_SHUTTING_DOWN, reason)
+  }
+
   mayReceive(topic: string): boolean {
     if (!this.filtersDeliveries) return true
     const { permissions } = this.#client.session.identity!

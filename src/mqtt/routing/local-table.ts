@@ -248,6 +248,23 @@ export class LocalTable {
   }
 
   /**
+   * Notifies the subscribers with a QoS 1 or 2 subscription that the cluster has removed this node's routes. A QoS 0
+   * subscription has no guarantee of delivery, so its subscriber is not notified.
+   */
+  routesLost(): void {
+    const affected = new Set<Subscriber>()
+    for (const { filters, groups } of this.#tenants.values()) {
+      for (const { subscribers } of filters.values()) {
+        for (const [subscriber, { qos }] of subscribers) if (qos > 0) affected.add(subscriber)
+      }
+      for (const { members } of groups.values()) {
+        for (const { subscriber, qos } of members) if (qos > 0) affected.add(subscriber)
+      }
+    }
+    for (const subscriber of affected) subscriber.onRoutesLost?.()
+  }
+
+  /**
    * Adds all of this node's subscriptions to the cluster's routing table again. Rejects if any of them cannot be added.
    * @param first the lowest version number that the new entries of the routing table may have
    */

@@ -42,6 +42,8 @@ export interface Subscriber {
    * because the caller writes those directly to `output`.
    */
   deliver(publication: Publication, target: LocalTarget): void
+  /** Called when the cluster has removed this node's routes, so that the subscriber may have missed QoS 1 and 2 messages. */
+  onRoutesLost?(): void
   /** How many more messages the subscriber can take now. Used to choose a shared group's member. */
   credit(): number
 }

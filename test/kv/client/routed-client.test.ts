@@ -1,6 +1,7 @@
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { BrokerError, type ErrorCode } from '../../../src/base/errors.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
+import type { MutateOptions } from '../../../src/kv/client/client.ts'
 import { RangeCache } from '../../../src/kv/client/range-cache.ts'
 import { type ClientLimits, RoutedClient } from '../../../src/kv/client/routed-client.ts'
 import type { BatchCallback, CommandBatch, QueryCallback, QueryRequest } from '../../../src/kv/client/transport.ts'
@@ -29,7 +30,7 @@ function setup(limits: Partial<ClientLimits> = {}, ranges = [range('r1', 1)], co
   const world = new World({ seed: 1 })
   const sent: Sent[] = []
   const requested: { store: string; request: QueryRequest<string>; answer: QueryCallback<string> }[] = []
-  const known = { ranges, majority: true }
+  const known = { ranges, majority: true, leader: null as string | null, isLeaderUnlinked: false }
   const client = new RoutedClient<string, string, string, string>({
     service: 'inbox',
     transport: {
@@ -38,6 +39,8 @@ function setup(limits: Partial<ClientLimits> = {}, ranges = [range('r1', 1)], co
       query: (store, request, answer) => void requested.push({ store, request, answer }),
       knownRanges: () => known.ranges,
       reachesMajority: () => known.majority,
+      leaderOf: () => known.leader,
+      isLeaderUnlinked: () => known.isLeaderUnlinked,
       schedule: world.defer,
     },
     incarnation: 'c',
@@ -49,13 +52,13 @@ function setup(limits: Partial<ClientLimits> = {}, ranges = [range('r1', 1)], co
     limits,
   })
   const done: string[] = []
-  const call = (word: string, deadlineMs?: number) =>
+  const call = (word: string, deadlineMs?: number, options: MutateOptions = {}) =>
     client.mutateWith(
       bytes(word[0]!),
       word,
       (error, response) =>
         void done.push(error === null ? `${word}:${response}` : `${word}!${(error as BrokerError).code}`),
-      deadlineMs === undefined ? undefined : { deadlineMs },
+      deadlineMs === undefined ? options : { deadlineMs, ...options },
     )
   /** Returns the batches sent since the last call, described as `range[previous>first] words`. */
   const takeSent = () =>
@@ -86,7 +89,9 @@ describe('when no quorum of a range is reachable', () => {
     await world.run(5_000)
     expect(done).toEqual(['a1:ok'])
     known.majority = false
-    await world.run(200)
+    await world.run(900)
+    expect(done).toEqual(['a1:ok'])
+    await world.run(300)
     await read
     expect(done.toSorted()).toEqual(['a1:ok', 'a2!NO_QUORUM', 'q!NO_QUORUM'])
     call('a3')
@@ -107,6 +112,83 @@ describe('when no quorum of a range is reachable', () => {
     }
     expect(done).toHaveLength(10)
     expect(done.every((text) => text.endsWith(':ok'))).toBe(true)
+  })
+})
+
+describe('when a range is slow', () => {
+  test('a command waits for 30 s, and is resent only a few times to a store that still leads', async () => {
+    const { world, call, takeSent, done, known } = setup()
+    known.leader = 's1'
+    call('a1')
+    await world.run(3_900)
+    expect(takeSent()).toHaveLength(1)
+    await world.run(26_000)
+    expect(takeSent().length).toBeLessThanOrEqual(3)
+    expect(done).toEqual([])
+    await world.run(300)
+    expect(done).toEqual(['a1!TIMEOUT'])
+  })
+
+  test('commands and queries follow a new leader without waiting for that backoff', async () => {
+    const { world, client, call, sent, requested, known } = setup()
+    known.leader = 's1'
+    call('a1')
+    void client.query(bytes('a'), 'q')
+    await world.run(2_000)
+    known.leader = 's2'
+    await world.run(200)
+    expect([sent, requested].map((all) => all.map(({ store }) => store).join())).toEqual(['s1,s2', 's1,s2'])
+  })
+
+  test('an independent command that times out or is cancelled fails alone, and is not resent', async () => {
+    const { world, call, takeSent, done } = setup()
+    const left = new AbortController()
+    call('a1')
+    call('b2', 300, { independent: true })
+    call('c3', 20_000, { independent: true, signal: left.signal })
+    call('a4')
+    await world.run(500)
+    left.abort()
+    takeSent()
+    await world.run(700)
+    const resent = takeSent()
+    expect(resent.map(({ shape }) => shape)).toEqual(['r1[0>1] a1', 'r1[1>4] a4'])
+    for (const each of resent) each.ok()
+    expect(done).toEqual(['b2!TIMEOUT', 'c3!CANCELLED', 'a1:ok', 'a4:ok'])
+  })
+
+  test('a quorum that is unreachable for less than a second fails nothing', async () => {
+    const { world, call, done, known } = setup()
+    call('a1')
+    for (let i = 0; i < 10; i++) {
+      known.majority = i % 2 === 0
+      await world.run(800)
+    }
+    expect(done).toEqual([])
+  })
+
+  test('calls fail after 6 s if the leader is alive but has no link to this node', async () => {
+    const { world, call, done, known } = setup()
+    known.isLeaderUnlinked = true
+    call('a1')
+    await world.run(5_900)
+    expect(done).toEqual([])
+    await world.run(400)
+    expect(done).toEqual(['a1!NO_QUORUM'])
+  })
+
+  test('thousands of refused commands are retried about once a second', async () => {
+    const { world, call, takeSent } = setup()
+    for (let i = 0; i < 4_000; i++) call('a')
+    let attempts = 0
+    for (let ms = 0; ms < 10_000; ms += 10) {
+      await world.run(10)
+      const [batch] = takeSent()
+      batch?.fail('NOT_LEADER')
+      if (batch !== undefined && ms >= 2_000) attempts++
+    }
+    expect(attempts).toBeGreaterThanOrEqual(7)
+    expect(attempts).toBeLessThanOrEqual(16)
   })
 })
 
@@ -325,31 +407,16 @@ describe('commands', () => {
     expect(takeSent()).toHaveLength(1)
   })
 
-  test('a call does not time out while its range is making progress', async () => {
-    const { world, call, takeSent, flush, done } = setup({ batchCommandsMax: 1, windowBytesMax: 1, deadlineMs: 1_000 })
-    for (let i = 0; i < 5; i++) call(`a${i}`)
-    await flush()
-    for (let i = 0; i < 4; i++) {
-      await world.run(600)
-      takeSent()[0]!.ok()
-      await flush()
-    }
-    expect(done).toEqual(['a0:ok', 'a1:ok', 'a2:ok', 'a3:ok'])
-    await world.run(1_200) // The range stops responding.
-    expect(done.at(-1)).toBe('a4!TIMEOUT')
-  })
-
   test('calling again from a timeout callback does not start additional timers', async () => {
-    const { world, client, call, known } = setup({}, [range('r1', 1, undefined, 'm'), range('r2', 1, 'm')])
-    let lookups = 0
-    Object.defineProperty(known, 'majority', { get: () => ++lookups > 0 })
+    const { world, client, call } = setup({}, [range('r1', 1, undefined, 'm'), range('r2', 1, 'm')])
+    const timers = vi.spyOn(world.clock, 'after')
     call('z1', 60_000)
     const again = () => client.mutateWith(bytes('a'), 'a', again, { deadlineMs: 200 })
     again()
     await world.run(20_000)
-    lookups = 0
+    timers.mockClear()
     await world.run(1_000)
-    expect(lookups).toBeLessThanOrEqual(11)
+    expect(timers.mock.calls.filter(([ms]) => ms === 100).length).toBeLessThanOrEqual(11)
   })
 
   test('close fails pending calls', async () => {

@@ -173,7 +173,7 @@ export class NodeWorld implements MemberHooks {
   slept(member: Member): void {
     if (this.#mistake === 'sleep-unnoticed') return
     const node = this.#nodes.get(member)
-    if (node !== undefined && node.holder.clockStalled().length > 0) this.#close(node)
+    if (node !== undefined && node.holder.clockStalled().length > 0) this.#expire(node)
     this.#replicas.get(member)?.leader?.clockStalled(this.group.clock(member))
   }
 
@@ -187,7 +187,7 @@ export class NodeWorld implements MemberHooks {
     const node = this.#nodes.get(member)
     if (node !== undefined) {
       const { requests, close } = node.holder.tick(nowMs)
-      if (close.length > 0) this.#close(node)
+      if (close.length > 0) this.#expire(node)
       for (const { request } of requests) this.#sendToReplicas(member, { request })
       return
     }
@@ -244,6 +244,11 @@ export class NodeWorld implements MemberHooks {
       if (node.open.get(message.kick) === message.connection) node.open.delete(message.kick)
       this.group.send(member, from, { closed: message.kick, connection: message.connection })
     }
+  }
+
+  /** When its lease ends, a node either closes its connections or keeps them, to resume them with the next grant. */
+  #expire(node: Node): void {
+    if (this.group.random.below(2) === 0) this.#close(node)
   }
 
   #close({ pending, open }: Node): void {

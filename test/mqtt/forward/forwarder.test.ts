@@ -250,6 +250,7 @@ describe('a node that is', () => {
     expect(a.drops).toEqual(Array.from({ length: 20 }, () => 'link-lost t t/1 q1 x1'))
     expect(a.publish('t/1', 'y', { qos: 1 })).toEqual(['ok 1'])
     expect(a.publish('t/1', 'y')).toEqual(['ok 1'])
+    nodes.run(10)
     expect(a.drops).toHaveLength(22)
   })
 

@@ -175,6 +175,10 @@ test('publishers do not wait for a dead node, and the node may rejoin', () => {
   expect([send(1), broker.busy, broker.heldBytes]).toEqual(['dropped', false, 0])
   link.result = 'accepted'
   link.buffered = 0
+  // The node may only be stalled, so the link takes QoS 1 and 2 messages while it has space.
+  expect([send(0), send(1)]).toEqual(['dropped', 'accepted'])
+  broker.flush()
+  expect(link.batches.at(-1)).toBe('1')
   broker.joined()
   expect(send(1)).toBe('accepted')
 })
