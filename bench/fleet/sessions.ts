@@ -12,9 +12,10 @@ import { removeDirectory, temporaryDirectory } from '../brokers/index.ts'
 import { LocalCluster } from '../cluster/local-cluster.ts'
 import { until } from '../cluster/until.ts'
 import { formatNumber, table } from '../report.ts'
+import { checkSessions, untilRoutes } from './check-sessions.ts'
 import { fleetSpec } from './devices.ts'
+import { fillDirectory } from './fill.ts'
 import { COLLECT_ON_SIGNAL, liveBytes } from './heap.ts'
-import { checkSessions, fillDirectory } from './stored-sessions.ts'
 import { inboxLeader, restartAll } from './storm.ts'
 import { runTrials, type TrialEvent, type TrialOptions, type TrialsResult, trialsText } from './trials.ts'
 import { killAndTimeWill } from './will-probe.ts'
@@ -94,11 +95,16 @@ async function measure(cluster: LocalCluster, options: SessionsOptions): Promise
     log(JSON.stringify(steps.at(-1)))
     await checkSessions(cluster, devices, sessions)
   }
+  const untilLoaded = () => untilRoutes(cluster, sessions, options.limit)
   const grow = async (nodes: number) => {
     await cluster.grow(nodes)
-    await untilBalanced(cluster, options.limit)
+    await untilReplicated(cluster, options.limit)
+    await untilLoaded()
   }
-  await record('start one node', cluster.readyMs, cluster.cpuMicros())
+  const readyAtMs = performance.now()
+  await untilLoaded()
+  log(`ready after ${formatNumber(cluster.readyMs / 1000)} s`)
+  await record('start one node', cluster.replicatedMs + performance.now() - readyAtMs, cluster.cpuMicros())
   const before = { ms: performance.now(), cpuMicros: cluster.cpuMicros() }
   await grow(3)
   await record('grow to three nodes', performance.now() - before.ms, cluster.cpuMicros() - before.cpuMicros)
@@ -114,7 +120,7 @@ async function measure(cluster: LocalCluster, options: SessionsOptions): Promise
   }
   const startKilled = async () => {
     for (const node of cluster.nodes) if (!cluster.running.includes(node)) cluster.relaunch(node)
-    await cluster.untilReady()
+    await untilLoaded()
   }
   const events: TrialEvent[] = [
     ['kill -9 of a node', kill],
@@ -130,8 +136,8 @@ async function measure(cluster: LocalCluster, options: SessionsOptions): Promise
   return { steps, traffic: { ...traffic, willSeconds: await will } }
 }
 
-/** Waits until every range has three voters, and the balancers have nothing left to do. */
-function untilBalanced(cluster: LocalCluster, secondsMax: number): Promise<void> {
+/** Waits until every range has three voters, and the balancers have no pending change. */
+function untilReplicated(cluster: LocalCluster, secondsMax: number): Promise<void> {
   const { host, apiPort } = cluster.target
   const isBalanced = async () => {
     await delay(STATUS_POLL_MS)
