@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs'
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { type CostOptions, costText, measureCosts } from './cost.ts'
-import { type SessionsOptions, sessionsText, storedSessions } from './sessions.ts'
+import { SESSION_TRIALS, type SessionsOptions, sessionsText, storedSessions } from './sessions.ts'
 import { FAULTS, type StormOptions, storm } from './storm.ts'
 import { hasPassed, trialsText } from './trials.ts'
 
@@ -55,6 +55,14 @@ export function fleetCommands(program: Command): void {
       2000,
     )
     .option('--interval <seconds>', 'time between the messages of a device', atLeast(1), 4)
+    .addOption(
+      new Option(
+        '--trials <names...>',
+        'in order: kill -9 and start of one node, adding a node, kill -9 and start of all',
+      )
+        .choices(SESSION_TRIALS)
+        .default(SESSION_TRIALS),
+    )
     .option('--keep <directory>', 'keep the filled data directory here, and reuse it; its sessions expire after a week')
     .option('--fill-only', 'fill the directory for --keep, and measure nothing')
     .action(async (options: SessionsOptions & Output) => {

@@ -20,7 +20,11 @@ import { inboxLeader, restartAll } from './storm.ts'
 import { runTrials, type TrialEvent, type TrialOptions, type TrialsResult, trialsText } from './trials.ts'
 import { killAndTimeWill } from './will-probe.ts'
 
+export const SESSION_TRIALS = ['kill', 'add', 'restart'] as const
+type SessionTrial = (typeof SESSION_TRIALS)[number]
+
 export interface SessionsOptions extends TrialOptions {
+  trials: SessionTrial[]
   sessions: number
   /** The sessions that resume. With 0, only the steps without traffic run. */
   devices: number
@@ -46,7 +50,7 @@ interface Step {
 export interface SessionsResult {
   steps: Step[]
   /** `willSeconds` is the time from the kill to the will of a client that does not return. */
-  traffic: (TrialsResult & { willSeconds: number }) | null
+  traffic: (TrialsResult & { willSeconds: number | null }) | null
 }
 
 const MIB = 2 ** 20
@@ -112,7 +116,7 @@ async function measure(cluster: LocalCluster, options: SessionsOptions): Promise
 
   const arrivalSeconds = Math.ceil(devices / ARRIVALS_PER_SECOND)
   const spec = fleetSpec(cluster.nodes, { devices, arrivalSeconds, intervalSeconds: options.interval })
-  let will = Promise.resolve(0)
+  let will: Promise<number | null> = Promise.resolve(null)
   const kill = async () => {
     const node = await inboxLeader(cluster)
     will = killAndTimeWill(cluster, node, options.limit)
@@ -122,13 +126,16 @@ async function measure(cluster: LocalCluster, options: SessionsOptions): Promise
     for (const node of cluster.nodes) if (!cluster.running.includes(node)) cluster.relaunch(node)
     await untilLoaded()
   }
-  const events: TrialEvent[] = [
-    ['kill -9 of a node', kill],
-    ['wait for its wills', () => will],
-    ['start it again', startKilled],
-    restartAll(cluster),
-    ['add a node', () => grow(4)],
-  ]
+  const eventsOf: Record<SessionTrial, TrialEvent[]> = {
+    kill: [
+      ['kill -9 of a node', kill],
+      ['wait for its wills', async () => await will],
+      ['start it again', startKilled],
+    ],
+    add: [['add a node', () => grow(cluster.nodes.length + 1)]],
+    restart: [restartAll(cluster)],
+  }
+  const events = options.trials.flatMap((trial) => eventsOf[trial])
   const traffic = await runTrials(cluster, spec, events, options)
   const { resumed, arrivals } = traffic.fleet
   if (resumed < arrivals) throw new Error(`${arrivals - resumed} of ${arrivals} arrivals did not find their session`)
@@ -156,6 +163,7 @@ export function sessionsText({ steps, traffic }: SessionsResult): string {
   const rows = steps.map(({ name, ...values }) => [name, ...Object.values(values).map(formatNumber)])
   const head = ['without traffic', 'seconds', 'CPU seconds', 'resident MiB', 'live heap MiB', 'disk MiB']
   if (traffic === null) return table(head, rows)
+  if (traffic.willSeconds === null) return [table(head, rows), trialsText(traffic)].join('\n\n')
   const will = `The will of a client that did not return arrived ${formatNumber(traffic.willSeconds)} s after the kill.`
   return [table(head, rows), trialsText(traffic), will].join('\n\n')
 }
