@@ -16,7 +16,8 @@ export function openFilesMax(): number {
 /**
  * Caps the connection limit so that clients cannot use up the file descriptors that the store needs. If the open file
  * limit is low, clients get half of the descriptors.
+ * @param processes the number of processes that share the clients, each with its own limit of `filesMax`
  */
-export function connectionsWithin(filesMax: number, connectionsMax: number): number {
-  return Math.min(connectionsMax, Math.max(filesMax - FILES_RESERVED, Math.floor(filesMax / 2)))
+export function connectionsWithin(filesMax: number, connectionsMax: number, processes = 1): number {
+  return Math.min(connectionsMax, processes * Math.max(filesMax - FILES_RESERVED, Math.floor(filesMax / 2)))
 }

@@ -23,7 +23,7 @@ export function mqttOptions(config: Config): MqttOptions {
       .map(([name, listener]) => ({ name, ...listener })),
     packetBytesMax: limits.packetBytesMax,
     connectTimeoutMs: limits.connectTimeoutSeconds * 1000,
-    connectionsMax: connectionsWithin(openFilesMax(), limits.connectionsMax),
+    connectionsMax: connectionsWithin(openFilesMax(), limits.connectionsMax, config.node.workers),
     connectionRatePerSecond: limits.connectionRatePerSecond,
     handshakesMax: limits.handshakesMax,
     tlsProcesses: { program: tlsProgram, processesMax: limits.tlsProcessesMax },

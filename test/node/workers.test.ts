@@ -7,6 +7,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { connectAsync, type IClientOptions, MqttClient } from 'mqtt'
 import { afterAll, expect, onTestFinished, test, vi } from 'vitest'
+import { encodeConnect } from '../../src/loadgen/codec.ts'
 import { childrenOf, rssMib } from '../../src/loadgen/proc.ts'
 import { builtMain } from '../build.ts'
 import { ANY_PORTS, type CliProcess, spawnCli } from '../cli/run-cli.ts'
@@ -25,12 +26,15 @@ afterAll(async () => {
   rmSync(directory, { recursive: true, force: true })
 })
 
-async function startNode(name: string, workers: number, more: string[] = []) {
+async function startNode(name: string, workers: number, more: string[] = [], prefix: string[] = []) {
   const data = join(directory, name)
   const settings = [`node.name=${name}`, `node.data=${data}`, `node.workers=${workers}`, ...more]
   const file = join(directory, `${name}.yml`)
   if (!existsSync(file)) writeFileSync(file, 'log: { level: info }\n')
-  const cli = await spawnCli(['start', '--config', file, ...ANY_PORTS, ...settings.flatMap((each) => ['--set', each])])
+  const cli = await spawnCli(
+    ['start', '--config', file, ...ANY_PORTS, ...settings.flatMap((each) => ['--set', each])],
+    { prefix },
+  )
   running.push(cli)
   await vi.waitFor(() => expect(cli.stdout + cli.stderr).toMatch(/^ready /m), WAIT)
   const address = (listener: string) => new RegExp(`^listening {2}${listener} \\S+ (\\S+)$`, 'm').exec(cli.stdout)![1]!
@@ -262,4 +266,22 @@ test('startBroker runs workers, and leaves no process when it stops', async () =
     console.log('stopped', children().length)`
   const { stdout } = await promisify(execFile)(process.execPath, ['--input-type=module', '--eval', program])
   expect(stdout).toBe('received 2\nstopped 0\n')
+})
+
+test('each worker adds its own open file limit to the connections of the node', async () => {
+  // Half of a low limit is for clients, so each process takes 150.
+  const node = await startNode('files', 2, [], ['prlimit', '--nofile=300'])
+  const port = Number(node.address('tcp').split(':').at(-1))
+  const isAccepted = (i: number) =>
+    new Promise<boolean>((resolve) => {
+      const socket = connect(port, '127.0.0.1').on('error', () => {})
+      onTestFinished(() => void socket.destroy())
+      socket.on('data', (connack) => resolve(connack[3] === 0)).on('close', () => resolve(false))
+      socket.write(encodeConnect({ version: 4, clientId: `f${i}`, clean: true }))
+    })
+  const accepted: boolean[] = []
+  for (let first = 0; first < 350; first += 50) {
+    accepted.push(...(await Promise.all(Array.from({ length: 50 }, (_, i) => isAccepted(first + i)))))
+  }
+  expect(accepted).toEqual([...Array(300).fill(true), ...Array(50).fill(false)])
 })

@@ -18,9 +18,10 @@ export interface AcceptedConnection {
 export type Handoff =
   /**
    * The mode of the listeners in a node's main process. They bind the ports, accept connections and apply the
-   * connection limits. `dispatch` then chooses the process that serves each connection.
+   * connection limits. `dispatch` then chooses the process that serves each connection. `isFull` gets the node's open
+   * connections, and returns true if those that are still in this process leave it no file descriptor for another.
    */
-  | { role: 'accepts'; dispatch(connection: AcceptedConnection): void }
+  | { role: 'accepts'; dispatch(connection: AcceptedConnection): void; isFull(open: number): boolean }
   /**
    * Used in a worker process. Its listeners bind no port, and receive accepted connections through `adopt`. `released`
    * is called when such a connection closes.

@@ -278,8 +278,9 @@ export class OpenListener implements Listener {
 
   /** Applies the connection limits. Returns true if the socket is accepted and now counts as open. */
   #admit(client: Handle | Socket): boolean {
-    const { admission, clock } = this.#context
-    const isNodeFull = admission.open >= admission.connectionsMax
+    const { admission, clock, handoff } = this.#context
+    const isNodeFull =
+      admission.open >= admission.connectionsMax || (handoff?.role === 'accepts' && handoff.isFull(admission.open))
     if (isNodeFull || this.counters.open >= (this.#connectionsMax ?? Infinity)) {
       this.counters.refusedConnections++
       const reason = isNodeFull

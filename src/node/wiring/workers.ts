@@ -10,6 +10,7 @@ import type { Config } from '../../config/index.ts'
 import type { Handoff, MqttOptions, MqttServer } from '../../mqtt/index.ts'
 import type { Listener } from '../../mqtt/listener/contract.ts'
 import type { ServingContext, WorkerControl } from '../contract.ts'
+import { connectionsWithin, openFilesMax } from '../fd-limit.ts'
 import { mqttOptions, workerProgram } from '../options.ts'
 import { forgetWorker, retiredWorkers, retireWorker, retireWorkers } from '../workers/directories.ts'
 import type { WorkerReport } from '../workers/messages.ts'
@@ -65,6 +66,7 @@ export function openWorkers(
     node: hostId,
     version,
     dataPath,
+    connectionsPerProcessMax: connectionsWithin(openFilesMax(), Number.POSITIVE_INFINITY),
     seed: () => (cluster.underlay.cluster?.founding === false ? cluster.addresses.gossip : null),
     retire: (index) => {
       retireWorker(dataPath, index)
@@ -73,7 +75,12 @@ export function openWorkers(
     clock,
     log,
   })
-  return { pool, handoff: { role: 'accepts', dispatch: (connection) => pool.dispatch(connection) }, retired }
+  const handoff: Handoff = {
+    role: 'accepts',
+    dispatch: (connection) => pool.dispatch(connection),
+    isFull: (open) => pool.isMainFull(open),
+  }
+  return { pool, handoff, retired }
 }
 
 export interface WorkerParts extends NodeParts {

@@ -43,6 +43,8 @@ export interface WorkerPoolOptions {
   node: NodeId
   version: string
   dataPath: string
+  /** The connections that the open file limit allows in the main process, and in each worker. */
+  connectionsPerProcessMax: number
   /** Returns the gossip address through which a worker joins, or null while there is no cluster to join. */
   seed(): string | null
   /** Deletes a worker's data directory, and has the worker's node id removed from the cluster. */
@@ -115,6 +117,13 @@ export class WorkerPool {
     this.#poll()
   }
 
+  /** Whether the main process holds as many of the node's `open` connections as its open file limit allows. */
+  isMainFull(open: number): boolean {
+    let held = open
+    for (const { process } of this.workers) if (process !== null) held -= process.load - process.queued
+    return held >= this.#options.connectionsPerProcessMax
+  }
+
   /** The main process serves a connection itself if no worker can take it. */
   dispatch(connection: AcceptedConnection): void {
     if (this.#waiting !== null && this.#waiting.length < WAITING_MAX) return void this.#waiting.push(connection)
@@ -172,6 +181,7 @@ export class WorkerPool {
     for (let i = 0; i < this.workers.length; i++) {
       const { process } = this.workers[(first + i) % this.workers.length]!
       if (!process?.report?.started || process.queued >= QUEUED_MAX) continue
+      if (process.load >= this.#options.connectionsPerProcessMax) continue
       if (best === null || (penaltyOf(process) - penaltyOf(best) || process.load - best.load) < 0) best = process
     }
     return best
