@@ -1,5 +1,6 @@
+import { asBuffer } from '../../../base/binary.ts'
 import { SLAB_PART_BYTES_MAX, Slab } from '../../../base/slab.ts'
-import { equalKeys, hashOfKey, within } from '../bytes.ts'
+import { hashOfKey, within } from '../bytes.ts'
 import type { Batch, Family, Write } from '../engine.ts'
 
 // Hot path: a RocksDB get takes 7 to 12 us, and a hit in this read cache 0.3 us. Keeping the cache up to date adds 0.3
@@ -34,7 +35,9 @@ const RANGES_MAX = 64
 const SPARE_BYTES_MAX = 1024
 
 interface Entry {
-  key: Uint8Array
+  /** The key, with one character per byte. A string takes a third of the memory of a byte array. */
+  readonly key: string
+  readonly hash: number
   /** The cached value, or undefined if the key is known not to exist. */
   value: Uint8Array | undefined
   /**
@@ -138,7 +141,7 @@ export class FamilyCache {
       entry.range = this.#range
       return entry
     }
-    this.#evict(hash, entry)
+    this.#evict(entry)
     return undefined
   }
 
@@ -174,7 +177,7 @@ export class FamilyCache {
         entry.value = entry.next && this.#retain(entry.next)
         entry.range = this.#range
         entry.changing = false
-      } else this.#evict(hashOfKey(entry.key), entry)
+      } else this.#evict(entry)
       entry.next = undefined
     }
     this.#rotate()
@@ -185,9 +188,9 @@ export class FamilyCache {
 
   #get(hash: number, key: Uint8Array): Entry | undefined {
     const young = this.#young.get(hash)
-    if (young !== undefined) return equalKeys(young.key, key) ? young : undefined
+    if (young !== undefined) return hasKey(young, key) ? young : undefined
     const entry = this.#old.get(hash)
-    if (entry === undefined || !equalKeys(entry.key, key)) return undefined
+    if (entry === undefined || !hasKey(entry, key)) return undefined
     this.#old.delete(hash)
     this.#enter(hash, entry)
     return entry
@@ -195,23 +198,29 @@ export class FamilyCache {
 
   #add(hash: number, key: Uint8Array, value: Uint8Array | undefined): void {
     this.#old.delete(hash)
-    this.#enter(hash, { key, value, range: this.#range, changing: false, next: undefined })
+    this.#enter(hash, {
+      key: asBuffer(key).toString('latin1'),
+      hash,
+      value,
+      range: this.#range,
+      changing: false,
+      next: undefined,
+    })
   }
 
   /**
-   * Marks a cache entry as recently used, by putting it in the cache's young generation. A key or value that is a slice
+   * Marks a cache entry as recently used, by putting it in the cache's young generation. A value that is a slice
    * of a larger buffer is copied, so that the buffer can be freed.
    */
   #enter(hash: number, entry: Entry): void {
-    entry.key = this.#retain(entry.key)
     entry.value &&= this.#retain(entry.value)
-    this.#youngBytes += ENTRY_BYTES
+    this.#youngBytes += ENTRY_BYTES + entry.key.length
     this.#young.set(hash, entry)
     this.#rotate()
   }
 
   /**
-   * Prepares a key or value for storage in the read cache: counts its size, and returns a copy if the original would
+   * Prepares a value for storage in the read cache: counts its size, and returns a copy if the original would
    * keep a larger buffer alive.
    */
   #retain(bytes: Uint8Array): Uint8Array {
@@ -231,8 +240,15 @@ export class FamilyCache {
     this.#youngBytes = 0
   }
 
-  #evict(hash: number, entry: Entry): void {
+  #evict(entry: Entry): void {
+    const { hash } = entry
     if (this.#young.get(hash) === entry) this.#young.delete(hash)
     else if (this.#old.get(hash) === entry) this.#old.delete(hash)
   }
+}
+
+function hasKey({ key: text }: Entry, key: Uint8Array): boolean {
+  if (text.length !== key.length) return false
+  for (let i = 0; i < key.length; i++) if (text.charCodeAt(i) !== key[i]) return false
+  return true
 }
