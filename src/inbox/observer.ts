@@ -289,6 +289,7 @@ export class InboxObserver implements RangeObserver<Effect> {
       case 'attached': {
         const feed = this.feeds.get(effect.name)
         if (feed !== undefined && displaces(effect, feed.owner)) feed.lost('taken-over')
+        else if (feed?.owner.connection === effect.connection) feed.attachApplied()
         const gate = this.members.get(effect.name)
         if (gate !== undefined && displaces(effect, gate.owner)) gate.lost('taken-over')
         return

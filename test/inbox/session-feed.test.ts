@@ -37,6 +37,7 @@ function feedOn(ranges: object): { feed: SessionFeed; client: Client } {
   const host = {
     ranges: { leader: () => 'n1', ...ranges },
     listen: (each: SessionFeed) => each.resync(),
+    options: { node: 'n2' },
     reserve: () => true,
     release: () => {},
     nowMs: () => 0,
@@ -132,4 +133,22 @@ test('late entries of an earlier session are not sent, and do not hide entries o
   feed.grown({ ...old, incarnation: owner.incarnation - 1, entry: { ...old.entry, message: message('old') } })
   feed.grown({ ...fresh(1), incarnation: owner.incarnation })
   await expect.poll(() => client.seen).toEqual(['1'])
+})
+
+test.each([
+  ['the local replica applies the attach', (feed: SessionFeed) => feed.attachApplied(), true],
+  ['the next tick, and then queries the leader', (feed: SessionFeed) => feed.tick(), false],
+])('a new feed on a lagging replica waits until %s', async (_name, endWait, isLocal) => {
+  const reads: boolean[] = []
+  const state = { type: 'feed', head: 1, tail: 0, window: 64, sentUpTo: 0, messagesMax: 1_000, queueQos0: false }
+  const query = async (_key: Uint8Array, _query: Query, { here }: { here: boolean }) =>
+    reads.push(here) === 1 ? 'conflict' : state
+  const { feed } = feedOn({ query })
+  feed.open()
+  await new Promise(setImmediate)
+  expect([reads, feed.isOpen]).toEqual([[true], false])
+  endWait(feed)
+  await expect.poll(() => feed.isOpen).toBe(true)
+  feed.tick()
+  expect(reads).toEqual([true, isLocal])
 })

@@ -3,6 +3,7 @@ import { afterEach, describe, expect, test, vi } from 'vitest'
 import { BrokerError } from '../../src/base/errors.ts'
 import type { InboxId } from '../../src/base/ids.ts'
 import { DistStoreClient } from '../../src/dist/store-client.ts'
+import type { QueryOptions } from '../../src/kv/client/client.ts'
 import { RoutedClient } from '../../src/kv/client/routed-client.ts'
 import { Wills } from '../../src/node/wills.ts'
 import { RetainStoreClient } from '../../src/retain/store-client.ts'
@@ -36,6 +37,8 @@ async function costOf({ world }: BrokerWorld, act: () => unknown) {
   const [commands, queries] = spies.map(({ mock }) =>
     mock.calls.map(([, request]) => (request as { type?: string }).type ?? 'route').sort(),
   )
+  const opensAtLeader = spies[1]!.mock.calls.filter(([, , options]) => (options as QueryOptions)?.here === false)
+  if (opensAtLeader.length > 0) queries!.push('open at the leader')
   for (const spy of spies) spy.mockRestore()
   return { commands, queries }
 }
@@ -65,7 +68,7 @@ test.each([1, 3])('the cost of a first arrival, a will and a resume on %i node(s
     device = await connected(it, it.machines[index % nodes]!, { ...DEVICE, filters: [FILTER] })
   }
   const online = () => it.world.resolve(device.publish('status/d', 'online', { retain: true }))
-  // A follower that has not applied the attach yet reads the queue state a second time.
+  // A follower that has not applied the attach yet reads the queue state again when it has, without the leader.
   const once = ['match', 'open']
   const queries = nodes === 1 ? once : expect.toBeOneOf([once, [...once, 'open']])
 

@@ -71,6 +71,8 @@ export class SessionFeed implements Feed, WatchingFeed {
   #sentUpTo = 0
   readonly #ahead = new Fifo<Grown>()
   #reading = false
+  /** True while the feed cannot open, because the local replica has not applied this connection's attach yet. */
+  #awaitsAttach = false
   /**
    * The session's queue may be stored in a range that another node leads. That node sends new queue entries to this
    * node, but only up to this sequence number (flow control).
@@ -133,12 +135,18 @@ export class SessionFeed implements Feed, WatchingFeed {
   resync(here = !this.remote): void {
     if (this.#state === 'closed') return
     this.#allowed = 0
+    this.#awaitsAttach = false
     const { incarnation, connection } = this.owner
     const { key } = this
     this.#scheduler.ranges.query(key, { type: 'open', key, incarnation, connection }, { here }).then(
-      (response) => (response === 'conflict' && here ? this.resync(false) : this.#opened(response)),
+      (response) => (response === 'conflict' && here ? this.#replicaLags() : this.#opened(response)),
       (error: unknown) => this.#scheduler.retry(this, () => this.resync(), error),
     )
+  }
+
+  /** Called when the local replica has applied this connection's attach. */
+  attachApplied(): void {
+    if (this.#awaitsAttach) this.resync()
   }
 
   acknowledge(sequence: number): void {
@@ -238,9 +246,10 @@ export class SessionFeed implements Feed, WatchingFeed {
 
   /**
    * Sends or retries the command that deletes a session's acknowledged queue entries. Called every 100 ms while such a
-   * command is pending.
+   * command is pending. It also ends the wait for a lagging replica.
    */
   tick(): void {
+    if (this.#awaitsAttach) this.resync(false)
     if (this.#trimFailed) {
       this.#trimFailed = false
       this.#submit(this.#trim!)
@@ -265,6 +274,17 @@ export class SessionFeed implements Feed, WatchingFeed {
     if (upTo - this.#allowed < PUSHED_ENTRIES / 2) return
     this.#allowed = upTo
     this.#scheduler.allow(this, upTo)
+  }
+
+  /**
+   * The local replica does not know this connection as the owner. A follower usually applies the attach just after the
+   * leader has responded, so a new feed waits for that until the next tick, and only then queries the leader.
+   */
+  #replicaLags(): void {
+    const { ranges, options } = this.#scheduler
+    if (this.#state !== 'opening' || ranges.leader(this.key) === options.node) return this.resync(false)
+    this.#awaitsAttach = true
+    this.#scheduler.tickLater(this)
   }
 
   #opened(response: InboxQueryResult): void {
