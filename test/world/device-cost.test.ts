@@ -132,7 +132,7 @@ describe('a resumed session that repeats its subscription', () => {
     await command('config', true)
     const device = await resume()
     const subscribed = device.subscribe(FILTER)
-    device.send({ cmd: 'unsubscribe', messageId: 99, unsubscriptions: [FILTER] })
+    void device.unsubscribe(FILTER)
     expect((await world.resolve(subscribed)).code).toBe(1)
     await world.run(1_000)
     device.line.cut()
@@ -144,7 +144,7 @@ describe('a resumed session that repeats its subscription', () => {
   test('is subscribed if an UNSUBSCRIBE precedes it immediately', async () => {
     const { world, resume, command } = await withStoredDevice()
     const device = await resume()
-    device.send({ cmd: 'unsubscribe', messageId: 99, unsubscriptions: [FILTER] })
+    void device.unsubscribe(FILTER)
     await world.resolve(device.subscribe(FILTER))
     await command('later')
     expect(device.got).toEqual(['later'])
