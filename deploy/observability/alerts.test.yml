@@ -15,6 +15,7 @@ tests:
       - { series: 'flockmq_cluster_hosts{instance="b", state="alive"}', values: 2x120 }
       - { series: 'flockmq_event_loop_delay_seconds{instance="a", quantile="0.99"}', values: 0.02x120 }
       - { series: 'flockmq_mqtt_shed_total{instance="a"}', values: 7x120 }
+      - { series: 'flockmq_mqtt_overloaded{instance="a"}', values: 0x120 }
       - { series: 'flockmq_range_leader{instance="a", range="dist-1"}', values: 1x120 }
       - { series: 'flockmq_range_leader{instance="b", range="dist-1"}', values: 0x120 }
       - { series: 'flockmq_range_halted{instance="a", range="dist-1"}', values: 0x120 }
@@ -119,6 +120,7 @@ tests:
       - { series: 'flockmq_cluster_hosts{instance="b", state="alive"}', values: 1x120 }
       - { series: 'flockmq_event_loop_delay_seconds{instance="a", quantile="0.99"}', values: 0.5x120 }
       - { series: 'flockmq_mqtt_shed_total{instance="a"}', values: 0+1x120 }
+      - { series: 'flockmq_mqtt_overloaded{instance="a"}', values: 1x120 }
       - { series: 'flockmq_range_leader{instance="a", range="dist-1"}', values: 0x120 }
       - { series: 'flockmq_range_leader{instance="b", range="dist-1"}', values: 0x120 }
       - { series: 'flockmq_range_halted{instance="a", range="dist-1"}', values: 1x120 }
@@ -161,6 +163,7 @@ tests:
           - { labels: '{alertname="FlockmqNoFailureTolerated"}', value: 1 }
           - { labels: '{alertname="FlockmqClusterSplit"}', value: 1 }
           - { labels: '{alertname="FlockmqNodeSlow"}', value: 1 }
+          - { labels: '{alertname="FlockmqNodeOverloaded"}', value: 1 }
           - { labels: '{alertname="FlockmqConnectionsShed"}', value: 1 }
           - { labels: '{alertname="FlockmqRangeWithoutLeader"}', value: 1 }
           - { labels: '{alertname="FlockmqRangeHalted"}', value: 1 }

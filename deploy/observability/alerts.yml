@@ -53,6 +53,13 @@ groups:
         annotations:
           summary: The p99 event loop delay of {{ $labels.instance }} is {{ $value | humanizeDuration }}
           do: The node has more work than one core can handle. Move clients with `flockmq rebalance`, or add a node.
+      - alert: FlockmqNodeOverloaded
+        expr: flockmq_mqtt_overloaded > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: Clients connect to {{ $labels.instance }}, or vanish from it, faster than it can handle them
+          do: The node recovers by itself. If flockmq_mqtt_admission_waiting does not fall, look for clients that reconnect in a loop, or add nodes.
       - alert: FlockmqConnectionsShed
         expr: increase(flockmq_mqtt_shed_total[10m]) > 0
         labels: { severity: warning }

@@ -4,6 +4,10 @@ import type { Clock } from './clock.ts'
 export class TaskTracker {
   readonly #work = new Set<Promise<unknown>>()
 
+  get size(): number {
+    return this.#work.size
+  }
+
   /** Tracks a background task until it finishes. The promise must never reject. */
   add(work: Promise<unknown>): void {
     this.#work.add(work)

@@ -11,6 +11,7 @@ import type { Command, Effect } from './store/command.ts'
 import { commandBytesOf } from './store/command-size.ts'
 import { type InboxCoprocessor, inboxCoprocessor } from './store/coprocessor.ts'
 import { InboxStoreClient, type InboxStoreClientOptions } from './store-client.ts'
+import { withPacedTimers } from './timer-pacing.ts'
 
 export { INBOX_SERVICE, InboxClient } from './client.ts'
 export type * from './contract.ts'
@@ -76,7 +77,8 @@ export function createInbox(
     nodeGone: (gone, incarnation) => client.nodeGone(gone, incarnation),
   })
   const { watch } = leases.leaders
-  const ranges = options.serve(inboxCoprocessor, observer, { commandBytes: commandBytesOf(), watch })
+  const coprocessor = withPacedTimers(inboxCoprocessor, () => observer.wills.size, clock)
+  const ranges = options.serve(coprocessor, observer, { commandBytes: commandBytesOf(), watch })
   const client: InboxStoreClient = new InboxStoreClient({ ...options, ranges, observer, leases })
   leases.holder.renew = (incarnation) => client.renewed(incarnation)
   return Object.assign(client, { exporter: new InboxExporter(ranges), restorer: new InboxRestorer(ranges) })

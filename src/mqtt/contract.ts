@@ -1,4 +1,5 @@
 import type { BanList, FlappingOptions } from '../auth/index.ts'
+import type { QueueingDelay } from '../base/queueing-delay.ts'
 import type { Handoff, ListenerOptions } from './listener/index.ts'
 import type { Services } from './services.ts'
 
@@ -22,6 +23,8 @@ export type MqttParts = Services<
   | 'log'
   | 'node'
 > & {
+  /** The latency of this node's proposals, to which admission control adapts. If absent, it is not considered. */
+  delay?: QueueingDelay
   /** The bans of the cluster. If absent, no client is banned. */
   bans?: BanList
   /**
@@ -42,6 +45,8 @@ export interface MqttOptions {
   packetBytesMax: number
   connectTimeoutMs: number
   connectionsMax: number
+  /** The connections that the open file limit allows in this process. Default: `connectionsMax`. */
+  processConnectionsMax?: number
   connectionRatePerSecond: number
   handshakesMax: number
   /**

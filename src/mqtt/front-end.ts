@@ -3,11 +3,14 @@ import { FlapGuard } from '../auth/index.ts'
 import { atMonotonic } from '../base/aligned-timer.ts'
 import { wallClock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
+import type { HealthReason } from '../base/health.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import { nextMultiple } from '../base/next-multiple.ts'
+import { QueueingDelay } from '../base/queueing-delay.ts'
 import { SlotList } from '../base/slot-list.ts'
 import type { TenantSettings } from '../plugin/index.ts'
+import { AdmissionControl, type Ticket } from './admission/index.ts'
 import { REASON } from './codec/index.ts'
 import { FlushQueue } from './connection/flush-queue.ts'
 import { ReadScheduler } from './connection/read-scheduler.ts'
@@ -108,10 +111,11 @@ export class MqttServer implements MetricSource {
   async start(): Promise<readonly Listener[]> {
     const { log } = this.#parts
     const clock = wallClock(this.#parts.clock)
-    this.#listeners = await openListeners(this.#options.listeners, (transport, info) => this.accept(transport, info), {
+    this.#listeners = await openListeners(this.#options.listeners, this.accept.bind(this), {
       clock,
       logger: log,
       admission: this.#admission,
+      admissionControl: this.#services.admission,
       connectionRatePerSecond: this.#options.connectionRatePerSecond,
       handshakeTimeoutMs: this.#options.connectTimeoutMs,
       handshakesMax: this.#options.handshakesMax,
@@ -133,6 +137,7 @@ export class MqttServer implements MetricSource {
   async stop(msMax = STOP_MS_MAX): Promise<void> {
     this.#stopping = true
     this.redirector.reopen()
+    this.#services.admission.stop()
     await Promise.all(this.#listeners.map((listener) => listener.close()))
     const connections = [...this.#connections]
     let cancel = () => {}
@@ -165,10 +170,10 @@ export class MqttServer implements MetricSource {
     }
   }
 
-  /** Starts serving a connection that a listener has accepted. */
-  accept(transport: Transport, info: ConnectionInfo): void {
+  /** Starts serving a connection that a listener has accepted. It has a ticket if it is admitted already. */
+  accept(transport: Transport, info: ConnectionInfo, ticket: Ticket | null = null): void {
     if (this.#stopping) return transport.destroy()
-    const driver = new SessionDriver(transport, info, this.#services)
+    const driver = new SessionDriver(transport, info, this.#services, ticket)
     driver.whenReleased(this.#connections.add(driver))
   }
 
@@ -177,7 +182,13 @@ export class MqttServer implements MetricSource {
     return this.#connections.size
   }
 
+  /** Returns a notice while the server is overloaded. It stays ready, because it serves its clients. */
+  health(): HealthReason[] {
+    return this.#services.admission.health()
+  }
+
   collect(sink: MetricSink): void {
+    this.#services.admission.collect(sink)
     this.#services.counters.collect(sink)
     this.#listenerMetrics?.collect(sink)
     this.#offload?.collect(sink)
@@ -287,6 +298,12 @@ export class MqttServer implements MetricSource {
     if (count === 0) sessionMemoryBytes.setOwn(0)
   }
 
+  /** With workers, the node's limit counts the connections of all processes, but each has its own open file limit. */
+  #freeConnections(waiting: number): number {
+    const { connectionsMax, processConnectionsMax = connectionsMax } = this.#options
+    return Math.min(connectionsMax - this.#admission.open, processConnectionsMax - this.#connections.size - waiting)
+  }
+
   #createServices(): DriverServices {
     const parts = this.#parts
     const options = this.#options
@@ -297,8 +314,16 @@ export class MqttServer implements MetricSource {
     const flapping = new FlapGuard(options.flapping)
     counters.turnDeferrals = () => readScheduler.deferrals
     counters.subscriptions = () => parts.table.subscriptions
+    const admission = new AdmissionControl({
+      clock: parts.clock,
+      log: parts.log,
+      delay: parts.delay ?? new QueueingDelay(),
+      schedule: (resume) => readScheduler.later({ tenant: '', isConnecting: true, resume }),
+      freeConnections: (waiting) => this.#freeConnections(waiting),
+    })
     const services: MqttServices = {
       ...parts,
+      admission,
       counters,
       flushQueue: new FlushQueue(defer),
       readScheduler,

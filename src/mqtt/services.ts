@@ -9,6 +9,7 @@ import type { Inbox } from '../inbox/index.ts'
 import type { BalancerPlugin, UserPropertiesPlugin } from '../plugin/index.ts'
 import type { Retain } from '../retain/index.ts'
 import type { SettingsSource } from '../tenant/index.ts'
+import type { AdmissionControl } from './admission/index.ts'
 import type { ClusterClients } from './client-registry/index.ts'
 import type { FlushQueue } from './connection/flush-queue.ts'
 import type { ReadScheduler } from './connection/read-scheduler.ts'
@@ -50,6 +51,7 @@ export interface MqttServices {
   /** Returns the milliseconds since the Unix epoch. Connections share this function instead of each creating a closure. */
   nowMs: () => number
   hlc: HybridClock
+  admission: AdmissionControl
   flushQueue: FlushQueue
   readScheduler: ReadScheduler
   log: Logger
@@ -63,7 +65,7 @@ export interface MqttServices {
   defer(callback: () => void): void
   /** True once the node is shutting down. */
   stopping(): boolean
-  /** Admission control: returns why this connection must be refused, or null to accept it. */
+  /** Returns why draining, flapping, memory or a quota rules out this connection, or null to accept it. */
   checkAdmission(tenant: TenantId, clientId: string): Refusal | null
 }
 

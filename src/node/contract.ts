@@ -83,7 +83,7 @@ export interface RunningNode {
 /** The parts of a worker that its main process controls. */
 export interface WorkerControl {
   redirector: RedirectControl
-  adopt(listener: string, handle: AcceptedConnection['handle']): void
+  adopt(listener: string, handle: AcceptedConnection['handle'], received: Buffer | null): void
   setLogLevel(level: LogLevel): void
   /** Counts the resident memory of the node's other processes towards `mqtt.limits.processBytesMax`. */
   limitMemory(config: Config, othersBytes: number): void

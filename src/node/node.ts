@@ -47,7 +47,6 @@ import { startMetrics } from './wiring/telemetry.ts'
 import { openTraffic } from './wiring/traffic-rules.ts'
 import { type NodeWorkers, openWorkers, workerControl } from './wiring/workers.ts'
 import { NodeMetrics } from './workers/metrics.ts'
-import type { WorkerPool } from './workers/pool.ts'
 
 // Import gRPC here so that it loads in parallel with the start-up of the storage engine. Otherwise `startRpc` would
 // load it afterwards.
@@ -197,7 +196,7 @@ async function serve(
     ...(workers === null ? traffic : [new NodeMetrics(traffic, workers)]),
     ...cluster.sources,
   ]
-  const health = () => healthOf(services, cluster, ranges, workers)
+  const health = () => healthOf(parts)
   const status = () => ({
     name: config.node.name,
     hostId: context.hostId,
@@ -398,10 +397,11 @@ function apiOptions(config: Config): Pick<ApiOptions, 'host' | 'port' | 'tls' | 
   return { host, port, tls, tokens: apiTokens(config), probesOnly: !config.node.roles.includes('api') }
 }
 
-function healthOf(services: Services, cluster: ClusterNode, ranges: RangeNode, workers: WorkerPool | null): Health {
+function healthOf({ services, cluster, ranges, mqtt, workers }: NodeParts): Health {
   const { ready, reasons } = services.health()
   const waiting = cluster.health()
   const all = [...cluster.clocks(), ...waiting, ...reasons, ...(workers?.health() ?? [])]
+  all.push(...(mqtt?.health() ?? []), ...(workers?.overload() ?? []))
   if (!ranges.balanceController.draining) return healthFrom(ready && waiting.length === 0 && !workers?.starting, all)
   const drained = { part: 'node', message: 'The node is draining: clients are moved to other nodes' }
   return { ...healthFrom(false, [drained, ...all]), draining: true }

@@ -24,6 +24,7 @@ export function mqttOptions(config: Config): MqttOptions {
     packetBytesMax: limits.packetBytesMax,
     connectTimeoutMs: limits.connectTimeoutSeconds * 1000,
     connectionsMax: connectionsWithin(openFilesMax(), limits.connectionsMax, config.node.workers),
+    processConnectionsMax: connectionsWithin(openFilesMax(), limits.connectionsMax, 1),
     connectionRatePerSecond: limits.connectionRatePerSecond,
     handshakesMax: limits.handshakesMax,
     tlsProcesses: { program: tlsProgram, processesMax: limits.tlsProcessesMax },

@@ -6,6 +6,7 @@ import { HybridClock } from '../base/hlc.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
+import { QueueingDelay } from '../base/queueing-delay.ts'
 import { createDist, type DistService } from '../dist/index.ts'
 import type { EventBus, ReservedTopics } from '../events/index.ts'
 import {
@@ -106,7 +107,10 @@ export interface Services extends MetricSource {
   /** Statistics of the ranges that this node leads. */
   stored(): StoredTotals
   storedByTenant(): { sessions: ReadonlyMap<string, InboxUsage>; retained: ReadonlyMap<string, RetainStats> }
-  parts: Pick<MqttParts, 'router' | 'table' | 'inbox' | 'retain' | 'routes' | 'hlc' | 'clients' | 'traffic'> & {
+  parts: Pick<
+    MqttParts,
+    'router' | 'table' | 'inbox' | 'retain' | 'routes' | 'hlc' | 'clients' | 'traffic' | 'delay'
+  > & {
     dist: DistService
     inbox: { readonly exporter: InboxExporter; readonly restorer: InboxRestorer }
     retain: { readonly exporter: RetainExporter; readonly restorer: RetainRestorer; readonly tree: RetainedTree }
@@ -180,22 +184,16 @@ export function startServices(options: ServiceOptions): Services {
 
 function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callback: () => void) => void }): Services {
   const { clock, random, log, node, plugins, defer, hlc = new HybridClock() } = options
-  const { matchLeases: leases } = ranges
-  const dist = createDist({
-    serve: (coprocessor, observer, serving) => ranges.serve(coprocessor, observer, serving),
-    defer,
-    now: () => clock.monotonic(),
-    cacheBytesMax: MATCH_CACHE_BYTES_MAX,
-    seed: random.below(2 ** 31),
-    ...(leases === undefined ? {} : { leased: { leases, clock } }),
-    changed: routeEventReporter(plugins.events),
-  })
+  const delay = new QueueingDelay()
+  const serve: RangeLayer['serve'] = (coprocessor, observer, serving) =>
+    ranges.serve(coprocessor, observer, { delay, ...serving })
+  const dist = startDist(serve, ranges.matchLeases, options)
   // Remember the incarnation number that the session store allocates for this node, because this node's routing table
   // entries are identified by it.
   let nodeIncarnation = 0
   const incarnations: Incarnations = { next: () => (nodeIncarnation = options.incarnations.next()) }
   const inbox = createInbox({
-    serve: (coprocessor, observer, serving) => ranges.serve(coprocessor, observer, serving),
+    serve,
     clock,
     random,
     defer,
@@ -209,7 +207,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
   const retain = createRetain({
     clock,
     others: options.others,
-    serve: (coprocessor, observer, serving) => ranges.serve(coprocessor, observer, serving),
+    serve,
   })
   const traffic = new TenantTraffic()
   const table = new LocalTable(dist, node, firstRouteOf(nodeIncarnation), plugins)
@@ -265,7 +263,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
     ...traffic.portions(),
   ]
   return {
-    parts: { router, table, dist, inbox, retain, routes, hlc, traffic, ...joined?.parts },
+    parts: { router, table, dist, inbox, retain, routes, hlc, traffic, delay, ...joined?.parts },
     health: () => ranges.readiness?.health() ?? standaloneHealth([...ranges.health(), ...loading()]),
     portions,
     stored,
@@ -281,6 +279,22 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
       await ranges.close()
     },
   }
+}
+
+function startDist(
+  serve: RangeLayer['serve'],
+  leases: MatchLeases | undefined,
+  { clock, random, plugins, defer }: ServiceOptions & { defer: (callback: () => void) => void },
+): DistService {
+  return createDist({
+    serve,
+    defer,
+    now: () => clock.monotonic(),
+    cacheBytesMax: MATCH_CACHE_BYTES_MAX,
+    seed: random.below(2 ** 31),
+    ...(leases === undefined ? {} : { leased: { leases, clock } }),
+    changed: routeEventReporter(plugins.events),
+  })
 }
 
 interface ConnectedMqttServers extends MetricSource {

@@ -2,6 +2,7 @@ import type { Clock, Random } from '../../base/clock.ts'
 import { coalesce } from '../../base/coalesce.ts'
 import { BrokerError, ERRORS, type ErrorCode } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
+import type { QueueingDelay } from '../../base/queueing-delay.ts'
 import { LOST } from '../range/client-sessions.ts'
 import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
 import type { Run } from '../range/entry.ts'
@@ -32,6 +33,8 @@ export interface RoutedClientOptions<Command, Response, Query, QueryResult> {
    */
   commandBytes?: ((command: Command) => number) | undefined
   limits?: Partial<ClientLimits>
+  /** Receives the latency of each batch that a range has applied. Admission control adapts to it. */
+  delay?: QueueingDelay | undefined
   /**
    * Whether a command needs disk space, and so is rejected by a store whose disk is almost full. By default, every
    * command is assumed to need space.
@@ -323,8 +326,9 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   #send(stream: ProposalStream<Command, Response>): void {
-    const { transport } = this.#options
+    const { transport, clock, delay } = this.#options
     if (this.#proposalStreams.isHeld(stream)) return
+    const sentMs = clock.monotonic()
     for (let outgoing = stream.nextBatch(this.#limits); outgoing !== null; outgoing = stream.nextBatch(this.#limits)) {
       const { run } = outgoing
       const { attempt, answered } = stream
@@ -334,6 +338,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
       if (stream.sent === run.count) stream.target = target
       transport.propose(target, batch, (error, responses) => {
         if (this.#closed) return
+        if (error === null && responses !== null) delay?.record(id, this.#now() - sentMs, this.#now())
         if (error === null) this.#answered(stream, run, responses)
         else if (attempt === stream.attempt && run.stream === stream.stream) this.#failed(stream, run, answered, error)
       })

@@ -1,5 +1,6 @@
 import type { Clock, Random } from '../../base/clock.ts'
 import type { Logger } from '../../base/logging.ts'
+import type { QueueingDelay } from '../../base/queueing-delay.ts'
 import type { ClientLimits } from '../client/routed-client.ts'
 import type { Engine } from '../engine/engine.ts'
 import type { RaftLimits } from '../raft/index.ts'
@@ -68,6 +69,8 @@ export interface ServeOptions<Command> {
    */
   commandBytes?: (command: Command) => number
   clientLimits?: Partial<ClientLimits>
+  /** Receives the latency of each batch of commands that a range has applied. */
+  delay?: QueueingDelay
   /** Called for each local replica when it opens, to attach a watcher of its Raft events. Default: none. */
   watch?: WatchReplicas
 }

@@ -68,6 +68,7 @@ export class Store implements MetricSource {
       grows,
       refuses: (command) => (grows(command) ? freeSpace.lastingRefusal : null),
       limits: options.clientLimits ?? {},
+      delay: options.delay,
     })
     this.#clients.push(client)
     return client

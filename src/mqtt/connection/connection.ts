@@ -142,6 +142,8 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
   #pausedForSubscribes = false
   #slow = false
   #transportClosed = false
+  /** True if the socket is read even while parsing is paused. See {@link watchForClose}. */
+  #watchesForClose = false
 
   constructor(transport: Transport, client: SessionHandler, services: ConnectionServices) {
     this.#transport = transport
@@ -176,6 +178,7 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
     this.#inbound = inbound
     this.#deliveries = deliveries
     this.#open = true
+    this.#stopWatching()
     this.applyRateLimits()
   }
 
@@ -299,8 +302,28 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
 
   pause(): void {
     if (this.#pauses++ > 0) return
-    this.#transport.pause()
+    if (!this.#watchesForClose) this.#transport.pause()
     this.output.endIdle()
+  }
+
+  /**
+   * Keeps reading the socket during pauses, so that no work is started for a client that has given up. This ends with
+   * the CONNACK, or when the client sends more than its CONNECT, because those packets must be handled in any case.
+   */
+  watchForClose(): void {
+    if (this.#reader.pending()) return
+    this.#watchesForClose = true
+    this.#transport.resume()
+  }
+
+  #stopWatching(): void {
+    if (this.#watchesForClose && this.paused) this.#transport.pause()
+    this.#watchesForClose = false
+  }
+
+  /** Whether a request of the client waits for storage, or its input waits for the broker. */
+  get hasPendingRequests(): boolean {
+    return this.#pendingRequests > 0 || this.paused
   }
 
   resume(): void {
@@ -376,6 +399,7 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
     if (nowMs >= lease.untilMs) lease.check(nowMs)
     if (!this.#hasInput && !this.#mayBeConnect(chunk)) return
     this.#reader.push(chunk)
+    if (this.#watchesForClose) this.#stopWatching()
     if (this.#pauses > 0) {
       if (this.#reader.bufferedBytes >= READ_AHEAD_BYTES_MAX) this.#transport.pause()
       return this.#reader.retain()

@@ -158,6 +158,10 @@ export class Inbound implements PublishHandler, PublishOrder {
     this.#qos2?.close()
   }
 
+  get hasPendingPublishes(): boolean {
+    return this.#pendingPublishes > 0
+  }
+
   /**
    * Resolves when every publish that was read has its outcome, or after `timeoutMs`. Returns null if no publish is
    * pending.

@@ -23,7 +23,7 @@ export interface SweptClient extends Pick<ClientInfo, 'traffic' | 'quota'> {
   /** Called when the connection buffers nothing and has nothing in flight. Sets {@link idleUntilMs} to its deadline. */
   markIdle(): void
   checkOutput(): void
-  step(input: { type: 'tick' }): void
+  onDeadline(): void
 }
 
 export type SweepServices = Services<'clock' | 'defer'>
@@ -81,7 +81,7 @@ export class ConnectionSweep {
     traffic.countedBytes += heldBytes
     quota.addMemory(heldBytes, this.#round)
     traffic.countedInFlight += inFlight
-    if (connection.deadlineMs <= this.#beganMs) connection.step({ type: 'tick' })
+    if (connection.deadlineMs <= this.#beganMs) connection.onDeadline()
     else if (heldBytes + inFlight === 0) connection.markIdle()
   }
 }

@@ -2,9 +2,11 @@ import { wallClock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
+import type { Slot } from '../../base/slot-list.ts'
 import type { InboxSubscription, SessionHandle } from '../../inbox/index.ts'
 import type { AuthRequest, AuthResult, ExtendedAuthResult, TenantSettings } from '../../plugin/index.ts'
 import { NO_QUOTAS, type TenantQuotaUsage } from '../../tenant/index.ts'
+import type { Departing, Ticket } from '../admission/index.ts'
 import type { ClaimedConnection } from '../client-registry/index.ts'
 import {
   type Connect,
@@ -28,6 +30,7 @@ import { failureReason } from '../session/refusals.ts'
 import { Session } from '../session/session.ts'
 import { closeForLostSession } from '../subscriptions/persistent-subscriptions.ts'
 import { SubscriptionHandler, type SubscriptionServices } from '../subscriptions/subscription-handler.ts'
+import { Arrival, type ArrivalServices, type Arriving } from './arrival.ts'
 import { type AttachingClient, type AttachServices, attach } from './attach.ts'
 import { checkCertificateTenant, toAuthRequest } from './auth-request.ts'
 
@@ -36,24 +39,6 @@ import { checkCertificateTenant, toAuthRequest } from './auth-request.ts'
  * once they have finished, or after this many ms.
  */
 const SETTLE_MS = 1000
-
-/**
- * Maximum time that a CONNECT waits in line for the tenant's connection rate limit. The wait also slows down a client
- * that retries as soon as it is refused.
- */
-const RATE_WAIT_MS = 1_000
-/**
- * The extra time that a CONNECT over the tenant's rate limit waits at low priority, after `RATE_WAIT_MS`, before it is
- * refused. Waiting is cheaper than refusing, because a refused client retries (benchmark `isolation`). The total stays
- * below a typical client timeout of 10 s, so that the client still receives the reason code.
- */
-const STANDBY_MS = 7_000
-
-const TOO_FAST = {
-  type: 'refused',
-  reasonCode: REASON.CONNECTION_RATE_EXCEEDED,
-  reason: 'The tenant has exceeded its connection rate limit',
-} as const
 
 const NO_SUBSCRIPTIONS: readonly InboxSubscription[] = []
 
@@ -66,6 +51,7 @@ type Close = Extract<Effect, { type: 'close' }>
 export type DriverServices = Services<
   'assignClientId' | 'auth' | 'counters' | 'exclusions' | 'settings' | 'table' | 'traffic'
 > &
+  ArrivalServices &
   AttachServices &
   ConnectionServices &
   InboundServices &
@@ -79,7 +65,7 @@ export type DriverServices = Services<
  * The handlers for publishes, deliveries and subscriptions see this class only as a `Client`. They call its getters for
  * every packet.
  */
-export class SessionDriver implements SessionHandler, AttachingClient {
+export class SessionDriver implements SessionHandler, AttachingClient, Arriving, Departing {
   readonly socket: ConnectionInfo
   token: ClaimedConnection['token'] = null
   idleUntilMs = 0
@@ -117,13 +103,18 @@ export class SessionDriver implements SessionHandler, AttachingClient {
   #abortOnClose: AbortController | null = null
   #released: Promise<void> | null = null
   #onReleased: (() => void) | null = null
+  /** The connection's place in admission control. Null once the client has arrived. */
+  #arrival: Arrival | null
+  /** Set while the connection is lost or has timed out, and the input that closes its session waits for its turn. */
+  #departure: (Slot<Departing> & { input: Input }) | null = null
 
-  constructor(transport: Transport, socket: ConnectionInfo, services: DriverServices) {
+  constructor(transport: Transport, socket: ConnectionInfo, services: DriverServices, ticket: Ticket | null = null) {
     this.socket = socket
     this.#services = services
     this.#traffic = services.traffic.unknownTenant
     this.#session = new Session(socket.acceptedAtMs, services.limits)
     this.#connection = new Connection(transport, this, services)
+    this.#arrival = new Arrival(this, this.#connection, services, ticket)
   }
 
   get tenant(): TenantId {
@@ -210,6 +201,7 @@ export class SessionDriver implements SessionHandler, AttachingClient {
    */
   get deadlineMs(): number {
     const session = this.#session
+    if (this.#arrival?.isWaiting === true || this.#departure !== null) return Number.POSITIVE_INFINITY
     return session.state === 'open' && this.#connection.paused ? session.identityUntilMs : session.deadlineMs
   }
 
@@ -227,7 +219,43 @@ export class SessionDriver implements SessionHandler, AttachingClient {
   }
 
   onTransportClosed(violation?: string): void {
-    this.step(violation === undefined ? { type: 'closed' } : { type: 'closed', violation })
+    this.#leave(violation === undefined ? { type: 'closed' } : { type: 'closed', violation })
+  }
+
+  /** Called when {@link deadlineMs} has passed. */
+  onDeadline(): void {
+    this.#leave({ type: 'tick' })
+  }
+
+  /** Applies an input that closes the session. For an open session, admission control decides when. */
+  #leave(input: Input): void {
+    if (this.#session.state !== 'open') return this.step(input)
+    if (this.#departure !== null) {
+      this.#departure.input = input
+      return
+    }
+    this.#departure = { item: this, input }
+    this.#services.admission.depart(this.#departure)
+  }
+
+  depart(): Promise<void> {
+    const departure = this.#departure!
+    departure.item = this.#departure = null
+    this.step(departure.input)
+    return this.#released ?? Promise.resolve()
+  }
+
+  get hasPendingRequests(): boolean {
+    return this.#connection.hasPendingRequests || this.#inbound?.hasPendingPublishes === true
+  }
+
+  onArrived(): void {
+    this.#arrival = null
+  }
+
+  postponeDeadline(ms: number): void {
+    this.idleUntilMs = 0
+    this.#session.postponeDeadline(ms)
   }
 
   onPacket(packet: Packet): void {
@@ -273,6 +301,8 @@ export class SessionDriver implements SessionHandler, AttachingClient {
 
   /** Feeds one input to the session and performs the resulting effects. */
   step(input: Input): void {
+    // A takeover or a shutdown does not wait for the turn of a lost connection, and does not change why it ended.
+    if (this.#departure !== null && input.type === 'end') void this.depart()
     const session = this.#session
     this.idleUntilMs = 0
     const effects = session.step(input, this.#services.clock.monotonic())
@@ -367,12 +397,19 @@ export class SessionDriver implements SessionHandler, AttachingClient {
   #perform(effect: Exclude<Effect, { type: 'send' }>): void {
     switch (effect.type) {
       case 'authenticate':
-        return this.#authenticate(effect.packet)
+        return this.#arrival!.beforeLogin(effect.packet.username, this.#authenticate.bind(this, effect.packet))
       case 'authenticate-extended':
-        return this.#authenticateExtended(effect)
+        if (effect.reauthentication || this.#exchange !== null) return this.#authenticateExtended(effect)
+        return this.#arrival!.beforeLogin(
+          this.#session.connect!.username,
+          this.#authenticateExtended.bind(this, effect),
+        )
       case 'attach':
         this.#joinTenant()
-        return this.#withinConnectRate(this.#attach.bind(this, effect, this.#services.auth.generation))
+        return this.#arrival!.afterLogin(
+          effect.packet.username,
+          this.#attach.bind(this, effect, this.#services.auth.generation),
+        )
       case 'open':
         return this.#open(effect.attachment)
       case 'subscribe':
@@ -407,8 +444,13 @@ export class SessionDriver implements SessionHandler, AttachingClient {
       this.#authenticated(
         result.result === 'accepted' ? { result: 'accepted', identity: result.identity, data: null } : result,
       )
-    if (response instanceof Promise) pauseUntil(this.#connection, this, response, done)
-    else done(response)
+    if (!(response instanceof Promise)) return done(response)
+    const { admission, clock } = this.#services
+    const startedMs = clock.monotonic()
+    pauseUntil(this.#connection, this, response, (result) => {
+      admission.loginTook(clock.monotonic() - startedMs)
+      done(result)
+    })
   }
 
   #authenticateExtended(effect: Extract<Effect, { type: 'authenticate-extended' }>): void {
@@ -460,29 +502,6 @@ export class SessionDriver implements SessionHandler, AttachingClient {
   }
 
   /**
-   * Calls `proceed` once the tenant's connection rate limit allows it, or refuses the client. Only one waiting
-   * connection resumes per event loop turn. It uses callbacks because promises for hundreds of waiting connections
-   * would slow down garbage collection.
-   */
-  #withinConnectRate(proceed: () => void): void {
-    const { clock, readScheduler } = this.#services
-    let waited = false
-    const decided = (granted: boolean) => {
-      const resume = () => {
-        if (this.#session.state === 'closed') return
-        if (granted) proceed()
-        else this.step(TOO_FAST)
-        this.#connection.resume()
-      }
-      if (waited) readScheduler.later({ tenant: this.#tenant, isConnecting: true, continuesAsync: true, resume })
-      else resume()
-    }
-    this.#connection.pause()
-    this.#quota.rates.connectsPerSecond.acquire(1, clock.monotonic() + RATE_WAIT_MS, decided, STANDBY_MS)
-    waited = true
-  }
-
-  /**
    * Creates or resumes the session of an authenticated client, and passes the outcome to the session state machine. No
    * packets are read from the client meanwhile.
    * @param generation the version of the ACL rules at the time the client authenticated
@@ -521,11 +540,14 @@ export class SessionDriver implements SessionHandler, AttachingClient {
     this.#subscriptionHandler = new SubscriptionHandler(this, connection, this.#sender, services, this.#resumed)
     this.#resumed = NO_SUBSCRIPTIONS
     services.clientEvents.opened(this, attachment)
+    this.#arrival!.opened()
   }
 
   #close(effect: Close): void {
     const unreadDisconnect = this.#endSocket(effect)
-    this.#reportClose(effect)
+    if (this.#arrival?.isWaiting !== true) this.#reportClose(effect)
+    this.#arrival?.end()
+    if (this.#departure !== null) this.#departure.item = null
     this.#sender?.retained?.stop()
     this.#subscriptionHandler?.subscriptions.close()
     this.#inbound?.close()
@@ -559,9 +581,12 @@ export class SessionDriver implements SessionHandler, AttachingClient {
   }
 
   #reportClose(effect: Close): void {
-    const { counters, clientEvents } = this.#services
+    const { admission, counters, clientEvents } = this.#services
     if (effect.reasonCode === REASON.KEEP_ALIVE_TIMEOUT) counters.keepAliveTimeouts++
     if (this.#sender === null) {
+      if (effect.reasonCode === REASON.BAD_USER_NAME_OR_PASSWORD || effect.reasonCode === REASON.NOT_AUTHORIZED) {
+        admission.lanes.failed(this.socket.remoteAddress)
+      }
       clientEvents.refused(this, effect)
       return counters.refused(effect.reasonCode)
     }
@@ -601,11 +626,13 @@ export class SessionDriver implements SessionHandler, AttachingClient {
     const { expirySeconds, discardWill } = effect.detach
     await this.#subscriptionHandler?.subscriptions.settled()
     const discardedByClient = discardWill || (await unreadDisconnect) === true
+    // A client without a CONNACK was never connected, so it has no will [MQTT-3.1.2-7].
+    const hasNoWill = discardedByClient || this.#sender === null
     try {
       await inbox.detach({
         owner,
         expirySeconds,
-        discardWill: discardedByClient || this.#isExpectedBack(effect.reasonCode) || this.#isWillDenied(),
+        discardWill: hasNoWill || this.#isExpectedBack(effect.reasonCode) || this.#isWillDenied(),
         sentUpTo: this.#sender?.outbound.sentUpTo ?? 0,
       })
     } catch (error) {

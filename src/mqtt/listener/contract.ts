@@ -1,5 +1,6 @@
 import type { Clock } from '../../base/clock.ts'
 import type { MetricSource } from '../../base/metrics.ts'
+import type { Ticket } from '../admission/index.ts'
 import type { Handle } from './node-internals.ts'
 
 /**
@@ -161,9 +162,9 @@ export interface Listener {
   setLimits(connectionsMax: number | null, connectionRatePerSecond: number): void
   /**
    * Takes over a connection that was accepted elsewhere, possibly in another process, and serves it. The connection
-   * limits have already been checked.
+   * limits have already been checked. `received` holds the bytes that were already read from it.
    */
-  adopt(handle: Handle): void
+  adopt(handle: Handle, received?: Buffer | null): void
   /**
    * Stops accepting and drops unfinished handshakes. Established transports stay open, because the caller owns them.
    */
@@ -198,4 +199,5 @@ export interface CertificateCounters {
   certificateReloadsFailed: number
 }
 
-export type ConnectionHandler = (transport: Transport, info: ConnectionInfo) => void
+/** `ticket` is set if admission control has already admitted the connection. The handler must end it. */
+export type ConnectionHandler = (transport: Transport, info: ConnectionInfo, ticket: Ticket | null) => void

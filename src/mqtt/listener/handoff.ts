@@ -1,11 +1,15 @@
 /** Lets one process accept connections and other processes serve them, as the workers of a node do. */
 import type { Handle } from './node-internals.ts'
 
-/** A newly accepted connection that is within the connection limits. Nothing has been read from it yet. */
+/** A newly accepted connection that is within the connection limits. */
 export interface AcceptedConnection {
   /** The name of the listener that accepted it. */
   listener: string
   handle: Handle
+  /** The bytes that were already read from the handle, if any. */
+  received: Buffer | null
+  /** Reports that the connection has left this process, so that the next one can be admitted. */
+  sent(): void
   /** Serves the connection in this process. */
   serve(): void
   /**

@@ -11,6 +11,8 @@ export interface Origin {
   remoteAddress: string
   remotePort: number
   certificate: CertificateInfo | null
+  /** How long the broker took to begin the TLS handshake, not counting the wait for the client's first bytes. */
+  queuedMs: number
 }
 
 /** Receives the result of a new connection's PROXY, TLS and WebSocket handshakes. */

@@ -1,7 +1,7 @@
 /**
- * Listeners accept tcp, tls, ws, wss and unix connections and turn each into a `Transport`. They never parse MQTT.
+ * Listeners accept tcp, tls, ws, wss and unix connections and turn each into a `Transport`.
  *
- *     accept -> limits -> [PROXY header] -> [TLS] -> [HTTP upgrade] -> handler(transport, info)
+ *     accept -> limits -> [wait for admission] -> [PROXY header] -> [TLS] -> [HTTP upgrade] -> handler(transport, info)
  *
  * Stages that do not apply cost nothing: a plain TCP client becomes a transport in the accept callback.
  *

@@ -1,8 +1,10 @@
 import { createServer, type Server, Socket } from 'node:net'
+import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSource } from '../../base/metrics.ts'
 import { TokenBucket } from '../../base/token-bucket.ts'
+import type { AdmissionControl, Ticket } from '../admission/index.ts'
 import type { Admission } from './admission.ts'
 import { CertificateReloader } from './certificate-reloader.ts'
 import { type Credentials, tenantOf } from './certificates.ts'
@@ -16,10 +18,12 @@ import type {
   StageContext,
   Transport,
 } from './contract.ts'
+import { type BareConnection, type HandleAcceptor, HandleApplicant } from './handle-applicant.ts'
 import { HandleTransport } from './handle-transport.ts'
 import type { Handoff } from './handoff.ts'
 import { type HandshakeFailure, type Origin, type Outcome, plainAddress, quoted } from './handshake.ts'
-import { type Handle, hookAccept, peerOf, setKeepAlive, socketOf } from './node-internals.ts'
+import { type AcceptHooks, type Handle, hookAccept, peerOf, setKeepAlive, socketOf } from './node-internals.ts'
+import { ParallelAccept } from './parallel-accept.ts'
 import { SocketTransport } from './socket-transport.ts'
 import { Stages } from './stages.ts'
 import type { Port } from './tls-offload/messages.ts'
@@ -52,10 +56,10 @@ export interface ListenerContext extends StageContext {
    * limited.
    */
   logger: Logger
-  /**
-   * Admission control for new connections, which enforces the node-wide limits. All listeners of the process share it.
-   */
+  /** The limit on open connections, which all listeners of the process share. */
   admission: Admission
+  /** Decides when a connection may begin its TLS handshake or be passed to a worker. By default, it need not wait. */
+  admissionControl?: AdmissionControl
   /**
    * Maximum new connections per second on each listener, with one second of burst. Further ones are closed immediately.
    */
@@ -98,8 +102,12 @@ export class OpenListener implements Listener {
   #certificates: CertificateReloader | null = null
   #errorLoggedAtMs = Number.NEGATIVE_INFINITY
   #closed = false
+  #parallel: ParallelAccept | null = null
   readonly #onSocketClosed = () => this.#release()
   readonly #outcome: Outcome = { opened: this.#opened.bind(this), failed: this.#failed.bind(this) }
+  readonly #forHandshake: HandleAcceptor = { begin: this.#handshake.bind(this), discard: this.#discard.bind(this) }
+  readonly #forSession: HandleAcceptor = { begin: this.#serveHandle.bind(this), discard: this.#discard.bind(this) }
+  readonly #forHandoff: HandleAcceptor = { begin: this.#handOff.bind(this), discard: this.#discard.bind(this) }
 
   constructor(options: ListenerOptions, handler: ConnectionHandler, context: ListenerContext) {
     this.name = options.name
@@ -171,10 +179,9 @@ export class OpenListener implements Listener {
     this.#bucket = new TokenBucket(connectionRatePerSecond, this.#context.clock.monotonic())
   }
 
-  adopt(handle: Handle): void {
-    if (!this.#closed) return this.#onHandle(handle)
-    handle.close()
-    this.#release()
+  adopt(handle: Handle, received: Buffer | null = null): void {
+    if (this.#closed) this.#discard(handle)
+    else this.#onHandle({ handle, received })
   }
 
   async close(): Promise<void> {
@@ -184,6 +191,7 @@ export class OpenListener implements Listener {
     // Closing the server frees the port immediately. The close callback is not used, because it would wait for every
     // open connection.
     this.#server.close()
+    this.#parallel?.close()
     this.#stages?.abort()
     await new Promise<void>((resolve) => setImmediate(resolve))
   }
@@ -204,23 +212,35 @@ export class OpenListener implements Listener {
       server.listen(type === 'unix' ? { path: path!, backlog } : { host, port, backlog }, () => {
         server.removeAllListeners('error')
         server.on('error', (error) => this.#onAcceptError(error))
-        if (this.#context.bareHandles !== false) {
-          const { pace = immediately } = this.#context
-          if (INHERITS_KEEPALIVE) setKeepAlive(server, TCP_KEEPALIVE_SECONDS)
-          hookAccept(server, {
-            pace,
-            admit: (handle) => this.#admit(handle),
-            accepted: (handle) => this.#dispatch(handle),
-          })
-        }
+        if (this.#context.bareHandles !== false) this.#acceptHandles()
         resolve()
       })
     })
   }
 
+  #acceptHandles(): void {
+    const { clock, logger, pace = immediately } = this.#context
+    const server = this.#server
+    const hooks: AcceptHooks = {
+      arrived: () => this.#parallel?.accepted(),
+      pace,
+      admit: (handle) => this.#admit(handle),
+      accepted: (handle) => this.#dispatch(handle),
+    }
+    if (INHERITS_KEEPALIVE) setKeepAlive(server, TCP_KEEPALIVE_SECONDS)
+    if (!hookAccept(server, hooks) || process.platform === 'win32' || this.type === 'unix') return
+    const { name, backlog } = this.#options
+    const hook = (duplicate: Server) => void hookAccept(duplicate, hooks)
+    this.#parallel = new ParallelAccept({ name, server, backlog, clock, logger, hook })
+  }
+
   /** True if the raw socket carries MQTT, without TLS or WebSocket. */
   get #readsDirectly(): boolean {
     return this.type === 'tcp' || this.type === 'unix'
+  }
+
+  get #startsWithConnect(): boolean {
+    return this.#readsDirectly && this.#options.proxyProtocol === 'off'
   }
 
   /**
@@ -237,43 +257,101 @@ export class OpenListener implements Listener {
   }
 
   #dispatch(handle: Handle): void {
-    const { handoff } = this.#context
-    if (handoff?.role !== 'accepts') return this.#onHandle(handle)
-    handoff.dispatch({ listener: this.name, handle, serve: () => this.adopt(handle), release: this.#onSocketClosed })
+    const { handoff, admissionControl } = this.#context
+    const connection = { handle, received: null }
+    if (handoff?.role !== 'accepts') return this.#onHandle(connection)
+    if (admissionControl === undefined) return this.#handOff(connection, null)
+    const applicant = new HandleApplicant(connection, admissionControl, this.#forHandoff)
+    if (!(this.#startsWithConnect && admissionControl.hasWaiting && applicant.applyByTenant()))
+      applicant.applyByAddress()
   }
 
-  #onHandle(handle: Handle): void {
-    handle.setNoDelay?.(true)
-    if (!INHERITS_KEEPALIVE) handle.setKeepAlive?.(true, TCP_KEEPALIVE_SECONDS)
-    if (this.#offloads(handle)) return
-    if (!this.#readsDirectly) return this.#onSocket(socketOf(handle))
+  /** Passes a connection to a worker. Those take one at a time, so the ticket lasts until the connection has left. */
+  #handOff({ handle, received }: BareConnection, ticket: Ticket | null): void {
+    const { handoff, admissionControl, clock } = this.#context
+    assert(handoff?.role === 'accepts', 'Only the main process of a node with workers passes connections on')
+    const sinceMs = clock.monotonic()
+    const sent = () => {
+      if (ticket === null) return
+      admissionControl!.queuedFor('handoff', clock.monotonic() - sinceMs)
+      admissionControl!.end(ticket)
+    }
+    const serve = () => {
+      sent()
+      this.adopt(handle, received)
+    }
+    handoff.dispatch({ listener: this.name, handle, received, sent, serve, release: this.#onSocketClosed })
+  }
+
+  #onHandle(connection: BareConnection): void {
+    const { admissionControl } = this.#context
+    if (this.#tls !== null && admissionControl !== undefined) {
+      return new HandleApplicant(connection, admissionControl, this.#forHandshake).applyByAddress()
+    }
+    if (!this.#readsDirectly) return this.#beginHandshakes(connection, this.#outcome)
+    // A connection that is served now still passes admission control, when its CONNECT has been parsed.
+    const mayWait = admissionControl?.hasWaiting === true && this.#startsWithConnect
+    if (mayWait && new HandleApplicant(connection, admissionControl, this.#forSession).applyByTenant()) return
+    this.#serveHandle(connection, null)
+  }
+
+  /** Serves a connection that uses neither TLS nor WebSocket. */
+  #serveHandle({ handle, received }: BareConnection, ticket: Ticket | null): void {
+    configure(handle)
     const peer = peerOf(handle)
     const origin = this.#originOf(peer.address, peer.port)
     const transport = new HandleTransport(handle, this.#onSocketClosed)
-    if (this.#options.proxyProtocol === 'off') this.#serve(origin, transport)
-    else this.#begin(origin, transport.toSocket(), transport)
+    if (this.#startsWithConnect) {
+      this.#handOver(origin, transport, ticket)
+      if (received !== null) transport.onData(received)
+      return transport.start()
+    }
+    const socket = transport.toSocket()
+    if (received !== null) socket.unshift(received)
+    this.#begin(origin, socket, transport)
+  }
+
+  /** Starts the TLS handshake of an admitted connection. Its ticket goes to the handler if the handshake succeeds. */
+  #handshake(connection: BareConnection, ticket: Ticket): void {
+    const admissionControl = this.#context.admissionControl!
+    ticket.phase = 'handshake'
+    this.#beginHandshakes(connection, {
+      opened: (transport, origin) => {
+        admissionControl.queuedFor('handshake', origin.queuedMs)
+        if (!this.#opened(transport, origin, ticket)) admissionControl.end(ticket)
+      },
+      failed: (failure, address, reason) => {
+        admissionControl.end(ticket)
+        this.#failed(failure, address, reason)
+      },
+    })
   }
 
   /**
-   * When many clients connect at once, hands the socket to a child process that terminates TLS. Returns true if it did.
+   * Starts the handshakes of a TLS or WebSocket connection. When many TLS clients connect at once, a child process
+   * takes them over.
    */
-  #offloads(handle: Handle): boolean {
+  #beginHandshakes({ handle, received }: BareConnection, outcome: Outcome): void {
     const port = this.#tls
-    const { offload } = this.#context
-    if (port === null || !offload?.take({ port, handle, outcome: this.#outcome, released: this.#onSocketClosed }))
-      return false
-    this.counters.handshaking++
-    return true
+    configure(handle)
+    if (this.#closed) this.#discard(handle)
+    else if (port && this.#context.offload?.take({ port, handle, received, outcome, released: this.#onSocketClosed })) {
+      this.counters.handshaking++
+    } else {
+      const socket = socketOf(handle)
+      if (received !== null) socket.unshift(received)
+      this.#onSocket(socket, outcome)
+    }
   }
 
-  #onSocket(socket: Socket): void {
+  #onSocket(socket: Socket, outcome = this.#outcome): void {
     socket.on('error', nothing)
     socket.once('close', this.#onSocketClosed)
     const origin = this.#originOf(socket.remoteAddress, socket.remotePort)
     const transport = this.#readsDirectly ? new SocketTransport() : null
     transport?.attach(socket)
     if (transport !== null && this.#options.proxyProtocol === 'off') this.#serve(origin, transport)
-    else this.#begin(origin, socket, transport)
+    else this.#begin(origin, socket, transport, outcome)
   }
 
   /** Applies the connection limits. Returns true if the socket is accepted and now counts as open. */
@@ -309,30 +387,33 @@ export class OpenListener implements Listener {
 
   #originOf(address: string | undefined, remotePort = 0): Origin {
     const acceptedAtMs = this.#context.clock.monotonic()
-    return { acceptedAtMs, remoteAddress: plainAddress(address), remotePort, certificate: null }
+    return { acceptedAtMs, remoteAddress: plainAddress(address), remotePort, certificate: null, queuedMs: 0 }
   }
 
   #serve(origin: Origin, transport: SocketTransport): void {
-    this.#handOver(origin, transport)
+    this.#handOver(origin, transport, null)
     transport.start()
   }
 
-  #begin(origin: Origin, socket: Socket, transport: SocketTransport | null): void {
+  #begin(origin: Origin, socket: Socket, transport: SocketTransport | null, outcome = this.#outcome): void {
     this.counters.handshaking++
-    this.#stages!.begin({ socket, transport, ...origin }, this.#outcome)
+    this.#stages!.begin({ socket, transport, ...origin }, outcome)
   }
 
-  #opened(transport: Transport, origin: Origin): void {
+  /** Returns false if the connection was closed instead of served. */
+  #opened(transport: Transport, origin: Origin, ticket: Ticket | null = null): boolean {
     const { certificate, remoteAddress } = origin
     const problem = certificate && this.revocations?.problemOf(certificate)
     if (problem) {
       transport.destroy()
-      return this.#failed('tlsFailed', remoteAddress, `${problem}: subject ${quoted(certificate.commonName)}`)
+      this.#failed('tlsFailed', remoteAddress, `${problem}: subject ${quoted(certificate.commonName)}`)
+      return false
     }
     this.counters.handshaking--
     // Discard the connection if this listener has closed while a TLS child process was performing the handshake.
     if (this.#closed) transport.destroy()
-    else this.#handOver(origin, transport)
+    else this.#handOver(origin, transport, ticket)
+    return !this.#closed
   }
 
   #failed(failure: HandshakeFailure, address: string, reason: string | null): void {
@@ -342,8 +423,9 @@ export class OpenListener implements Listener {
     this.#context.logger.warn({ listener: this.name, address, reason }, FAILURE_MESSAGES[failure])
   }
 
-  #handOver({ remoteAddress, remotePort, certificate, acceptedAtMs }: Origin, transport: Transport): void {
-    this.#handler(transport, {
+  #handOver(origin: Origin, transport: Transport, ticket: Ticket | null): void {
+    const { remoteAddress, remotePort, certificate, acceptedAtMs } = origin
+    const info = {
       listener: this.name,
       type: this.type,
       remoteAddress,
@@ -352,7 +434,13 @@ export class OpenListener implements Listener {
       certificate,
       certificateTenant: tenantOf(certificate, this.#options.tls.tenantFromCert),
       acceptedAtMs,
-    })
+    }
+    this.#handler(transport, info, ticket)
+  }
+
+  #discard(handle: Handle): void {
+    handle.close()
+    this.#release()
   }
 
   #release(): void {
@@ -393,6 +481,11 @@ export class OpenListener implements Listener {
   #refuse(problem: string, cause?: Error): BrokerError {
     return new BrokerError('CONFIG_INVALID', `mqtt.listeners.${this.name}.${problem}`, { cause })
   }
+}
+
+function configure(handle: Handle): void {
+  handle.setNoDelay?.(true)
+  if (!INHERITS_KEEPALIVE) handle.setKeepAlive?.(true, TCP_KEEPALIVE_SECONDS)
 }
 
 function emptyCounters(): ListenerCounters {

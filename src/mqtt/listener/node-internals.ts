@@ -34,6 +34,7 @@ export interface Handle {
 }
 
 interface ServerHandle extends Pick<Handle, 'setKeepAlive'> {
+  listen?(backlog: number): number
   onconnection?: (this: ServerHandle, status: number, client: Handle | undefined) => void
 }
 
@@ -44,9 +45,11 @@ interface Streams {
 }
 
 export interface AcceptHooks {
+  /** Called as soon as the kernel has delivered a connection. */
+  arrived(): void
   /**
-   * Schedules the handling of one new connection. The kernel may deliver hundreds in one event loop turn, and handling
-   * them all at once would delay other work.
+   * Schedules the handling of one new connection. Many can arrive in one event loop turn, and handling them all at once
+   * would delay other work.
    */
   pace(accept: () => void): void
   /**
@@ -74,6 +77,7 @@ export function hookAccept(server: Server, hooks: AcceptHooks): boolean {
     if (status !== 0 || typeof client?.useUserBuffer !== 'function' || !(client.fd >= 0)) {
       return original.call(this, status, client)
     }
+    hooks.arrived()
     const accept = () => {
       waiting--
       if (hooks.admit(client)) hooks.accepted(client)
@@ -92,7 +96,12 @@ export function setKeepAlive(server: Server, idleSeconds: number): void {
   handleOf(server)?.setKeepAlive?.(true, idleSeconds)
 }
 
-function handleOf(server: Server): ServerHandle | null | undefined {
+/** Changes the length of the kernel's queue of connections that a listening server has not accepted yet. */
+export function setBacklog(server: Server, backlog: number): void {
+  handleOf(server)?.listen?.(backlog)
+}
+
+export function handleOf(server: Server): ServerHandle | null | undefined {
   return (server as unknown as { _handle?: ServerHandle | null })._handle
 }
 

@@ -110,8 +110,10 @@ export class TlsStage {
     this.#slots.add(handshake)
     this.#clock.after(SLOT_MS, () => this.#releaseSlot(handshake))
     socket.once('close', () => this.#release(key, handshake))
+    const acquiredMs = this.#clock.monotonic()
     socket.once('readable', () => {
       if (socket.readableLength === 0) return void socket.destroy()
+      handshake.queuedMs -= this.#clock.monotonic() - acquiredMs
       this.#ready.push(handshake)
       if (!this.#turnScheduled) this.#begin(1)
     })
@@ -126,9 +128,11 @@ export class TlsStage {
       this.#begin(Math.min(STARTS_MAX, 1 + Math.floor((this.#clock.monotonic() - sinceMs) / MS_PER_START)))
     })
     for (let left = count; left > 0 && this.#ready.length > 0; ) {
-      const { socket } = this.#ready.shift()!
+      const handshake = this.#ready.shift()!
+      const { socket } = handshake
       if (socket.destroyed) continue
       left--
+      handshake.queuedMs += sinceMs - handshake.acceptedAtMs
       this.#server.emit('connection', socket)
     }
     this.#pump()

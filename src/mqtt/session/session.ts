@@ -53,7 +53,7 @@ export class Session {
   #reauthenticating = false
   #expirySeconds: number | null = null
   #discardWill = false
-  readonly #connectDeadlineMs: number
+  #connectDeadlineMs: number
   readonly #packetBytesMax: number
 
   constructor(nowMs: number, limits: SessionLimits) {
@@ -81,6 +81,11 @@ export class Session {
     if (this.state === 'attaching') return Number.POSITIVE_INFINITY
     if (this.state !== 'open') return this.#connectDeadlineMs
     return Math.min(this.#keepAliveDeadlineMs, this.identityUntilMs)
+  }
+
+  /** Extends the time that the client has to authenticate, because it has waited for the broker. */
+  postponeDeadline(ms: number): void {
+    this.#connectDeadlineMs += ms
   }
 
   get #keepAliveDeadlineMs(): number {

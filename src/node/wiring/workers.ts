@@ -99,7 +99,7 @@ export function workerControl(parts: WorkerParts): WorkerControl {
   let limits: { config: Config; options: MqttOptions } | null = null
   return {
     redirector: mqtt.redirector,
-    adopt: (listener, handle) => listening.find(({ name }) => name === listener)!.adopt(handle),
+    adopt: (listener, handle, received) => listening.find(({ name }) => name === listener)!.adopt(handle, received),
     setLogLevel: (level) => void logLevels.updateLocal(level),
     limitMemory: (config, othersBytes) => {
       if (limits?.config !== config) limits = { config, options: mqttOptions(config) }
@@ -113,6 +113,7 @@ export function workerControl(parts: WorkerParts): WorkerControl {
         started,
         ready,
         connections: mqtt.connections,
+        overload: mqtt.health(),
         moving: mqtt.redirector.progress,
         statistics: parts.statistics(),
         usage: parts.usage(),

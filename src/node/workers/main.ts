@@ -52,7 +52,7 @@ class WorkerNode {
     const control: WorkerControl = node.worker!
     switch (command.type) {
       case 'connection':
-        return control.adopt(command.listener, handle)
+        return control.adopt(command.listener, handle, command.received)
       case 'poll':
         control.limitMemory(this.#config, command.othersBytes)
         return send({ type: 'report', report: control.report() })

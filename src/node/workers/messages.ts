@@ -1,4 +1,5 @@
 /** The messages on the IPC channel between a node's main process and a worker. Both run the same build. */
+import type { HealthReason } from '../../base/health.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { LogLevel } from '../../base/logging.ts'
 import type { MetricLabels } from '../../base/metrics.ts'
@@ -19,8 +20,8 @@ export interface WorkerStart {
 
 export type WorkerCommand =
   | { type: 'stop' }
-  /** Comes with the handle of an accepted connection. */
-  | { type: 'connection'; listener: string }
+  /** Comes with the handle of an accepted connection. `received` holds the bytes that were already read from it. */
+  | { type: 'connection'; listener: string; received: Buffer | null }
   | { type: 'log-level'; level: LogLevel }
   | { type: 'move'; request: RedirectRequest | null }
   | { type: 'drain'; drain: Pick<RedirectRequest, 'perSecond' | 'to'> | null }
@@ -45,6 +46,8 @@ export interface WorkerReport {
   /** The worker's own readiness, which can change at any time. */
   ready: boolean
   connections: number
+  /** The notice of the worker's admission control, while it is overloaded. */
+  overload: HealthReason[]
   moving: RedirectControl['progress']
   statistics: NodeStats
   usage: ProcessUsage

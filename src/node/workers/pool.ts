@@ -141,6 +141,13 @@ export class WorkerPool {
     })
   }
 
+  /** Lists the workers that are overloaded. */
+  overload(): HealthReason[] {
+    return this.workers.flatMap(({ index, process }) =>
+      (process?.report?.overload ?? []).map(({ part, message }) => ({ part, message: `Worker ${index}: ${message}` })),
+    )
+  }
+
   setLogLevel(level: LogLevel): void {
     for (const process of this.processes) process.send({ type: 'log-level', level })
   }

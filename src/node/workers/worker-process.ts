@@ -113,8 +113,8 @@ export class WorkerProcess {
   #sendConnection(): void {
     const connection = this.#queue[0]
     if (connection === undefined || !this.#child.connected) return
-    const { listener, handle, release } = connection
-    const command: WorkerCommand = { type: 'connection', listener }
+    const { listener, handle, received, release } = connection
+    const command: WorkerCommand = { type: 'connection', listener, received }
     const open = this.#open.get(listener) ?? { count: 0, release }
     this.#open.set(listener, open)
     // The worker may report the close before the callback below runs.
@@ -126,6 +126,7 @@ export class WorkerProcess {
       handle.close()
       this.#queue.shift()
       this.#sendConnection()
+      connection.sent()
     })
   }
 

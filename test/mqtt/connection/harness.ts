@@ -1,7 +1,7 @@
 import { GuardedAuth } from '../../../src/auth/index.ts'
 import { type Clock, seededRandom } from '../../../src/base/clock.ts'
 import { HybridClock } from '../../../src/base/hlc.ts'
-import { silentLogger } from '../../../src/base/logging.ts'
+import { type Logger, silentLogger } from '../../../src/base/logging.ts'
 import { createDist, type DistService } from '../../../src/dist/index.ts'
 import { EVENTS, EventBus, ReservedTopics } from '../../../src/events/index.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
@@ -58,6 +58,7 @@ export interface HarnessOptions {
   balancer?: BalancerPlugin
   userProperties?: UserPropertiesPlugin
   throttle?: ThrottlePlugin
+  log?: Logger
   /** Also records per-message events. */
   eachMessage?: boolean
 }
@@ -86,7 +87,7 @@ export class Harness {
     const { options = {}, settings = {}, auth = {}, balancer = noRedirect } = given
     const { others, clients, throttle, userProperties, eachMessage } = given
     const { clock, bus } = this
-    const log = silentLogger
+    const { log = silentLogger } = given
     // Per-message events switch the server to a slower code path, so they are enabled only on request.
     const rare = Object.entries(EVENTS).filter(([, spec]) => !('perMessage' in spec))
     const types = eachMessage ? null : rare.map(([type]) => type)
@@ -214,6 +215,14 @@ export class Harness {
 
   run(ms: number): Promise<void> {
     return this.world.run(ms)
+  }
+
+  /** Advances the clock in small steps, and runs the pending work after each, as admission control needs. */
+  async pass(ms: number): Promise<void> {
+    for (let left = ms; left > 0; left -= 50) {
+      await this.run(50)
+      await this.settle(400)
+    }
   }
 
   /** Returns the recorded events of one type. */

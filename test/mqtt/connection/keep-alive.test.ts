@@ -56,13 +56,9 @@ test('the sweep ends even if connections are added or all are removed meanwhile'
 test('with many clients, the last one also times out, and buffered bytes are counted once', async () => {
   const harness = await new Harness().start()
   const clients = Array.from({ length: 300 }, () => harness.begin({ keepAliveSeconds: 2 }))
+  const run = (ms: number) => harness.pass(ms)
+  await run(500)
   for (const client of clients) await client.expect('connack')
-  const run = async (ms: number) => {
-    for (let left = ms; left > 0; left -= 250) {
-      await harness.run(250)
-      await harness.settle()
-    }
-  }
   // The beginning of a packet.
   for (const { transport } of clients) transport.send(Buffer.from([0x30, 10, 0]))
   await run(1_000)

@@ -37,19 +37,22 @@ function usePort(text: string): void {
   else stages.use(credentials)
 }
 
-function serve({ id, listener, acceptedAt }: Extract<TlsProcessCommand, { type: 'client' }>, socket: Socket): void {
+function serve(order: Extract<TlsProcessCommand, { type: 'client' }>, socket: Socket): void {
+  const { id, listener, acceptedAt, received } = order
   socket.on('error', nothing)
+  if (received !== '') socket.unshift(Buffer.from(received, 'base64'))
   const accepted = {
     acceptedAtMs: clock.monotonic() - Math.max(0, machineMs() - acceptedAt),
     remoteAddress: plainAddress(socket.remoteAddress),
     remotePort: socket.remotePort ?? 0,
     certificate: null,
+    queuedMs: 0,
     socket,
     transport: null,
   }
   stagesByListener.get(listener)!.begin(accepted, {
-    opened(transport, { remoteAddress, remotePort, certificate }) {
-      if (sendToNode(id, { type: 'opened', remoteAddress, remotePort, certificate })) {
+    opened(transport, { remoteAddress, remotePort, certificate, queuedMs }) {
+      if (sendToNode(id, { type: 'opened', remoteAddress, remotePort, certificate, queuedMs })) {
         return bridge(transport, channel.open(id, nothing))
       }
       transport.destroy()

@@ -27,10 +27,10 @@ export type TlsProcessCommand =
    */
   | { type: 'port'; port: string }
   /**
-   * Hands a newly accepted client to the TLS process, with a socket from which nothing has been read. `acceptedAt` is
-   * the time of the accept, from {@link machineMs}.
+   * Hands a newly accepted client to the TLS process, with its socket. `acceptedAt` is the time of the accept, from
+   * {@link machineMs}. `received` holds the bytes that the node has already read, in base64.
    */
-  | { type: 'client'; id: number; listener: string; acceptedAt: number }
+  | { type: 'client'; id: number; listener: string; acceptedAt: number; received: string }
 
 /**
  * A control message between the node and the child process that terminates TLS for it, sent over the pipe that carries

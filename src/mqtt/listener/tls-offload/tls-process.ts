@@ -25,10 +25,12 @@ const MISSED_PINGS_MAX = 4
 const IDLE_CHECKS_MAX = 12
 const ID_MAX = 0xffff_ffff
 
-/** A newly accepted client connection, not yet read from, that is to be passed to a TLS child process. */
+/** A newly accepted client connection that is to be passed to a TLS child process. */
 export interface Handover {
   port: Port
   handle: Handle
+  /** The bytes that were already read from the handle, if any. */
+  received: Buffer | null
   outcome: Outcome
   /** Called when the client's connection closes, even if its TLS handshake never finished. */
   released(): void
@@ -111,11 +113,11 @@ export class TlsProcess {
   }
 
   /** Transfers an accepted connection to the TLS child process. */
-  take({ port, handle, outcome, released }: Handover): void {
+  take(handover: Handover): void {
     const id = ++this.#lastId
     this.#idleChecks = 0
-    const address = plainAddress(peerOf(handle).address)
-    this.#pending.set(id, { port, handle, outcome, released, address, acceptedAtMs: this.#clock.monotonic() })
+    const address = plainAddress(peerOf(handover.handle).address)
+    this.#pending.set(id, { address, acceptedAtMs: this.#clock.monotonic(), ...handover })
     if (!this.#sends) this.#sendNext()
   }
 
@@ -149,7 +151,8 @@ export class TlsProcess {
       this.#child.send({ type: 'port', port: encodePort(port) } satisfies TlsProcessCommand, () => {})
     }
     const acceptedAt = machineMs() - (this.#clock.monotonic() - acceptedAtMs)
-    const order: TlsProcessCommand = { type: 'client', id: this.#sentId, listener, acceptedAt }
+    const received = pending.received?.toString('base64') ?? ''
+    const order: TlsProcessCommand = { type: 'client', id: this.#sentId, listener, acceptedAt, received }
     this.#child.send(order, handle as unknown as SendHandle, () => {
       closeHandle(pending)
       this.#sendNext()
@@ -165,7 +168,7 @@ export class TlsProcess {
 
   #opened(
     id: number,
-    { remoteAddress, remotePort, certificate }: Extract<TlsControlMessage, { type: 'opened' }>,
+    { remoteAddress, remotePort, certificate, queuedMs }: Extract<TlsControlMessage, { type: 'opened' }>,
   ): void {
     const pending = this.#pending.get(id)
     if (pending === undefined) return this.#channel.put(id, KIND.RESET)
@@ -175,7 +178,7 @@ export class TlsProcess {
       released()
       this.#endIfDone()
     })
-    outcome.opened(stream, { acceptedAtMs, remoteAddress, remotePort, certificate })
+    outcome.opened(stream, { acceptedAtMs, remoteAddress, remotePort, certificate, queuedMs })
   }
 
   #fail(id: number, failure: HandshakeFailure, reason: string | null, remoteAddress?: string): void {

@@ -1,0 +1,28 @@
+import type { Clock } from '../base/clock.ts'
+import type { InboxCoprocessor } from './store/coprocessor.ts'
+
+/** No timed commands are proposed while this node is publishing this many wills. */
+export const WILLS_IN_FLIGHT_MAX = 64
+/** One batch of timed commands is proposed at this interval in any case, so that they cannot starve. */
+export const FORCED_MS = 1_000
+
+/**
+ * Makes a range leader hold back its timed commands while it is still publishing the wills of earlier ones. Those
+ * commands detach the sessions of a fenced node, fire delayed wills and retry failed ones. The backlog then stays on
+ * disk, and does not fill the proposal queues that connected clients need.
+ *
+ * Only the leader calls `due`, to decide what to propose, so the replicas remain deterministic.
+ */
+export function withPacedTimers(
+  coprocessor: InboxCoprocessor,
+  willsInFlight: () => number,
+  clock: Pick<Clock, 'monotonic'>,
+): InboxCoprocessor {
+  let proposedAtMs = Number.NEGATIVE_INFINITY
+  const due: InboxCoprocessor['due'] = (reader, nowMs, limit, boundary) => {
+    if (willsInFlight() >= WILLS_IN_FLIGHT_MAX && clock.monotonic() - proposedAtMs < FORCED_MS) return []
+    proposedAtMs = clock.monotonic()
+    return coprocessor.due(reader, nowMs, limit, boundary)
+  }
+  return { ...coprocessor, due }
+}

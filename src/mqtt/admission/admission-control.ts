@@ -1,0 +1,263 @@
+/**
+ * Admission control: limits the arrivals in progress, so that overload slows the node and never stops it. See
+ * docs/overload.md.
+ *
+ *     accept -> [wait] -> TLS -> CONNECT -> [wait] -> authenticate -> attach -> CONNACK -> first requests
+ *               TLS waits here      other clients here  '------------------ an arrival ----------------'
+ *
+ * Connected clients, Raft, gossip and leases never wait here. They keep their priority because the limit holds every
+ * queue that they share with arrivals to a short delay.
+ */
+import type { Clock } from '../../base/clock.ts'
+import type { HealthReason } from '../../base/health.ts'
+import type { Logger } from '../../base/logging.ts'
+import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import type { QueueingDelay } from '../../base/queueing-delay.ts'
+import type { Slot } from '../../base/slot-list.ts'
+import { type Departing, Departures } from './departures.ts'
+import { Lanes } from './lanes.ts'
+import { AdaptiveLimit } from './limit.ts'
+import { type AdmissionState, OverloadReport } from './overload-report.ts'
+import { type Applicant, type ArrivingClient, Ticket } from './ticket.ts'
+import { type LaneKey, WaitQueue } from './wait-queue.ts'
+
+/** The interval at which the limit is adapted. The timer runs only while connections arrive or depart. */
+const TICK_MS = 50
+/** A connection is refused after waiting this long, so that a client with the usual timeout of 30 s learns why. */
+export const WAIT_MS_MAX = 20_000
+/** Maximum number of waiting connections, and bytes of their CONNECT packets. */
+export const WAITING_MAX = 20_000
+export const WAITING_BYTES_MAX = 64 * 1024 * 1024
+/** This many connections may wait however close the node is to its limit on connections. */
+const WAITING_MIN = 1_000
+/** Maximum number of connections that are refused in one tick because they have waited too long. */
+const EXPIRED_MAX = 128
+/** While new connections wait, departures get this fraction of the limit. */
+const DEPARTURE_SHARE = 0.25
+/** Scales the latency of logins, which varies widely with a webhook, so that it must be five times as long to count. */
+const LOGIN_WEIGHT = 0.2
+
+export interface AdmissionOptions {
+  clock: Clock
+  log: Logger
+  /** The meter to which the node's range clients report their latency. */
+  delay: QueueingDelay
+  /** Runs the start of an arrival or departure when the event loop has time for it. */
+  schedule(run: () => void): void
+  /** Returns how many more connections the process can open, given the number that wait. */
+  freeConnections(waiting: number): number
+}
+
+/** The admission control of one process. */
+export class AdmissionControl implements MetricSource {
+  readonly lanes: Lanes
+  readonly #options: AdmissionOptions
+  readonly #limit = new AdaptiveLimit()
+  readonly #queue = new WaitQueue<Ticket>()
+  readonly #departures = new Departures()
+  readonly #report: OverloadReport
+  /** The arrivals that the ticks watch, whether or not they count against the limit. */
+  readonly #arrivals = new Set<Ticket>()
+  #finished = 0
+  #isSaturated = false
+  #tickDueMs = 0
+  #cancelTick: (() => void) | null = null
+  #isStopped = false
+
+  constructor(options: AdmissionOptions) {
+    this.#options = options
+    this.lanes = new Lanes(options.clock)
+    this.#report = new OverloadReport(options.log)
+  }
+
+  get hasWaiting(): boolean {
+    return this.#queue.waiting > 0
+  }
+
+  /**
+   * Requests admission for a new connection. If the returned ticket is waiting, one of the applicant's methods is called
+   * later. Otherwise the connection may proceed now. In both cases, the caller must {@link end} the ticket.
+   */
+  enter(applicant: Applicant, key: LaneKey, bytes: number): Ticket {
+    const queue = this.#queue
+    const limit = this.#limit.value
+    const ticket = new Ticket(key, bytes, this.#options.clock.monotonic())
+    // A tenant without arrivals may exceed the limit by one, so that it need not wait for another tenant's slow ones.
+    const fits = queue.waiting === 0 && queue.inProgress < limit
+    if (fits || (queue.isIdle(key) && queue.inProgress < 2 * limit)) this.#begin(ticket)
+    else {
+      ticket.applicant = applicant
+      queue.push(ticket)
+      this.#isSaturated = true
+      // The applicant does not have its ticket yet, so it cannot be refused before this call returns.
+      if (this.#isFull()) this.#options.schedule(() => this.#evict())
+    }
+    this.#keepTicking()
+    return ticket
+  }
+
+  /** Continues the arrival of a connection that the listener had admitted, because its CONNECT has been parsed. */
+  resume(ticket: Ticket): void {
+    if (ticket.lane !== null) this.#queue.uncount(ticket)
+    ticket.sinceMs = this.#options.clock.monotonic()
+    this.#begin(ticket)
+    this.#keepTicking()
+  }
+
+  /** Reports that the client has its CONNACK. The arrival continues while the client's first requests are pending. */
+  opened(ticket: Ticket, client: ArrivingClient): void {
+    this.#finished++
+    if (ticket.lane === null) this.#queue.count(ticket)
+    ticket.open(client, this.#options.clock.monotonic())
+    this.#arrivals.add(ticket)
+    this.#keepTicking()
+  }
+
+  /** Ends an arrival or a wait, because the connection has closed or needs no admission any more. */
+  end(ticket: Ticket): void {
+    if (ticket.phase === 'waiting') {
+      this.#queue.remove(ticket)
+      this.#report.outcomes.abandoned++
+    } else if (ticket.lane !== null) {
+      const hasStarted = ticket.applicant === null
+      if (hasStarted && ticket.phase !== 'open') this.#finished++
+      this.#queue.uncount(ticket)
+    }
+    this.#arrivals.delete(ticket)
+    ticket.close()
+    this.#admitWaiting()
+  }
+
+  /** Closes a lost connection's session, now or when its turn comes. The caller withdraws it by clearing the slot. */
+  depart(slot: Slot<Departing>): void {
+    const departures = this.#departures
+    departures.push(slot)
+    if (departures.waiting === 1) departures.start(this.#departuresMax(), (run) => run())
+    if (departures.waiting > 0) this.#isSaturated = true
+    this.#keepTicking()
+  }
+
+  /** Reports how long a login took that was not answered immediately, for example because it needed a hash. */
+  loginTook(ms: number): void {
+    this.#options.delay.record('login', ms * LOGIN_WEIGHT, this.#options.clock.monotonic())
+  }
+
+  /** Reports how long an admitted connection waited for its TLS handshake to begin, or for a worker to take it. */
+  queuedFor(stage: 'handshake' | 'handoff', ms: number): void {
+    this.#options.delay.record(stage, ms, this.#options.clock.monotonic())
+  }
+
+  health(): HealthReason[] {
+    return this.#report.health(this.#state())
+  }
+
+  collect(sink: MetricSink): void {
+    this.#report.collect(sink, this.#state())
+  }
+
+  /** Refuses all waiting connections. The caller closes the remaining sessions itself. */
+  stop(): void {
+    this.#isStopped = true
+    this.#cancelTick?.()
+    while (this.#queue.waiting > 0) this.#refuse(this.#queue.victim())
+  }
+
+  #begin(ticket: Ticket): void {
+    ticket.phase = 'connect'
+    this.#queue.count(ticket)
+    this.#arrivals.add(ticket)
+  }
+
+  #admitWaiting(): void {
+    const queue = this.#queue
+    while (queue.waiting > 0 && queue.inProgress < this.#limit.value && !this.#isStopped) {
+      const nowMs = this.#options.clock.monotonic()
+      const ticket = queue.take(nowMs)
+      const waitedMs = nowMs - ticket.sinceMs
+      ticket.sinceMs = nowMs
+      this.#begin(ticket)
+      this.#options.schedule(() => {
+        const isThere = ticket.applicant?.onAdmitted(waitedMs) === true
+        ticket.applicant = null
+        this.#report.outcomes[isThere ? 'admitted' : 'abandoned']++
+      })
+    }
+  }
+
+  /** Waiting connections leave the last file descriptors free, so that another tenant's clients can still be accepted. */
+  #isFull(): boolean {
+    const { waiting, waitingBytes } = this.#queue
+    if (waiting > WAITING_MAX || waitingBytes > WAITING_BYTES_MAX) return true
+    return waiting > WAITING_MIN && this.#options.freeConnections(waiting) < WAITING_MIN / 4
+  }
+
+  #evict(): void {
+    if (this.#isFull()) this.#refuse(this.#queue.victim())
+    while (this.#queue.waitingBytes > WAITING_BYTES_MAX) this.#refuse(this.#queue.victim())
+  }
+
+  #refuse(ticket: Ticket): void {
+    const applicant = ticket.applicant!
+    this.#queue.remove(ticket)
+    ticket.close()
+    this.#report.outcomes.refused++
+    applicant.onRefused()
+  }
+
+  #departuresMax(): number {
+    return Math.ceil(this.#limit.value * (this.#queue.waiting > 0 ? DEPARTURE_SHARE : 1))
+  }
+
+  #keepTicking(): void {
+    if (this.#cancelTick !== null || this.#isStopped) return
+    const { clock } = this.#options
+    this.#tickDueMs = clock.monotonic() + TICK_MS
+    this.#cancelTick = clock.after(TICK_MS, () => this.#tick())
+  }
+
+  #tick(): void {
+    const { clock, delay, schedule } = this.#options
+    const queue = this.#queue
+    const departures = this.#departures
+    const nowMs = clock.monotonic()
+    this.#cancelTick = null
+    // The lateness of this timer is the delay of the event loop.
+    const lateMs = Math.max(0, nowMs - this.#tickDueMs)
+    const stalled = this.#pollArrivals(nowMs)
+    const finished = this.#finished + departures.collect()
+    const delayMs = Math.max(lateMs, delay.longestMs(nowMs))
+    this.#limit.step({ delayMs, isSaturated: this.#isSaturated, finished, stalled }, nowMs)
+    this.#finished = 0
+    for (const ticket of queue.waitingSince(nowMs - WAIT_MS_MAX, EXPIRED_MAX)) this.#refuse(ticket)
+    this.#admitWaiting()
+    departures.start(this.#departuresMax(), schedule)
+    this.#isSaturated = queue.waiting + departures.waiting > 0
+    this.#report.update(this.#state(), nowMs)
+    if (this.#isSaturated || this.#arrivals.size + departures.inProgress > 0 || this.#report.isOverloaded) {
+      return this.#keepTicking()
+    }
+    this.#limit.reset()
+  }
+
+  /** Updates which arrivals count against the limit. Returns the number of those that have stalled. */
+  #pollArrivals(nowMs: number): number {
+    let stalled = 0
+    for (const ticket of this.#arrivals) {
+      const progress = ticket.poll(nowMs)
+      if (progress !== 'pending' && ticket.lane !== null) this.#queue.uncount(ticket)
+      else if (progress === 'pending' && ticket.lane === null) this.#queue.count(ticket)
+      if (progress === 'pending' || progress === 'idle') continue
+      this.#arrivals.delete(ticket)
+      if (progress === 'stalled') stalled++
+      else if (progress === 'slow-client') this.#finished++
+      else ticket.close()
+    }
+    return stalled
+  }
+
+  #state(): AdmissionState {
+    const { inProgress, waiting } = this.#queue
+    const departuresWaiting = this.#departures.waiting
+    return { limit: this.#limit.value, inProgress, waiting, departuresWaiting, delayMs: this.#limit.delayMs }
+  }
+}

@@ -1,0 +1,62 @@
+import { splitUserName } from '../../auth/index.ts'
+import { setBounded } from '../../base/bounded-map.ts'
+import type { Clock } from '../../base/clock.ts'
+import type { LaneKey } from './wait-queue.ts'
+
+/** Maximum number of remembered tenants, and of remembered addresses. The oldest entry is forgotten first. */
+const REMEMBERED_MAX = 10_000
+/** For this long after a failed login, an address has no access to its tenant's lane. */
+const DISTRUST_MS = 60_000
+/** The length of the longest valid tenant name, in UTF-16 code units. */
+const NAME_LENGTH_MAX = 128
+
+/**
+ * Assigns new connections to the lanes between which admissions are divided. A client is authenticated only after it is
+ * admitted, so its tenant is just a claim. The claim is believed if the tenant has logged in on this node before, and
+ * no login from the client's address has failed recently. Wrong passwords therefore compete with each other, and not
+ * with the clients of the tenant that they name.
+ */
+export class Lanes {
+  readonly #tenants = new Map<string, LaneKey>()
+  /** The monotonic time of each address's last failed login. */
+  readonly #failures = new Map<string, number>()
+  readonly #clock: Pick<Clock, 'monotonic'>
+
+  constructor(clock: Pick<Clock, 'monotonic'>) {
+    this.#clock = clock
+  }
+
+  /** The lane of a connection whose CONNECT has this user name. */
+  ofClaim(username: string | null, address: string): LaneKey {
+    const { tenant } = splitUserName(username ?? '')
+    const known = this.#tenants.get(tenant)
+    const failedMs = this.#failures.get(address)
+    const isDistrusted = failedMs !== undefined && this.#clock.monotonic() - failedMs < DISTRUST_MS
+    if (known !== undefined && !isDistrusted) return known
+    return { name: `?${isDistrusted ? networkOf(address) : ''} ${tenant.slice(0, NAME_LENGTH_MAX)}`, isVerified: false }
+  }
+
+  /** The lane of a connection of which only the address is known, as before a TLS handshake. */
+  ofAddress(address: string): LaneKey {
+    return { name: `?${networkOf(address)}`, isVerified: false }
+  }
+
+  /** Records a successful login, and returns the tenant's lane. */
+  accepted(tenant: string): LaneKey {
+    const known = this.#tenants.get(tenant)
+    if (known !== undefined) return known
+    const key = { name: tenant, isVerified: true }
+    setBounded(this.#tenants, tenant, key, REMEMBERED_MAX)
+    return key
+  }
+
+  /** Records a login that failed because of its credentials. */
+  failed(address: string): void {
+    setBounded(this.#failures, address, this.#clock.monotonic(), REMEMBERED_MAX)
+  }
+}
+
+/** Returns the first three groups of an address: its /24 network for IPv4, and about its /48 network for IPv6. */
+function networkOf(address: string): string {
+  return address.split(/[.:]/, 3).join('.')
+}

@@ -1,0 +1,79 @@
+/** The longest queueing delay that the limit aims at. It is well below the timeouts of elections and leases. */
+export const TARGET_MS_MAX = 400
+/** The limit up to which the target is `TARGET_MS_MAX`. */
+const SMALL_LIMIT = 64
+/** The limit of a node that was idle. Bursts up to this size never wait. */
+export const LIMIT_INITIAL = 32
+/** However long the delay is, this many arrivals proceed, so that busy clients cannot keep new ones out. */
+export const LIMIT_MIN = 8
+export const LIMIT_MAX = 2_048
+/** The fraction by which the limit grows in one step if there is no delay at all. */
+const GROWTH = 0.5
+/** The fraction of an unused limit that remains after one step. */
+const DECAY = 0.9
+/** The weight of a new delay in the smoothed one. A single pause, such as a garbage collection, changes little. */
+const SMOOTHING = 0.25
+/** The longest pause between two reductions. */
+const COOLDOWN_MS_MAX = 1_000
+
+/** What admission control has observed since the previous step. */
+export interface Observation {
+  /** The longest queueing delay: of the event loop, of proposals, of TLS handshakes or of logins. */
+  delayMs: number
+  /** Whether any connection had to wait for the limit. */
+  isSaturated: boolean
+  /** The number of arrivals and departures that finished. */
+  finished: number
+  /** The number of arrivals that have taken too long. */
+  stalled: number
+}
+
+/**
+ * Adapts the number of arrivals that may be in progress to the measured delay, as a TCP sender adapts its congestion
+ * window. It is a pure state machine, which is stepped every few dozen milliseconds.
+ *
+ * The limit grows by at most the number of finished arrivals. While arrivals are stuck, as in an election, the node is
+ * idle, but a limit that grew then would release a flood when the election ends.
+ */
+export class AdaptiveLimit {
+  /** The smoothed queueing delay. */
+  delayMs = 0
+  #value = LIMIT_INITIAL
+  /** The time before which the limit is not reduced again, because the last reduction has not taken effect yet. */
+  #cooldownEndsMs = 0
+
+  get value(): number {
+    return Math.floor(this.#value)
+  }
+
+  step(observation: Observation, nowMs: number): void {
+    const { isSaturated, finished, stalled } = observation
+    const delayMs = (this.delayMs += (observation.delayMs - this.delayMs) * SMOOTHING)
+    const value = this.#value
+    const targetMs = targetMsOf(value)
+    const isStuck = stalled > 0 && finished === 0
+    if (delayMs > targetMs || isStuck) {
+      if (nowMs < this.#cooldownEndsMs) return
+      this.#cooldownEndsMs = nowMs + (isStuck ? COOLDOWN_MS_MAX : Math.min(COOLDOWN_MS_MAX, 2 * delayMs))
+      this.#value = Math.max(LIMIT_MIN, value * (isStuck ? 0.5 : Math.max(0.5, targetMs / delayMs)))
+    } else if (isSaturated || value < LIMIT_INITIAL) {
+      const headroom = 1 - delayMs / targetMs
+      this.#value = Math.min(LIMIT_MAX, value + Math.min(finished, value) * GROWTH * headroom)
+    } else this.#value = Math.max(LIMIT_INITIAL, value * DECAY)
+  }
+
+  /** Forgets what was learned, because the node has been idle. */
+  reset(): void {
+    this.#value = LIMIT_INITIAL
+    this.delayMs = 0
+  }
+}
+
+/**
+ * The target falls with the square root of the limit. Small batches waste CPU, so a small limit may grow in spite of
+ * some delay, while a fast machine keeps its delay short. Nodes that see the same delay, from a leader that they share,
+ * also converge to the same limit.
+ */
+export function targetMsOf(limit: number): number {
+  return TARGET_MS_MAX * Math.min(1, Math.sqrt(SMALL_LIMIT / limit))
+}

@@ -1,0 +1,141 @@
+import { splitUserName } from '../../auth/index.ts'
+import { type Applicant, type ArrivingClient, BUSY, type LaneKey, type Ticket } from '../admission/index.ts'
+import { REASON } from '../codec/index.ts'
+import type { Client } from '../connection/client-info.ts'
+import type { ReadControl } from '../connection/read-control.ts'
+import type { Services } from '../services.ts'
+import type { Input } from '../session/effects.ts'
+
+/**
+ * Maximum time that a CONNECT waits in line for the tenant's connection rate limit. The wait also slows down a client
+ * that retries as soon as it is refused.
+ */
+const RATE_WAIT_MS = 1_000
+/**
+ * The extra time that a CONNECT over the tenant's rate limit waits at low priority, after `RATE_WAIT_MS`, before it is
+ * refused. Waiting is cheaper than refusing, because a refused client retries (benchmark `isolation`). The total stays
+ * below a typical client timeout of 10 s, so that the client still receives the reason code.
+ */
+const STANDBY_MS = 7_000
+
+const TOO_FAST = {
+  type: 'refused',
+  reasonCode: REASON.CONNECTION_RATE_EXCEEDED,
+  reason: 'The tenant has exceeded its connection rate limit',
+} as const
+
+export type ArrivalServices = Services<'admission' | 'clock' | 'readScheduler'>
+
+/** The client whose arrival is tracked. */
+export interface Arriving extends Client, ArrivingClient {
+  step(input: Input): void
+  /** Extends the time that the client has to authenticate, because it has waited for the broker. */
+  postponeDeadline(ms: number): void
+}
+
+export interface ArrivalReads extends ReadControl {
+  readonly readBytes: number
+  /** Makes a paused connection notice that its client closes it. */
+  watchForClose(): void
+}
+
+/**
+ * Leads one connection through admission control and its tenant's connection rate limit. It uses callbacks, because
+ * promises for thousands of waiting connections would slow down garbage collection.
+ */
+export class Arrival implements Applicant {
+  /** True while the connection waits for admission, and if it ended that way. It then gets no event or log line. */
+  isWaiting = false
+  readonly #client: Arriving
+  readonly #reads: ArrivalReads
+  readonly #services: ArrivalServices
+  #ticket: Ticket | null
+  #proceed: (() => void) | null = null
+
+  /** @param ticket set if the listener has already had the connection admitted */
+  constructor(client: Arriving, reads: ArrivalReads, services: ArrivalServices, ticket: Ticket | null) {
+    this.#client = client
+    this.#reads = reads
+    this.#services = services
+    this.#ticket = ticket
+  }
+
+  /** Calls `proceed` when the client may be authenticated. Call it when the CONNECT has arrived. */
+  beforeLogin(username: string | null, proceed: () => void): void {
+    const { admission } = this.#services
+    if (this.#ticket !== null) {
+      admission.resume(this.#ticket)
+      return proceed()
+    }
+    this.#enter(admission.lanes.ofClaim(username, this.#client.socket.remoteAddress), proceed)
+  }
+
+  /** Calls `proceed` when the authenticated client's session may be opened, or refuses the client. */
+  afterLogin(username: string | null, proceed: () => void): void {
+    const { admission, clock, readScheduler } = this.#services
+    const client = this.#client
+    const { tenant } = client
+    const lane = admission.lanes.accepted(tenant)
+    // A token or webhook can name another tenant than the user name did. The client then waits among that tenant's.
+    // After a TLS handshake it does not, because the handshake would be wasted if the client gave up.
+    if (!client.socket.secure && splitUserName(username ?? '').tenant !== tenant) this.end()
+    let waited = false
+    let isDecided = false
+    const decided = (granted: boolean) => {
+      const resume = () => {
+        if (client.session.state === 'closed') return
+        if (!granted) client.step(TOO_FAST)
+        else if (this.#ticket === null) this.#enter(lane, proceed)
+        else proceed()
+        this.#reads.resume()
+      }
+      isDecided = true
+      if (waited) readScheduler.later({ tenant, isConnecting: true, continuesAsync: true, resume })
+      else resume()
+    }
+    this.#reads.pause()
+    client.quota.rates.connectsPerSecond.acquire(1, clock.monotonic() + RATE_WAIT_MS, decided, STANDBY_MS)
+    // A client that waits for its tenant's rate limit must not keep other clients waiting.
+    if (!isDecided) this.end()
+    waited = true
+  }
+
+  /** Reports that the client has its CONNACK. */
+  opened(): void {
+    this.#services.admission.opened(this.#ticket!, this.#client)
+  }
+
+  /** Gives up the connection's place, whether it waits or was admitted. */
+  end(): void {
+    const ticket = this.#ticket
+    this.#ticket = null
+    if (ticket !== null) this.#services.admission.end(ticket)
+  }
+
+  onAdmitted(waitedMs: number): boolean {
+    const proceed = this.#proceed!
+    this.isWaiting = false
+    this.#proceed = null
+    this.#client.postponeDeadline(waitedMs)
+    try {
+      proceed()
+      this.#reads.resume()
+    } catch (error) {
+      this.#client.closeOnError(error)
+    }
+    return true
+  }
+
+  onRefused(): void {
+    this.#client.step({ type: 'refused', ...BUSY })
+  }
+
+  #enter(lane: LaneKey, proceed: () => void): void {
+    this.#ticket = this.#services.admission.enter(this, lane, this.#reads.readBytes)
+    if (this.#ticket.phase !== 'waiting') return proceed()
+    this.isWaiting = true
+    this.#proceed = proceed
+    this.#reads.pause()
+    this.#reads.watchForClose()
+  }
+}

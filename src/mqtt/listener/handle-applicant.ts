@@ -1,0 +1,101 @@
+import {
+  type AdmissionControl,
+  type Applicant,
+  BUSY_CONNACK,
+  isPipelined,
+  type LaneKey,
+  peekConnect,
+  type Ticket,
+} from '../admission/index.ts'
+import { readAll, readOnce, writeLast } from './bare-io.ts'
+import { plainAddress } from './handshake.ts'
+import { type Handle, peerOf } from './node-internals.ts'
+
+/** An accepted connection that has no transport yet. */
+export interface BareConnection {
+  handle: Handle
+  /** The bytes that were already read from the handle, if any. */
+  received: Buffer | null
+}
+
+/** The listener's part in admitting a connection. */
+export interface HandleAcceptor {
+  /** Starts the work that the connection waited for, and takes over its ticket. */
+  begin(connection: BareConnection, ticket: Ticket): void
+  /** Closes a connection on which no work was started. */
+  discard(handle: Handle): void
+}
+
+/**
+ * Holds a connection back as a bare handle until admission control lets it proceed. That is the cheapest way to wait:
+ * the connection has no session objects and is not polled. Whether its client is still there is checked when its turn
+ * comes.
+ */
+export class HandleApplicant implements Applicant {
+  readonly #connection: BareConnection
+  readonly #admission: AdmissionControl
+  readonly #acceptor: HandleAcceptor
+  #ticket: Ticket | null = null
+  #isVersion5 = false
+
+  constructor(connection: BareConnection, admission: AdmissionControl, acceptor: HandleAcceptor) {
+    this.#connection = connection
+    this.#admission = admission
+    this.#acceptor = acceptor
+  }
+
+  /** Applies in the lane of the client's network. */
+  applyByAddress(): void {
+    this.#apply(this.#admission.lanes.ofAddress(this.#address()))
+  }
+
+  /**
+   * Applies in the lane of the tenant that the connection's CONNECT names. Returns false, without applying, if that
+   * packet has not arrived yet.
+   */
+  applyByTenant(): boolean {
+    const connection = this.#connection
+    this.#append(readOnce(connection.handle))
+    const connect = connection.received && peekConnect(connection.received)
+    if (connect === null) return false
+    this.#isVersion5 = connect.version === 5
+    this.#apply(this.#admission.lanes.ofClaim(connect.username, this.#address()))
+    return true
+  }
+
+  onAdmitted(): boolean {
+    const connection = this.#connection
+    const { bytes, isClosed } = readAll(connection.handle)
+    this.#append(bytes)
+    // A client may send CONNECT, PUBLISH and DISCONNECT and close without reading. It has not given up.
+    if (isClosed && (connection.received === null || !isPipelined(connection.received))) {
+      this.#admission.end(this.#ticket!)
+      this.#acceptor.discard(connection.handle)
+      return false
+    }
+    this.#acceptor.begin(connection, this.#ticket!)
+    return true
+  }
+
+  onRefused(): void {
+    const { handle } = this.#connection
+    if (this.#isVersion5) writeLast(handle, BUSY_CONNACK)
+    this.#acceptor.discard(handle)
+  }
+
+  #apply(lane: LaneKey): void {
+    const connection = this.#connection
+    const ticket = (this.#ticket = this.#admission.enter(this, lane, connection.received?.length ?? 0))
+    if (ticket.phase !== 'waiting') this.#acceptor.begin(connection, ticket)
+  }
+
+  #address(): string {
+    return plainAddress(peerOf(this.#connection.handle).address)
+  }
+
+  #append(bytes: Buffer): void {
+    const connection = this.#connection
+    if (bytes.length > 0)
+      connection.received = Buffer.concat(connection.received ? [connection.received, bytes] : [bytes])
+  }
+}

@@ -1,0 +1,131 @@
+/**
+ * Lets a busy listener accept several connections per event loop turn.
+ *
+ * libuv accepts one connection per listening handle and turn. A node whose turns take 20 ms would accept 50 per second,
+ * and a storm would queue in the kernel's backlog. That queue is first in, first out and knows no tenants, so admission
+ * control would see only clients that are about to give up. While connections queue there, the listener therefore polls
+ * duplicates of its socket. It also shortens the backlog, so that the kernel drops the SYNs of a flood that is still too
+ * fast, and the connections that are accepted are fresh.
+ *
+ * Node.js cannot duplicate a descriptor, except by receiving it from another process. So a short-lived child process
+ * sends the socket back several times.
+ */
+import { type SendHandle, spawn } from 'node:child_process'
+import { createServer, type Server } from 'node:net'
+import type { Clock } from '../../base/clock.ts'
+import type { Logger } from '../../base/logging.ts'
+import { handleOf, setBacklog } from './node-internals.ts'
+
+/** Each duplicate costs one system call in every turn with a new connection, so they are kept only while needed. */
+export const DUPLICATES = 31
+const BACKLOG_MAX = 512
+/** The listener is behind if it has accepted in every turn for this long, but fewer than `FAST_ACCEPTS` connections. */
+const BEHIND_MS = 200
+const FAST_ACCEPTS = 200
+/** The duplicates are closed when no turn has accepted `BURST_MIN` connections for this long. */
+const KEEP_MS = 30_000
+const BURST_MIN = 4
+/** The child process is killed if it has not finished after this long. */
+const ECHO_MS_MAX = 30_000
+const ECHO = `process.on('message', (count, handle) => {
+  for (let i = 1; i <= count; i++) process.send(i, handle, () => i === count && process.disconnect())
+})`
+
+export interface ParallelAcceptOptions {
+  name: string
+  server: Server
+  /** The configured backlog. */
+  backlog: number
+  clock: Clock
+  logger: Logger
+  /** Makes a duplicate pass its connections to the listener. */
+  hook(duplicate: Server): void
+}
+
+export class ParallelAccept {
+  readonly #options: ParallelAcceptOptions
+  /** The duplicates that have arrived so far, or null if none are wanted. */
+  #duplicates: Server[] | null = null
+  #acceptedInTurn = 0
+  /** The number of connections accepted in consecutive turns, and when the first of them was accepted. */
+  #streak = 0
+  #streakSinceMs = 0
+  #hadBurst = false
+  #isClosed = false
+  #cancelTimer = () => {}
+  readonly #onTurn = this.#endTurn.bind(this)
+
+  constructor(options: ParallelAcceptOptions) {
+    this.#options = options
+  }
+
+  /** Called for each accepted connection. */
+  accepted(): void {
+    this.#acceptedInTurn++
+    if (this.#streak++ > 0) return
+    this.#streakSinceMs = this.#options.clock.monotonic()
+    setImmediate(this.#onTurn)
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.#cancelTimer()
+    this.#closeDuplicates()
+  }
+
+  #endTurn(): void {
+    const accepted = this.#acceptedInTurn
+    this.#acceptedInTurn = 0
+    this.#hadBurst ||= accepted >= BURST_MIN
+    if (accepted === 0 || this.#streak >= FAST_ACCEPTS) this.#streak = 0
+    if (this.#streak === 0) return
+    setImmediate(this.#onTurn)
+    // One long turn is a pause of the process, not a queue.
+    const isBehind = this.#streak > BURST_MIN && this.#options.clock.monotonic() - this.#streakSinceMs >= BEHIND_MS
+    if (isBehind && this.#duplicates === null && !this.#isClosed) this.#duplicate()
+  }
+
+  #duplicate(): void {
+    const { server, name, logger } = this.#options
+    const duplicates: Server[] = (this.#duplicates = [])
+    const failed = (error: Error) =>
+      logger.warn({ listener: name, error: error.message }, 'Cannot speed up accepting: new connections may time out')
+    this.#keep()
+    try {
+      const child = spawn(process.execPath, ['-e', ECHO], {
+        stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
+        timeout: ECHO_MS_MAX,
+      })
+      child.on('error', failed)
+      child.on('message', (_count, handle) => this.#listen(handle as unknown as { close(): void }, duplicates))
+      child.send(DUPLICATES, handleOf(server) as unknown as SendHandle)
+    } catch (error) {
+      failed(error as Error)
+    }
+  }
+
+  #listen(handle: { close(): void } | undefined, duplicates: Server[]): void {
+    if (handle === undefined) return
+    if (duplicates !== this.#duplicates) return handle.close()
+    const duplicate = createServer({ pauseOnConnect: true })
+    duplicates.push(duplicate)
+    // The listener's own handle reports the same errors.
+    duplicate.on('error', () => {})
+    duplicate.listen(handle, Math.min(BACKLOG_MAX, this.#options.backlog))
+    this.#options.hook(duplicate)
+  }
+
+  #keep(): void {
+    this.#hadBurst = false
+    this.#cancelTimer = this.#options.clock.after(KEEP_MS, () => {
+      if (this.#hadBurst) return this.#keep()
+      this.#closeDuplicates()
+      setBacklog(this.#options.server, this.#options.backlog)
+    })
+  }
+
+  #closeDuplicates(): void {
+    for (const duplicate of this.#duplicates ?? []) duplicate.close()
+    this.#duplicates = null
+  }
+}
