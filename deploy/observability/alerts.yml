@@ -100,8 +100,9 @@ groups:
   - name: flockmq-disks
     rules:
       - alert: FlockmqDiskFull
-        # A node rejects writes below 1 GiB or 5 % of free space, whichever is greater (at most a quarter of the disk).
-        expr: (flockmq_store_disk_free_bytes < 1.5 * 2 ^ 30 and flockmq_store_disk_free_bytes < 0.35 * flockmq_store_disk_bytes) or flockmq_store_disk_free_bytes < 0.08 * flockmq_store_disk_bytes
+        # A node rejects writes below 1 GiB or 5 % of free space, whichever is greater (at most a quarter of the disk),
+        # or when a compaction would no longer fit.
+        expr: (flockmq_store_disk_free_bytes < 1.5 * 2 ^ 30 and flockmq_store_disk_free_bytes < 0.35 * flockmq_store_disk_bytes) or flockmq_store_disk_free_bytes < 0.08 * flockmq_store_disk_bytes or flockmq_store_disk_free_bytes < 1.5 * flockmq_store_disk_headroom_bytes
         for: 1m
         labels: { severity: critical }
         annotations:

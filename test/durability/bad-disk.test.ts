@@ -1,4 +1,5 @@
 import { execFileSync } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
 import {
   existsSync,
   mkdtempSync,
@@ -12,6 +13,7 @@ import {
 } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { pathToFileURL } from 'node:url'
 import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from 'vitest'
 import { builtMain } from '../build.ts'
@@ -321,6 +323,33 @@ describe.each(['rocksdb', 'lmdb'])('little space for %s', (engine) => {
     let id = 10
     await expect.poll(() => publish(talker, ++id, 'again'), { timeout: 10_000 }).toBe(0)
     expect(await takeAll(node, 'again')).toEqual(['again'])
+    await node.stop()
+  })
+
+  test('accepts writes again after the queue that filled the disk is consumed', async () => {
+    const path = smallDisk(160)
+    if (path === null) return
+    const settings = [`store.engine=${engine}`, 'store.memtableBytes=16MiB', 'tenants.default.queueBytesMax=1GiB']
+    const node = new ProcessNode(path, [...settings, 'tenants.default.queueMessagesMax=10000'])
+    const talker = await withQueue(node)
+    const payloads: string[] = []
+    let id = 0
+    // Trimming the write-ahead log ends the first refusals. The disk is full when they last.
+    for (let acceptedMs = performance.now(); performance.now() - acceptedMs < 4_000; ) {
+      const payload = randomBytes(75_000).toString('base64')
+      if ((await publish(talker, ++id, payload)) === 0) {
+        payloads.push(payload)
+        acceptedMs = performance.now()
+      } else await delay(200)
+    }
+    expect(payloads.length).toBeGreaterThan(250)
+    const received = await takeAll(node, payloads.at(-1)!)
+    expect(received.length).toBe(payloads.length)
+    expect(received.every((payload, i) => payload === payloads[i])).toBe(true)
+    await expect.poll(() => publish(talker, ++id, 'again'), { timeout: 60_000, interval: 200 }).toBe(0)
+    // The LMDB file never shrinks.
+    const freeBytes = () => statfsSync(path).bavail * statfsSync(path).bsize
+    if (engine === 'rocksdb') await expect.poll(freeBytes, { timeout: 90_000 }).toBeGreaterThan(120 * MIB)
     await node.stop()
   })
 })

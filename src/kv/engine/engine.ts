@@ -37,6 +37,11 @@ export interface Engine {
    * Returns the approximate size of a family's keys and values. It reads some of them, so do not call it on a hot path.
    */
   bytes(family: Family): number
+  /**
+   * Reports that the disk is nearly full, so that the engine spends more effort on returning the space of deleted data.
+   * The caller repeats it at least every second while that lasts.
+   */
+  reclaim?(): void
   /** Waits for pending writes, then releases all resources. Idempotent. */
   close(): Promise<void>
 }
@@ -103,6 +108,8 @@ export interface EngineStats {
   freeBytes: number
   /** The size of the disk in bytes; absent for the memory engine. */
   diskBytes?: number
+  /** The free space that the engine's largest possible compaction needs; absent if it does not compact. */
+  compactionBytes?: number
   batches: number
   syncs: number
   /** Indicators of how far the disk is behind the writes; absent for the memory engine. */

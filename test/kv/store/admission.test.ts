@@ -24,6 +24,8 @@ test.each([
   ['just above the limit, and accepting before', stats(5.1 * GIB, 100 * GIB), null, null],
   ['just above the limit after being full: still rejected', stats(5.1 * GIB, 100 * GIB), before, 'nearly full'],
   ['10 % above the limit after being full', stats(5.6 * GIB, 100 * GIB), before, null],
+  ['the largest compaction fits', { ...stats(50 * GIB, 100 * GIB), compactionBytes: 47 * GIB }, null, null],
+  ['it would leave too little', { ...stats(50 * GIB, 100 * GIB), compactionBytes: 48 * GIB }, null, 'nearly full'],
   ['many files wait for compaction', stats(50 * GIB, 100 * GIB, { level0Files: 19 }), null, 'behind'],
   ['RocksDB slows writes down', stats(50 * GIB, 100 * GIB, { stalled: true }), null, 'behind'],
   ['a write hangs, which only delays others', stats(50 * GIB, 100 * GIB, { oldestWriteMs: 6_000 }), null, null],
@@ -36,6 +38,24 @@ test.each([
     // A compaction backlog makes clients retry; the other conditions fail their commands immediately.
     expect(refusesGrowth(judged!)).toBe(wanted !== 'behind')
   }
+})
+
+test('near the limit, the engine reclaims space before writes are rejected, and a full disk is noticed sooner', async () => {
+  const world = new World({ seed: 1 })
+  let freeBytes = 8 * GIB
+  let reclaims = 0
+  const engine = { stats: () => stats(freeBytes, 100 * GIB), reclaim: () => void reclaims++ } as StoreOptions['engine']
+  const watch = new FreeSpaceMonitor({ engine, log: silentLogger, clock: world.clock })
+  await world.run(2_000)
+  expect(reclaims).toBe(0)
+  freeBytes = 7 * GIB
+  await world.run(150)
+  expect(reclaims).toBeGreaterThan(0)
+  expect(watch.refusal).toBeNull()
+  freeBytes = 4 * GIB
+  await world.run(100)
+  expect(watch.refusal?.message).toContain('nearly full')
+  watch.stop()
 })
 
 test('a slow disk is logged once a minute, and a stalled one is reported but rejects nothing', async () => {

@@ -3,6 +3,8 @@ import type { Clock } from '../../../base/clock.ts'
 import { diskSpace } from './disk-space.ts'
 
 const POLL_MS = 1_000
+/** A poll is also due after writes of this fraction of the free space, because a fast disk can fill within a second. */
+const WRITTEN_SHARE = 1 / 64
 
 /** Once per second, reads the disk's free space and the storage engine's statistics. */
 export class DiskMonitor<Stats> {
@@ -11,6 +13,7 @@ export class DiskMonitor<Stats> {
   readonly #readStats: () => Promise<Stats> | Stats
   #stopTimer: (() => void) | null = null
   #stopped = false
+  #writtenBytes = 0
   /** The free disk space, in bytes, that the broker's operating system user may use. */
   freeBytes = Number.POSITIVE_INFINITY
   diskBytes = 0
@@ -26,9 +29,19 @@ export class DiskMonitor<Stats> {
 
   /** Polls the disk's free space now, and then periodically until {@link stop} is called. */
   async start(): Promise<void> {
+    this.#stopTimer = null
+    this.#writtenBytes = 0
     await this.#poll()
     if (this.#stopped) return
     this.#stopTimer = this.#clock.after(POLL_MS, () => void this.start())
+  }
+
+  onWritten(bytes: number): void {
+    this.#writtenBytes += bytes
+    // There is no timer while a poll is running.
+    if (this.#writtenBytes < this.freeBytes * WRITTEN_SHARE || this.#stopTimer === null || this.#stopped) return
+    this.#stopTimer()
+    void this.start()
   }
 
   stop(): void {

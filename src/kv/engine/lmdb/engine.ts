@@ -75,7 +75,10 @@ export class LmdbEngine extends DiskEngine implements Engine {
       number: opened.number,
       hangMs,
       fatal,
-      onWritten: () => environment.resetReadTxn(),
+      onWritten: (group) => {
+        environment.resetReadTxn()
+        monitor.onWritten(group.used)
+      },
     })
     this.lost = opened.lost
   }

@@ -23,11 +23,13 @@ import {
 } from '../engine.ts'
 import { RocksCursor } from './cursor.ts'
 import { closeDatabase, openDatabase } from './database.ts'
+import { type DatabaseFiles, NO_FILES, readDatabaseFiles } from './files.ts'
 import { INTERNAL_FAMILY, STATE_VERSION } from './layout.ts'
-import { type FamilyFiles, Manifest } from './manifest.ts'
+import { Manifest } from './manifest.ts'
 import { loadBinding } from './platform.ts'
 import { Prefetcher } from './prefetcher.ts'
 import { FamilyCache, ReadCache } from './read-cache.ts'
+import { Reclaimer, runPassOnThread } from './reclaimer.ts'
 import { openOptions, type TuningOptions } from './tuning.ts'
 import { Usage } from './usage.ts'
 import { ValueGc } from './value-gc.ts'
@@ -75,7 +77,7 @@ export class RocksEngine extends DiskEngine implements Engine {
   readonly #columns: Columns
   readonly #writer: WorkerWriter
   readonly #shared: Int32Array
-  readonly #monitor: DiskMonitor<Record<string, FamilyFiles>>
+  readonly #monitor: DiskMonitor<DatabaseFiles>
   readonly #usage: Usage
   readonly #cache: ReadCache
   protected readonly commit: GroupCommit
@@ -85,6 +87,9 @@ export class RocksEngine extends DiskEngine implements Engine {
    */
   readonly #sharedValues = new FamilyCache(SHARED_CACHE_BYTES)
   readonly #valueGc: ValueGc
+  readonly #reclaimer: Reclaimer
+  /** Set to 1 to end a running pass of the reclaimer. */
+  readonly #stopPass = new Int32Array(new SharedArrayBuffer(4))
   readonly #writeback: Writeback
   readonly #prefetcher: Prefetcher
   readonly #prefetchFromBytes: number
@@ -104,7 +109,7 @@ export class RocksEngine extends DiskEngine implements Engine {
     const cursor = (family: Family) => this.cursor(family, {})
     this.#usage = new Usage({ binding, database, monitor, tuning: parts.options.tuning ?? {}, cursor })
     this.#cache = new ReadCache(parts.options.tuning?.readCacheBytes ?? READ_CACHE_BYTES)
-    const { hangMs, fatal, path, clock = systemClock } = parts.options
+    const { hangMs, fatal, path, tuning = {}, clock = systemClock } = parts.options
     this.#writeback = new Writeback({ folder: join(path, 'rocksdb'), clock })
     this.#prefetcher = new Prefetcher(binding.db_get_handle(database))
     this.#prefetchFromBytes = parts.options.prefetchFromBytes ?? PREFETCH_FROM_BYTES
@@ -119,8 +124,10 @@ export class RocksEngine extends DiskEngine implements Engine {
       onWritten: (group) => {
         this.#cache.onWritten()
         this.#usage.onWritten(group)
+        monitor.onWritten(group.used)
         this.#writeback.wrote(group.familyBytes.reduce((sum, bytes) => sum + bytes, 0))
         if (group.sharedId > 0) this.#valueGc.onWritten(group.sharedId)
+        for (let i = 0; i < FAMILIES.length; i++) if (group.familyBytes[i]! > 0) this.#reclaimer.onWritten(FAMILIES[i]!)
       },
     })
     this.#valueGc = new ValueGc(
@@ -130,11 +137,19 @@ export class RocksEngine extends DiskEngine implements Engine {
         internal: this.#columns[INTERNAL_FAMILY]!,
         clock: parts.options.clock ?? systemClock,
         column: (familyIndex) => this.#column(FAMILIES[familyIndex]!),
-        remove: (keys) => this.commit.removeInternal(keys),
+        remove: (keys) => this.commit.removeInternal(keys).then(() => this.#reclaimer.onWritten(INTERNAL_FAMILY)),
         openCursors: () => this.#openCursors(),
       },
       parts.options.sharedSlackBytes,
     )
+    const pass = { handle: binding.db_get_handle(database), directory: join(path, 'rocksdb'), tuning }
+    this.#reclaimer = new Reclaimer({
+      clock,
+      tuning,
+      files: () => monitor.engineStats,
+      shared: this.#valueGc,
+      runPass: (family, urgent) => runPassOnThread({ ...pass, family, urgent, stop: this.#stopPass }),
+    })
     this.lost = parts.opened.lost
   }
 
@@ -204,7 +219,7 @@ export class RocksEngine extends DiskEngine implements Engine {
   }
 
   prefetch(family: Family, scan: Scan): Promise<void> | null {
-    const inFiles = this.#monitor.engineStats[family]?.bytes ?? 0
+    const inFiles = this.#monitor.engineStats.families[family]?.bytes ?? 0
     return inFiles < this.#prefetchFromBytes ? null : this.#prefetcher.prefetch(family, scan)
   }
 
@@ -226,9 +241,13 @@ export class RocksEngine extends DiskEngine implements Engine {
   }
 
   stats(): EngineStats {
-    const { freeBytes, diskBytes } = this.#monitor
+    const { freeBytes, diskBytes, engineStats } = this.#monitor
     const pressure = this.#usage.pressure(this.commit.oldestWriteMs)
-    return { freeBytes, diskBytes, ...this.commit.counts, pressure }
+    return { freeBytes, diskBytes, compactionBytes: engineStats.compactionBytes, ...this.commit.counts, pressure }
+  }
+
+  reclaim(): void {
+    this.#reclaimer.hurry()
   }
 
   bytes(family: Family): number {
@@ -237,10 +256,13 @@ export class RocksEngine extends DiskEngine implements Engine {
 
   protected async closeOnce(): Promise<void> {
     this.#valueGc.stop()
+    Atomics.store(this.#stopPass, 0, 1)
+    const passEnded = this.#reclaimer.stop()
     await this.commit.close()
     this.#monitor.stop()
     await this.#writeback.stop()
     await this.#prefetcher.close()
+    await passEnded
     await this.#writer.close()
     this.#released = true
     for (const cursor of this.#cursors) cursor.close()
@@ -326,15 +348,12 @@ interface Parts {
   columns: Columns
   writer: WorkerWriter
   shared: Int32Array
-  monitor: DiskMonitor<Record<string, FamilyFiles>>
+  monitor: DiskMonitor<DatabaseFiles>
   opened: Opened
 }
 
-function watchFiles(path: string, clock: Clock): DiskMonitor<Record<string, FamilyFiles>> {
-  const manifest = new Manifest(join(path, 'rocksdb'))
-  const readFiles = async () => {
-    await manifest.refresh()
-    return manifest.families() ?? {}
-  }
-  return new DiskMonitor(path, clock, readFiles, {})
+function watchFiles(path: string, clock: Clock): DiskMonitor<DatabaseFiles> {
+  const directory = join(path, 'rocksdb')
+  const manifest = new Manifest(directory)
+  return new DiskMonitor(path, clock, () => readDatabaseFiles(directory, manifest), NO_FILES)
 }

@@ -36,10 +36,13 @@ const TAG = {
 } as const
 /** The tag that ends the custom fields of a "new file" entry in RocksDB's MANIFEST. */
 const FIELDS_END = 1
+/** A key in the MANIFEST ends with its sequence number and type. */
+const KEY_TRAILER_BYTES = 8
 
-interface File {
+export interface File {
   level: number
   bytes: number
+  firstKey: Uint8Array
 }
 
 /**
@@ -92,6 +95,18 @@ export class Manifest {
       families[this.#names.get(id) ?? 'default'] = sum
     }
     return families
+  }
+
+  /** Returns a column family's SST files by their numbers. */
+  filesOf(family: string): ReadonlyMap<number, File> {
+    for (const [id, files] of this.#files) if ((this.#names.get(id) ?? 'default') === family) return files
+    return new Map()
+  }
+
+  /** True if the SST file with this number belongs to a column family. */
+  has(number: number): boolean {
+    for (const files of this.#files.values()) if (files.has(number)) return true
+    return false
   }
 
   #restart(name: string): void {
@@ -184,11 +199,12 @@ function readNewFile(reader: BinaryReader): [number, File] {
   const level = reader.varint()
   const number = reader.varint()
   const bytes = reader.varint()
-  // Skip the SST file's smallest and largest key, and its smallest and largest sequence number.
-  reader.bytes()
+  // Copied, so that it does not keep the whole buffer in memory.
+  const firstKey = new Uint8Array(reader.bytes().subarray(0, -KEY_TRAILER_BYTES))
+  // Skip the SST file's largest key, and its smallest and largest sequence number.
   reader.bytes()
   reader.varint()
   reader.varint()
   while (!reader.done && reader.varint() !== FIELDS_END) reader.bytes()
-  return [number, { level, bytes }]
+  return [number, { level, bytes, firstKey }]
 }

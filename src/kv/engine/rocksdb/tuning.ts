@@ -23,6 +23,8 @@ export interface TuningOptions {
   threads?: number
 }
 
+export type ColumnName = Family | typeof INTERNAL_FAMILY
+
 const MEBIBYTE = 1024 * 1024
 const MEMTABLE_BYTES = 52 * MEBIBYTE
 const BLOCK_BYTES = 8 * 1024
@@ -33,6 +35,10 @@ const BLOCK_BYTES = 8 * 1024
 const MEMTABLES = 6
 /** The number of full memtables that are flushed together. */
 const MEMTABLES_FLUSHED = 2
+/** RocksDB makes no memtable smaller than this. */
+const MEMTABLE_BYTES_MIN = 64 * 1024
+/** A memtable exceeds its size by up to 8 % and one write before RocksDB replaces it. */
+const BALLAST_MARGIN = 1.2
 /** The RocksDB binding sizes each memtable at a quarter of its column family's memory budget. */
 const MEMTABLES_PER_BUDGET = 4
 
@@ -44,7 +50,7 @@ const MEMTABLES_PER_BUDGET = 4
  * - `raft` gets enough memtable memory that most log entries are truncated before they are flushed.
  * - The engine's internal family gets one small key per write, and is flushed once in a few thousand writes.
  */
-const SHARES: Record<Family | typeof INTERNAL_FAMILY, { memtable: number; cache: number }> = {
+const SHARES: Record<ColumnName, { memtable: number; cache: number }> = {
   raft: { memtable: 0.22, cache: 0.12 },
   inbox: { memtable: 0.52, cache: 0.4 },
   retain: { memtable: 0.1, cache: 0.25 },
@@ -67,6 +73,12 @@ const SHARES: Record<Family | typeof INTERNAL_FAMILY, { memtable: number; cache:
  */
 const UNIVERSAL: ReadonlySet<string> = new Set<Family>(['inbox', 'raft'])
 
+export const COLUMN_NAMES = Object.keys(SHARES) as readonly ColumnName[]
+
+export function isUniversal(name: string): boolean {
+  return UNIVERSAL.has(name)
+}
+
 /**
  * Returns the options for opening RocksDB. The binding offers few choices: each memtable is a quarter of
  * `memtableMemoryBudget`, there are at most six, and levels are compressed from the third on. It ignores any limit on
@@ -82,7 +94,7 @@ export function openOptions(options: TuningOptions): OpenOptions {
   const columns: Record<string, ColumnOptions> = {}
   for (const [name, share] of Object.entries(SHARES)) {
     columns[name] = {
-      compaction: UNIVERSAL.has(name) ? 'universal' : 'level',
+      compaction: isUniversal(name) ? 'universal' : 'level',
       memtableMemoryBudget: Math.floor((partOf(memtableBytes, name as Family) * MEMTABLES_PER_BUDGET) / MEMTABLES),
       compression: false,
       cacheSize: Math.max(MEBIBYTE / 4, Math.floor(cacheBytes * share.cache)),
@@ -97,11 +109,26 @@ export function openOptions(options: TuningOptions): OpenOptions {
  * Returns how many bytes RocksDB flushes at a time for a column family, which is roughly how much of its data is not
  * yet in SST files.
  */
-export function flushedBytes({ memtableBytes = MEMTABLE_BYTES }: TuningOptions, family: Family): number {
+export function flushedBytes({ memtableBytes = MEMTABLE_BYTES }: TuningOptions, family: ColumnName): number {
   return Math.floor((partOf(memtableBytes, family) * MEMTABLES_FLUSHED) / MEMTABLES)
 }
 
-function partOf(memtableBytes: number, family: keyof typeof SHARES): number {
+/** Returns how many bytes of writes are certain to make RocksDB flush all that a family has in memory. */
+export function ballastBytes(options: TuningOptions, family: ColumnName): number {
+  return Math.ceil(Math.max(flushedBytes(options, family), MEMTABLES_FLUSHED * MEMTABLE_BYTES_MIN) * BALLAST_MARGIN)
+}
+
+/** Returns the least space that is worth reclaiming: twice the ballast that flushes all families, 42 MiB by default. */
+export function reclaimBytesMin(options: TuningOptions): number {
+  return 2 * COLUMN_NAMES.reduce((sum, family) => sum + ballastBytes(options, family), 0)
+}
+
+/** Returns the least garbage for which a family is compacted. A nearly full disk makes less worthwhile. */
+export function garbageBytesMin(options: TuningOptions, urgent: boolean): number {
+  return reclaimBytesMin(options) / (urgent ? 2 : 1)
+}
+
+function partOf(memtableBytes: number, family: ColumnName): number {
   const shared = Math.min(memtableBytes, MEMTABLE_BYTES)
   return shared * SHARES[family].memtable + (family === 'inbox' ? memtableBytes - shared : 0)
 }

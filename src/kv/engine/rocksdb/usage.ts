@@ -4,13 +4,13 @@ import { countFirst } from '../disk/count.ts'
 import type { DiskMonitor } from '../disk/disk-monitor.ts'
 import type { WriteGroup } from '../disk/write-group.ts'
 import { type Cursor, type EnginePressure, FAMILIES, type Family } from '../engine.ts'
-import type { FamilyFiles } from './manifest.ts'
+import type { DatabaseFiles } from './files.ts'
 import { flushedBytes, type TuningOptions } from './tuning.ts'
 
 export interface UsageSource {
   binding: typeof Binding
   database: Database
-  monitor: DiskMonitor<Record<string, FamilyFiles>>
+  monitor: DiskMonitor<DatabaseFiles>
   tuning: TuningOptions
   cursor(family: Family): Cursor
 }
@@ -38,14 +38,14 @@ export class Usage {
   bytes(family: Family): number {
     const counted = countFirst(this.#source.cursor(family))
     if (counted.all) return counted.bytes
-    const inFiles = this.#source.monitor.engineStats[family]?.bytes ?? 0
+    const inFiles = this.#source.monitor.engineStats.families[family]?.bytes ?? 0
     const inMemory = Math.min(this.#written[FAMILIES.indexOf(family)]!, flushedBytes(this.#source.tuning, family))
     return Math.max(counted.bytes, inFiles + inMemory)
   }
 
   pressure(oldestWriteMs: number): EnginePressure {
     const pressure = { level0Files: 0, stalled: this.#isStalled(), oldestWriteMs }
-    for (const { level0Files } of Object.values(this.#source.monitor.engineStats)) {
+    for (const { level0Files } of Object.values(this.#source.monitor.engineStats.families)) {
       pressure.level0Files = Math.max(pressure.level0Files, level0Files)
     }
     return pressure

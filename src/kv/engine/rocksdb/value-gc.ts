@@ -117,7 +117,12 @@ export class ValueGc {
    */
   onWritten(id: number): void {
     this.#writtenId = Math.max(this.#writtenId, id)
-    if (this.#phase === 'idle' && this.#bytes > this.#slackBytes + 2 * this.#usedBytes) this.#begin()
+    if (this.#bytes > this.#slackBytes + 2 * this.#usedBytes) this.collect()
+  }
+
+  /** Starts a garbage collection, unless one is running. */
+  collect(): void {
+    if (this.#phase === 'idle') this.#begin()
   }
 
   stop(): void {

@@ -30,13 +30,19 @@ export const PRESSURE_LIMITS: PressureLimits = {
   writeMsMax: 5_000,
 }
 
-/** Hysteresis for a full disk: writes resume only when the free space exceeds the required minimum by this fraction. */
+/** Hysteresis for a full disk: writes resume only when the free space exceeds the minimum by this part of the reserve. */
 const RELIEF_SHARE = 0.1
+/** The engine reclaims space urgently from this part of the reserve above the minimum, which often avoids a rejection. */
+const RECLAIM_SHARE = 0.5
+/** The part of the reserve that stays free during the largest compaction, for the writes that are still accepted. */
+const BESIDE_COMPACTION_SHARE = 0.5
 /** The fraction of a small disk (under 4 GiB) that must stay free for writes to be accepted. */
 const SMALL_DISK_SHARE = 0.25
 const POLL_MS = 1_000
-/** Interval for polling the storage engine during a compaction backlog, which is usually brief. */
-const BACKLOG_POLL_MS = 100
+/** Interval for polling during a compaction backlog, which is usually brief, and while the disk is close to its limit. */
+const FAST_POLL_MS = 100
+/** The disk is close to its limit when it has fewer than this many reserves to spare. */
+const CLOSE_RESERVES = 2
 /** A disk write that takes longer than this is logged, because clients are waiting for it. */
 const SLOW_MS = 1_000
 /** Minimum interval between slow-disk warnings. */
@@ -82,12 +88,17 @@ export class FreeSpaceMonitor {
     const before = this.lastingRefusal
     const stats = engine.stats()
     this.#checkLatency(stats.pressure?.oldestWriteMs ?? 0)
-    this.refusal = checkDiskPressure(stats, before, { ...PRESSURE_LIMITS, ...pressureLimits })
+    const limits = { ...PRESSURE_LIMITS, ...pressureLimits }
+    this.refusal = checkDiskPressure(stats, before, limits)
+    if (stats.freeBytes < requiredBytes(stats, limits, RECLAIM_SHARE)) engine.reclaim?.()
     this.lastingRefusal = this.refusal !== null && refusesGrowth(this.refusal) ? this.refusal : null
     if (this.lastingRefusal !== null && before === null)
       log.warn({ err: this.lastingRefusal }, 'Disk almost full: rejecting writes')
     if (this.lastingRefusal === null && before !== null) log.info({}, 'Disk recovered: accepting writes again')
-    this.#stopTimer = clock.after(this.refusal === this.lastingRefusal ? POLL_MS : BACKLOG_POLL_MS, () => this.#poll())
+    const isClose = stats.freeBytes < requiredBytes(stats, limits, CLOSE_RESERVES)
+    this.#stopTimer = clock.after(isClose || this.refusal !== this.lastingRefusal ? FAST_POLL_MS : POLL_MS, () =>
+      this.#poll(),
+    )
   }
 
   #checkLatency(waitMs: number): void {
@@ -115,10 +126,7 @@ export function checkDiskPressure(
   before: BrokerError | null,
   limits: PressureLimits,
 ): BrokerError | null {
-  const { diskBytes = 0 } = stats
-  const small = diskBytes === 0 ? limits.freeBytesMin : Math.min(limits.freeBytesMin, SMALL_DISK_SHARE * diskBytes)
-  const freeMin = Math.max(small, limits.freeShareMin * diskBytes)
-  const needed = before === null ? freeMin : freeMin * (1 + RELIEF_SHARE)
+  const needed = requiredBytes(stats, limits, before === null ? 0 : RELIEF_SHARE)
   if (stats.freeBytes < needed) {
     const free = `${Math.floor(stats.freeBytes / 1024 ** 2)} MiB are free`
     return overloaded(
@@ -129,6 +137,20 @@ export function checkDiskPressure(
   if (pressure === undefined) return null
   const isBehind = pressure.stalled || pressure.level0Files > limits.level0FilesMax
   return isBehind ? new BrokerError('OVERLOADED', 'Writes are delayed: disk compaction is falling behind') : null
+}
+
+/**
+ * Returns the free space below which writes are rejected, plus `margin` times the reserve. A compaction must
+ * always fit: without it, deleting data frees nothing, and one that runs out of space can fail a write.
+ */
+function requiredBytes(
+  { diskBytes = 0, compactionBytes = 0 }: EngineStats,
+  limits: PressureLimits,
+  margin: number,
+): number {
+  const small = diskBytes === 0 ? limits.freeBytesMin : Math.min(limits.freeBytesMin, SMALL_DISK_SHARE * diskBytes)
+  const reserve = Math.max(small, limits.freeShareMin * diskBytes)
+  return Math.max(reserve, compactionBytes + reserve * BESIDE_COMPACTION_SHARE) + reserve * margin
 }
 
 /**

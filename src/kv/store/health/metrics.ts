@@ -139,7 +139,7 @@ export function collectStore(
   meter: { collect(sink: MetricSink): void },
 ): void {
   meter.collect(sink)
-  const { batches, syncs, freeBytes, diskBytes } = engine.stats()
+  const { batches, syncs, freeBytes, diskBytes, compactionBytes = 0 } = engine.stats()
   sink.counter('flockmq_store_batches_total', 'Batches written to the storage engine', batches)
   sink.counter('flockmq_store_syncs_total', 'Batches synced to disk', syncs)
   for (const family of FAMILIES) {
@@ -150,6 +150,11 @@ export function collectStore(
   if (diskBytes !== undefined) {
     sink.gauge('flockmq_store_disk_bytes', 'Size of the disk that holds the data directory', diskBytes)
     sink.gauge('flockmq_store_disk_free_bytes', 'Free bytes on the disk that holds the data directory', freeBytes)
+    sink.gauge(
+      'flockmq_store_disk_headroom_bytes',
+      'Free bytes that the largest possible compaction needs',
+      compactionBytes,
+    )
   }
   for (const [outcome, count] of Object.entries(snapshots)) {
     sink.counter(

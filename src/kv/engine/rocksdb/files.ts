@@ -1,0 +1,35 @@
+import { readdir, stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { FamilyFiles, Manifest } from './manifest.ts'
+import { isUniversal } from './tuning.ts'
+
+/** What the files of a RocksDB database occupy. */
+export interface DatabaseFiles {
+  families: Record<string, FamilyFiles>
+  /** The size of the write-ahead log. */
+  logBytes: number
+  /**
+   * The free space that the largest possible compaction needs. A universal compaction copies a whole family before it
+   * deletes anything. What a running compaction has already written is subtracted.
+   */
+  compactionBytes: number
+}
+
+export const NO_FILES: DatabaseFiles = { families: {}, logBytes: 0, compactionBytes: 0 }
+
+export async function readDatabaseFiles(directory: string, manifest: Manifest): Promise<DatabaseFiles> {
+  const names = await readdir(directory)
+  await manifest.refresh()
+  const families = manifest.families() ?? {}
+  const sizeOf = async (files: string[]): Promise<number> => {
+    let bytes = 0
+    // RocksDB may have deleted a file since it was listed.
+    for (const name of files) bytes += (await stat(join(directory, name)).catch(() => null))?.size ?? 0
+    return bytes
+  }
+  const logBytes = await sizeOf(names.filter((name) => name.endsWith('.log')))
+  const largest = Math.max(0, ...Object.entries(families).map(([name, { bytes }]) => (isUniversal(name) ? bytes : 0)))
+  if (largest === 0) return { families, logBytes, compactionBytes: 0 }
+  const unfinished = names.filter((name) => name.endsWith('.sst') && !manifest.has(Number.parseInt(name, 10)))
+  return { families, logBytes, compactionBytes: Math.max(0, largest - (await sizeOf(unfinished))) }
+}

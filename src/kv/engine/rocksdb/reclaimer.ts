@@ -1,0 +1,185 @@
+import type { Clock } from '../../../base/clock.ts'
+import { startWorker } from '../disk/start-worker.ts'
+import type { DatabaseFiles } from './files.ts'
+import { INTERNAL_FAMILY } from './layout.ts'
+import { COLUMN_NAMES, type ColumnName, garbageBytesMin, reclaimBytesMin, type TuningOptions } from './tuning.ts'
+
+/** The `workerData` of `reclaim-worker.ts`. */
+export interface PassRequest {
+  handle: bigint
+  directory: string
+  tuning: TuningOptions
+  /** The family to measure and, if enough of it is garbage, to compact. */
+  family: ColumnName | null
+  /** True if the disk is nearly full. The pass then first trims the write-ahead log. */
+  urgent: boolean
+  /** The pass ends early when this is set to 1. */
+  stop: Int32Array
+}
+
+export interface PassResult {
+  scanMs: number
+  outcome: 'unneeded' | 'compacted' | 'failed'
+}
+
+export interface ReclaimerOptions {
+  clock: Clock
+  tuning: TuningOptions
+  files(): DatabaseFiles
+  /** The garbage collector of the values that several keys share. */
+  shared: { readonly bytes: number; readonly running: boolean; collect(): void }
+  /** Resolves to null if the pass had no family, was stopped or threw. Never rejects. */
+  runPass(family: ColumnName | null, urgent: boolean): Promise<PassResult | null>
+}
+
+const TICK_MS = 1_000
+/** A family whose files change is being compacted by RocksDB anyway. On a roomy disk, they must be stable this long. */
+const STABLE_MS = 5_000
+/**
+ * After a check, its subject rests for `factor` times the check's duration, which bounds the reads. It rests at least
+ * for `msMin`, or for `paddedMsMin` if it was padded, which bounds the extra writes under a steady load.
+ */
+const REST = {
+  roomy: { factor: 100, msMin: 10_000, paddedMsMin: 60_000 },
+  urgent: { factor: 4, msMin: 2_000, paddedMsMin: 8_000 },
+}
+/** On a nearly full disk, an unchanged subject is checked again after this time, because a compaction may now fit. */
+const RECHECK_MS = 20_000
+/** A pass that fails counts as a check of this cost, so it is repeated after 20 s at the earliest. */
+const FAILURE_COST_MS = 5_000
+/** The fraction of the time that the garbage collector works while it runs. */
+const COLLECTOR_DUTY = 0.1
+/** A call of `hurry` lasts this long. The store repeats it while the disk is nearly full. */
+const URGENT_MS = 2_000
+
+/** A column family, or the shared values. */
+interface Subject {
+  bytes: number
+  resizedMs: number
+  /** True if it may have gained garbage since its last check began. */
+  dirty: boolean
+  checkedMs: number
+  costMs: number
+  padded: boolean
+}
+
+/**
+ * Decides when to return the space of deleted data to the disk. RocksDB flushes, compacts and trims its log only as new
+ * writes fill its memtables. Deletions are too small to do that, so an idle or full node would keep the space.
+ *
+ * One pass runs at a time. Nothing runs before the first write, so commands that only read a database leave it unchanged.
+ */
+export class Reclaimer {
+  readonly #options: ReclaimerOptions
+  readonly #families = new Map(COLUMN_NAMES.map((name) => [name, newSubject()]))
+  readonly #shared = newSubject()
+  #collectingSinceMs: number | null = null
+  #urgentUntilMs = Number.NEGATIVE_INFINITY
+  #logDueMs = Number.NEGATIVE_INFINITY
+  #pass: Promise<void> | null = null
+  #stopTimer: (() => void) | null = null
+  #stopped = false
+
+  constructor(options: ReclaimerOptions) {
+    this.#options = options
+  }
+
+  onWritten(family: ColumnName): void {
+    this.#families.get(family)!.dirty = true
+    if (family !== INTERNAL_FAMILY) this.#shared.dirty = true
+    this.#schedule()
+  }
+
+  /** Reports that the disk is nearly full. */
+  hurry(): void {
+    this.#urgentUntilMs = this.#options.clock.monotonic() + URGENT_MS
+    this.#schedule()
+  }
+
+  /** Starts no further pass, and resolves when the current one has ended. */
+  async stop(): Promise<void> {
+    this.#stopped = true
+    this.#stopTimer?.()
+    await this.#pass
+  }
+
+  #schedule(): void {
+    if (!this.#stopped) this.#stopTimer ??= this.#options.clock.after(TICK_MS, () => this.#tick())
+  }
+
+  #tick(): void {
+    this.#stopTimer = null
+    this.#schedule()
+    const nowMs = this.#options.clock.monotonic()
+    const urgent = nowMs < this.#urgentUntilMs
+    const { families, logBytes } = this.#options.files()
+    for (const [name, subject] of this.#families) resize(subject, families[name]?.bytes ?? 0, nowMs)
+    this.#collectShared(nowMs, urgent)
+    if (this.#pass !== null) return
+    const due = [...this.#families].filter(([, subject]) => this.#isDue(subject, nowMs, urgent))
+    const [family = null] = due.sort(([, a], [, b]) => a.checkedMs - b.checkedMs)[0] ?? []
+    const isLogDue = urgent && logBytes >= reclaimBytesMin(this.#options.tuning) && nowMs >= this.#logDueMs
+    if (family === null && !isLogDue) return
+    this.#pass = this.#runPass(family, urgent).then(() => {
+      this.#pass = null
+      this.#logDueMs = this.#options.clock.monotonic() + REST.urgent.msMin
+    })
+  }
+
+  #isDue({ bytes, resizedMs, dirty, checkedMs, costMs, padded }: Subject, nowMs: number, urgent: boolean): boolean {
+    if (bytes < garbageBytesMin(this.#options.tuning, urgent)) return false
+    if (!dirty && !(urgent && nowMs - checkedMs >= RECHECK_MS)) return false
+    const { factor, msMin, paddedMsMin } = REST[urgent ? 'urgent' : 'roomy']
+    if (nowMs - checkedMs < Math.max(padded ? paddedMsMin : msMin, factor * costMs)) return false
+    return urgent || nowMs - resizedMs >= STABLE_MS
+  }
+
+  async #runPass(family: ColumnName | null, urgent: boolean): Promise<void> {
+    const subject = family === null ? newSubject() : this.#families.get(family)!
+    subject.dirty = false
+    const result = await this.#options.runPass(family, urgent)
+    subject.checkedMs = this.#options.clock.monotonic()
+    subject.costMs = result === null || result.outcome === 'failed' ? FAILURE_COST_MS : result.scanMs
+    subject.padded = result?.outcome !== 'unneeded'
+    // A compaction may have missed the latest deletions, and one that failed may succeed when more space is free.
+    if (subject.padded) subject.dirty = true
+  }
+
+  #collectShared(nowMs: number, urgent: boolean): void {
+    const { shared } = this.#options
+    const subject = this.#shared
+    resize(subject, shared.bytes, nowMs)
+    if (shared.running) return
+    if (this.#collectingSinceMs !== null) {
+      subject.checkedMs = nowMs
+      subject.costMs = (nowMs - this.#collectingSinceMs) * COLLECTOR_DUTY
+      this.#collectingSinceMs = null
+    }
+    if (!this.#isDue(subject, nowMs, urgent)) return
+    subject.dirty = false
+    this.#collectingSinceMs = nowMs
+    shared.collect()
+  }
+}
+
+/** Runs one pass on a new thread. */
+export function runPassOnThread(request: PassRequest): Promise<PassResult | null> {
+  return new Promise((resolve) => {
+    let result: PassResult | null = null
+    startWorker(new URL('./reclaim-worker.js', import.meta.url), 'reclaim', request)
+      .on('message', (message: PassResult) => (result = message))
+      .on('error', (error) => process.emitWarning(`Cannot reclaim the disk space of deleted data: ${error.message}`))
+      .on('exit', () => resolve(result))
+  })
+}
+
+/** A subject starts dirty, because the database may hold garbage from before it was opened. */
+function newSubject(): Subject {
+  return { bytes: 0, resizedMs: 0, dirty: true, checkedMs: -Number.MAX_VALUE, costMs: 0, padded: false }
+}
+
+function resize(subject: Subject, bytes: number, nowMs: number): void {
+  if (bytes === subject.bytes) return
+  subject.bytes = bytes
+  subject.resizedMs = nowMs
+}
