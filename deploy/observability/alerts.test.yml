@@ -2,6 +2,16 @@
 rule_files: [alerts.yml]
 evaluation_interval: 1m
 tests:
+  - name: a half-empty disk is full if a compaction will soon not fit
+    interval: 1m
+    input_series:
+      - { series: 'flockmq_store_disk_bytes{instance="a"}', values: 100000000000x5 }
+      - { series: 'flockmq_store_disk_free_bytes{instance="a"}', values: 55000000000x5 }
+      - { series: 'flockmq_store_disk_headroom_bytes{instance="a"}', values: 40000000000x5 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="FlockmqDiskFull", alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{ labels: '{}', value: 1 }]
   - name: a healthy cluster fires no alert
     interval: 1m
     input_series:

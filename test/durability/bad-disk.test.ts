@@ -343,9 +343,17 @@ describe.each(['rocksdb', 'lmdb'])('little space for %s', (engine) => {
       } else await delay(200)
     }
     expect(payloads.length).toBeGreaterThan(250)
-    const received = await takeAll(node, payloads.at(-1)!)
-    expect(received.length).toBe(payloads.length)
-    expect(received.every((payload, i) => payload === payloads[i])).toBe(true)
+    const { talker: away } = await talk(node, 'away')
+    let consumed = 0
+    const consume = () => {
+      for (const packet of away.received.splice(0)) {
+        if (packet.cmd !== 'publish') continue
+        if (packet.payload.toString() === payloads[consumed]) consumed++
+        away.send({ cmd: 'puback', messageId: packet.messageId!, reasonCode: 0 })
+      }
+      return consumed
+    }
+    await expect.poll(consume, { timeout: 90_000, interval: 10 }).toBe(payloads.length)
     await expect.poll(() => publish(talker, ++id, 'again'), { timeout: 60_000, interval: 200 }).toBe(0)
     // The LMDB file never shrinks.
     const freeBytes = () => statfsSync(path).bavail * statfsSync(path).bsize
