@@ -47,8 +47,13 @@ const ROUTE_RETRY_TICKS = 20
 const SHED_BYTES_MIN = 16_384
 /** Default time in ms that stopping the MQTT server waits for persistent sessions to be marked offline. */
 const STOP_MS_MAX = 10_000
-/** Number of connections closed concurrently during shutdown. */
-const STOP_SLICE = 500
+/** The fraction of that time during which admission control paces the closing of connections. */
+const STOP_PACED_SHARE = 2 / 3
+const SHUTDOWN = {
+  type: 'end',
+  reasonCode: REASON.SERVER_SHUTTING_DOWN,
+  reason: 'The server is shutting down',
+} as const
 
 /** The MQTT server of a node. It owns the listeners and all client connections. */
 export class MqttServer implements MetricSource {
@@ -73,6 +78,7 @@ export class MqttServer implements MetricSource {
   #endTicks: () => void = () => {}
   #stopping = false
   #stopped = false
+  #leavesWills = false
   /** Bytes buffered for all clients, as measured at the server's last timer tick. */
   #heldBytes = 0
   /**
@@ -132,25 +138,27 @@ export class MqttServer implements MetricSource {
 
   /**
    * Closes the listeners, sends DISCONNECT to MQTT 5 clients and marks every persistent session offline. Waits at most
-   * `msMax`. The cluster marks any remaining sessions offline when this node's lease expires.
+   * `msMax`. The cluster marks any remaining sessions offline when it fences this node, and publishes their wills at
+   * its own pace.
    */
   async stop(msMax = STOP_MS_MAX): Promise<void> {
+    const { admission } = this.#services
     this.#stopping = true
     this.redirector.reopen()
-    this.#services.admission.stop()
+    admission.close()
     await Promise.all(this.#listeners.map((listener) => listener.close()))
     const connections = [...this.#connections]
-    let cancel = () => {}
-    const overdue = new Promise<void>((resolve) => {
-      cancel = this.#parts.clock.after(msMax, resolve)
-    })
-    for (let i = 0; i < connections.length; i += STOP_SLICE) {
-      const slice = connections.slice(i, i + STOP_SLICE)
-      const left = slice.map((driver) => driver.disconnect(REASON.SERVER_SHUTTING_DOWN, 'The server is shutting down'))
-      await Promise.race([Promise.all(left), overdue])
-    }
+    const timers: (() => void)[] = []
+    const after = (ms: number) =>
+      new Promise<true>((resolve) => timers.push(this.#parts.clock.after(ms, () => resolve(true))))
+    const overdue = after(msMax)
+    for (const driver of connections) driver.leave(SHUTDOWN)
+    this.#leavesWills = (await Promise.race([admission.departuresStarted(), after(msMax * STOP_PACED_SHARE)])) === true
+    const released = connections.map((driver) => driver.disconnect(SHUTDOWN.reasonCode, SHUTDOWN.reason))
+    await Promise.race([Promise.all(released), overdue])
     if (this.#offload !== null) await Promise.race([this.#offload.stop(), overdue])
-    cancel()
+    for (const cancel of timers) cancel()
+    admission.stop()
     this.#stopped = true
     this.#endTicks()
     this.#endWatch()
@@ -334,6 +342,7 @@ export class MqttServer implements MetricSource {
       checkAdmission: (tenant, clientId) => this.#checkAdmission(flapping, tenant, clientId),
       nowMs: () => parts.clock.now(),
       stopping: () => this.#stopping,
+      leavesWills: () => this.#leavesWills,
       flapping,
       exclusions: new Exclusions(parts.bans ?? null),
     }

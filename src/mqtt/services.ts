@@ -65,6 +65,8 @@ export interface MqttServices {
   defer(callback: () => void): void
   /** True once the node is shutting down. */
   stopping(): boolean
+  /** True if the shutdown has no time left to pace wills. Their sessions are then left for the fence to detach. */
+  leavesWills(): boolean
   /** Returns why draining, flapping, memory or a quota rules out this connection, or null to accept it. */
   checkAdmission(tenant: TenantId, clientId: string): Refusal | null
 }

@@ -62,6 +62,8 @@ export class AdmissionControl implements MetricSource {
   #isSaturated = false
   #tickDueMs = 0
   #cancelTick: (() => void) | null = null
+  #onDeparturesStarted = () => {}
+  #isClosed = false
   #isStopped = false
 
   constructor(options: AdmissionOptions) {
@@ -128,7 +130,7 @@ export class AdmissionControl implements MetricSource {
     this.#admitWaiting()
   }
 
-  /** Closes a lost connection's session, now or when its turn comes. The caller withdraws it by clearing the slot. */
+  /** Closes a connection's session, now or when its turn comes. The caller withdraws it by clearing the slot. */
   depart(slot: Slot<Departing>): void {
     const departures = this.#departures
     departures.push(slot)
@@ -155,11 +157,23 @@ export class AdmissionControl implements MetricSource {
     this.#report.collect(sink, this.#state())
   }
 
-  /** Refuses all waiting connections. The caller closes the remaining sessions itself. */
+  /** Refuses all waiting connections, because the node is shutting down. Departures continue. */
+  close(): void {
+    this.#isClosed = true
+    while (this.#queue.waiting > 0) this.#refuse(this.#queue.victim())
+  }
+
+  /** Resolves when no departure waits for its turn. Only one caller may wait. */
+  departuresStarted(): Promise<void> {
+    return new Promise((resolve) => {
+      if (this.#departures.waiting === 0) resolve()
+      else this.#onDeparturesStarted = resolve
+    })
+  }
+
   stop(): void {
     this.#isStopped = true
     this.#cancelTick?.()
-    while (this.#queue.waiting > 0) this.#refuse(this.#queue.victim())
   }
 
   #begin(ticket: Ticket): void {
@@ -170,7 +184,7 @@ export class AdmissionControl implements MetricSource {
 
   #admitWaiting(): void {
     const queue = this.#queue
-    while (queue.waiting > 0 && queue.inProgress < this.#limit.value && !this.#isStopped) {
+    while (queue.waiting > 0 && queue.inProgress < this.#limit.value) {
       const nowMs = this.#options.clock.monotonic()
       const ticket = queue.take(nowMs)
       const waitedMs = nowMs - ticket.sinceMs
@@ -232,7 +246,8 @@ export class AdmissionControl implements MetricSource {
     this.#admitWaiting()
     departures.start(this.#departuresMax(), schedule)
     this.#isSaturated = queue.waiting + departures.waiting > 0
-    this.#report.update(this.#state(), nowMs)
+    if (departures.waiting === 0) this.#onDeparturesStarted()
+    if (!this.#isClosed) this.#report.update(this.#state(), nowMs)
     if (this.#isSaturated || this.#arrivals.size + departures.inProgress > 0 || this.#report.isOverloaded) {
       return this.#keepTicking()
     }

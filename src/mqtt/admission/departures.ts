@@ -1,7 +1,7 @@
 import { Fifo } from '../../base/fifo.ts'
 import type { Slot } from '../../base/slot-list.ts'
 
-/** A connection that was lost or has timed out, and whose session has not been closed yet. */
+/** A connection that was lost, has timed out or must end for a shutdown, and whose session is still open. */
 export interface Departing {
   /** Closes the session. Resolves when it is detached, which also publishes its will. Never rejects. */
   depart(): Promise<void>

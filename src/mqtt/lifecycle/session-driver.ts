@@ -49,7 +49,7 @@ type Close = Extract<Effect, { type: 'close' }>
  * that it creates.
  */
 export type DriverServices = Services<
-  'assignClientId' | 'auth' | 'counters' | 'exclusions' | 'settings' | 'table' | 'traffic'
+  'assignClientId' | 'auth' | 'counters' | 'exclusions' | 'leavesWills' | 'settings' | 'table' | 'traffic'
 > &
   ArrivalServices &
   AttachServices &
@@ -105,7 +105,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   #onReleased: (() => void) | null = null
   /** The connection's place in admission control. Null once the client has arrived. */
   #arrival: Arrival | null
-  /** Set while the connection is lost or has timed out, and the input that closes its session waits for its turn. */
+  /** Set while the input that closes the session waits for its turn: see {@link leave}. */
   #departure: (Slot<Departing> & { input: Input }) | null = null
 
   constructor(transport: Transport, socket: ConnectionInfo, services: DriverServices, ticket: Ticket | null = null) {
@@ -219,19 +219,19 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   }
 
   onTransportClosed(violation?: string): void {
-    this.#leave(violation === undefined ? { type: 'closed' } : { type: 'closed', violation })
+    this.leave(violation === undefined ? { type: 'closed' } : { type: 'closed', violation })
   }
 
   /** Called when {@link deadlineMs} has passed. */
   onDeadline(): void {
-    this.#leave({ type: 'tick' })
+    this.leave({ type: 'tick' })
   }
 
   /** Applies an input that closes the session. For an open session, admission control decides when. */
-  #leave(input: Input): void {
+  leave(input: Input): void {
     if (this.#session.state !== 'open') return this.step(input)
     if (this.#departure !== null) {
-      this.#departure.input = input
+      if (this.#departure.input.type !== 'closed') this.#departure.input = input
       return
     }
     this.#departure = { item: this, input }
@@ -301,7 +301,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
 
   /** Feeds one input to the session and performs the resulting effects. */
   step(input: Input): void {
-    // A takeover or a shutdown does not wait for the turn of a lost connection, and does not change why it ended.
+    // A takeover or a kick does not wait for the turn of a lost connection, and does not change why it ended.
     if (this.#departure !== null && input.type === 'end') void this.depart()
     const session = this.#session
     this.idleUntilMs = 0
@@ -629,10 +629,12 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     // A client without a CONNACK was never connected, so it has no will [MQTT-3.1.2-7].
     const hasNoWill = discardedByClient || this.#sender === null
     try {
+      const discards = hasNoWill || this.#isExpectedBack(effect.reasonCode) || this.#isWillDenied()
+      if (!discards && this.#willDelaySeconds !== null && this.#services.leavesWills()) return
       await inbox.detach({
         owner,
         expirySeconds,
-        discardWill: hasNoWill || this.#isExpectedBack(effect.reasonCode) || this.#isWillDenied(),
+        discardWill: discards,
         sentUpTo: this.#sender?.outbound.sentUpTo ?? 0,
       })
     } catch (error) {

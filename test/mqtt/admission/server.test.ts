@@ -4,9 +4,9 @@ import { splitUserName } from '../../../src/auth/index.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { WAIT_MS_MAX, WAITING_BYTES_MAX } from '../../../src/mqtt/admission/admission-control.ts'
 import { LIMIT_INITIAL } from '../../../src/mqtt/admission/limit.ts'
-import { encodePacket, REASON } from '../../../src/mqtt/codec/index.ts'
+import { REASON } from '../../../src/mqtt/codec/index.ts'
 import { type Client, Harness, type HarnessOptions } from '../connection/harness.ts'
-import { connectOf, identityOf, willOf } from '../session/values.ts'
+import { identityOf, willOf } from '../session/values.ts'
 
 const DEVICE = { will: willOf(), cleanStart: false, properties: { sessionExpiryInterval: 60 } }
 const waiting = (harness: Harness) => harness.metric('flockmq_mqtt_admission_waiting')
@@ -190,19 +190,33 @@ test('lost connections are closed a limited number at a time, each with its will
   expect([new Set(detached()).size, harness.inbox.discarded, harness.server.connections]).toEqual([200, [], 0])
 })
 
-test('a client that reconnects, and a shutdown, do not wait for the turn of a lost connection', async () => {
-  const { harness, devices, detached } = await vanish(200)
-  const again = harness.open()
+test('a client that reconnects does not wait for the turn of its lost connection', async () => {
+  const { harness, devices } = await vanish(200)
   const { id } = devices.at(-1)!
-  again.send(encodePacket(connectOf({ ...DEVICE, clientId: id }), 5))
+  const again = harness.begin({ ...DEVICE, clientId: id })
   await harness.settle()
   expect(harness.inbox.detaches.waiting).toBe(LIMIT_INITIAL + 1)
   harness.inbox.detaches.open()
-  await harness.settle()
-  expect(again.take()).toMatchObject([{ type: 'connack', reasonCode: 0 }])
-  const reasons = () =>
-    harness.eventsOf('client.disconnected').map(({ detail }) => (detail as { reason: string }).reason)
-  await harness.server.stop()
-  expect(detached()).toHaveLength(201)
-  expect(reasons().filter((reason) => reason === 'connection-lost')).toHaveLength(200)
+  expect((await again.expect('connack')).reasonCode).toBe(0)
+  const ended = harness.eventsOf('client.disconnected').filter(({ clientId }) => clientId === id)
+  expect(ended).toMatchObject([{ detail: { reason: 'connection-lost' } }])
+})
+
+test.each([
+  [false, 200],
+  [true, LIMIT_INITIAL],
+])('a shutdown paces wills, and leaves the rest to the fence (store hangs: %s)', async (hangs, detached) => {
+  const { harness, devices } = await storm(200)
+  harness.inbox.attaches.open()
+  await harness.pass(2_000)
+  harness.inbox.detaches.shut()
+  const stopped = harness.server.stop(3_000)
+  await harness.pass(200)
+  expect(devices.filter(({ closed }) => closed)).toHaveLength(LIMIT_INITIAL)
+  if (hangs) await harness.pass(2_000)
+  harness.inbox.detaches.open()
+  await harness.pass(500)
+  await stopped
+  for (const device of devices) expect(await device.expectDisconnect()).toBe(REASON.SERVER_SHUTTING_DOWN)
+  expect(harness.inbox.calls.filter((call) => call.startsWith('detach'))).toHaveLength(detached)
 })

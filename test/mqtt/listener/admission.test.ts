@@ -66,7 +66,7 @@ test('a waiting connection that is refused gets a CONNACK in MQTT 5, and a close
   five.socket.write(CONNECT)
   four.socket.write(encodePacket(connectOf({ version: 4 }), 4))
   await until(() => waiting() === 2)
-  context.admissionControl.stop()
+  context.admissionControl.close()
   await until(() => five.closed && four.closed)
   expect([five.received, four.received]).toEqual(['\x20\x03\x00\x89\x00', ''])
   expect(listener.counters.open).toBe(0)
