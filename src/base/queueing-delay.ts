@@ -37,6 +37,14 @@ export class QueueingDelay {
     if (latencyMs < source.lowestMs) source.lowestMs = latencyMs
   }
 
+  /**
+   * Keeps the minimums from expiring for one period. The caller does so while it keeps the queues filled itself, because
+   * their delay would otherwise become the new minimum.
+   */
+  keepBaselines(nowMs: number): void {
+    this.#periodEndsMs = nowMs + BASELINE_MS
+  }
+
   /** Returns the longest queueing delay among the sources that have completed a request recently. */
   longestMs(nowMs: number): number {
     let longestMs = 0

@@ -16,7 +16,7 @@ import type { QueueingDelay } from '../../base/queueing-delay.ts'
 import type { Slot } from '../../base/slot-list.ts'
 import { type Departing, Departures } from './departures.ts'
 import { Lanes } from './lanes.ts'
-import { AdaptiveLimit } from './limit.ts'
+import { AdaptiveLimit, LIMIT_MIN } from './limit.ts'
 import { type AdmissionState, OverloadReport } from './overload-report.ts'
 import { type Applicant, type ArrivingClient, Ticket } from './ticket.ts'
 import { type LaneKey, WaitQueue } from './wait-queue.ts'
@@ -34,8 +34,8 @@ const WAITING_MIN = 1_000
 const EXPIRED_MAX = 128
 /** While new connections wait, departures get this fraction of the limit. */
 const DEPARTURE_SHARE = 0.25
-/** Scales the latency of logins, which varies widely with a webhook, so that it must be five times as long to count. */
-const LOGIN_WEIGHT = 0.2
+/** Scales the latency of logins, which varies widely with a webhook, so that it must be twice as long to count. */
+const LOGIN_WEIGHT = 0.5
 
 export interface AdmissionOptions {
   clock: Clock
@@ -246,6 +246,7 @@ export class AdmissionControl implements MetricSource {
     this.#admitWaiting()
     departures.start(this.#departuresMax(), schedule)
     this.#isSaturated = queue.waiting + departures.waiting > 0
+    if (this.#isSaturated && this.#limit.value > LIMIT_MIN) delay.keepBaselines(nowMs)
     if (departures.waiting === 0) this.#onDeparturesStarted()
     if (!this.#isClosed) this.#report.update(this.#state(), nowMs)
     if (this.#isSaturated || this.#arrivals.size + departures.inProgress > 0 || this.#report.isOverloaded) {

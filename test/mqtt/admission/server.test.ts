@@ -220,3 +220,23 @@ test.each([
   for (const device of devices) expect(await device.expectDisconnect()).toBe(REASON.SERVER_SHUTTING_DOWN)
   expect(harness.inbox.calls.filter((call) => call.startsWith('detach'))).toHaveLength(detached)
 })
+
+test('the queue of a slow password check stays short for as long as a storm lasts', async () => {
+  let [freeAtMs, longestMs] = [0, 0]
+  const authenticate = () => {
+    const nowMs = harness.clock.monotonic()
+    freeAtMs = Math.max(freeAtMs, nowMs) + 50
+    if (nowMs > 20_000) longestMs = Math.max(longestMs, freeAtMs - nowMs)
+    return new Promise<ReturnType<typeof accept>>((resolve) => {
+      harness.clock.after(freeAtMs - nowMs, () => resolve(accept('default')))
+    })
+  }
+  const harness: Harness = await new Harness({ auth: { authenticate } }).start()
+  for (let step = 0; step < 1_200; step++) {
+    for (let i = 0; i < 3; i++) harness.begin()
+    await harness.run(100)
+    await harness.settle(20)
+  }
+  expect(waits(harness, 'admitted')).toBeGreaterThan(0.9 * 20 * 120)
+  expect(longestMs).toBeLessThan(1_500)
+})
