@@ -158,9 +158,9 @@ export class RaftLog {
     return this.applied < this.commit && this.#snapshot === null
   }
 
-  takeToApply(bytesMax: number): readonly Entry[] {
+  takeToApply(bytesMax: number, countMax = Number.POSITIVE_INFINITY): readonly Entry[] {
     if (!this.hasToApply()) return NONE
-    const entries = this.slice(this.applied + 1, this.commit, bytesMax)
+    const entries = this.slice(this.applied + 1, Math.min(this.commit, this.applied + countMax), bytesMax)
     this.applied += entries.length
     return entries
   }

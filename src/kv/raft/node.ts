@@ -118,7 +118,7 @@ export class RaftNode {
    */
   ready(deferCommitBroadcast = false): Ready {
     const { log, limits, out } = this.#replica
-    const committed = log.takeToApply(limits.committedBytesMax)
+    const committed = log.takeToApply(limits.committedBytesMax, limits.committedCountMax)
     this.#leader?.applied(committed)
     const configs = this.#applyConfigs(committed)
     if (this.#isTransferTarget && !log.hasToApply()) this.#takeOver()

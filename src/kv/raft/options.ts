@@ -24,6 +24,8 @@ export interface RaftLimits {
   uncommittedBytesMax: number
   /** Maximum bytes of committed entries in one Ready, the batch of work that Raft hands to its driver. */
   committedBytesMax: number
+  /** Maximum committed entries in one Ready. A small entry can take long to apply, and the driver yields only between two. */
+  committedCountMax: number
   /** Maximum reads waiting for a quorum. Further reads are rejected. */
   readsMax: number
 }
@@ -39,6 +41,7 @@ export const RAFT_LIMITS: RaftLimits = {
   inflightBytesMax: 2 << 20,
   uncommittedBytesMax: 16 << 20,
   committedBytesMax: 4 << 20,
+  committedCountMax: 8,
   readsMax: 10_000,
 }
 

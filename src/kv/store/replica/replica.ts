@@ -32,6 +32,11 @@ const ENTRIES_IN_FLIGHT_MAX = 4
  * otherwise wait for the slow disks twice: for the entry before its own, and then for its own.
  */
 const SLOW_COMMIT_MS = 500
+/**
+ * A replica that has applied entries for this long continues in the next turn of the event loop. Otherwise a node that
+ * catches up would miss its probes and lease renewals, and be fenced.
+ */
+const APPLY_MS_MAX = 50
 const SLOW_ENTRIES_IN_FLIGHT_MAX = 48
 
 /**
@@ -303,11 +308,14 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   }
 
   #drainReady(nowMs: number, writeBatch: WriteBatch, deferCommitBroadcast: boolean): void {
-    for (;;) {
+    const { clock, runQueue } = this.#context
+    const untilMs = clock.monotonic() + APPLY_MS_MAX
+    do {
       const ready = this.group.take(writeBatch.raft, deferCommitBroadcast)
       this.#handleReady(ready, nowMs, writeBatch)
-      if (!ready.more) break
-    }
+      if (!ready.more) return
+    } while (clock.monotonic() < untilMs)
+    runQueue.wake(this)
   }
 
   #handleReady(ready: Ready, nowMs: number, writeBatch: WriteBatch): void {

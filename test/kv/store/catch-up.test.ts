@@ -1,0 +1,77 @@
+import { expect, test } from 'vitest'
+import { silentLogger } from '../../../src/base/logging.ts'
+import { Store } from '../../../src/kv/store/store.ts'
+import { World } from '../../sim/world.ts'
+import { bytes, Toy, type ToyCommand, ToyObserver } from '../toy.ts'
+
+const NAMES = ['s1', 's2', 's3']
+const ENTRIES = 100
+const APPLY_MS = 10
+
+test('a follower that catches up on slow entries yields to the event loop', async () => {
+  const world = new World({ seed: 1, network: { lossPercent: 0, delayMsMin: 0.2, delayMsMax: 2 } })
+  let lagging = ''
+  let isCutOff = true
+  /** The time that the lagging store has spent on entries: in total, in the current turn, and in its longest turn. */
+  const busyMs = { total: 0, turn: 0, longest: 0 }
+  const nodes = NAMES.map((name) => {
+    const machine = world.process(name)
+    machine.restart()
+    const [clock, defer] = [machine.clock(), machine.defer()]
+    const store = new Store({
+      engine: machine.disk('db'),
+      clock: {
+        now: () => clock.now(),
+        after: (ms, callback) => clock.after(ms, callback),
+        monotonic: () => clock.monotonic() + (name === lagging ? busyMs.total : 0),
+      },
+      defer: (callback) =>
+        defer(() => {
+          if (name === lagging) busyMs.turn = 0
+          callback()
+        }),
+      random: world.random,
+      storeId: name,
+      log: silentLogger,
+      send: (to, packets) => {
+        if (!isCutOff || (to !== lagging && name !== lagging)) world.network.send(name, to, packets)
+      },
+    })
+    const toy = new Toy()
+    const mutate = toy.mutate.bind(toy)
+    toy.mutate = (...args) => {
+      if (name === lagging) {
+        busyMs.total += APPLY_MS
+        busyMs.turn += APPLY_MS
+        busyMs.longest = Math.max(busyMs.longest, busyMs.turn)
+      }
+      return mutate(...args)
+    }
+    const transport = store.open(toy, new ToyObserver(), { splits: [], stores: NAMES })
+    machine.attach((from, packets) => store.receive(from, packets as never))
+    return { name, store, transport }
+  })
+  await world.run(5000)
+  const leader = nodes.find(({ store }) => store.ranges()[0]!.leads)!
+  lagging = nodes.find((node) => node !== leader)!.name
+  const { id, epoch } = leader.store.ranges()[0]!.descriptor
+  for (let i = 0; i < ENTRIES; i++) {
+    const commands: ToyCommand[] = [{ type: 'append', key: `${i}`, word: 'x' }]
+    const run = { stream: '', answered: 0, previous: 0, first: 1, count: 1 }
+    const batch = {
+      range: id,
+      epochVersion: epoch.version,
+      run,
+      commands,
+      keys: [bytes(`k${i}`)],
+      bytes: 10,
+      early: false,
+    }
+    leader.transport.propose(leader.name, batch, () => {})
+    await world.run(50)
+  }
+  isCutOff = false
+  await world.run(10_000)
+  expect(busyMs.total).toBe(ENTRIES * APPLY_MS)
+  expect(busyMs.longest).toBeLessThanOrEqual(200)
+})
