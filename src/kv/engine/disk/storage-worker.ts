@@ -87,6 +87,11 @@ export type Reply =
  * between two syncs of that file.
  */
 const MARKER_SYNC_MS = 100
+/**
+ * The marker is also synced at most once in the time of this many database syncs. The next batch waits for the marker's
+ * sync, which would otherwise double the latency of every write on a slow disk.
+ */
+const SYNCS_PER_MARKER_SYNC = 10
 
 export class StorageWorker {
   readonly #port: MessagePort
@@ -96,6 +101,8 @@ export class StorageWorker {
   #written = 0
   #durable = 0
   #markerSyncedMs = 0
+  /** How long the latest synced group took to write, in ms. */
+  #syncMs = 0
   #markerTimer: NodeJS.Timeout | null = null
   #failed = false
 
@@ -158,9 +165,11 @@ export class StorageWorker {
   }
 
   #writeGroup({ inline, bytes, first, count, sync }: GroupRequest): void {
+    const startedMs = performance.now()
     this.#writer.writeGroup(inline ?? this.#sharedBuffer.subarray(0, bytes), first, sync)
     this.#written = first + count - 1
     if (sync) {
+      this.#syncMs = performance.now() - startedMs
       this.#markDurable()
       this.#marker?.writeUnsynced(this.#durable)
     }
@@ -175,9 +184,17 @@ export class StorageWorker {
   }
 
   #scheduleMarkerSync(): void {
-    const waitMs = this.#markerSyncedMs + MARKER_SYNC_MS - performance.now()
-    if (waitMs <= 0) this.#syncMarker()
-    else this.#markerTimer ??= setTimeout(() => this.#try(() => this.#syncMarker()), waitMs)
+    const intervalMs = Math.max(MARKER_SYNC_MS, SYNCS_PER_MARKER_SYNC * this.#syncMs)
+    const waitMs = this.#markerSyncedMs + intervalMs - performance.now()
+    if (waitMs <= 0) return this.#syncMarker()
+    // The interval changes with each sync, so the timer checks again.
+    this.#markerTimer ??= setTimeout(
+      () => {
+        this.#markerTimer = null
+        this.#try(() => this.#scheduleMarkerSync())
+      },
+      Math.min(waitMs, MARKER_SYNC_MS),
+    )
   }
 
   #syncMarker(): void {
