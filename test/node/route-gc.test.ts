@@ -43,6 +43,7 @@ test('matching is suspended while a node recreates its routes', async () => {
   } as unknown as DistService
   let tries = 0
   const table = {
+    routesLost: () => calls.push('notifies subscribers'),
     renew: async () => {
       calls.push('renews')
       if (++tries === 1) throw new Error('no quorum')
@@ -52,5 +53,5 @@ test('matching is suspended while a node recreates its routes', async () => {
   const done = routes.renew(2)
   await world.run(2_000)
   await done
-  expect(calls).toEqual(['suspends', 'renews', 'renews', 'resumes'])
+  expect(calls).toEqual(['suspends', 'notifies subscribers', 'renews', 'renews', 'resumes'])
 })
