@@ -148,22 +148,27 @@ test('when the leader is killed and the election is slow, the clients of the oth
   await expectAllServed(rest, pending)
 })
 
-test('a close that arrives while reads are paused comes after the packets before it', async () => {
-  const { it, devices, backEnd } = await setUp(6)
-  const device = devices[1]!
-  const ends = it.machines.map((machine) => slowDisk(it, machine, 2_000))
-  // The publish waits for the SUBSCRIBE, which pauses reads.
-  void device.subscribe('cmd/1')
-  void device.publish('data/x', 'first')
-  await it.world.run(1_500)
-  void device.publish('data/x', 'last')
-  device.send({ cmd: 'disconnect' })
-  device.line.end()
-  await it.world.run(500)
-  for (const end of ends) end()
-  await it.world.run(10_000)
-  expect(backEnd.got).toEqual(['first', 'last'])
-})
+test.each([true, false])(
+  'a close during a pause comes after the packets before it (DISCONNECT: %s)',
+  async (disconnects) => {
+    const { it, devices, backEnd } = await setUp(6)
+    const device = devices[1]!
+    const ends = it.machines.map((machine) => slowDisk(it, machine, 2_000))
+    // The publish waits for the SUBSCRIBE, which pauses reads.
+    void device.subscribe('cmd/1')
+    void device.publish('data/x', 'first')
+    await it.world.run(1_500)
+    void device.publish('data/x', 'last')
+    if (disconnects) device.send({ cmd: 'disconnect' })
+    device.line.end()
+    await it.world.run(500)
+    // After a DISCONNECT, the broker's close confirms that the will is withdrawn.
+    if (disconnects) expect(device.closed).toBe(false)
+    for (const end of ends) end()
+    await it.world.run(10_000)
+    expect(backEnd.got).toEqual(disconnects ? ['first', 'last'] : ['first', 'last', 'offline'])
+  },
+)
 
 test('a node that is cut off refuses a publish within 5 s, answers no ping, and closes idle clients with its lease', async () => {
   const { it, devices } = await setUp(7)

@@ -123,12 +123,11 @@ export class FrameReader {
    */
   takePings(): number {
     if (!this.pending()) return 0
-    const input = Buffer.concat([this.#carry.subarray(0, this.#carried), this.#chunk.subarray(this.#at)])
+    const input = this.#copyUnread()
     let kept = 0
     let at = 0
     while (input[at] !== PACKET.DISCONNECT << 4) {
-      const body = lengthEnd(input, at, input.length)
-      const end = body > 0 ? body + lengthValue(input, at + 1, body) : Number.POSITIVE_INFINITY
+      const end = frameEnd(input, at)
       if (end > input.length) break
       if (input[at] !== PACKET.PINGREQ << 4 || end - at > 2) kept += input.copy(input, kept, at, end)
       at = end
@@ -139,6 +138,18 @@ export class FrameReader {
     this.#carry = NOTHING
     this.#carried = 0
     return (at - kept) / 2
+  }
+
+  /** Whether a DISCONNECT begins in the unread input. */
+  holdsDisconnect(): boolean {
+    const input = this.#copyUnread()
+    let at = 0
+    while (at < input.length && input[at] !== PACKET.DISCONNECT << 4) at = frameEnd(input, at)
+    return at < input.length
+  }
+
+  #copyUnread(): Buffer {
+    return Buffer.concat([this.#carry.subarray(0, this.#carried), this.#chunk.subarray(this.#at)])
   }
 
   /** Finds the next frame. A failure is final: the stream has lost its framing. */
@@ -251,6 +262,12 @@ function lengthEnd(bytes: Uint8Array, start: number, limit: number): number {
     if (bytes[i]! < 0x80) return i + 1
   }
   return -1
+}
+
+/** Returns the offset just past the frame at `start`, or Infinity if its header is incomplete or malformed. */
+function frameEnd(bytes: Uint8Array, start: number): number {
+  const body = lengthEnd(bytes, start, bytes.length)
+  return body > 0 ? body + lengthValue(bytes, start + 1, body) : Number.POSITIVE_INFINITY
 }
 
 /** Decodes the MQTT Remaining Length field, a variable-length integer, from the bytes in [start, end). */

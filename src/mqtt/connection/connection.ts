@@ -221,7 +221,16 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
       }
       output.writeAhead(responses)
     }
-    if (this.#reader.bufferedBytes < READ_AHEAD_BYTES_MAX) this.#transport.resume()
+    if (this.#mayReadAhead()) this.#transport.resume()
+  }
+
+  /**
+   * Reading ahead ends at a DISCONNECT. The client's close would follow it and close the socket, which must stay open
+   * until the will's removal is stored.
+   */
+  #mayReadAhead(): boolean {
+    if (this.#pausedChecks < READ_AHEAD_AFTER_CHECKS) return false
+    return this.#reader.bufferedBytes < READ_AHEAD_BYTES_MAX && !this.#reader.holdsDisconnect()
   }
 
   /** Writes all buffered output to the socket, ignoring the rate limit. This is the first step of closing. */
@@ -401,7 +410,7 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
     this.#reader.push(chunk)
     if (this.#watchesForClose) this.#stopWatching()
     if (this.#pauses > 0) {
-      if (this.#reader.bufferedBytes >= READ_AHEAD_BYTES_MAX) this.#transport.pause()
+      if (this.#open && !this.#mayReadAhead()) this.#transport.pause()
       return this.#reader.retain()
     }
     const { readScheduler } = this.#services
