@@ -116,18 +116,20 @@ export class MqttServer implements MetricSource {
   /** Opens the listeners and starts accepting clients. */
   async start(): Promise<readonly Listener[]> {
     const { log } = this.#parts
+    const { admission, readScheduler } = this.#services
     const clock = wallClock(this.#parts.clock)
     this.#listeners = await openListeners(this.#options.listeners, this.accept.bind(this), {
       clock,
       logger: log,
       admission: this.#admission,
-      admissionControl: this.#services.admission,
+      admissionControl: admission,
       connectionRatePerSecond: this.#options.connectionRatePerSecond,
       handshakeTimeoutMs: this.#options.connectTimeoutMs,
       handshakesMax: this.#options.handshakesMax,
       offload: this.#offload,
       handoff: this.#parts.handoff,
-      pace: (accept) => this.#services.readScheduler.open(accept),
+      // While connections wait for admission, a new one only joins them, which is cheap.
+      pace: (accept) => (admission.hasWaiting ? accept() : readScheduler.open(accept)),
     })
     this.#services.exclusions.useListeners(this.#listeners)
     this.#listenerMetrics = new ListenerMetrics(this.#listeners)
@@ -326,7 +328,7 @@ export class MqttServer implements MetricSource {
       clock: parts.clock,
       log: parts.log,
       delay: parts.delay ?? new QueueingDelay(),
-      schedule: (resume) => readScheduler.later({ tenant: '', isConnecting: true, resume }),
+      schedule: (start) => readScheduler.admit(start),
       freeConnections: (waiting) => this.#freeConnections(waiting),
     })
     const services: MqttServices = {

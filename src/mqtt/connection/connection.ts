@@ -78,6 +78,8 @@ export type ConnectionServices = Services<
  * PUBLISH.
  */
 export interface SessionHandler extends Client {
+  /** True if admission control has already scheduled this new connection. */
+  readonly isAdmitted: boolean
   onPacket(packet: Packet): void
   onDecodeError(error: DecodeError): void
   /** Restarts the keep-alive interval: bytes have arrived from the client, or reads have resumed after a pause. */
@@ -417,7 +419,7 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
     readScheduler.begin()
     // Postpone parsing if the event loop is too busy. CONNECTs are scheduled separately from other packets, because
     // they come in bursts and each costs as much as dozens of messages.
-    if (this.#open ? readScheduler.congested : readScheduler.mustDeferConnect(nowMs)) {
+    if (this.#open ? readScheduler.congested : !this.#client.isAdmitted && readScheduler.mustDeferConnect(nowMs)) {
       this.#reader.retain()
       this.pause()
       return readScheduler.later(this)

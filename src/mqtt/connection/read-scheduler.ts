@@ -1,4 +1,5 @@
 import { TenantFairQueue } from '../../base/fair-queue.ts'
+import { Fifo } from '../../base/fifo.ts'
 
 /**
  * A new connection is handled immediately only within this many ms of the start of an event loop turn, and is queued
@@ -10,7 +11,7 @@ const FRESH_MS = 0.1
  * This spreads a burst of connections over many turns. Each turn still handles at least one new connection.
  */
 const OPENING_SHARE = 0.25
-const OPENING_MS_MAX = 1
+const OPENING_MS_MAX = 10
 
 /**
  * Limits the time spent parsing MQTT packets in one event loop turn, so that a flood on some sockets cannot delay
@@ -19,7 +20,7 @@ const OPENING_MS_MAX = 1
  * connections.
  *
  * Clients that have not completed their CONNECT wait in a separate queue, so that connected clients never wait behind
- * them.
+ * them. Among those, the ones that admission control has admitted go first.
  */
 export class ReadScheduler {
   readonly #limitMs: number
@@ -31,6 +32,7 @@ export class ReadScheduler {
   #running = false
   readonly #waiting = new TenantFairQueue<Resumable>()
   readonly #opening = new TenantFairQueue<Resumable>()
+  readonly #admitted = new Fifo<() => void>()
   readonly #onTurn = () => this.#next()
   /** Number of times that reading from a connection was postponed to a later event loop turn. */
   deferrals = 0
@@ -85,19 +87,30 @@ export class ReadScheduler {
     else accept()
   }
 
+  /** Runs the start of an admitted arrival or departure in a later event loop turn, ahead of other new connections. */
+  admit(start: () => void): void {
+    this.begin()
+    this.#admitted.push(start)
+  }
+
   #next(): void {
     this.#running = false
-    if (this.#waiting.count + this.#opening.count === 0) return
+    if (this.#waiting.count + this.#opening.count + this.#admitted.length === 0) return
     const sinceMs = Math.max(this.#startMs, this.#openedAtMs)
     this.begin()
     // Resume the paused connections in order. One that runs out of parsing time again moves to the back of the queue.
     for (let left = this.#waiting.count; left > 0 && !this.exhausted(); left--) this.#waiting.take().resume()
-    if (this.#opening.count > 0) this.#openSome(sinceMs)
+    if (this.#opening.count + this.#admitted.length > 0) this.#openSome(sinceMs)
   }
 
   #openSome(sinceMs: number): void {
     const nowMs = this.#monotonic()
     const untilMs = nowMs + Math.min(OPENING_MS_MAX, (nowMs - sinceMs) * OPENING_SHARE)
+    while (this.#admitted.length > 0) {
+      this.#admitted.shift()!()
+      this.#openedAtMs = this.#monotonic()
+      if (this.#openedAtMs > untilMs) break
+    }
     while (this.#opening.count > 0) {
       const next = this.#opening.take()
       next.resume()

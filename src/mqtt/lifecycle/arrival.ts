@@ -60,6 +60,10 @@ export class Arrival implements Applicant {
     this.#ticket = ticket
   }
 
+  get hasTicket(): boolean {
+    return this.#ticket !== null
+  }
+
   /** Calls `proceed` when the client may be authenticated. Call it when the CONNECT has arrived. */
   beforeLogin(username: string | null, proceed: () => void): void {
     const { admission } = this.#services

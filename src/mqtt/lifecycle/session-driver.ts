@@ -249,6 +249,10 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     return this.#connection.hasPendingRequests || this.#inbound?.hasPendingPublishes === true
   }
 
+  get isAdmitted(): boolean {
+    return this.#arrival?.hasTicket === true
+  }
+
   onArrived(): void {
     this.#arrival = null
   }
