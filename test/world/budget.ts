@@ -38,15 +38,18 @@ const SYN_MS = 1_000
 
 export type Work = keyof typeof CPU_MS
 
+/** The work whose cost all devices in a batch share, so that it does not grow with the fleet. */
+const SHARED: ReadonlySet<Work> = new Set(['frame', 'batch'])
+
 export interface Costs {
-  /** Multiplies all CPU costs, so that a small fleet loads a node as a fleet this many times larger loads a real one. */
+  /** Multiplies the CPU costs that grow with the fleet, so that each simulated device stands for this many real ones. */
   slowdown: number
   /** The time that the disk takes for a sync, and for each KiB written, in ms. */
   syncMs: number
   diskKibMs: number
 }
 
-/** The costs on a machine that is `slowdown` times slower, with a disk that writes 100 MiB/s before the slowdown. */
+/** The costs if each device stands for `slowdown` real ones, on a disk that writes 100 MiB/s. With 0, the CPU is free. */
 export function slowedBy(slowdown: number): Costs {
   return { slowdown, syncMs: 2, diskKibMs: 0.01 * slowdown }
 }
@@ -68,7 +71,8 @@ export class Budget {
 
   charge(work: Work, count = 1): void {
     this.units[work] += count
-    this.#process.loop!.spend(CPU_MS[work] * count * this.costs.slowdown)
+    const { slowdown } = this.costs
+    this.#process.loop!.spend(CPU_MS[work] * count * (SHARED.has(work) ? Math.min(1, slowdown) : slowdown))
   }
 
   /**

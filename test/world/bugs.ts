@@ -5,6 +5,7 @@ import type { Command } from '../../src/inbox/store/command.ts'
 import { RoutedClient } from '../../src/kv/client/routed-client.ts'
 import { ClientSessions } from '../../src/kv/range/client-sessions.ts'
 import type { Run } from '../../src/kv/range/entry.ts'
+import { AdaptiveLimit } from '../../src/mqtt/admission/limit.ts'
 import { ClientRegistryDriver } from '../../src/mqtt/client-registry/driver.ts'
 import { LocalClients } from '../../src/mqtt/lifecycle/local-clients.ts'
 import { Outbound } from '../../src/mqtt/session/outbound.ts'
@@ -51,6 +52,12 @@ function onCommand<Type extends Command['type']>(
       else send(command, done)
     },
   )
+}
+
+/** Runs `act` with a planted bug that removes admission control: no arrival or departure waits. See `overload.ts`. */
+export async function withoutAdmissionControl<Result>(act: () => Promise<Result>): Promise<Result> {
+  const undo = replace(AdaptiveLimit.prototype, 'value', () => Number.POSITIVE_INFINITY)
+  return await act().finally(undo)
 }
 
 const ignore = (): void => {}

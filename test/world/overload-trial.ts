@@ -2,6 +2,7 @@ import { slowedBy } from './budget.ts'
 import { Fleet, type FleetOptions } from './fleet.ts'
 import { LivenessWatch } from './liveness.ts'
 import { settle } from './settled-cluster.ts'
+import { balancerAdminOf } from './spread-cluster.ts'
 import { BrokerWorld } from './world.ts'
 
 export interface TrialOptions {
@@ -22,6 +23,8 @@ const TIMELINE_MS = 5_000
 export class Trial {
   readonly it: BrokerWorld
   readonly fleet: Fleet
+  /** The highest CPU use of any node in one interval of the timeline. */
+  cpuPercentMax = 0
   readonly #options: TrialOptions
   readonly #log: Log
   readonly #fleets: Fleet[] = []
@@ -31,6 +34,7 @@ export class Trial {
   static async start(options: TrialOptions, fleet: Partial<FleetOptions>, log: Log): Promise<Trial> {
     const it = new BrokerWorld({ seed: options.seed, nodes: 3, costs: slowedBy(0) })
     const trial = new Trial(await settle(it), options, fleet, log)
+    await it.world.resolve(balancerAdminOf(it.machines[0]!.node!).unset('coolDownMs'))
     await trial.fleet.startBackEnd()
     await trial.bringOnline(trial.addFleet(BYSTANDERS))
     return trial
@@ -65,6 +69,7 @@ export class Trial {
     const report = (before: readonly number[]) => {
       const busyMs = machines.map(({ process }) => process.loop!.busyMs)
       const cpu = busyMs.map((ms, i) => Math.round(((ms - (before[i] ?? ms)) / TIMELINE_MS) * 100))
+      this.cpuPercentMax = Math.max(this.cpuPercentMax, ...cpu)
       const counts = Object.entries(this.fleet.counts).map(([name, count]) => `${name}=${count}`)
       const seconds = Math.round((world.elapsedMs - startMs) / 1_000)
       this.#log(`${seconds} s: online=${this.fleet.online} ${counts.join(' ')} cpu=${cpu.join('/')}%`)

@@ -1,17 +1,21 @@
 /** `npm run sim -- overload`: the storms that a cluster must survive, on nodes with a finite CPU and disk. */
+import { withoutAdmissionControl } from './bugs.ts'
 import type { FleetOptions } from './fleet.ts'
 import { type Log, Trial, type TrialOptions } from './overload-trial.ts'
+import { led, SERVICES } from './spread-cluster.ts'
 
-export const OVERLOAD_DEFAULTS: TrialOptions = { seed: 1, devices: 1_200, slowdown: 55 }
+export const OVERLOAD_DEFAULTS: TrialOptions = { seed: 1, devices: 500, slowdown: 60 }
 
 /** After a storm, all devices must be online within this multiple of the time of the fastest paced arrival. */
 const SLACK = 1.3
 /** The devices of a storm arrive within this time. */
 const STORM_MS = 5_000
-/** The fastest paced arrival has this many devices in flight per real core. More would only wait longer. */
-const PACED_WINDOW = 2_000
+/** The fastest paced arrival has this many real devices in flight. That saturates the nodes, and causes no timeout. */
+const PACED_WINDOW = 6_000
 const PACED_MS_MAX = 300_000
 const READY_MS_MAX = 30_000
+/** The pause between two nodes of a rolling restart: `minReadySeconds` in the Helm chart. */
+const MIN_READY_MS = 15_000
 /** Clients of another tenant arrive during a storm, and must be online this soon after the last one has started. */
 const NEWCOMERS = { devices: 9, overMs: 9_000, msMax: 5_000 }
 
@@ -40,7 +44,7 @@ export const SCENARIOS = {
   arrival: { play: arrive },
   clean: { fleet: { clean: true }, play: arrive },
   impatient: { fleet: { timeoutMs: 2_000 }, play: arrive },
-  'no-pause': { fleet: { retryMs: [0, 0] }, play: arrive },
+  'no-pause': { fleet: { timeoutMs: 5_000, retryMs: [0, 0] }, play: arrive },
   'node-loss': {
     online: true,
     async play(trial, msMax) {
@@ -57,6 +61,7 @@ export const SCENARIOS = {
       for (const machine of it.machines) it.kill(machine)
       await disconnected(trial)
       for (const machine of it.machines) it.start(machine)
+      await trial.reach('leaders elected', () => led(it).length === SERVICES.length, READY_MS_MAX)
       await allOnline(trial, msMax)
     },
   },
@@ -65,6 +70,7 @@ export const SCENARIOS = {
     async play(trial, msMax) {
       const { it } = trial
       for (const machine of it.machines) {
+        if (machine.index > 0) await it.world.run(MIN_READY_MS)
         await it.stop(machine)
         it.start(machine)
         await trial.reach(`${machine.name} ready`, () => machine.node!.ready, READY_MS_MAX)
@@ -99,13 +105,16 @@ export const SCENARIOS = {
 
 export type ScenarioName = keyof typeof SCENARIOS
 
-/** Measures the time in which the fleet comes online if it arrives exactly as fast as the cluster can serve it. */
+/**
+ * Measures the time in which the fleet comes online if it arrives exactly as fast as the cluster can serve it. Admission
+ * control is removed, so that it cannot lower the standard that it is held to.
+ */
 export async function pacedArrivalMs(options: TrialOptions, clean = false): Promise<number> {
   const trial = await Trial.start(options, { clean }, () => {})
   const { fleet } = trial
   trial.begin()
   fleet.arriveInTurn(Math.ceil(PACED_WINDOW / options.slowdown))
-  const tookMs = await allOnline(trial, PACED_MS_MAX)
+  const tookMs = await withoutAdmissionControl(() => allOnline(trial, PACED_MS_MAX))
   const failures = fleet.counts.refused + fleet.counts.timeouts
   if (failures > 0 || trial.missed().length > 0) {
     throw new Error(`The paced arrival had ${failures} failed attempts. ${trial.missed().join('. ')}`)
@@ -113,18 +122,24 @@ export async function pacedArrivalMs(options: TrialOptions, clean = false): Prom
   return tookMs
 }
 
-/** Plays a scenario, and returns the goals that the cluster missed. */
-export async function play(name: ScenarioName, options: TrialOptions, pacedMs: number, log: Log): Promise<string[]> {
+/** Plays a scenario. `Trial.missed` then lists the goals that the cluster missed. */
+export async function play(name: ScenarioName, options: TrialOptions, pacedMs: number, log: Log): Promise<Trial> {
   const scenario: Scenario = SCENARIOS[name]
   const trial = await Trial.start(options, scenario.fleet ?? {}, log)
   if (scenario.online) await trial.bringOnline(trial.fleet)
   trial.begin()
   await scenario.play(trial, SLACK * pacedMs)
-  return trial.missed()
+  return trial
 }
 
-export async function simulateOverload(name: ScenarioName, options: TrialOptions, log: Log): Promise<string[]> {
+/** Measures the paced arrival, plays a scenario, and returns the goals that the cluster missed. */
+export async function simulateOverload(
+  name: ScenarioName,
+  options: TrialOptions & { admission: boolean },
+  log: Log,
+): Promise<string[]> {
   const pacedMs = await pacedArrivalMs(options, name === 'clean')
   log(`The fastest paced arrival takes ${(pacedMs / 1_000).toFixed(1)} s`)
-  return await play(name, options, pacedMs, log)
+  const act = () => play(name, options, pacedMs, log)
+  return (await (options.admission ? act() : withoutAdmissionControl(act))).missed()
 }

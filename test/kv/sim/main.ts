@@ -19,6 +19,7 @@ interface Given {
   scenario?: string
   devices?: number
   slowdown?: number
+  withoutAdmission?: true
   workers: number
 }
 
@@ -54,13 +55,15 @@ const command = new Command('sim')
   .option('--seconds <count>', 'scale only: simulated time after the nodes are added (default: 60)', integer)
   .option('--scenario <name>', 'overload only: what happens to the fleet (default: arrival)')
   .option('--devices <count>', 'overload only: size of the fleet', integer)
-  .option('--slowdown <factor>', 'overload only: how many times slower than a real core the nodes are', integer)
+  .option('--slowdown <factor>', 'overload only: number of real devices that each one stands for', integer)
+  .option('--without-admission', 'overload only: remove admission control')
   .option('--workers <count>', 'processes', integer, WORKERS)
   .parse()
-const { seeds, from, seed, nodes, long, workers, scenario, devices, slowdown, ...load } = command.opts<Given>()
+const { seeds, from, seed, nodes, long, workers, scenario, devices, slowdown, withoutAdmission, ...load } =
+  command.opts<Given>()
 const world = command.processedArgs[0] as Task['world'] | 'scale' | 'overload'
 if (long && world !== 'broker') command.error('error: --long is for the world "broker"')
-for (const [name, value] of Object.entries({ scenario, devices, slowdown })) {
+for (const [name, value] of Object.entries({ scenario, devices, slowdown, 'without-admission': withoutAdmission })) {
   if (value !== undefined && world !== 'overload') command.error(`error: --${name} is for the world "overload"`)
 }
 if (world === 'scale') {
@@ -79,6 +82,7 @@ if (world === 'overload') {
   if (name === undefined) command.error(`error: --scenario must be one of ${names.join(', ')}`)
   const given = {
     ...OVERLOAD_DEFAULTS,
+    admission: !withoutAdmission,
     ...(seed && { seed }),
     ...(devices && { devices }),
     ...(slowdown && { slowdown }),
