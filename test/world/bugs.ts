@@ -108,7 +108,7 @@ export const BUGS: Record<string, Bug> = {
   'PUBREL is sent before the PUBREC is committed': {
     plant: () => onCommand('received', (_command, done) => queueMicrotask(() => done(null, 'done'))),
     breaks: /M2|M9/,
-    seed: 6,
+    seed: 17,
   },
   'a retried command is not deduplicated': {
     plant: () => {
@@ -123,7 +123,7 @@ export const BUGS: Record<string, Bug> = {
       )
     },
     breaks: /M2|M9/,
-    seed: 6,
+    seed: 19,
     where: CUTS,
   },
   'a new connection does not close the older one': {
