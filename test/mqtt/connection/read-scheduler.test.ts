@@ -160,8 +160,9 @@ describe('turns', () => {
     { messagesMs: 0, stepMs: 0.15, each: 1 },
     { messagesMs: 0.5, stepMs: 0.15, each: 1 },
     { messagesMs: 2, stepMs: 0.15, each: 4 },
-    { messagesMs: 4.5, stepMs: 0.15, each: 7 },
+    { messagesMs: 4.5, stepMs: 0.15, each: 8 },
     { messagesMs: 4.5, stepMs: 2, each: 1 },
+    { messagesMs: 100, stepMs: 2, each: 6 },
   ])(
     'with $messagesMs ms of messages, $each CONNECTs of $stepMs ms run per turn, and no message waits behind them',
     ({ messagesMs, stepMs, each }) => {
@@ -187,6 +188,21 @@ describe('turns', () => {
       expect(perTurn).toEqual(new Array(10).fill(each))
     },
   )
+
+  test('an admitted arrival starts ahead of other new connections, which still get one step per turn', () => {
+    const clock = { now: 0 }
+    const loop = new Loop()
+    const turn = new ReadScheduler(LIMIT_MS, () => clock.now, loop.defer)
+    const order: string[] = []
+    const step = (name: string) => () => {
+      clock.now += 1
+      order.push(name)
+    }
+    for (const name of ['new 1', 'new 2', 'new 3']) turn.later({ tenant: '', isConnecting: true, resume: step(name) })
+    turn.admit(step('admitted'))
+    loop.turn()
+    expect(order).toEqual(['admitted', 'new 1'])
+  })
 
   test('a step marked `alone` ends its turn, so other tenants run in between', () => {
     const loop = new Loop()
