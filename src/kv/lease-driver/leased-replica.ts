@@ -122,11 +122,12 @@ export class LeasedReplica implements ReplicaWatcher {
   }
 
   /**
-   * Returns when {@link tick} must next run to renew this replica's lease to route publishes. Returns Infinity if the
-   * range has never had another replica, because this one then grants itself a lease on demand.
+   * Returns when {@link tick} must next run, to renew this replica's lease or to release a held response. A range that
+   * has never had another replica grants itself leases on demand, and needs the timer only for the latter.
    */
   nextMs(nowMs: number): number {
-    return isOnlyReplicaEver(this.#replica.group) ? Number.POSITIVE_INFINITY : this.#machine.nextMs(nowMs)
+    const isIdle = this.heldAnswers === 0 && isOnlyReplicaEver(this.#replica.group)
+    return isIdle ? Number.POSITIVE_INFINITY : this.#machine.nextMs(nowMs)
   }
 
   leaderChanged(): void {

@@ -50,6 +50,20 @@ test('a single replica matches and responds immediately, without a timer, until 
   expect(rig.hasLease('s2', 'a')).toBe(false)
 })
 
+test('a single replica responds promptly at every moment around the end of its own lease', async () => {
+  const rig = new MatchRig({ stores: ['s1'], voters: 1 })
+  const { world, cluster } = rig
+  await world.resolve(rig.add('a'))
+  for (let ageMs = 1_000; ageMs <= 1_700; ageMs += 10) {
+    await world.run(5_000)
+    cluster.leases('s1').want()
+    await world.run(ageMs)
+    await world.resolve(rig.add('a'))
+  }
+  expect(rig.waits).toHaveLength(72)
+  expect(Math.max(...rig.waits)).toBeLessThan(250)
+})
+
 test('a partitioned leader fails its held responses, and the next leader responds', async () => {
   const rig = new MatchRig({})
   const { world, cluster } = rig
