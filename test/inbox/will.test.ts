@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { type WillDecision, type WillMoment, willDecision, willDueMs } from '../../src/inbox/store/will.ts'
+import { RECHECK_MS } from '../../src/inbox/timer-pacing.ts'
 import { code, lastingEngine, START_MS, TENANT, World, will } from './harness.ts'
 
 const NEVER = 0xffffffff
@@ -242,6 +243,11 @@ describe('a will', () => {
   })
 })
 
+/** Hundreds of wills that are due together are published in batches, each after the one before. */
+async function runPacedBatches(world: World): Promise<void> {
+  for (let batch = 0; batch < 3; batch++) await world.advance(RECHECK_MS)
+}
+
 describe('after a split', () => {
   test('timers of both halves fire, on time once the right half has built its index', async () => {
     const world = new World(undefined, []).start()
@@ -251,6 +257,7 @@ describe('after a split', () => {
     )
     await world.store.split('inbox', Buffer.from(`${TENANT}\0c100\0`))
     await world.advance(5_000)
+    await runPacedBatches(world)
     expect(payloads(world).sort()).toEqual(names)
     await world.advance(5_000)
     expect(world.ended).toHaveLength(600)
@@ -289,6 +296,7 @@ describe('after a merge', () => {
     await merged
     expect(world.store.ranges()).toHaveLength(1)
     await world.advance(5_000)
+    await runPacedBatches(world)
     expect(payloads(world).sort()).toEqual(names)
     await world.advance(5_000)
     expect(world.ended).toHaveLength(300)
