@@ -42,7 +42,7 @@ store:
   # queued messages, a larger value reduces disk writes. (bytes from 4MiB to 1GiB)
   #memtableBytes: 52MiB
   # Duration after which a disk write counts as stalled. Until it completes, the node reports the stall in
-  # /readyz and refuses to store new messages. (an integer from 100 to 600000 ms)
+  # /readyz, and requests that need its disk wait. (an integer from 100 to 600000 ms)
   #hangMs: 5000
   # Starts the node even though its disk has lost acknowledged writes. Set it for one start only, once you
   # know what was lost.

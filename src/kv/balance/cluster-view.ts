@@ -114,7 +114,7 @@ export class ClusterView implements MergeView {
     return store?.alive === true && !store.roles.includes(service) && isEnabled(this.rules, 'replica-count')
   }
 
-  /** True if the store must not lead any range, because it is being decommissioned, is draining or has a full disk. */
+  /** True if the store must lead no range: it is being decommissioned or drained, or its disk is full or stalled. */
   mustShedLeaders({ decommissioning, draining, full }: StoreView): boolean {
     return decommissioning || draining || full
   }

@@ -15,7 +15,11 @@ export function drainStep(view: ClusterView, range: RangeView): Step | null {
   const successor = leaderSuccessorOf(view, range)
   if (successor === null) return null
   view.moveLeader(range, successor)
-  const why = store.decommissioning ? 'is being decommissioned' : store.draining ? 'is draining' : 'has a full disk'
+  const why = store.decommissioning
+    ? 'is being decommissioned'
+    : store.draining
+      ? 'is draining'
+      : 'has a full or stalled disk'
   return {
     action: { type: 'transfer', to: successor },
     reason: `${leader} ${why}: transferring leadership to ${successor}`,

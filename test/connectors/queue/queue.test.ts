@@ -385,7 +385,7 @@ describe('client events', () => {
     queues.setConnectors([connector])
     await connected(it, b, { id: 'stranger', username: 'other/u' })
     const client = await connected(it, b, { id: 'device', filters: ['x'] })
-    client.send({ cmd: 'unsubscribe', messageId: 7, unsubscriptions: ['x'] })
+    void client.unsubscribe('x')
     await it.world.run(100)
     client.send({ cmd: 'disconnect' })
     await it.world.run(100)

@@ -279,6 +279,7 @@ describe.each([
 
 describe('the internal hook', () => {
   const hooks = {
+    arrived: () => {},
     pace: (accept: () => void) => accept(),
     admit: () => true,
     accepted: () => {
