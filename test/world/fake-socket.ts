@@ -161,6 +161,8 @@ class BrokerEnd implements Transport {
   /** The events that occurred while the connection waits to be accepted. Null afterwards. */
   #early: (() => void)[] | null = null
   #unread: Buffer[] = []
+  /** The latest read that waits for the event loop of a node with a finite CPU. */
+  #queuedRead: { bytes: Buffer } | null = null
   #paused = false
   /** The client has closed its side. As on a socket, the broker notices that after it has read everything before. */
   #inputEnded = false
@@ -228,8 +230,17 @@ class BrokerEnd implements Transport {
   // --- called by the connection
 
   arrives(bytes: Buffer): void {
+    // A busy node gets everything that has arrived meanwhile in one read, as it does from the kernel.
+    const queued = this.#queuedRead
+    if (queued !== null && queued.bytes.length + bytes.length <= shared.length) {
+      queued.bytes = Buffer.concat([queued.bytes, bytes])
+      return
+    }
+    const read = { bytes }
+    if (this.#line.machine.budget) this.#queuedRead = read
     this.#within(() => {
-      this.#unread.push(bytes)
+      if (this.#queuedRead === read) this.#queuedRead = null
+      this.#unread.push(read.bytes)
       this.#feed()
     })
   }
