@@ -32,6 +32,8 @@ export const WAITING_BYTES_MAX = 64 * 1024 * 1024
 const WAITING_MIN = 1_000
 /** Maximum number of connections that are refused in one tick because they have waited too long. */
 const EXPIRED_MAX = 128
+/** How long TCP retransmits the data of a closed socket, with Linux's defaults. */
+export const STALE_MS_MAX = 120_000
 /** While new connections wait, departures get this fraction of the limit. */
 const DEPARTURE_SHARE = 0.25
 /** Scales the latency of logins, which varies widely with a webhook, so that it must be twice as long to count. */
@@ -74,6 +76,14 @@ export class AdmissionControl implements MetricSource {
 
   get hasWaiting(): boolean {
     return this.#queue.waiting > 0
+  }
+
+  /**
+   * Whether a CONNECT may be from an attempt that its client has given up. After the kernel's backlog has overflowed,
+   * TCP delivers such packets late, and each would take over its client's newer connection.
+   */
+  get expectsStaleConnects(): boolean {
+    return this.#options.clock.monotonic() - this.#report.overloadedAtMs < STALE_MS_MAX
   }
 
   /**

@@ -32,6 +32,7 @@ export class OverloadReport {
   /** Since when connections have been waiting without a break, or null if none waits. */
   #waitingSinceMs: number | null = null
   #lastWaitMs = 0
+  #overloadedAtMs = Number.NEGATIVE_INFINITY
   /** The start of the current overload and the outcomes until then, or null if there is no overload. */
   #episode: { sinceMs: number; before: WaitOutcomes } | null = null
   #before: WaitOutcomes = { ...this.outcomes }
@@ -44,6 +45,11 @@ export class OverloadReport {
     return this.#episode !== null
   }
 
+  /** When a connection last waited during an overload, or -Infinity if there was none. */
+  get overloadedAtMs(): number {
+    return this.#overloadedAtMs
+  }
+
   update({ waiting, departuresWaiting, limit, delayMs }: AdmissionState, nowMs: number): void {
     if (waiting + departuresWaiting === 0) {
       this.#waitingSinceMs = null
@@ -53,7 +59,9 @@ export class OverloadReport {
     this.#lastWaitMs = nowMs
     if (this.#waitingSinceMs === null) this.#before = { ...this.outcomes }
     const sinceMs = (this.#waitingSinceMs ??= nowMs)
-    if (this.#episode !== null || nowMs - sinceMs < BEGIN_MS) return
+    if (this.#episode === null && nowMs - sinceMs < BEGIN_MS) return
+    this.#overloadedAtMs = nowMs
+    if (this.#episode !== null) return
     this.#episode = { sinceMs, before: this.#before }
     const fields = { waiting, departuresWaiting, limit, delayMs: Math.round(delayMs) }
     this.#log.warn(fields, 'Overload began: admission control is pacing new and lost connections')

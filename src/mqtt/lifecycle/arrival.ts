@@ -17,6 +17,8 @@ const RATE_WAIT_MS = 1_000
  * below a typical client timeout of 10 s, so that the client still receives the reason code.
  */
 const STANDBY_MS = 7_000
+/** How long a CONNECT that may be stale waits for its client's FIN. That follows our delayed ACK, which takes 40 ms. */
+export const CLOSE_WAIT_MS = 100
 
 const TOO_FAST = {
   type: 'refused',
@@ -67,11 +69,13 @@ export class Arrival implements Applicant {
   /** Calls `proceed` when the client may be authenticated. Call it when the CONNECT has arrived. */
   beforeLogin(username: string | null, proceed: () => void): void {
     const { admission } = this.#services
-    if (this.#ticket !== null) {
-      admission.resume(this.#ticket)
-      return proceed()
-    }
-    this.#enter(admission.lanes.ofClaim(username, this.#client.socket.remoteAddress), proceed)
+    const { type, remoteAddress } = this.#client.socket
+    let next = proceed
+    if (this.#ticket !== null) admission.resume(this.#ticket)
+    else next = () => this.#enter(admission.lanes.ofClaim(username, remoteAddress), proceed)
+    // On the other listener types, a handshake has just shown that the client is there.
+    if (type === 'tcp' && admission.expectsStaleConnects) this.#unlessClosed(next)
+    else next()
   }
 
   /** Calls `proceed` when the authenticated client's session may be opened, or refuses the client. */
@@ -134,9 +138,20 @@ export class Arrival implements Applicant {
     this.#client.step({ type: 'refused', ...BUSY })
   }
 
+  #unlessClosed(proceed: () => void): void {
+    this.#wait(proceed)
+    this.#services.clock.after(CLOSE_WAIT_MS, () => {
+      if (this.#client.session.state !== 'closed') this.onAdmitted(CLOSE_WAIT_MS)
+    })
+  }
+
   #enter(lane: LaneKey, proceed: () => void): void {
     this.#ticket = this.#services.admission.enter(this, lane, this.#reads.readBytes)
-    if (this.#ticket.phase !== 'waiting') return proceed()
+    if (this.#ticket.phase === 'waiting') this.#wait(proceed)
+    else proceed()
+  }
+
+  #wait(proceed: () => void): void {
     this.isWaiting = true
     this.#proceed = proceed
     this.#reads.pause()

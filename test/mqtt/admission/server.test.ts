@@ -2,9 +2,10 @@
 import { expect, test } from 'vitest'
 import { splitUserName } from '../../../src/auth/index.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
-import { WAIT_MS_MAX, WAITING_BYTES_MAX } from '../../../src/mqtt/admission/admission-control.ts'
+import { STALE_MS_MAX, WAIT_MS_MAX, WAITING_BYTES_MAX } from '../../../src/mqtt/admission/admission-control.ts'
 import { LIMIT_INITIAL } from '../../../src/mqtt/admission/limit.ts'
 import { REASON } from '../../../src/mqtt/codec/index.ts'
+import { CLOSE_WAIT_MS } from '../../../src/mqtt/lifecycle/arrival.ts'
 import { type Client, Harness, type HarnessOptions } from '../connection/harness.ts'
 import { identityOf, willOf } from '../session/values.ts'
 
@@ -169,6 +170,28 @@ test('an overload is logged once at each end, and is a health notice in between'
   harness.inbox.attaches.open()
   await harness.pass(6_000)
   expect([lines, harness.server.health()]).toEqual([['Overload began', 'Overload ended'], []])
+})
+
+test('after an overload, a late CONNECT of a client that has given up does not take over its newer connection', async () => {
+  const { harness, devices } = await storm(200)
+  await harness.pass(2_500)
+  harness.inbox.attaches.open()
+  await harness.pass(60_000)
+  const device = devices[0]!
+  const stale = harness.begin({ ...DEVICE, clientId: device.id })
+  await harness.pass(40)
+  stale.transport.close()
+  await harness.pass(500)
+  expect([isAccepted(stale), device.closed]).toEqual([false, false])
+
+  const live = harness.begin({ ...DEVICE, clientId: device.id })
+  await harness.pass(2 * CLOSE_WAIT_MS)
+  expect([isAccepted(live), device.closed]).toEqual([true, true])
+
+  await harness.pass(STALE_MS_MAX)
+  const later = harness.begin(DEVICE)
+  await harness.settle(20)
+  expect(isAccepted(later)).toBe(true)
 })
 
 async function vanish(count: number) {
