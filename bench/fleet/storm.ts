@@ -9,6 +9,8 @@ type Fault = (typeof FAULTS)[number]
 
 /** Time for a graceful stop, before the node is killed. */
 const STOP_MS_MAX = 60_000
+/** The back end may be the last client to get in. Its queue must hold everything until then, so that no loss is expected. */
+const BACK_END_QUEUE = ['tenants.default.queueMessagesMax=1000000', 'tenants.default.queueBytesMax=1GiB']
 
 export interface StormOptions extends TrialOptions {
   nodes: number
@@ -25,7 +27,8 @@ export interface StormOptions extends TrialOptions {
 }
 
 export async function storm(options: StormOptions): Promise<TrialsResult> {
-  const { nodes, set, checkout, cpuProf, log } = options
+  const { nodes, checkout, cpuProf, log } = options
+  const set = [...BACK_END_QUEUE, ...options.set]
   if (nodes < 3 && options.faults.includes('kill')) throw new Error('The fault "kill" needs at least 3 --nodes')
   const nodeOptions = cpuProf === undefined ? [] : ['--cpu-prof', `--cpu-prof-dir=${cpuProf}`]
   const cluster = await LocalCluster.start({ nodes, set, checkout, nodeOptions })

@@ -3,7 +3,7 @@ import { setBounded } from '../../base/bounded-map.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { LaneKey } from './wait-queue.ts'
 
-/** Maximum number of remembered tenants, and of remembered addresses. The oldest entry is forgotten first. */
+/** Maximum number of remembered lanes of tenants, and of remembered addresses. The oldest entry is forgotten first. */
 const REMEMBERED_MAX = 10_000
 /** For this long after a failed login, an address has no access to its tenant's lane. */
 const DISTRUST_MS = 60_000
@@ -15,8 +15,11 @@ const NAME_LENGTH_MAX = 128
  * admitted, so its tenant is just a claim. The claim is believed if the tenant has logged in on this node before, and
  * no login from the client's address has failed recently. Wrong passwords therefore compete with each other, and not
  * with the clients of the tenant that they name.
+ *
+ * Each listener has its own lanes, so that a back end on a separate port does not wait among its tenant's devices.
  */
 export class Lanes {
+  /** The verified lanes, by name. */
   readonly #tenants = new Map<string, LaneKey>()
   /** The monotonic time of each address's last failed login. */
   readonly #failures = new Map<string, number>()
@@ -27,26 +30,27 @@ export class Lanes {
   }
 
   /** The lane of a connection whose CONNECT has this user name. */
-  ofClaim(username: string | null, address: string): LaneKey {
-    const { tenant } = splitUserName(username ?? '')
-    const known = this.#tenants.get(tenant)
+  ofClaim(listener: string, username: string | null, address: string): LaneKey {
+    const name = `${listener} ${splitUserName(username ?? '').tenant.slice(0, NAME_LENGTH_MAX)}`
+    const known = this.#tenants.get(name)
     const failedMs = this.#failures.get(address)
     const isDistrusted = failedMs !== undefined && this.#clock.monotonic() - failedMs < DISTRUST_MS
     if (known !== undefined && !isDistrusted) return known
-    return { name: `?${isDistrusted ? networkOf(address) : ''} ${tenant.slice(0, NAME_LENGTH_MAX)}`, isVerified: false }
+    return { name: `?${isDistrusted ? networkOf(address) : ''} ${name}`, isVerified: false }
   }
 
   /** The lane of a connection of which only the address is known, as before a TLS handshake. */
-  ofAddress(address: string): LaneKey {
-    return { name: `?${networkOf(address)}`, isVerified: false }
+  ofAddress(listener: string, address: string): LaneKey {
+    return { name: `?${networkOf(address)} ${listener}`, isVerified: false }
   }
 
   /** Records a successful login, and returns the tenant's lane. */
-  accepted(tenant: string): LaneKey {
-    const known = this.#tenants.get(tenant)
+  accepted(listener: string, tenant: string): LaneKey {
+    const name = `${listener} ${tenant}`
+    const known = this.#tenants.get(name)
     if (known !== undefined) return known
-    const key = { name: tenant, isVerified: true }
-    setBounded(this.#tenants, tenant, key, REMEMBERED_MAX)
+    const key = { name, isVerified: true }
+    setBounded(this.#tenants, name, key, REMEMBERED_MAX)
     return key
   }
 

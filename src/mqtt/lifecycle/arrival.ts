@@ -69,10 +69,10 @@ export class Arrival implements Applicant {
   /** Calls `proceed` when the client may be authenticated. Call it when the CONNECT has arrived. */
   beforeLogin(username: string | null, proceed: () => void): void {
     const { admission } = this.#services
-    const { type, remoteAddress } = this.#client.socket
+    const { type, listener, remoteAddress } = this.#client.socket
     let next = proceed
     if (this.#ticket !== null) admission.resume(this.#ticket)
-    else next = () => this.#enter(admission.lanes.ofClaim(username, remoteAddress), proceed)
+    else next = () => this.#enter(admission.lanes.ofClaim(listener, username, remoteAddress), proceed)
     // On the other listener types, a handshake has just shown that the client is there.
     if (type === 'tcp' && admission.expectsStaleConnects) this.#unlessClosed(next)
     else next()
@@ -83,7 +83,7 @@ export class Arrival implements Applicant {
     const { admission, clock, readScheduler } = this.#services
     const client = this.#client
     const { tenant } = client
-    const lane = admission.lanes.accepted(tenant)
+    const lane = admission.lanes.accepted(client.socket.listener, tenant)
     // A token or webhook can name another tenant than the user name did. The client then waits among that tenant's.
     // After a TLS handshake it does not, because the handshake would be wasted if the client gave up.
     if (!client.socket.secure && splitUserName(username ?? '').tenant !== tenant) this.end()

@@ -45,21 +45,21 @@ export class HandleApplicant implements Applicant {
   }
 
   /** Applies in the lane of the client's network. */
-  applyByAddress(): void {
-    this.#apply(this.#admission.lanes.ofAddress(this.#address()))
+  applyByAddress(listener: string): void {
+    this.#apply(this.#admission.lanes.ofAddress(listener, this.#address()))
   }
 
   /**
    * Applies in the lane of the tenant that the connection's CONNECT names. Returns false, without applying, if that
    * packet has not arrived yet.
    */
-  applyByTenant(): boolean {
+  applyByTenant(listener: string): boolean {
     const connection = this.#connection
     this.#append(readOnce(connection.handle))
     const connect = connection.received && peekConnect(connection.received)
     if (connect === null) return false
     this.#isVersion5 = connect.version === 5
-    this.#apply(this.#admission.lanes.ofClaim(connect.username, this.#address()))
+    this.#apply(this.#admission.lanes.ofClaim(listener, connect.username, this.#address()))
     return true
   }
 

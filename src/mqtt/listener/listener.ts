@@ -262,8 +262,8 @@ export class OpenListener implements Listener {
     if (handoff?.role !== 'accepts') return this.#onHandle(connection)
     if (admissionControl === undefined) return this.#handOff(connection, null)
     const applicant = new HandleApplicant(connection, admissionControl, this.#forHandoff)
-    if (!(this.#startsWithConnect && admissionControl.hasWaiting && applicant.applyByTenant()))
-      applicant.applyByAddress()
+    if (!(this.#startsWithConnect && admissionControl.hasWaiting && applicant.applyByTenant(this.name)))
+      applicant.applyByAddress(this.name)
   }
 
   /** Passes a connection to a worker. Those take one at a time, so the ticket lasts until the connection has left. */
@@ -286,12 +286,12 @@ export class OpenListener implements Listener {
   #onHandle(connection: BareConnection): void {
     const { admissionControl } = this.#context
     if (this.#tls !== null && admissionControl !== undefined) {
-      return new HandleApplicant(connection, admissionControl, this.#forHandshake).applyByAddress()
+      return new HandleApplicant(connection, admissionControl, this.#forHandshake).applyByAddress(this.name)
     }
     if (!this.#readsDirectly) return this.#beginHandshakes(connection, this.#outcome)
     // A connection that is served now still passes admission control, when its CONNECT has been parsed.
     const mayWait = admissionControl?.hasWaiting === true && this.#startsWithConnect
-    if (mayWait && new HandleApplicant(connection, admissionControl, this.#forSession).applyByTenant()) return
+    if (mayWait && new HandleApplicant(connection, admissionControl, this.#forSession).applyByTenant(this.name)) return
     this.#serveHandle(connection, null)
   }
 

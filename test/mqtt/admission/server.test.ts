@@ -141,6 +141,13 @@ test('nor does it if only the login tells the tenants apart', async () => {
   expect([isAccepted(other), waiting(harness) > 100]).toEqual([true, true])
 })
 
+test("a back end on its own listener does not wait among its tenant's devices", async () => {
+  const { harness } = await storm(200)
+  const [device, backEnd] = [harness.begin(), harness.begin({}, { listener: 'services' })]
+  await harness.settle(10)
+  expect([isAccepted(device), isAccepted(backEnd)]).toEqual([false, true])
+})
+
 test("wrong passwords do not keep out their tenant's clients on other addresses", async () => {
   const wrong = { result: 'refused', reasonCode: REASON.BAD_USER_NAME_OR_PASSWORD, reason: 'wrong' } as const
   const authenticate = ({ password }: { password: Uint8Array | null }) =>

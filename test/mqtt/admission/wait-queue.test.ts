@@ -81,9 +81,9 @@ test('every connection leaves exactly once, and nothing is left behind', () => {
 test('a claim is believed after a login of that tenant, but not for a minute from an address with a failed login', () => {
   let nowMs = 0
   const lanes = new Lanes({ monotonic: () => nowMs })
-  const isVerified = (address: string) => lanes.ofClaim('acme/anna', address).isVerified
+  const isVerified = (address: string) => lanes.ofClaim('tcp', 'acme/anna', address).isVerified
   expect(isVerified('192.0.2.1')).toBe(false)
-  lanes.accepted('acme')
+  lanes.accepted('tcp', 'acme')
   lanes.failed('192.0.2.2')
   expect([isVerified('192.0.2.1'), isVerified('192.0.2.2')]).toEqual([true, false])
   nowMs = 60_000
@@ -93,6 +93,7 @@ test('a claim is believed after a login of that tenant, but not for a minute fro
 test('addresses are grouped by network', () => {
   const lanes = new Lanes({ monotonic: () => 0 })
   const addresses = ['192.0.2.1', '192.0.2.200', '192.0.3.1', '2001:db8:1::1', '2001:db8:1:5::2', '2001:db8:2::1']
-  const names = addresses.map((address) => lanes.ofAddress(address).name)
+  const names = addresses.map((address) => lanes.ofAddress('tls', address).name)
   expect(names.map((name) => names.indexOf(name))).toEqual([0, 0, 2, 3, 3, 5])
+  expect(names).not.toContain(lanes.ofAddress('services', addresses[0]!).name)
 })
