@@ -115,10 +115,11 @@ export class RaftNode {
    *
    * @param deferCommitBroadcast if true, the leader sends no message just to announce a new commit index. Followers
    * learn it from the next append or heartbeat, or after a call without this flag.
+   * @param committedCountMax maximum number of committed entries to return
    */
-  ready(deferCommitBroadcast = false): Ready {
+  ready(deferCommitBroadcast = false, committedCountMax = this.#replica.limits.committedCountMax): Ready {
     const { log, limits, out } = this.#replica
-    const committed = log.takeToApply(limits.committedBytesMax, limits.committedCountMax)
+    const committed = log.takeToApply(limits.committedBytesMax, committedCountMax)
     this.#leader?.applied(committed)
     const configs = this.#applyConfigs(committed)
     if (this.#isTransferTarget && !log.hasToApply()) this.#takeOver()

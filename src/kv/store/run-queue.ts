@@ -5,6 +5,8 @@ import type { ReplicaHandle } from './replica/replica-handle.ts'
  * iteration.
  */
 export class RunQueue {
+  /** The time that all replicas have spent on Raft output since the last iteration began. */
+  busyMs = 0
   readonly #defer: (callback: () => void) => void
   readonly #iterate: () => void
   #callbacks: (() => void)[] = []
@@ -74,6 +76,7 @@ export class RunQueue {
 
   readonly #run = (): void => {
     this.#scheduled = false
+    this.busyMs = 0
     // Run the callbacks that were queued for this loop iteration, even if a disk write is still in flight. They only
     // serve reads and flush output to clients, so they do not depend on that write.
     const callbacks = this.#callbacks

@@ -7,11 +7,14 @@ import { bytes, Toy, type ToyCommand, ToyObserver } from '../toy.ts'
 const NAMES = ['s1', 's2', 's3']
 const ENTRIES = 100
 const APPLY_MS = 10
+const SPLITS = ['kb', 'kc', 'kd']
 
-test('a follower that catches up on slow entries yields to the event loop', async () => {
+test('a follower that catches up on slow entries of several ranges yields to the event loop', async () => {
   const world = new World({ seed: 1, network: { lossPercent: 0, delayMsMin: 0.2, delayMsMax: 2 } })
   let lagging = ''
   let isCutOff = true
+  /** The packets for the lagging store, which all arrive together. */
+  const delayed: (() => void)[] = []
   /** The time that the lagging store has spent on entries: in total, in the current turn, and in its longest turn. */
   const busyMs = { total: 0, turn: 0, longest: 0 }
   const nodes = NAMES.map((name) => {
@@ -33,9 +36,7 @@ test('a follower that catches up on slow entries yields to the event loop', asyn
       random: world.random,
       storeId: name,
       log: silentLogger,
-      send: (to, packets) => {
-        if (!isCutOff || (to !== lagging && name !== lagging)) world.network.send(name, to, packets)
-      },
+      send: (to, packets) => world.network.send(name, to, packets),
     })
     const toy = new Toy()
     const mutate = toy.mutate.bind(toy)
@@ -47,23 +48,29 @@ test('a follower that catches up on slow entries yields to the event loop', asyn
       }
       return mutate(...args)
     }
-    const transport = store.open(toy, new ToyObserver(), { splits: [], stores: NAMES })
-    machine.attach((from, packets) => store.receive(from, packets as never))
+    const transport = store.open(toy, new ToyObserver(), { splits: SPLITS.map(bytes), stores: NAMES })
+    machine.attach((from, packets) => {
+      const receive = () => store.receive(from, packets as never)
+      if (isCutOff && name === lagging) delayed.push(receive)
+      else receive()
+    })
     return { name, store, transport }
   })
   await world.run(5000)
-  const leader = nodes.find(({ store }) => store.ranges()[0]!.leads)!
-  lagging = nodes.find((node) => node !== leader)!.name
-  const { id, epoch } = leader.store.ranges()[0]!.descriptor
+  lagging = nodes.find(({ store }) => store.ranges().every(({ leads }) => !leads))!.name
   for (let i = 0; i < ENTRIES; i++) {
-    const commands: ToyCommand[] = [{ type: 'append', key: `${i}`, word: 'x' }]
+    const range = i % (SPLITS.length + 1)
+    const key = `${'abcd'[range]}${i}`
+    const leader = nodes.find(({ store }) => store.ranges()[range]!.leads)!
+    const { id, epoch } = leader.store.ranges()[range]!.descriptor
+    const commands: ToyCommand[] = [{ type: 'append', key, word: 'x' }]
     const run = { stream: '', answered: 0, previous: 0, first: 1, count: 1 }
     const batch = {
       range: id,
       epochVersion: epoch.version,
       run,
       commands,
-      keys: [bytes(`k${i}`)],
+      keys: [bytes(`k${key}`)],
       bytes: 10,
       early: false,
     }
@@ -71,6 +78,7 @@ test('a follower that catches up on slow entries yields to the event loop', asyn
     await world.run(50)
   }
   isCutOff = false
+  for (const receive of delayed) receive()
   await world.run(10_000)
   expect(busyMs.total).toBe(ENTRIES * APPLY_MS)
   expect(busyMs.longest).toBeLessThanOrEqual(200)

@@ -224,10 +224,10 @@ export class RaftGroup {
   /**
    * Returns Raft's pending output (a Ready), and completes the proposals and reads that it decides. Adds new log
    * entries and hard state to `writes`, except that a sole replica gets those writes later from {@link write}.
-   * @param deferCommitBroadcast see {@link RaftNode.ready}
+   * @param deferCommitBroadcast see {@link RaftNode.ready}, also for `committedCountMax`
    */
-  take(writes: Write[], deferCommitBroadcast = false): Ready {
-    const ready = this.#raft.ready(deferCommitBroadcast)
+  take(writes: Write[], deferCommitBroadcast = false, committedCountMax?: number): Ready {
+    const ready = this.#raft.ready(deferCommitBroadcast, committedCountMax)
     if (ready.entries.length > 0 && this.singleReplica) this.#unwritten = ready
     else if (ready.hardState !== null) writes.push(...this.log.append(ready.entries, ready.hardState))
     if (ready.leadership !== null) {

@@ -33,8 +33,8 @@ const ENTRIES_IN_FLIGHT_MAX = 4
  */
 const SLOW_COMMIT_MS = 500
 /**
- * A replica that has applied entries for this long continues in the next turn of the event loop. Otherwise a node that
- * catches up would miss its probes and lease renewals, and be fenced.
+ * Once a store's replicas have together applied entries for this long, each applies at most one more, and continues in
+ * the next turn of the event loop. Otherwise a node that catches up would miss its probes and lease renewals.
  */
 const APPLY_MS_MAX = 50
 const SLOW_ENTRIES_IN_FLIGHT_MAX = 48
@@ -309,12 +309,14 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
 
   #drainReady(nowMs: number, writeBatch: WriteBatch, deferCommitBroadcast: boolean): void {
     const { clock, runQueue } = this.#context
-    const untilMs = clock.monotonic() + APPLY_MS_MAX
     do {
-      const ready = this.group.take(writeBatch.raft, deferCommitBroadcast)
+      const startMs = clock.monotonic()
+      const countMax = runQueue.busyMs < APPLY_MS_MAX ? undefined : 1
+      const ready = this.group.take(writeBatch.raft, deferCommitBroadcast, countMax)
       this.#handleReady(ready, nowMs, writeBatch)
+      runQueue.busyMs += clock.monotonic() - startMs
       if (!ready.more) return
-    } while (clock.monotonic() < untilMs)
+    } while (runQueue.busyMs < APPLY_MS_MAX)
     runQueue.wake(this)
   }
 
