@@ -135,6 +135,19 @@ test.each<[string | Buffer, string]>([
   expect(error.message).not.toContain('s3cret')
 })
 
+test('refuses a header with more than 256 columns', async () => {
+  const upload = (columns: number) => readUpload(Buffer.from(`name${','.repeat(columns - 1)}\na\n`), 'default', {})
+  expect(await upload(256)).toEqual([{ name: 'a' }])
+  await expect(upload(65_000)).rejects.toThrow('Line 1: the header has 65000 columns, but at most 256 are allowed')
+})
+
+test.each(['\n', ',\n,,\n'])('an upload reaches a checkpoint in every KiB of %j', async (filler) => {
+  const file = Buffer.from(`name,roles\na,\n${filler.repeat(8_192 / filler.length)}`)
+  let checkpoints = 0
+  await readUpload(file, 'default', {}, async () => void checkpoints++)
+  expect(checkpoints).toBeGreaterThanOrEqual(8)
+})
+
 test('a damaged file gives users or a clear error', async () => {
   for (const sample of await target.samples()) expect(await target.run(Buffer.from(sample))).not.toHaveLength(0)
   await fuzz(target, { seeds: 300 })

@@ -5,6 +5,8 @@ import { type Field, type Fields, fieldOf, fieldsOf, formatRoles, refuse } from 
 import type { Line } from './lines.ts'
 
 const DELIMITERS = [',', ';', '\t', '|']
+/** Maximum number of columns. Reading a row takes time for each column of the header, however short the row is. */
+const COLUMNS_MAX = 256
 
 /**
  * Guards against CSV formula injection. A spreadsheet may start a formula at the start of a cell, or after a character
@@ -37,6 +39,9 @@ export class CsvTable {
   readonly #columns: (Field | null)[]
 
   private constructor(delimiter: string, titles: readonly string[], ignoreUnknown: boolean) {
+    if (titles.length > COLUMNS_MAX) {
+      refuse(`the header has ${titles.length} columns, but at most ${COLUMNS_MAX} are allowed: delete the unused ones`)
+    }
     const fields = fieldsOf(titles.filter(Boolean), 'column', ignoreUnknown)
     this.#delimiter = delimiter
     this.#titles = titles

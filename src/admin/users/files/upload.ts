@@ -3,18 +3,35 @@ import type { UserInput } from '../user-input.ts'
 import { refuse } from './fields.ts'
 import { type ReadOptions, readUsers, SeenUsers } from './read.ts'
 
-/** Parses an uploaded file of users, who must all belong to `tenant`. Does not block the event loop. */
-export async function readUpload(file: Uint8Array, tenant: string, options: ReadOptions): Promise<UserInput[]> {
+/** Bytes parsed between two checkpoints. It is small because each malformed CSV row costs the parser an exception. */
+const STEP_BYTES = 1024
+
+/**
+ * Parses an uploaded file of users, who must all belong to `tenant`.
+ * @param checkpoint awaited between steps, so that other work can run. It throws to stop the parsing.
+ */
+export async function readUpload(
+  file: Uint8Array,
+  tenant: string,
+  options: ReadOptions,
+  checkpoint: () => Promise<void> = yieldToEventLoop,
+): Promise<UserInput[]> {
+  async function* steps(): AsyncGenerator<Uint8Array> {
+    for (let at = 0; at < file.length; at += STEP_BYTES) {
+      yield file.subarray(at, at + STEP_BYTES)
+      await checkpoint()
+    }
+  }
   const seen = new SeenUsers()
   const users: UserInput[] = []
-  for await (const rows of readUsers([file], options)) {
+  for await (const rows of readUsers(steps(), options)) {
     for (const row of rows) {
       const { tenant: own = tenant, ...user } = row.user
       if (own !== tenant) refuse(`${row.place}: the user "${user.name}" belongs to tenant "${own}", not "${tenant}"`)
       seen.add(tenant, row)
       users.push(user)
     }
-    await yieldToEventLoop()
+    await checkpoint()
   }
   return users
 }
