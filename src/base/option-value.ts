@@ -1,5 +1,5 @@
 import type { ChoiceOption, IntegerOption, ListOption, ScalarOption } from './option.ts'
-import { parseQuantity, quantityExamples } from './quantity.ts'
+import { findAmbiguity, parseQuantity, quantityExamples } from './quantity.ts'
 
 /**
  * The result of parsing a configuration value. On failure, it holds a phrase that describes the allowed values (to
@@ -16,6 +16,14 @@ export function parseOption(spec: ScalarOption, raw: unknown): ParsedOption {
   const value = readScalar(spec, raw)
   if (value !== undefined) return { ok: true, value }
   return { ok: false, allowed: describeAllowed(spec), cause: describeCause(spec, raw) }
+}
+
+/**
+ * Describes why the unit of an option value is ambiguous, as in `1M` for a duration, or returns null. Such a value is
+ * refused where it is typed. {@link parseOption} accepts it, so that existing files and plugins keep working.
+ */
+export function ambiguityOf(spec: ScalarOption, raw: unknown): string | null {
+  return spec.type === 'integer' && typeof raw === 'string' ? findAmbiguity(raw, spec.unit) : null
 }
 
 function readScalar(spec: ScalarOption, raw: unknown): OptionScalar | undefined {

@@ -52,6 +52,31 @@ export function parseQuantity(text: string, unit: OptionUnit | undefined): numbe
   return digits === undefined || factor === undefined ? undefined : rounded(toNumber(digits) * factor)
 }
 
+/**
+ * Describes why a quantity that {@link parseQuantity} accepts could be read in two ways, and what to write instead.
+ * Returns null if it is unambiguous.
+ */
+export function findAmbiguity(text: string, unit: OptionUnit | undefined): string | null {
+  if (parseQuantity(text, unit) === undefined) return null
+  const given = text.trim()
+  const either = (choices: string) => `${given} is ambiguous: write ${choices}`
+  const [, whole, rest] = /^([1-9]\d{0,2})\.000(\D*)$/.exec(given) ?? []
+  if (whole !== undefined) return either(`${whole}000${rest} or ${whole}${rest}`)
+  if (unit === 'seconds' || unit === 'ms') {
+    const count = /([\d_.]+)\s*M(?![a-z])/.exec(given.replace(/MS|MIN/gi, ''))?.[1]
+    return count === undefined ? null : either(`${count}m for minutes, or ${rounded(toNumber(count) * 30)}d for months`)
+  }
+  const [, count = '', suffix = ''] = /^([\d_.]+)\s*(.*)$/.exec(given) ?? []
+  if (unit === 'count' || unit === 'per second') {
+    return suffix === 'm' ? either(`${count}M for millions, or a plain number; m is not minutes here`) : null
+  }
+  // A small b means bits after a capital prefix, and in a rate. A size in all lower case, such as `10mb`, means bytes.
+  const [, prefix, perSecond = ''] = /^([KMGT]i?(?=b$)|[KMGTkmgt]i?(?=b\/s$))b(\/s)?$/.exec(suffix) ?? []
+  if (prefix === undefined) return null
+  const inBytes = (amount: number | string) => `${amount}${prefix[0]!.toUpperCase()}${prefix.slice(1)}B${perSecond}`
+  return either(`${inBytes(count)} for bytes, or ${inBytes(toNumber(count) / 8)} for bits`)
+}
+
 /** The spellings that {@link parseQuantity} accepts for `unit`, for error messages. */
 export function quantityExamples(unit: OptionUnit | undefined): string {
   switch (unit) {

@@ -1,12 +1,13 @@
 import { type Argument, type Command, InvalidArgumentError, type Option } from 'commander'
 import type { OptionUnit } from '../base/option.ts'
 import { findChoice } from '../base/option-value.ts'
-import { parseQuantity, quantityExamples } from '../base/quantity.ts'
+import { findAmbiguity, parseQuantity, quantityExamples } from '../base/quantity.ts'
 import { expandHome, UnresolvedReference } from '../config/references.ts'
 
 const PATH_PLACEHOLDERS = new Set(['file', 'folder', 'directory', 'path'])
 const UNITS = new Map<string, OptionUnit>([
   ['seconds', 'seconds'],
+  ['bytes', 'bytes'],
   ['n', 'count'],
   ['count', 'count'],
   ['percent', 'percent'],
@@ -51,7 +52,10 @@ function toPath(text: string): string {
 }
 
 function toNumberText(text: string, unit: OptionUnit): string {
-  if (!Number.isNaN(Number(text))) return text
+  const ambiguity = findAmbiguity(text, unit)
+  if (ambiguity !== null) throw new InvalidArgumentError(`${ambiguity}.`)
+  // `Number` reads empty text as 0, so an unset shell variable in `--idle "$AGE"` would select every session.
+  if (text.trim() !== '' && !Number.isNaN(Number(text))) return text
   const value = parseQuantity(text, unit)
   if (value === undefined) throw new InvalidArgumentError(`Write a number such as ${quantityExamples(unit)}.`)
   return String(value)

@@ -29,6 +29,7 @@ import { addInit } from './init/command.ts'
 import { type ConfigFlags, loadFlags } from './load-config.ts'
 import { addLocalCluster } from './local-cluster/command.ts'
 import type { ShowFlags } from './output.ts'
+import { checkTypedNames, EXACT } from './typed-names.ts'
 import { addRoles } from './users/roles.ts'
 import { addTokens } from './users/tokens.ts'
 import { addUsers } from './users/users.ts'
@@ -102,6 +103,7 @@ export function createProgram(finish: (exitCode: number) => void): Command {
   addImport(program, finish)
   addCompletion(program)
   normalizeFlagValues(program)
+  checkTypedNames(program)
   groupCommands(program)
   return program
 }
@@ -209,6 +211,7 @@ function addPasswd(program: Command, finish: (exitCode: number) => void): void {
     .argument('<user>', 'login name: NAME or TENANT/NAME')
     .option('--tenant <tenant>', 'tenant of the user; with this option, the user name may contain /')
     .option('--delete', 'delete the user')
+    .option(...EXACT)
     .option('--stdin', 'read the password from the first line of standard input')
     .addHelpText(
       'after',

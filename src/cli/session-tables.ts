@@ -1,5 +1,6 @@
 import type { SubscriptionList } from '../admin/sessions/subscriptions.ts'
 import type { SessionInfo, SessionList } from '../admin/sessions/views.ts'
+import { markStray } from '../base/stray-characters.ts'
 import { formatAge, formatBytes, formatLine, formatTable } from './table.ts'
 
 const NUMERIC_COLUMNS = new Set(['SUBS', 'QUEUED', 'BYTES', 'IN FLIGHT'])
@@ -13,7 +14,7 @@ export function formatSessions({ sessions, next, silent }: SessionList, nowMs: n
   const rows = sessions.map((session) => {
     const { client, state, node, user, address, protocol, subscriptions, queuedMessages, queuedBytes } = session
     return [
-      ...[client, state, sinceOf(session, nowMs), node ?? '-', user || '-', address, protocol],
+      ...[markStray(client), state, sinceOf(session, nowMs), node ?? '-', markStray(user || '-'), address, protocol],
       ...[
         String(subscriptions),
         formatNumber(queuedMessages),
@@ -78,7 +79,12 @@ export function formatSubscriptions({ subscriptions }: Pick<SubscriptionList, 's
   if (subscriptions.length === 0) return 'No subscriptions.\n'
   const rows = subscriptions.map(({ filter, qos, noLocal, retainAsPublished, subscriptionId }) => {
     const options = [noLocal ? 'no local' : '', retainAsPublished ? 'retain as published' : ''].filter(Boolean)
-    return [filter, String(qos), subscriptionId === 0 ? '-' : String(subscriptionId), options.join(', ') || '-']
+    return [
+      markStray(filter),
+      String(qos),
+      subscriptionId === 0 ? '-' : String(subscriptionId),
+      options.join(', ') || '-',
+    ]
   })
   return formatTable([['FILTER', 'QOS', 'ID', 'OPTIONS'], ...rows], new Set(['QOS', 'ID']))
 }

@@ -285,6 +285,7 @@ export class Layers {
       }
       this.#entriesOf(path.slice(0, depth)).add(path[depth]!)
     }
+    if (result.kind === 'value' && result.warning) this.warnings.push(`${written} (${origin.place}): ${result.warning}`)
     if (this.#looksLikeVariable(spec, raw)) {
       this.warnings.push(`${written} (${origin.place}): $NAME is not expanded and is used literally; write \${NAME}`)
     }

@@ -1,12 +1,12 @@
 import { isSecret, type ScalarOption } from '../base/option.ts'
-import { type OptionScalar, parseOption } from '../base/option-value.ts'
+import { ambiguityOf, type OptionScalar, parseOption } from '../base/option-value.ts'
 import { maskUrl } from '../base/redaction.ts'
 import { type Environment, expandHome, expandReferences, readSecretFile, UnresolvedReference } from './references.ts'
 import { isSecretFile } from './secrets.ts'
 
 export type ReadValue =
   /** A valid configuration value. `hidden` is true if it was read from a file and must not be printed. */
-  | { kind: 'value'; value: OptionScalar; hidden: boolean }
+  | { kind: 'value'; value: OptionScalar; hidden: boolean; warning?: string }
   /**
    * The option counts as not configured. Its value was the reference `${NAME:-}`, and the environment variable NAME is
    * unset.
@@ -82,6 +82,11 @@ function expandAndParse(spec: ScalarOption, raw: unknown, environment: Environme
     const source = variables.size === 0 ? '' : ` (from ${[...variables].join(', ')})`
     const cause = parsed.cause === null ? '' : ` (${parsed.cause})`
     return { kind: 'invalid', problem: `${shown}${source} is not allowed; must be ${parsed.allowed}${cause}` }
+  }
+  const ambiguity = hidden ? null : ambiguityOf(spec, expanded)
+  if (ambiguity !== null) {
+    const unit = spec.type === 'integer' && spec.unit !== 'count' ? ` ${spec.unit ?? ''}`.trimEnd() : ''
+    return { kind: 'value', value: parsed.value, hidden, warning: `${ambiguity}; it is read as ${parsed.value}${unit}` }
   }
   return { kind: 'value', value: withHome(spec, parsed.value, environment), hidden }
 }

@@ -13,7 +13,7 @@ import {
   type OptionTable,
   type ScalarOption,
 } from '../base/option.ts'
-import { describeAllowed, findChoice, parseOption } from '../base/option-value.ts'
+import { ambiguityOf, describeAllowed, findChoice, parseOption } from '../base/option-value.ts'
 import { MASK, maskUrls } from '../base/redaction.ts'
 import { isShared, isValidTopicFilter } from '../base/topic.ts'
 import type { ConnectorDefinition } from './contract.ts'
@@ -238,6 +238,8 @@ function readScalar(
     problems.push({ key, problem: `must be ${parsed.allowed}${parsed.cause === null ? '' : ` (${parsed.cause})`}` })
     return spec.default
   }
+  const ambiguity = ambiguityOf(spec, input)
+  if (ambiguity !== null) problems.push({ key, problem: `must have one meaning (${ambiguity})` })
   const stored = [previous ?? []].flat()
   const unmask = (item: unknown, index = 0): unknown => {
     if (typeof item !== 'string' || !item.includes(MASK)) return item

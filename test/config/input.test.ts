@@ -266,6 +266,10 @@ describe('warnings', () => {
     [[`cluster.secret=${SECRET},hush`], 'cluster.secret: is shorter'],
     [['api.token=$A_LONG_VARIABLE_NAME'], '$NAME is not expanded'],
     [['node.data=$HOME/a'], '$NAME is not expanded'],
+    [
+      ['tenants.default.sessionExpirySecondsMax=1M'],
+      'write 1m for minutes, or 30d for months; it is read as 60 seconds',
+    ],
   ])('%j', (set, warning) => {
     const { problems, warnings } = inspect({ set })
     expect(problems).toEqual([])

@@ -14,9 +14,12 @@ import { type Clock, wallClock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { RECORD_LIMITS } from '../../kv/records/index.ts'
+import { banWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
+
+export type BanInfo = Ban & Warned
 
 export interface BanPage {
-  bans: Ban[]
+  bans: BanInfo[]
   next: string | null
 }
 
@@ -66,11 +69,11 @@ export class BanAdmin {
       bans.push(...page.records.map(decodeBan).filter((ban) => !isExpired(ban, nowMs)))
       next = page.next
     } while (next !== null && bans.length < limit)
-    return { bans, next: next?.name ?? null }
+    return { bans: bans.map(infoOf), next: next?.name ?? null }
   }
 
   /** Creates a ban, or replaces the reason and expiry of an existing one. */
-  async set(target: BanTarget, { reason = '', seconds = null }: BanTerms): Promise<Ban> {
+  async set(target: BanTarget, { reason = '', seconds = null }: BanTerms): Promise<BanInfo> {
     const createdMs = Math.floor(this.#clock.now())
     const write = encodeBan({ ...target, reason, createdMs, expiresMs: seconds && createdMs + seconds * 1_000 })
     const records = this.#records
@@ -81,7 +84,7 @@ export class BanAdmin {
       throw new BrokerError('QUOTA_EXCEEDED', message)
     }
     await records.write([write, ...expired.slice(0, PRUNED_MAX)], { onConflict: 'skip' })
-    return decodeBan(write)
+    return infoOf(decodeBan(write))
   }
 
   /** Deletes a ban and returns it. Throws NOT_FOUND if there is none. */
@@ -97,6 +100,10 @@ export class BanAdmin {
     await this.#records.write([{ ...key, value: null }])
     return ban
   }
+}
+
+function infoOf(ban: Ban): BanInfo {
+  return withWarnings(ban, banWarnings(ban))
 }
 
 function ownerOf({ tenant }: BanTarget): string {

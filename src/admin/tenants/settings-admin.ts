@@ -1,6 +1,7 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
+import { ambiguityOf } from '../../base/option-value.ts'
 import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
 import type { MetaState, Setting } from '../../kv/meta/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
@@ -171,6 +172,10 @@ function parseChanges(given: SettingsChange['settings']): { set: Partial<TenantS
   const valued = Object.fromEntries(Object.entries(given).filter(([, value]) => value !== null))
   const unknown = unset.filter((name) => !Object.hasOwn(SETTINGS, name)).map((name) => [name, ''])
   const { settings, errors } = parseSettings({ ...valued, ...Object.fromEntries(unknown) })
+  for (const name of Object.keys(settings) as SettingName[]) {
+    const ambiguity = ambiguityOf(SETTINGS[name], valued[name])
+    if (ambiguity !== null) errors.push(`Setting "${name}": ${ambiguity}`)
+  }
   if (errors.length > 0) throw new BrokerError('INVALID_ARGUMENT', `Cannot change settings: ${errors.join('; ')}`)
   return { set: settings, unset: unset as SettingName[] }
 }

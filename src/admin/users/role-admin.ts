@@ -1,9 +1,10 @@
 import { DEFAULT_ROLE, decodeRole, encodeRole, type Role, validateName } from '../../auth/builtin/records.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
+import { roleWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
 import { type NameQuery, scanOf } from './paging.ts'
 
-export interface RoleInfo extends Role {
+export interface RoleInfo extends Role, Warned {
   /**
    * True if this is the default role and no operator has defined it yet. Until then, it grants full access within the
    * tenant.
@@ -32,9 +33,7 @@ export class RoleAdmin {
    */
   list(tenant: string, query: NameQuery): RoleList {
     const { records, next } = this.#records.scan(scanOf('roles', tenant, query))
-    const roles = records
-      .filter(({ name }) => name !== DEFAULT_ROLE)
-      .map((record): RoleInfo => ({ ...decodeRole(record), initial: false }))
+    const roles = records.filter(({ name }) => name !== DEFAULT_ROLE).map((record) => infoOf(decodeRole(record)))
     if (query.after === undefined && DEFAULT_ROLE.startsWith(query.prefix ?? '')) {
       roles.unshift(this.show(tenant, DEFAULT_ROLE))
     }
@@ -44,7 +43,7 @@ export class RoleAdmin {
   find(tenant: string, name: string): RoleInfo | null {
     validateName('role name', name)
     const record = this.#records.get({ table: 'roles', tenant, name })
-    if (record !== null) return { ...decodeRole(record), initial: false }
+    if (record !== null) return infoOf(decodeRole(record))
     if (name !== DEFAULT_ROLE) return null
     return { tenant, name, rules: [{ effect: 'allow', action: 'both', topics: ['#'] }], initial: true }
   }
@@ -63,7 +62,7 @@ export class RoleAdmin {
       throw new BrokerError('QUOTA_EXCEEDED', `The tenant "${role.tenant}" already has ${ROLES_PER_TENANT_MAX} roles`)
     }
     await this.#records.write([write])
-    return { ...decodeRole(write), initial: false }
+    return infoOf(decodeRole(write))
   }
 
   async delete(tenant: string, name: string): Promise<void> {
@@ -71,4 +70,8 @@ export class RoleAdmin {
     this.show(tenant, name)
     await this.#records.write([{ table: 'roles', tenant, name, value: null }])
   }
+}
+
+function infoOf(role: Role): RoleInfo {
+  return withWarnings({ ...role, initial: false }, roleWarnings(role))
 }

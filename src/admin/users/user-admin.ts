@@ -6,12 +6,13 @@ import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { RECORD_LIMITS, type RecordWrite, recordBytes } from '../../kv/records/index.ts'
+import { userWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
 import type { ConflictPolicy } from './files/formats.ts'
 import { type NameQuery, scanOf } from './paging.ts'
 import { type UserInput, validateUserInput } from './user-input.ts'
 
 /** A user as the API shows it, without the password hash. */
-export interface UserInfo extends Omit<User, 'passwordHash'> {
+export interface UserInfo extends Omit<User, 'passwordHash'>, Warned {
   hasPassword: boolean
 }
 
@@ -246,7 +247,7 @@ function* batchesOf(inputs: readonly UserInput[]): Generator<readonly UserInput[
 }
 
 function infoOf({ passwordHash, ...user }: User): UserInfo {
-  return { ...user, hasPassword: passwordHash !== null }
+  return withWarnings({ ...user, hasPassword: passwordHash !== null }, userWarnings(user))
 }
 
 function contended(name: string): BrokerError {

@@ -4,7 +4,7 @@ import { BAN_KINDS, BAN_LIMITS, type BanKind, type BanTarget } from '../../auth/
 import { RECORD_LIMITS } from '../../kv/records/index.ts'
 import type { ApiRequest, ApiRoute, Schema } from '../routes.ts'
 import { field, list, object, orNull } from './session-schemas.ts'
-import { PAGE } from './user-schemas.ts'
+import { PAGE, warned } from './user-schemas.ts'
 
 const KIND = { type: 'string', enum: BAN_KINDS }
 const VALUE = field(
@@ -15,7 +15,7 @@ const REASON = {
   ...field('string', 'A note for operators. Clients never see it.'),
   maxLength: BAN_LIMITS.reasonCharsMax,
 }
-const BAN = object({
+const BAN = warned({
   tenant: orNull('string', 'The tenant whose clients the ban applies to, or null for all tenants.'),
   kind: KIND,
   value: VALUE,

@@ -24,6 +24,13 @@ export const NAME_PAGE = {
 }
 export const DELETED = object({ deleted: field('string', 'The name of what was deleted.') })
 
+/** An object with the given fields, and with `warnings` if it has any. */
+export function warned(properties: Schema): Schema {
+  const description =
+    'Probable typing errors, such as a trailing space. The text applies as it is. Absent if there are none.'
+  return { ...object(properties), properties: { ...properties, warnings: { ...list(TEXT), description } } }
+}
+
 const SETTABLE = {
   roles: {
     ...list(NAME),
@@ -46,8 +53,8 @@ export const NEW_USER: Schema = {
 }
 
 const USER_FIELDS = { tenant: TEXT, name: TEXT, ...SETTABLE, hasPassword: field('boolean'), createdMs: CREATED }
-export const USER = object(USER_FIELDS)
-export const CREATED_USER = object({ ...USER_FIELDS, active: ACTIVE })
+export const USER = warned(USER_FIELDS)
+export const CREATED_USER = warned({ ...USER_FIELDS, active: ACTIVE })
 export const USERS = object({
   users: list(USER),
   next: NEXT,
@@ -81,7 +88,7 @@ export const RULES: Schema = {
   ),
   description: 'The first matching rule wins. What no rule allows is denied.',
 }
-export const ROLE = object({
+export const ROLE = warned({
   tenant: TEXT,
   name: TEXT,
   rules: RULES,

@@ -2,15 +2,18 @@ import { X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { Argument, type Command, Option } from 'commander'
 import type { BanPage } from '../../admin/bans/ban-admin.ts'
+import { banWarnings } from '../../admin/typing-warnings.ts'
 import { BAN_KINDS, BAN_LIMITS, type Ban, type BanKind } from '../../auth/bans/records.ts'
 import { DEFAULT_TENANT } from '../../base/ids.ts'
+import { markStray } from '../../base/stray-characters.ts'
 import { apiRequest } from '../api-client.ts'
 import { examples, integerBetween, type TenantFlags, tenantPath, withTenant } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
 import { formatTable } from '../table.ts'
+import { EXACT, type ExactFlags, formatWarnings, refuseUnlessExact } from '../typed-names.ts'
 
-interface BanFlags extends TenantFlags {
+interface BanFlags extends TenantFlags, ExactFlags {
   allTenants?: boolean
   for?: number
   reason?: string
@@ -30,6 +33,7 @@ export function addBans(program: Command, finish: (exitCode: number) => void): v
       integerBetween(1, BAN_LIMITS.secondsMax),
     )
     .option('--reason <text>', 'a note for operators')
+    .option(...EXACT)
     .addHelpText(
       'after',
       examples(
@@ -41,6 +45,7 @@ export function addBans(program: Command, finish: (exitCode: number) => void): v
     )
     .action(async (kind: BanKind, value: string, _flags, own: Command) => {
       const flags = own.optsWithGlobals<BanFlags>()
+      refuseUnlessExact(flags, banWarnings({ kind, value }))
       const body = { seconds: flags.for, reason: flags.reason }
       const ban = await apiRequest<Ban>(flags, {
         to: 'add a ban',
@@ -121,7 +126,15 @@ function fingerprintOf(file: string): string {
 
 function formatBans(bans: readonly Ban[]): string {
   const rows = bans.map(({ tenant, kind, value, expiresMs, reason }) => {
-    return [tenant ?? '(all)', kind, value, expiresMs === null ? 'never' : new Date(expiresMs).toISOString(), reason]
+    return [
+      tenant ?? '(all)',
+      kind,
+      markStray(value),
+      expiresMs === null ? 'never' : new Date(expiresMs).toISOString(),
+      reason,
+    ]
   })
-  return formatTable([['TENANT', 'KIND', 'VALUE', 'EXPIRES', 'REASON'], ...rows])
+  return (
+    formatTable([['TENANT', 'KIND', 'VALUE', 'EXPIRES', 'REASON'], ...rows]) + formatWarnings(bans.flatMap(banWarnings))
+  )
 }

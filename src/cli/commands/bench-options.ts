@@ -52,7 +52,7 @@ const NUMBERS = [
     'pairs; subscribers in fan-out; publishers in fan-in and shared; clients in idle; devices in fleet',
   ],
   ['-q, --qos <level>', 0, 2, 'quality of service'],
-  ['--payload <n>', 16, 16_000_000, 'payload size in bytes'],
+  ['--payload <bytes>', 16, 16_000_000, 'payload size in bytes'],
   ['--rate <n>', 0, 1_000_000, 'total messages per second; 0 sends as fast as they are delivered'],
   ['--in-flight <n>', 1, 10_000, 'undelivered messages per publisher; concurrent connects in connect and idle'],
   ['--seconds <n>', 1, 3600, 'duration of the measurement; in idle, how long connections are held'],

@@ -1,5 +1,6 @@
 import type { Command } from 'commander'
 import { examples, integerFrom, WATCH, withNode, withTenant } from '../common-options.ts'
+import { EXACT } from '../typed-names.ts'
 import { explain } from './explain.ts'
 import { endSession, expireSessions, listSessions, showSession } from './sessions.ts'
 import { addSubscription, listSubscriptions, removeSubscription } from './subscriptions.ts'
@@ -103,6 +104,7 @@ function addSubscriptions(program: Command, finish: Finish): void {
     .argument('<filter>', 'topic filter')
     .option('-q, --qos <level>', 'maximum QoS of the subscription: 0, 1 or 2', integerFrom(0), 0)
     .option('--no-retained', 'do not deliver existing retained messages')
+    .option(...EXACT)
     .addHelpText('after', examples("flockmq subs add meter-17 'commands/#' --qos 1"))
     .action(async (client, filter, _flags, own: Command) => {
       finish(await addSubscription(client, filter, own.optsWithGlobals()))
@@ -133,6 +135,7 @@ function addTraces(program: Command, finish: Finish): void {
     .option('--topic <filter>', 'only events whose topic matches this filter')
     .option('--address <ip>', 'only clients that connect from this IP address')
     .option('--seconds <n>', 'stop after this many seconds', integerFrom(1), 300)
+    .option(...EXACT)
     .addHelpText(
       'after',
       examples('flockmq trace meter-17', "flockmq trace --topic 'alarms/#' --seconds 60", 'flockmq trace m1 --json'),

@@ -1,6 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { TraceInfo } from '../../admin/sessions/local-traces.ts'
 import type { TraceEnd, TraceEventOutput, TraceList, TracePage } from '../../admin/sessions/traces.ts'
+import { markStray } from '../../base/stray-characters.ts'
 import { apiRequest } from '../api-client.ts'
 import { type TenantFlags, tenantPath } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
@@ -82,7 +83,13 @@ function pathOf({ tenant }: TenantFlags): string {
 export function formatTraces({ traces, silent }: TraceList, nowMs: number): string {
   const rows = traces.map(({ id, client, topic, address, until }) => {
     const leftMs = Date.parse(until) - nowMs
-    return [id, client ?? '-', topic ?? '-', address ?? '-', leftMs > 0 ? `in ${formatAge(leftMs)}` : 'finished']
+    return [
+      id,
+      markStray(client ?? '-'),
+      markStray(topic ?? '-'),
+      address ?? '-',
+      leftMs > 0 ? `in ${formatAge(leftMs)}` : 'finished',
+    ]
   })
   const table = formatTable([['TRACE', 'CLIENT', 'TOPIC', 'ADDRESS', 'ENDS'], ...rows])
   return `${rows.length === 0 ? 'There are no traces.\n' : table}${formatUnreachableNodes(silent)}`

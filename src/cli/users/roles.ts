@@ -1,11 +1,14 @@
 import type { Command } from 'commander'
+import { roleWarnings } from '../../admin/typing-warnings.ts'
 import type { RoleInfo, RoleList } from '../../admin/users/role-admin.ts'
 import type { RoleRule } from '../../auth/builtin/records.ts'
+import { markStray, quoteVisibly } from '../../base/stray-characters.ts'
 import { apiRequest } from '../api-client.ts'
 import { examples, type TenantFlags, tenantPath, withTenant, withTenantTitle } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
 import { formatTable } from '../table.ts'
+import { EXACT, type ExactFlags, formatWarnings, refuseUnlessExact } from '../typed-names.ts'
 import { formatNext, type PageFlags, pageQuery, withPaging } from './pages.ts'
 
 /** Adds the `flockmq roles` commands, which manage the roles of the built-in auth plugin. */
@@ -22,6 +25,7 @@ export function addRoles(program: Command, finish: (exitCode: number) => void): 
   add('set')
     .description('Create a role, or replace its rules. The first matching rule wins, and the rest is denied.')
     .argument('<rules...>', "each rule as 'allow|deny publish|subscribe|both FILTER'; %u is the user, %c the client id")
+    .option(...EXACT)
     .addHelpText(
       'after',
       examples(
@@ -47,8 +51,9 @@ async function showRole(name: string, flags: TenantFlags): Promise<number> {
   return show(flags, role, () => formatRoles([role]))
 }
 
-async function setRole(name: string, rules: string[], flags: TenantFlags): Promise<number> {
-  const body = { rules: rules.map(parseRule) }
+async function setRole(name: string, rules: string[], flags: TenantFlags & ExactFlags): Promise<number> {
+  const body = { rules: rules.map((rule) => parseRule(rule, flags)) }
+  refuseUnlessExact(flags, roleWarnings({ name, ...body }))
   const role = await apiRequest<RoleInfo>(flags, { to: 'set the role', method: 'PUT', path: pathOf(name, flags), body })
   return show(flags, role, () => formatRoles([role]))
 }
@@ -58,11 +63,15 @@ async function deleteRole(name: string, flags: TenantFlags): Promise<number> {
   return show(flags, await apiRequest<object>(flags, request), () => `deleted ${name}\n`)
 }
 
-function parseRule(text: string): RoleRule {
-  const match = /^\s*(allow|deny)\s+(publish|subscribe|both)\s+(\S.*)$/.exec(text)
+/** Parses a rule. With `--exact`, only one space precedes the filter, so that a filter can begin with white space. */
+function parseRule(text: string, { exact }: ExactFlags): RoleRule {
+  const match = new RegExp(
+    `^\\s*(allow|deny)\\s+(publish|subscribe|both)${exact ? ' (.+)' : '\\s+(\\S.*)'}$`,
+    's',
+  ).exec(text)
   if (match !== null) return { effect: match[1], action: match[2], topics: [match[3]] } as RoleRule
   const form = "write allow or deny, then publish, subscribe or both, then a topic filter, as in 'allow publish a/#'"
-  throw new CommandError(EXIT.usage, `Invalid rule "${text}": ${form}, with the quotes`)
+  throw new CommandError(EXIT.usage, `Invalid rule ${quoteVisibly(text)}: ${form}, with the quotes`)
 }
 
 function pathOf(name: string, { tenant }: TenantFlags): string {
@@ -71,8 +80,11 @@ function pathOf(name: string, { tenant }: TenantFlags): string {
 
 function formatRoles(roles: readonly RoleInfo[]): string {
   const rows = roles.flatMap(({ name, rules }) => {
-    if (rules.length === 0) return [[name, '-', '-', '-']]
-    return rules.flatMap(({ effect, action, topics }) => topics.map((topic) => [name, effect, action, topic]))
+    if (rules.length === 0) return [[markStray(name), '-', '-', '-']]
+    return rules.flatMap(({ effect, action, topics }) =>
+      topics.map((topic) => [markStray(name), effect, action, markStray(topic)]),
+    )
   })
-  return formatTable([['ROLE', 'EFFECT', 'ACTION', 'TOPIC'], ...rows])
+  const warnings = roles.flatMap((role) => roleWarnings(role).map((warning) => `${markStray(role.name)}: ${warning}`))
+  return formatTable([['ROLE', 'EFFECT', 'ACTION', 'TOPIC'], ...rows]) + formatWarnings(warnings)
 }

@@ -1,16 +1,19 @@
 import { Argument, type Command, Option } from 'commander'
+import { userWarnings } from '../../admin/typing-warnings.ts'
 import type { AccessResult } from '../../admin/users/access.ts'
 import { CONFLICT_POLICIES, SALT_POSITIONS, USER_FORMATS } from '../../admin/users/files/formats.ts'
 import type { UserInfo, UserList } from '../../admin/users/user-admin.ts'
 import type { UserInput } from '../../admin/users/user-input.ts'
 import { splitUserName } from '../../auth/identity.ts'
 import { DEFAULT_TENANT } from '../../base/ids.ts'
+import { markStray } from '../../base/stray-characters.ts'
 import { apiRequest } from '../api-client.ts'
 import { collect, examples, type TenantFlags, tenantPath, withTenant, withTenantTitle } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
 import { readNewPassword } from '../prompt.ts'
 import { formatTable } from '../table.ts'
+import { EXACT, formatWarnings } from '../typed-names.ts'
 import { formatNext, type PageFlags, pageQuery, queryOf, withPaging } from './pages.ts'
 
 interface UserFlags extends TenantFlags {
@@ -42,6 +45,7 @@ export function addUsers(program: Command, finish: (exitCode: number) => void): 
     return command
       .option('--role <name>', 'role of the user; may be repeated, in the order of precedence', collect)
       .option('--client-id <id>', "the only client id that the user may connect with, or '' for any")
+      .option(...EXACT)
   }
   withAccess(add('add', 'echo "$PASSWORD" | flockmq users add alice --stdin --role sensor', addUser))
     .description('Create a user. Prompts for the password.')
@@ -145,7 +149,7 @@ async function testUser(flags: UserFlags, login: string, action: string, topic: 
   const path = `${pathOf(login, flags)}/access${queryOf({ action, topic, clientId: flags.clientId })}`
   const result = await apiRequest<AccessResult>(flags, { to: 'test access', path })
   show(flags, result, ({ allowed, reason, matches }) => {
-    const rows = matches.map(({ role, rule, effect, pattern }) => [role, String(rule), effect, pattern])
+    const rows = matches.map(({ role, rule, effect, pattern }) => [role, String(rule), effect, markStray(pattern)])
     const table = rows.length > 1 ? formatTable([['ROLE', 'RULE', 'EFFECT', 'PATTERN'], ...rows]) : ''
     return `${allowed ? 'allowed' : 'denied'}: ${reason}\n${table}`
   })
@@ -178,11 +182,14 @@ function pathOf(login: string, flags: TenantFlags): string {
 
 function formatUsers(users: readonly UserInfo[]): string {
   const rows = users.map(({ name, roles, disabled, hasPassword, clientId }) => [
-    name,
-    roles.join(', ') || 'default',
+    markStray(name),
+    roles.map(markStray).join(', ') || 'default',
     disabled ? 'disabled' : 'enabled',
     hasPassword ? 'yes' : 'no',
-    clientId ?? 'any',
+    markStray(clientId ?? 'any'),
   ])
-  return formatTable([['USER', 'ROLES', 'STATE', 'PASSWORD', 'CLIENT ID'], ...rows])
+  return (
+    formatTable([['USER', 'ROLES', 'STATE', 'PASSWORD', 'CLIENT ID'], ...rows]) +
+    formatWarnings(users.flatMap(userWarnings))
+  )
 }

@@ -60,6 +60,7 @@ export interface Operations {
         reason: string
         createdMs: number
         expiresMs: number | null
+        warnings?: string[]
       }[]
       next: string | null
     }
@@ -76,6 +77,7 @@ export interface Operations {
       reason: string
       createdMs: number
       expiresMs: number | null
+      warnings?: string[]
     }
   }
   'DELETE /bans/{kind}/{value}': {
@@ -87,6 +89,7 @@ export interface Operations {
       reason: string
       createdMs: number
       expiresMs: number | null
+      warnings?: string[]
     }
   }
   'GET /config': {
@@ -825,6 +828,7 @@ export interface Operations {
         reason: string
         createdMs: number
         expiresMs: number | null
+        warnings?: string[]
       }[]
       next: string | null
     }
@@ -841,6 +845,7 @@ export interface Operations {
       reason: string
       createdMs: number
       expiresMs: number | null
+      warnings?: string[]
     }
   }
   'DELETE /tenants/{tenant}/bans/{kind}/{value}': {
@@ -852,6 +857,7 @@ export interface Operations {
       reason: string
       createdMs: number
       expiresMs: number | null
+      warnings?: string[]
     }
   }
   'GET /tenants/{tenant}/clients': {
@@ -1555,6 +1561,7 @@ export interface Operations {
         name: string
         rules: { effect: 'allow' | 'deny'; action: 'publish' | 'subscribe' | 'both'; topics: string[] }[]
         initial: boolean
+        warnings?: string[]
       }[]
       next: string | null
     }
@@ -1566,6 +1573,7 @@ export interface Operations {
       name: string
       rules: { effect: 'allow' | 'deny'; action: 'publish' | 'subscribe' | 'both'; topics: string[] }[]
       initial: boolean
+      warnings?: string[]
     }
   }
   'PUT /tenants/{tenant}/roles/{name}': {
@@ -1578,6 +1586,7 @@ export interface Operations {
       name: string
       rules: { effect: 'allow' | 'deny'; action: 'publish' | 'subscribe' | 'both'; topics: string[] }[]
       initial: boolean
+      warnings?: string[]
     }
   }
   'DELETE /tenants/{tenant}/roles/{name}': {
@@ -2008,6 +2017,7 @@ export interface Operations {
         clientId: string | null
         hasPassword: boolean
         createdMs: number
+        warnings?: string[]
       }[]
       next: string | null
       total: number
@@ -2035,6 +2045,7 @@ export interface Operations {
       hasPassword: boolean
       createdMs: number
       active: boolean
+      warnings?: string[]
     }
   }
   'GET /tenants/{tenant}/users/{name}': {
@@ -2047,6 +2058,7 @@ export interface Operations {
       clientId: string | null
       hasPassword: boolean
       createdMs: number
+      warnings?: string[]
     }
   }
   'PUT /tenants/{tenant}/users/{name}': {
@@ -2068,6 +2080,7 @@ export interface Operations {
       clientId: string | null
       hasPassword: boolean
       createdMs: number
+      warnings?: string[]
     }
   }
   'DELETE /tenants/{tenant}/users/{name}': {

@@ -1,5 +1,6 @@
 import type { ComponentChildren, VNode } from 'preact'
-import { useEffect, useId, useRef, useState } from 'preact/hooks'
+import { useEffect, useId, useLayoutEffect, useRef, useState } from 'preact/hooks'
+import { findStray, findStrayInPattern } from '../stray-characters.ts'
 import { Icon } from './icon.tsx'
 import { Notice } from './states.tsx'
 import { Text, visible } from './text.tsx'
@@ -27,6 +28,11 @@ interface InputProps extends FieldProps<string> {
   rows?: number
   /** Autocomplete suggestions that the browser shows while the user types. */
   suggestions?: readonly string[]
+  /**
+   * Set if the field holds a name or topic, or the topic patterns of a rule, one per line. If the text looks mistyped,
+   * the form cannot be submitted until the user corrects or confirms it.
+   */
+  holds?: 'name' | 'patterns'
 }
 
 function Field(props: { id: string; of: Omit<FieldProps<unknown>, 'onChange'>; children: ComponentChildren }): VNode {
@@ -45,6 +51,14 @@ function Field(props: { id: string; of: Omit<FieldProps<unknown>, 'onChange'>; c
 export function TextField(props: InputProps): VNode {
   const { value, onChange, type = 'text', placeholder, required, disabled, min, max, rows, suggestions } = props
   const id = useId()
+  const [confirmed, setConfirmed] = useState<string | null>(null)
+  const warning = warningOf(props)
+  useLayoutEffect(() => {
+    const input = document.getElementById(id) as HTMLInputElement | null
+    input?.setCustomValidity(
+      warning === null || warning === confirmed ? '' : `${warning} Correct it, or keep it as typed.`,
+    )
+  }, [id, warning, confirmed])
   const shared = {
     id,
     value,
@@ -62,6 +76,16 @@ export function TextField(props: InputProps): VNode {
   return (
     <Field id={id} of={props}>
       {rows === undefined ? <input {...shared} {...kind} /> : <textarea {...shared} rows={rows} />}
+      {warning !== null && (
+        <Notice tone="warn">
+          {warning}
+          <Checkbox
+            label="Keep as typed"
+            value={warning === confirmed}
+            onChange={(isKept) => setConfirmed(isKept ? warning : null)}
+          />
+        </Notice>
+      )}
       {suggestions && (
         <datalist id={`${id}-list`}>
           {suggestions.map((each) => (
@@ -71,6 +95,16 @@ export function TextField(props: InputProps): VNode {
       )}
     </Field>
   )
+}
+
+function warningOf({ holds, value }: InputProps): string | null {
+  if (holds === undefined) return null
+  const find = holds === 'name' ? findStray : findStrayInPattern
+  const warnings = value.split('\n').flatMap((line) => {
+    const problem = find(line)
+    return problem === null ? [] : `"${visible(line.slice(0, 100))}" ${problem}.`
+  })
+  return warnings.join(' ') || null
 }
 
 interface SelectProps<Value extends string> extends FieldProps<Value> {

@@ -7,6 +7,8 @@ import { formatDateTime, formatDuration, UNKNOWN } from '../format.ts'
  * except U+0020.
  */
 const HIDDEN = /((?! )[\p{Cc}\p{Cf}\p{Cs}\p{Z}\p{Default_Ignorable_Code_Point}])/gu
+/** In a name or topic, a space at either end is hidden too. */
+const HIDDEN_IN_NAME = new RegExp(`(^ | $|${HIDDEN.source.slice(1)}`, 'gu')
 const NAMED: Readonly<Record<string, string>> = { '\n': '\\n', '\r': '\\r', '\t': '\\t' }
 
 function escapeOf(character: string): string {
@@ -31,7 +33,7 @@ interface TextProps {
 
 /** Shows text that a user or a client chose. Hidden characters become marked escapes, so that no name can mimic another. */
 export function Text({ value, mono, multiline, max = multiline ? 16_384 : 256 }: TextProps): VNode {
-  const parts = value.slice(0, max).split(HIDDEN)
+  const parts = value.slice(0, max).split(mono && !multiline ? HIDDEN_IN_NAME : HIDDEN)
   const isEscaped = (part: string, index: number) => index % 2 === 1 && !(multiline && /[\n\t]/.test(part))
   return (
     <bdi class={mono ? 'text mono' : 'text'}>

@@ -1,7 +1,7 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { OptionUnit } from '../../base/option.ts'
 import { readBoolean } from '../../base/option-value.ts'
-import { parseQuantity } from '../../base/quantity.ts'
+import { findAmbiguity, parseQuantity } from '../../base/quantity.ts'
 import { CUT_BYTES_MAX } from '../range/boundary.ts'
 import { BALANCERS, type BalancerName } from './contract.ts'
 import { checkRules, isEnabled, RULES, type Rules, SERVICE_RULES, type ServiceRules, serviceRules } from './rules.ts'
@@ -52,12 +52,15 @@ export function textsFrom(rules: Rules, services: readonly string[]): RuleText[]
 
 /**
  * Converts what an operator typed, such as `on`, `1m30s` or `512Mi`, to the plain text that is stored and that every release
- * reads. Text that cannot be converted is returned unchanged, for {@link rulesFrom} to reject.
+ * reads. Text that cannot be converted is returned unchanged, for {@link rulesFrom} to reject. Throws if the
+ * unit is ambiguous.
  */
 export function canonicalRuleText(name: string, text: string): string {
   if (name.startsWith('enabled.')) return String(readBoolean(text) ?? text)
   if (name.endsWith('.learnersOn')) return text.toLowerCase().replaceAll(' ', '')
   if (name.endsWith('.preSplit')) return text
+  const ambiguity = findAmbiguity(text, unitOf(name))
+  if (ambiguity !== null) refuse(name, `must have one meaning (${ambiguity})`)
   const value = parseQuantity(text, unitOf(name))
   return Number.isSafeInteger(value) ? String(value) : text
 }

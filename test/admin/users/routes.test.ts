@@ -136,3 +136,46 @@ test('gRPC accepts a stored token with its role', async () => {
   await call('DELETE /tokens/viewer')
   expect(await refusalOf(token)).toContain('Invalid token')
 })
+
+test('a mistyped name or topic is refused, and is stored and marked with --exact', async () => {
+  const typed = (...words: string[]) => cli(...words, '--tenant', 'typed')
+  const commands: [string[], string][] = [
+    [['roles', 'set', 'door', 'deny publish door/unlock '], 'rule 1: topic "door/unlock " ends with a space'],
+    [['roles', 'set', '“lock”', 'deny publish a'], 'role name "“lock”" has a quotation mark as part of it'],
+    [['bans', 'add', 'client', 'dev1 '], 'client id "dev1 " ends with a space'],
+    [['bans', 'add', 'user', 'a\u200b'], 'user name "a\\u{200b}" contains the invisible character U+200B'],
+    [['users', 'add', ' anna', '--no-password'], 'user name " anna" begins with a space'],
+  ]
+  for (const [words, warning] of commands) {
+    const list = async () => JSON.stringify((await call(`GET /tenants/typed/${words[0]}`)).json)
+    const before = await list()
+    await expect(typed(...words)).rejects.toMatchObject({ exitCode: 2, message: expect.stringContaining(warning) })
+    expect(await list()).toBe(before)
+    await typed(...words, '--exact')
+    expect((await typed(words[0]!))[1]).toContain(warning)
+    expect(await list()).toContain(JSON.stringify(warning))
+  }
+  await typed('users', 'add', 'u', '--no-password', '--role', 'door')
+  expect((await typed('users', 'test', 'u', 'publish', 'door/unlock '))[1]).toContain('Rule 1 of role "door" denies')
+  expect((await typed('roles', 'set', 'r', 'deny both  a', '--exact'))[1]).toContain('" a"')
+  expect((await typed('bans', 'remove', 'client', 'dev1 '))[0]).toBe(0)
+  for (const words of [
+    ['trace', 'dev1\u00a0'],
+    ['trace', '--topic', "'a'"],
+    ['subs', 'add', 'dev1', 'a '],
+    ['users', 'set', 'u', '--client-id', 'dev1 '],
+  ]) {
+    await expect(typed(...words)).rejects.toThrow('--exact')
+  }
+})
+
+test('an ambiguous or empty quantity is refused wherever it is typed', async () => {
+  const stderr = vi.spyOn(process.stderr, 'write').mockReturnValue(true)
+  onTestFinished(() => stderr.mockRestore())
+  const choices = '1M is ambiguous: write 1m for minutes, or 30d for months'
+  await expect(cli('bans', 'add', 'client', 'c', '--for', '1M')).rejects.toThrow(choices)
+  await expect(cli('settings', 'set', 'typed', 'sessionExpirySecondsMax=1M')).rejects.toThrow(choices)
+  await expect(cli('sessions', 'expire', '--idle', '')).rejects.toThrow('Write a number')
+  const definition = { type: 'http', url: 'http://127.0.0.1:1/', out: [{ filter: 'a' }], timeoutMs: '1M' }
+  expect((await call('POST /tenants/typed/connectors', { name: 'c', definition })).json.detail).toContain(choices)
+})

@@ -126,6 +126,7 @@ function SubscriptionDialog({
       {isNew ? (
         <TextField
           label="Topic filter"
+          holds="name"
           mono
           required
           placeholder="sensors/+/temperature"

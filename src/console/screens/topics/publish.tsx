@@ -39,7 +39,15 @@ export function PublishDialog(props: { topic: string; onClose(): void }): VNode 
       onSubmit={publish}
       onClose={props.onClose}
     >
-      <TextField label="Topic" mono required value={topic} onChange={setTopic} placeholder="factory/line-1/command" />
+      <TextField
+        label="Topic"
+        holds="name"
+        mono
+        required
+        value={topic}
+        onChange={setTopic}
+        placeholder="factory/line-1/command"
+      />
       <TextField label="Payload" mono rows={6} value={text} onChange={setText} />
       <div class="topics-options">
         <Select label="Format" value={format} onChange={setFormat} options={FORMATS} />

@@ -26,7 +26,16 @@ export function ReceiverSearch(): VNode {
   return (
     <Card flush>
       <form class="toolbar topics-form" onSubmit={submit}>
-        <TextField label="Topic" hideLabel mono required placeholder="Topic" value={draft} onChange={setDraft} />
+        <TextField
+          label="Topic"
+          holds="name"
+          hideLabel
+          mono
+          required
+          placeholder="Topic"
+          value={draft}
+          onChange={setDraft}
+        />
         <Button submit icon="search">
           Find receivers
         </Button>

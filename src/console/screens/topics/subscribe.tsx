@@ -18,7 +18,7 @@ export function Subscribe(): VNode {
   return (
     <Card flush>
       <form class="toolbar topics-form" onSubmit={submit}>
-        <TextField label="Topic filter" hideLabel mono required value={draft} onChange={setDraft} />
+        <TextField label="Topic filter" holds="name" hideLabel mono required value={draft} onChange={setDraft} />
         <Button submit icon="play">
           Subscribe
         </Button>

@@ -112,6 +112,7 @@ function QuestionForm({ asked }: { asked: Question }): VNode {
         />
         <TextField
           label={question.action === 'publish' ? 'Topic' : 'Topic filter'}
+          holds="name"
           required
           mono
           value={question.topic}
@@ -119,6 +120,7 @@ function QuestionForm({ asked }: { asked: Question }): VNode {
         />
         <TextField
           label="Client id"
+          holds="name"
           mono
           placeholder="Optional"
           value={question.client}

@@ -20,7 +20,7 @@ import {
   toast,
   visible,
 } from '../../ui/index.ts'
-import { Expiry, LIFETIMES, PAGE_SIZE } from './common.tsx'
+import { Expiry, LIFETIMES, PAGE_SIZE, Warnings } from './common.tsx'
 
 type Ban = Result<'GET /bans'>['bans'][number]
 type Kind = Ban['kind']
@@ -53,6 +53,7 @@ export function Bans(): VNode {
         <>
           <Text mono value={ban.value} />
           <small>{KINDS[ban.kind].label}</small>
+          <Warnings of={ban} />
         </>
       ),
     },
@@ -169,7 +170,15 @@ function BanDialog({ tenant, onClose }: { tenant: string | null; onClose(): void
         <Select label="Ban by" value={kind} onChange={(next) => setKind(next)} options={KIND_OPTIONS} />
         <Select label="Expires after" value={seconds} onChange={setSeconds} options={LIFETIMES} />
       </div>
-      <TextField label={KINDS[kind].label} hint={KINDS[kind].hint} required mono value={value} onChange={setValue} />
+      <TextField
+        label={KINDS[kind].label}
+        hint={KINDS[kind].hint}
+        required
+        mono
+        holds="name"
+        value={value}
+        onChange={setValue}
+      />
       <TextField
         label="Reason"
         hint="A note for operators. Clients never see it."

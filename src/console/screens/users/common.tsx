@@ -1,5 +1,5 @@
 import type { VNode } from 'preact'
-import { Badge, Time } from '../../ui/index.ts'
+import { Badge, Text, Time } from '../../ui/index.ts'
 
 export const PAGE_SIZE = 50
 
@@ -23,4 +23,17 @@ export function Expiry({ at }: { at: number | null }): VNode {
 
 export function Effect({ effect }: { effect: 'allow' | 'deny' }): VNode {
   return effect === 'allow' ? <Badge tone="ok">Allow</Badge> : <Badge tone="bad">Deny</Badge>
+}
+
+/** Marks a ban, role or user that probably holds a typing error. */
+export function Warnings({ of: { warnings = [] } }: { of: { warnings?: string[] } }): VNode {
+  return (
+    <>
+      {warnings.map((warning) => (
+        <small key={warning}>
+          <Badge tone="warn">Check</Badge> <Text value={warning} />
+        </small>
+      ))}
+    </>
+  )
 }

@@ -20,7 +20,7 @@ import {
   toast,
   visible,
 } from '../../ui/index.ts'
-import { Effect, PAGE_SIZE } from './common.tsx'
+import { Effect, PAGE_SIZE, Warnings } from './common.tsx'
 
 type Role = Result<'GET /tenants/{tenant}/roles/{name}'>
 type Rule = Role['rules'][number]
@@ -50,7 +50,15 @@ export function Roles(): VNode {
         </>
       ),
     },
-    { header: 'Rules', cell: ({ rules }) => <RuleList rules={rules} /> },
+    {
+      header: 'Rules',
+      cell: (role) => (
+        <>
+          <RuleList rules={role.rules} />
+          <Warnings of={role} />
+        </>
+      ),
+    },
     mayChange && {
       header: 'Actions',
       kind: 'actions',
@@ -195,7 +203,7 @@ function RoleDialog({ tenant, role, onClose }: { tenant: string; role: Role | nu
       onSubmit={save}
       onClose={onClose}
     >
-      {role === null && <TextField label="Name" required mono value={name} onChange={setName} />}
+      {role === null && <TextField label="Name" required mono holds="name" value={name} onChange={setName} />}
       <p class="muted">
         The first matching rule wins, and a change also affects connected clients. In a topic filter, <code>%u</code> is
         the user, <code>%c</code> the client id and <code>%t</code> the tenant.
@@ -221,6 +229,7 @@ function RoleDialog({ tenant, role, onClose }: { tenant: string; role: Role | nu
             label="Topic filters, one per line"
             required
             mono
+            holds="patterns"
             placeholder="devices/%c/#"
             rows={Math.min(Math.max(rule.topics.length, 1), LISTED_MAX)}
             value={rule.topics.join('\n')}

@@ -25,7 +25,7 @@ import {
   toast,
   visible,
 } from '../../ui/index.ts'
-import { PAGE_SIZE } from './common.tsx'
+import { PAGE_SIZE, Warnings } from './common.tsx'
 import { ImportDialog } from './import.tsx'
 
 type User = Result<'GET /tenants/{tenant}/users/{name}'>
@@ -42,7 +42,15 @@ export function Users(): VNode {
   const mayChange = can('POST /tenants/{tenant}/users')
   const close = () => setDialog(null)
   const columns: (Column<User> | false)[] = [
-    { header: 'User', cell: ({ name }) => <Text mono value={name} /> },
+    {
+      header: 'User',
+      cell: (user) => (
+        <>
+          <Text mono value={user.name} />
+          <Warnings of={user} />
+        </>
+      ),
+    },
     {
       header: 'State',
       cell: (user) => (user.disabled ? <Badge tone="warn">Disabled</Badge> : <Badge tone="ok">Enabled</Badge>),
@@ -211,6 +219,7 @@ function UserDialog({ tenant, user, onClose }: { tenant: string; user: User | nu
           label="Name"
           required
           mono
+          holds="name"
           value={name}
           onChange={setName}
           hint={
@@ -236,6 +245,7 @@ function UserDialog({ tenant, user, onClose }: { tenant: string; user: User | nu
       <TextField
         label="Client id"
         mono
+        holds="name"
         placeholder="Any"
         hint="If set, the user may connect only with this client id."
         value={clientId}

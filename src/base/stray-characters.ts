@@ -1,0 +1,50 @@
+/**
+ * Finds the characters that typing and pasting add to a name or topic by accident. MQTT allows them all, so they are
+ * never removed: the text is refused or marked, and its author decides. The console has a copy of `findStray`.
+ */
+
+/** Control, format and other invisible characters, and all spaces except U+0020. */
+const HIDDEN = /(?! )[\p{Cc}\p{Cf}\p{Cs}\p{Z}\p{Default_Ignorable_Code_Point}]/gu
+/** Joiners and variation selectors are part of the spelling of emoji and of scripts such as Persian and Devanagari. */
+const SPELLING =
+  /(?<=\p{Extended_Pictographic})\uFE0F|\uFE0F(?=\u20E3)|(?<=\p{Extended_Pictographic}.?)\u200D(?=\p{Extended_Pictographic})|(?<=(?!\p{sc=Latin})[\p{L}\p{M}])[\u200C\u200D](?=\p{L})/gu
+const QUOTE_AT_END = /^["'`‘’‚“”„«»‹›]|["'`‘’‚“”„«»‹›]$/
+
+/** Describes the first stray character of a name or topic, as in `ends with a space`. Returns null if it has none. */
+export function findStray(text: string): string | null {
+  const hidden = text.replace(SPELLING, '').match(HIDDEN)?.[0]
+  if (hidden !== undefined) {
+    const code = hidden.codePointAt(0)!.toString(16).toUpperCase().padStart(4, '0')
+    return `contains the invisible character U+${code}`
+  }
+  if (text.startsWith(' ')) return 'begins with a space'
+  if (text.endsWith(' ')) return 'ends with a space'
+  if (QUOTE_AT_END.test(text)) return 'has a quotation mark as part of it'
+  return / \/|\/ /.test(text) ? 'has a space next to a /' : null
+}
+
+/** Like {@link findStray} for the topic pattern of a rule. It also finds other products' syntax, which is literal here. */
+export function findStrayInPattern(pattern: string): string | null {
+  if (/(?:^|\/)(?:\*\*?|[＃＋])(?:\/|$)/.test(pattern)) return 'has a level that is not a wildcard: MQTT has + and #'
+  if (/\$\{\w+\}/.test(pattern)) return 'has a variable that is not replaced: the variables are %u, %c and %t'
+  return findStray(pattern) ?? (/[,;] |[,;]$/.test(pattern) ? 'is one topic, not a list' : null)
+}
+
+/**
+ * Returns a warning such as `client id "dev1 " ends with a space`, as a list that is empty if the text is fine.
+ * @param what the kind of text, such as `client id`
+ */
+export function strayWarnings(what: string, text: string | null, find: typeof findStray = findStray): string[] {
+  const problem = text === null ? null : find(text)
+  return problem === null ? [] : [`${what} ${quoteVisibly(text!.slice(0, 100))} ${problem}`]
+}
+
+/** Quotes text, and writes its invisible characters as escapes. */
+export function quoteVisibly(text: string): string {
+  return JSON.stringify(text).replace(HIDDEN, (character) => `\\u{${character.codePointAt(0)!.toString(16)}}`)
+}
+
+/** Quotes a name for a list if it has a stray character, which would otherwise go unnoticed. */
+export function markStray(text: string): string {
+  return findStray(text) === null ? text : quoteVisibly(text)
+}
