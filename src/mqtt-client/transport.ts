@@ -8,6 +8,8 @@ const CONNECT_MS_MAX = 10_000
 
 /** Default port of each URL scheme. */
 const PORTS: Readonly<Record<string, number>> = { 'mqtt:': 1883, 'mqtts:': 8883, 'ws:': 8083, 'wss:': 8084 }
+/** The ports that the URL standard omits from a parsed URL, even if the text has them. */
+const OMITTED_PORTS: Readonly<Record<string, number>> = { 'ws:': 80, 'wss:': 443 }
 
 export interface TransportOptions {
   /**
@@ -22,9 +24,17 @@ export interface TransportOptions {
   caSetting: string
 }
 
-/** Parses a broker URL such as `mqtt://127.0.0.1:1883` or `mqtt+unix:///run/flockmq.sock`. */
+/**
+ * Parses a broker URL such as `mqtt://127.0.0.1:1883` or `mqtt+unix:///run/flockmq.sock`. A WebSocket URL without a port
+ * gets MQTT's default port, so that an empty `port` in the result always stands for 80 or 443.
+ */
 export function parseAddress(text: string): URL {
   const url = URL.canParse(text) ? new URL(text) : null
+  if (url !== null && url.protocol in OMITTED_PORTS && url.port === '') {
+    // The other WebSocket scheme omits a different port, so it reveals whether the text has one.
+    const other = new URL(text.replace(/^[^:]*/, url.protocol === 'ws:' ? 'wss' : 'ws'))
+    if (other.port === '') url.port = String(PORTS[url.protocol])
+  }
   if (url !== null && (url.protocol in PORTS || url.protocol === 'mqtt+unix:')) return url
   const known = [...Object.keys(PORTS), 'mqtt+unix:'].map((scheme) => `${scheme}//`).join(', ')
   const shown = text.replace(/^(\w+:\/\/)?.*@/s, '$1')
@@ -33,11 +43,13 @@ export function parseAddress(text: string): URL {
 
 /** Formats a URL without its user name, password and query, which may hold secrets. */
 export function formatAddress(url: URL): string {
-  return `${url.protocol}//${url.host}${url.pathname}`
+  const host = url.protocol in OMITTED_PORTS ? `${url.hostname}:${hostAndPort(url).port}` : url.host
+  return `${url.protocol}//${host}${url.pathname}`
 }
 
 export function hostAndPort(url: URL): { host: string; port: number } {
-  return { host: url.hostname.replace(/^\[(.*)\]$/, '$1'), port: Number(url.port) || (PORTS[url.protocol] ?? 0) }
+  const port = url.port === '' ? (OMITTED_PORTS[url.protocol] ?? PORTS[url.protocol] ?? 0) : Number(url.port)
+  return { host: url.hostname.replace(/^\[(.*)\]$/, '$1'), port }
 }
 
 /** Connects to the broker. Throws UNAVAILABLE with a one-line reason on failure. */
