@@ -177,6 +177,8 @@ export interface PartitionQueue {
    * message to remove it from the queue.
    */
   reportExpired(message: Message): void
+  /** Called each time the partition has connected to the remote system. */
+  connected?(): void
   /** Tries to persist which messages were acknowledged, then gives up ownership of the queue. Never rejects. */
   close(): Promise<void>
 }

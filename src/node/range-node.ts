@@ -8,7 +8,7 @@ import { identityOf } from '../cluster/member-metadata.ts'
 import type { Overlay } from '../cluster/overlay/index.ts'
 import { isStateful, STATEFUL_ROLES } from '../cluster/roles.ts'
 import type { MemberRecord, MemberState, UnderlayDriver, UnderlayPort } from '../cluster/underlay/index.ts'
-import { CONNECTORS_GATE } from '../connectors/manager/index.ts'
+import { BRIDGE_STATE_GATE, CONNECTORS_GATE } from '../connectors/manager/index.ts'
 import { INBOX_FEATURES, type LeasePorts } from '../inbox/index.ts'
 import { LOAD_BALANCING, type Rules } from '../kv/balance/index.ts'
 import type { RangeClient } from '../kv/client/client.ts'
@@ -66,7 +66,14 @@ export interface RangeNodeOptions {
 }
 
 /** The features that this release supports. A feature is enabled only once every node in the cluster supports it. */
-const FEATURES: readonly string[] = [SHORT_LOGS, LOAD_BALANCING, ...INBOX_FEATURES, CONNECTORS_GATE, USERS_GATE]
+const FEATURES: readonly string[] = [
+  SHORT_LOGS,
+  LOAD_BALANCING,
+  ...INBOX_FEATURES,
+  CONNECTORS_GATE,
+  BRIDGE_STATE_GATE,
+  USERS_GATE,
+]
 /** The services that store user data. The bootstrapping node creates their first ranges. */
 const SERVICES = STATEFUL_ROLES
 /** Deadline of calls to the metadata range. It is shorter than an API call's, so that the operator sees the cause. */

@@ -4,7 +4,7 @@ import { connectorInboxPrefix, parseConnectorInbox } from '../../base/connector-
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { redactDefinition } from '../../connectors/definition.ts'
-import { CONNECTORS_SECTION, decodeRecord, recordKey } from '../../connectors/manager/records.ts'
+import { CONNECTORS_SECTION, decodeRecord, recordKey, toStoredJson } from '../../connectors/manager/records.ts'
 import { BACKUP_GATE, type ExportedInbox, type ExportPosition, type InboxExporter } from '../../inbox/index.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
@@ -172,8 +172,8 @@ export class BackupExport {
         throw new BrokerError('CONFLICT', `Cannot back up: ${reason}`)
       }
       const { name, paused } = record
-      const complete = JSON.stringify(record.definition)
-      const definition = scope.withSecrets ? complete : JSON.stringify(redactDefinition(record.definition))
+      const complete = toStoredJson(record.definition)
+      const definition = scope.withSecrets ? complete : toStoredJson(redactDefinition(record.definition))
       const tenant = record.definition.tenant as TenantId
       encoder.add({ type: 'connector', tenant, name, paused, definition, redacted: definition !== complete })
     })

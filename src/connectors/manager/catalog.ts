@@ -8,12 +8,14 @@ import type { MetaChange, MetaObserver, Setting, SettingChange } from '../../kv/
 import type { Connector, ConnectorDefinition, ConnectorQueues } from '../contract.ts'
 import { CONNECTORS_MAX, invalidDefinition, redactDefinition } from '../definition.ts'
 import {
+  BRIDGE_STATE_GATE,
   CONNECTORS_GATE,
   CONNECTORS_SECTION,
   type ConnectorRecord,
   decodeRecord,
   encodeRecord,
   keyOf,
+  needsBridgeStateGate,
   TOMBSTONES_SECTION,
 } from './records.ts'
 
@@ -132,11 +134,13 @@ export class ConnectorCatalog {
     key: string,
     edit: (stored: ConnectorRecord | null) => Result,
   ): Promise<Result> {
-    await this.#requireGate()
+    await this.#requireGate(CONNECTORS_GATE, 'Connectors are not enabled yet')
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       const { record, version } = await this.#readVersioned(key)
       const next = edit(record)
       if (next === record) return next
+      if (next !== null && needsBridgeStateGate(next))
+        await this.#requireGate(BRIDGE_STATE_GATE, `Cannot store bridge "${next.name}" with resendRetained yet`)
       const changes: SettingChange[] = [
         { section: CONNECTORS_SECTION, name: key, value: next && encodeRecord(next), expected: version },
       ]
@@ -194,14 +198,15 @@ export class ConnectorCatalog {
     return true
   }
 
-  async #requireGate(): Promise<void> {
+  async #requireGate(gate: string, problem: string): Promise<void> {
     // Connectors can be used only once the cluster has confirmed that every node supports them. A new cluster confirms
     // that just after start-up, so wait briefly.
-    await this.#until(() => this.isEnabled)
-    if (this.isEnabled) return
+    const isOpen = () => this.#options.local.state.isOpen(gate)
+    await this.#until(isOpen)
+    if (isOpen()) return
     throw new BrokerError(
       'UNAVAILABLE',
-      `Connectors are not enabled yet: the feature gate "${CONNECTORS_GATE}" opens once the cluster has formed and every node supports it`,
+      `${problem}: the feature gate "${gate}" opens once the cluster has formed and every node supports it`,
     )
   }
 

@@ -15,6 +15,8 @@ import { restoreDefinition } from '../definition.ts'
  * stored in the cluster.
  */
 export const CONNECTORS_GATE = 'connectors'
+/** The feature gate for what was added to MQTT bridges after `connectors`, such as the option `resendRetained`. */
+export const BRIDGE_STATE_GATE = 'bridge-state'
 
 export const CONNECTORS_SECTION = 'connectors'
 export const TOMBSTONES_SECTION = 'connectors-deleted'
@@ -56,7 +58,20 @@ export function encodeRecord({
   declaredBy,
   definition,
 }: ConnectorRecord): Uint8Array {
-  return new TextEncoder().encode(JSON.stringify({ id, name, version, paused, applied, declaredBy, definition }))
+  return new TextEncoder().encode(toStoredJson({ id, name, version, paused, applied, declaredBy, definition }))
+}
+
+/**
+ * Encodes a definition, or a value that contains one. It omits `resendRetained` where it is false, because releases
+ * without that option cannot read a definition that has it.
+ */
+export function toStoredJson(value: object): string {
+  return JSON.stringify(value, (key, item) => (key === 'resendRetained' && item === false ? undefined : item))
+}
+
+/** Whether a record may be stored only once {@link BRIDGE_STATE_GATE} is open. */
+export function needsBridgeStateGate({ definition }: ConnectorRecord): boolean {
+  return definition.type === 'mqtt' && definition.out.some((rule) => rule.resendRetained)
 }
 
 /** Decodes a stored connector record. Returns null if this release cannot read it. */

@@ -110,7 +110,15 @@ export const MQTT_OPTIONS = {
     entryName: 'rule',
     max: RULES_MAX,
     sentence: 'Rules that select the messages to send to the remote broker. The first matching rule applies.',
-    entries: { ...OUT_RULE_OPTIONS, ...MAPPING_OPTIONS },
+    entries: {
+      ...OUT_RULE_OPTIONS,
+      ...MAPPING_OPTIONS,
+      resendRetained: {
+        type: 'boolean',
+        default: false,
+        sentence: 'Whether the bridge sends the retained messages that match the rule each time it connects.',
+      },
+    },
   },
   in: {
     type: 'records',

@@ -7,12 +7,14 @@ import type { Dist } from '../../dist/index.ts'
 import type { EventBus } from '../../events/index.ts'
 import type { Inbox, InboxKey } from '../../inbox/index.ts'
 import type { Router } from '../../mqtt/index.ts'
+import type { Retain } from '../../retain/index.ts'
 import type { Connector } from '../contract.ts'
 
 /** The node components that the connectors' message queues depend on. */
 export interface QueueParts {
   inbox: Pick<Inbox, 'connectors' | 'open' | 'detach' | 'insert' | 'lease'>
   dist: Pick<Dist, 'change'>
+  retain: Pick<Retain, 'match'>
   router: Pick<Router, 'publishMessage'>
   /**
    * Applies the tenant's rules and rate quotas to a message. It throws INVALID_ARGUMENT if the message breaks a rule,

@@ -1,6 +1,7 @@
 import { hlcToMs } from '../../base/hlc.ts'
 import type { Backlog, Connector, ConnectorQueues, InboundMessage, PartitionQueue } from '../contract.ts'
 import { clientEventTypes } from '../event-types.ts'
+import { withRetainedResend } from '../mqtt/resend-retained.ts'
 import { ClientEventFeed } from './client-events.ts'
 import { InboundPublisher } from './inbound.ts'
 import { InboxPartitionQueue } from './partition-queue.ts'
@@ -33,8 +34,11 @@ export class InboxConnectorQueues implements ConnectorQueues {
     await Promise.all(partitionsOf(connector).map((partition) => removePartition(this.#parts, connector, partition)))
   }
 
-  open(connector: Connector, partition: number, lost: (error: Error) => void): Promise<PartitionQueue> {
-    return InboxPartitionQueue.open(this.#parts, connector, partition, lost)
+  async open(connector: Connector, partition: number, lost: (error: Error) => void): Promise<PartitionQueue> {
+    const { retain, hlc, clock } = this.#parts
+    const queue = await InboxPartitionQueue.open(this.#parts, connector, partition, lost)
+    const backlog = () => this.backlog(connector, partition)
+    return withRetainedResend(queue, connector, partition, { retain, backlog, hlc, clock })
   }
 
   async backlog(connector: Connector, partition: number): Promise<Backlog> {

@@ -173,6 +173,7 @@ class Runner implements PartitionRunner {
       // If a failed batch of messages still waits to be resent, do not report `connected` yet. Only its delivery proves
       // that the remote system works again.
       if (!sender.isBusy) this.#status.enter('connected')
+      this.#ownership?.opened?.queue.connected?.()
       sender.attach(connection)
     } catch (error) {
       lost(error)
