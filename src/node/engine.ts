@@ -1,6 +1,7 @@
 import { existsSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { BrokerError } from '../base/errors.ts'
+import { makePrivate } from '../base/io/private-files.ts'
 import { StateFile } from '../cluster/underlay/shell/state-file.ts'
 import type { Config } from '../config/index.ts'
 import type { Engine } from '../kv/engine/engine.ts'
@@ -97,6 +98,12 @@ export async function openEngine(options: Config['store'], context: NodeContext)
     throw refusal(path, `it has lost acknowledged writes; use ${LOSS} to start without them`)
   const kind = await chooseEngine(options.engine, path, context)
   const engine = await (kind === 'rocksdb' ? openRocks(shared, options) : openLmdb(shared))
+  if (!makePrivate(path)) {
+    context.log.warn(
+      { path },
+      'Cannot restrict the permissions of the store: other users may be able to read its secrets',
+    )
+  }
   if (engine.lost > 0)
     context.log.warn(
       { batches: engine.lost },

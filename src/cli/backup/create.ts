@@ -3,6 +3,7 @@ import { type BackupSummary, writeBackupFile } from '../../admin/backup/format/i
 import { assembleBackup } from '../../admin/backup/pages.ts'
 import { isTenantName } from '../../auth/identity.ts'
 import { escapeLines } from '../../base/escape.ts'
+import { makeStdoutPrivate } from '../../base/io/private-files.ts'
 import { describeFileError } from '../../base/io/text-file.ts'
 import { version } from '../../node/version.ts'
 import { tenantPath } from '../common-options.ts'
@@ -22,6 +23,8 @@ export interface BackupFlags extends ShowFlags {
   quiet?: boolean
 }
 
+const SECRETS_NOTICE =
+  'The backup holds secrets, unencrypted: messages, password hashes and the credentials of connectors. Keep it private.'
 const STOP_SIGNALS = ['SIGINT', 'SIGTERM'] as const
 
 /** Backs up a running cluster. @param file `-` for standard output */
@@ -71,7 +74,9 @@ export async function createBackup(file: string, flags: BackupFlags): Promise<nu
     progress.end()
   }
   if (flags.json) output.write(formatJson(summary, 2))
-  else if (!flags.quiet) output.write(escapeLines(`The backup is complete.\n${formatSummary(summary!)}`))
+  else if (!flags.quiet)
+    output.write(escapeLines(`The backup is complete.\n${formatSummary(summary!)}${SECRETS_NOTICE}\n`))
+  if (flags.json && !flags.quiet && file !== '-') printFailure(SECRETS_NOTICE)
   return EXIT.ok
 }
 
@@ -82,6 +87,7 @@ async function writeToStdout(chunks: AsyncIterable<Uint8Array>): Promise<void> {
     printFailure(`Cannot write the backup to standard output: ${describeFileError(error)}`)
     process.exit(EXIT.failed)
   })
+  makeStdoutPrivate()
   await pipeline(chunks, process.stdout, { end: false })
 }
 

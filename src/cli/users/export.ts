@@ -1,6 +1,7 @@
 import { pipeline } from 'node:stream/promises'
 import { writeBackupFile } from '../../admin/backup/format/index.ts'
 import { OMITTED, type UserFormat } from '../../admin/users/files/formats.ts'
+import { makeStdoutPrivate } from '../../base/io/private-files.ts'
 import { describeFileError } from '../../base/io/text-file.ts'
 import { openApiStream } from '../api-client.ts'
 import { type TenantFlags, tenantPath } from '../common-options.ts'
@@ -32,6 +33,7 @@ export async function exportUsers(file: string, flags: TenantFlags & { format?: 
       yield chunk
     }
   }
+  if (file === '-') makeStdoutPrivate()
   try {
     await (file === '-' ? pipeline(counted(), process.stdout, { end: false }) : writeBackupFile(file, counted()))
   } catch (error) {

@@ -36,7 +36,7 @@ export function recordAddresses(underlay: UnderlayPort, dataPath: string, log: L
     const text = JSON.stringify(known.toSorted((a, b) => (a.id < b.id ? -1 : 1)))
     if (text === written) return
     try {
-      writeFileSync(`${path}.tmp`, text)
+      writeFileSync(`${path}.tmp`, text, { mode: 0o600 })
       renameSync(`${path}.tmp`, path)
       written = text
     } catch (error) {

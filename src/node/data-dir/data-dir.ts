@@ -13,6 +13,7 @@ import {
 import { dirname, join, resolve } from 'node:path'
 import { BrokerError } from '../../base/errors.ts'
 import type { NodeId } from '../../base/ids.ts'
+import { makePrivate } from '../../base/io/private-files.ts'
 import { syncDirectory } from '../../base/io/sync-directory.ts'
 import { dataDirectoryError } from './errors.ts'
 import { acquireLock, type DirectoryLock, KERNEL_LOCK_FILE, LOCK_FILE } from './lock.ts'
@@ -41,6 +42,7 @@ export function openDataDirectory(directory: string): DataDirectory {
   const path = prepareDataDirectory(directory)
   const lock = acquireLock(path)
   try {
+    restrictEntries(path)
     return { path, hostId: readFormat(path) ?? writeFormat(path), lock }
   } catch (error) {
     lock.release()
@@ -65,6 +67,16 @@ export function openExistingDataDirectory(directory: string): DataDirectory {
     lock.release()
   }
   return { ...opened, lock: { ...lock, release } }
+}
+
+/**
+ * Makes the entries of the data directory private, because earlier versions created some with the umask's mode. The
+ * directory itself keeps the mode that its operator chose, and the pid file and the log stay readable for monitoring.
+ */
+function restrictEntries(path: string): void {
+  for (const entry of readdirSync(path, { withFileTypes: true })) {
+    if (!NEUTRAL.has(entry.name) && !entry.isSymbolicLink()) makePrivate(join(path, entry.name))
+  }
 }
 
 function restoreOwner(path: string): void {

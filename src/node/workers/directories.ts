@@ -31,7 +31,7 @@ export function retireWorker(dataPath: string, index: number): void {
   try {
     if (id !== null) {
       mkdirSync(retiredPath(dataPath), { recursive: true, mode: 0o700 })
-      writeFileSync(join(retiredPath(dataPath), encodeURIComponent(id)), '', { flush: true })
+      writeFileSync(join(retiredPath(dataPath), encodeURIComponent(id)), '', { mode: 0o600, flush: true })
       syncDirectory(retiredPath(dataPath))
     }
     rmSync(path, { recursive: true, force: true, maxRetries: 3 })

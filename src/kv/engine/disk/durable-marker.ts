@@ -36,7 +36,7 @@ export class DurableMarker {
 
   constructor(path: string) {
     const isNew = !existsSync(path)
-    this.#file = openSync(path, isNew ? 'w+' : 'r+')
+    this.#file = openSync(path, isNew ? 'w+' : 'r+', 0o600)
     if (isNew) syncDirectory(dirname(path))
     const slots = [0, 1].map((slot) => this.#read(slot))
     for (const [slot, number] of slots.entries()) {

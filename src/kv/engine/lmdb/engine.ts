@@ -89,7 +89,7 @@ export class LmdbEngine extends DiskEngine implements Engine {
     const openEnvironment = await loadEnvironment()
     try {
       const path = join(options.path, 'lmdb')
-      await mkdir(path, { recursive: true })
+      await mkdir(path, { recursive: true, mode: 0o700 })
       const mapBytes = options.mapBytes ?? (await defaultMapBytes(path))
       checkNotTruncated(path)
       const { environment, databases, trees } = openEnvironment(path, { mapBytes, families: FAMILIES })

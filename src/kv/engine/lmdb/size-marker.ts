@@ -15,7 +15,7 @@ export class SizeMarker {
   constructor(path: string) {
     this.#data = openSync(join(path, 'data.mdb'), 'r')
     const file = join(path, 'length')
-    this.#file = openSync(file, existsSync(file) ? 'r+' : 'w+')
+    this.#file = openSync(file, existsSync(file) ? 'r+' : 'w+', 0o600)
   }
 
   record(): void {

@@ -158,7 +158,7 @@ export class RocksEngine extends DiskEngine implements Engine {
     const { path, tuning = {}, acceptLoss = false } = options
     const binding = await loadBinding()
     try {
-      await mkdir(join(path, 'rocksdb'), { recursive: true })
+      await mkdir(join(path, 'rocksdb'), { recursive: true, mode: 0o700 })
       const { database, columns } = await openDatabase(binding, join(path, 'rocksdb'), openOptions(tuning))
       const shared = new Int32Array(new SharedArrayBuffer(4))
       const setup = {
