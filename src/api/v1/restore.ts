@@ -22,7 +22,13 @@ const report = objectOf({
     description: 'Number of records that already exist in the cluster with different content.',
   },
   conflictExamples: texts('The first conflicts.'),
-  warnings: texts('The first records that were skipped for another reason.'),
+  warnings: texts('The first records that were skipped for another reason, and other side effects.'),
+  skippedConnectors: texts('The connectors that were skipped, as TENANT/NAME. Do not send their queues.'),
+  hasOnlyFirstUser: {
+    type: 'boolean',
+    description:
+      'True if the batch is empty and the only stored user is the first user, unchanged and under a day old.',
+  },
 })
 
 /** A restore bypasses quotas and changes settings, so a tenant's own admin cannot run one. */
@@ -42,6 +48,16 @@ export function restoreRoute(parts: BackupRestoreParts): ApiRoute {
         'The first record repeats the last session or queue of the previous batch, which this batch continues.',
       ),
       unfinished: flag('The next batch continues the last session or queue.'),
+      tenant: {
+        type: 'string',
+        description: 'Refuse the whole batch if it has a cluster-wide record or a record of another tenant.',
+      },
+      redirectBacklog: {
+        type: 'string',
+        description:
+          "Connectors, as TENANT/NAME and separated by commas, that keep their definition in the cluster and get the backup's backlog.",
+      },
+      replaceFirstUser: flag('Overwrite the configured first user if it is unchanged, without counting a conflict.'),
     },
     body: 'bytes',
     bodyBytesMax: BLOCK_BYTES_MAX,
@@ -54,6 +70,9 @@ export function restoreRoute(parts: BackupRestoreParts): ApiRoute {
         startConnectors: query.startConnectors === 'true',
         continued: query.continued === 'true',
         unfinished: query.unfinished === 'true',
+        tenant: query.tenant,
+        redirectBacklog: query.redirectBacklog?.split(','),
+        replaceFirstUser: query.replaceFirstUser === 'true',
       }),
   }
 }

@@ -6,7 +6,7 @@ import type { Clock } from '../../base/clock.ts'
 import { errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
-import type { RecordKey, RecordWrite } from '../../kv/records/index.ts'
+import type { RecordKey, RecordWrite, StoredRecord } from '../../kv/records/index.ts'
 import { splitUserName } from '../identity.ts'
 import { encodeUser } from './records.ts'
 
@@ -33,6 +33,11 @@ export function checkFirstUser({ name, passwordHash }: FirstUserOptions): string
   } catch (error) {
     return [errorMessage(error)]
   }
+}
+
+/** True if `record` is the first user as it was created. Only that write has the same version as the marker. */
+export function isUnchangedFirstUser(records: Pick<RecordStore, 'get'>, record: StoredRecord): boolean {
+  return record.table === 'users' && records.get(MARKER)?.version === record.version
 }
 
 export class FirstUser {

@@ -72,10 +72,16 @@ export class BatchSender {
     this.#stopped.abort()
   }
 
-  async #sendWithRetries({ block, records, continued, unfinished }: RestoreBatch): Promise<void> {
+  async #sendWithRetries({ stage, block, records, continued, unfinished }: RestoreBatch): Promise<void> {
     const { target, backup, replace, dryRun, startConnectors, retryMsMax, onRetry, onSent } = this.#options
-    const flags = Object.entries({ replace, dryRun, startConnectors, continued, unfinished })
-    const query = flags.flatMap(([name, isSet]) => (isSet ? [`${name}=true`] : [])).join('&')
+    const { tenant, redirectBacklog = [], replaceFirstUser } = this.#options
+    // Parameters that are not set are omitted, because a node of an older version refuses those that it does not know.
+    const flags = Object.entries({ replace, dryRun, startConnectors, continued, unfinished, replaceFirstUser })
+    const query = new URLSearchParams(
+      flags.flatMap(([name, isSet]): [string, string][] => (isSet ? [[name, 'true']] : [])),
+    )
+    if (tenant !== undefined) query.set('tenant', tenant)
+    if (stage === 'connector' && redirectBacklog.length > 0) query.set('redirectBacklog', redirectBacklog.join(','))
     const path = `/restore/${encodeURIComponent(backup)}?${query}`
     const request = { to: 'restore', method: 'POST', path, body: block, msMax: REQUEST_MS_MAX } as const
     const untilMs = performance.now() + retryMsMax

@@ -7,7 +7,7 @@ import { collect, examples, integerFrom, withNode } from '../common-options.ts'
  */
 export function addBackup(program: Command, finish: (exitCode: number) => void): void {
   const command = withNode(program.command('backup'))
-    .description('Back up a running cluster, or one tenant, to a file.')
+    .description('Back up a running cluster, or one tenant, to a file. The file holds secrets, unencrypted.')
     .argument('<file>', 'backup file to write, or - for standard output')
     .option('--tenant <tenant>', 'back up only this tenant')
     .addOption(
@@ -56,7 +56,14 @@ export function addRestore(program: Command, finish: (exitCode: number) => void)
         .choices(['fail', 'skip', 'replace'])
         .default('fail'),
     )
-    .option('--dry-run', 'show what would be restored, and change nothing')
+    .option('--dry-run', 'show what would be restored, with its tenants and API tokens, and change nothing')
+    .option('--tenant <tenant>', 'refuse a backup that has cluster-wide records or records of another tenant')
+    .addOption(
+      new Option(
+        '--redirect-backlog <[tenant/]connector>',
+        "keep the cluster's definition of this connector and give it the backup's backlog; may be repeated",
+      ).argParser(collect),
+    )
     .option('--start-connectors', 'run the connectors that were running, instead of restoring them paused')
     .option('--timeout <seconds>', 'how long to retry without progress', integerFrom(1), 120)
     .option('--quiet', 'print no progress and no summary')
@@ -65,6 +72,7 @@ export function addRestore(program: Command, finish: (exitCode: number) => void)
       'after',
       examples(
         'flockmq restore cluster.backup --dry-run',
+        'flockmq restore acme.backup --tenant acme',
         'flockmq restore cluster.backup --on-conflict skip',
         'gunzip < cluster.backup.gz | flockmq restore -',
       ),

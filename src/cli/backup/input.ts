@@ -3,7 +3,13 @@ import { createReadStream } from 'node:fs'
 import { type FileHandle, open, stat, unlink } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { type BackupProgress, type BackupSummary, BLOCK_BYTES, verifyBackup } from '../../admin/backup/format/index.ts'
+import {
+  type BackupProgress,
+  type BackupRecord,
+  type BackupSummary,
+  BLOCK_BYTES,
+  verifyBackup,
+} from '../../admin/backup/format/index.ts'
 
 /** A backup whose contents have been verified. `read` reads it again from the start. */
 export interface VerifiedBackup {
@@ -16,7 +22,10 @@ export interface VerifiedBackup {
  * Opens and verifies a backup. Standard input (`-`) and pipes are copied to a temporary file meanwhile. That file has no
  * name, so its secrets do not outlive the process.
  */
-export async function openVerified(file: string, onProgress: (done: BackupProgress) => void): Promise<VerifiedBackup> {
+export async function openVerified(
+  file: string,
+  onProgress: (done: BackupProgress, records: readonly BackupRecord[]) => void,
+): Promise<VerifiedBackup> {
   const isRegular = file !== '-' && (await stat(file)).isFile()
   const handle = isRegular ? await open(file) : await openTemporary()
   const read = () => chunksOf(handle)

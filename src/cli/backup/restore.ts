@@ -1,21 +1,28 @@
 import { type RecordCounts, readBackup } from '../../admin/backup/format/index.ts'
 import { RestoreBatcher } from '../../admin/backup/restore/batches.ts'
 import { OUTCOMES, type RestoreReport } from '../../admin/backup/restore/report.ts'
+import { type BackupContents, ContentsCollector, checkScope } from '../../admin/backup/scope.ts'
+import { isTenantName } from '../../auth/identity.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
+import { DEFAULT_TENANT } from '../../base/ids.ts'
 import { describeFileError } from '../../base/io/text-file.ts'
+import { recordKey } from '../../connectors/manager/records.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { type ShowFlags, show } from '../output.ts'
 import { Progress } from '../progress.ts'
 import { printFailure } from '../report-error.ts'
 import { formatTable } from '../table.ts'
 import { type Target, targetOf } from '../target.ts'
+import { BacklogFilter } from './backlog-filter.ts'
 import { BatchSender } from './batch-sender.ts'
 import { openVerified, type VerifiedBackup } from './input.ts'
-import { formatProgress, RECORD_LABELS } from './summary.ts'
+import { formatContents, formatProgress, RECORD_LABELS } from './summary.ts'
 
 export interface RestoreFlags extends ShowFlags {
   onConflict: 'fail' | 'skip' | 'replace'
   dryRun?: boolean
+  tenant?: string
+  redirectBacklog?: string[]
   startConnectors?: boolean
   timeout: number
   quiet?: boolean
@@ -26,14 +33,18 @@ interface Run {
   target: Target
   flags: RestoreFlags
   progress: Progress
+  contents: BackupContents
+  /** The connectors of `--redirect-backlog`, as `TENANT/NAME`. */
+  redirectBacklog: string[]
+  replaceFirstUser: boolean
 }
 
 /**
  * The ways in which a restore can go through the backup's records. `write` restores them, and `dry-run` only reports
  * what would happen. `validate` is a dry run of just the records that the node might reject: settings, users and
- * connectors.
+ * connectors. `probe` sends no records. It checks that the node is reachable and permits the restore.
  */
-type Pass = 'validate' | 'dry-run' | 'write'
+type Pass = 'probe' | 'validate' | 'dry-run' | 'write'
 
 const VALIDATED_TYPES: readonly (keyof RecordCounts)[] = ['setting', 'row', 'connector']
 const CONFLICT_ADVICE =
@@ -47,24 +58,52 @@ export async function restore(file: string, flags: RestoreFlags): Promise<number
   if (file === '-' && process.stdin.isTTY) {
     throw new CommandError(EXIT.usage, 'A backup is binary: redirect standard input, or name a file')
   }
+  const { tenant } = flags
+  if (tenant !== undefined && !isTenantName(tenant))
+    throw new CommandError(EXIT.usage, `"${tenant}" is not a tenant name`)
+  const redirectBacklog = (flags.redirectBacklog ?? []).map((each) =>
+    each.includes('/') ? each : recordKey(tenant ?? DEFAULT_TENANT, each),
+  )
   const target = targetOf(flags)
   const progress = new Progress(flags.quiet)
   const name = file === '-' ? 'standard input' : `"${file}"`
-  const backup = await openVerified(file, (done) => progress.update(() => `Verified ${formatProgress(done)}`))
+  const collector = new ContentsCollector()
+  const unmatched = new Set(redirectBacklog)
+  const backup = await openVerified(file, (done, records) => {
+    // The node checks the scope too, but one batch at a time. This check refuses the file before the first batch.
+    if (tenant !== undefined) checkScope(records, tenant)
+    collector.add(records)
+    for (const each of records) if (each.type === 'connector') unmatched.delete(recordKey(each.tenant, each.name))
+    progress.update(() => `Verified ${formatProgress(done)}`)
+  })
     .catch((error) => {
       if (error instanceof BrokerError) throw new CommandError(EXIT.failed, `${name}: ${error.message}`)
       throw new CommandError(EXIT.failed, `Cannot read ${name}: ${describeFileError(error)}`)
     })
     .finally(() => progress.end())
   try {
-    return await checkAndWrite({ backup, target, flags, progress })
+    const [unknown] = unmatched
+    if (unknown !== undefined) {
+      throw new CommandError(EXIT.usage, `--redirect-backlog: the backup has no connector "${unknown}"`)
+    }
+    const run = {
+      backup,
+      target,
+      flags,
+      progress,
+      contents: collector.result(),
+      redirectBacklog,
+      replaceFirstUser: false,
+    }
+    const { hasOnlyFirstUser } = await send(run, 'probe')
+    return await checkAndWrite({ ...run, replaceFirstUser: hasOnlyFirstUser && flags.onConflict === 'fail' })
   } finally {
     await backup.close()
   }
 }
 
 async function checkAndWrite(run: Run): Promise<number> {
-  const { flags, backup } = run
+  const { flags, backup, contents } = run
   const mustNotConflict = flags.onConflict === 'fail'
   let report = await send(run, flags.dryRun || mustNotConflict ? 'dry-run' : 'validate')
   if (!flags.dryRun) {
@@ -76,8 +115,8 @@ async function checkAndWrite(run: Run): Promise<number> {
       throw new CommandError(EXIT.failed, `${errorMessage(error)}\nThe restore is incomplete. Run it again to continue`)
     })
   }
-  const result = { header: backup.summary.header, dryRun: flags.dryRun === true, ...report }
-  if (flags.json || !flags.quiet) show(flags, result, () => formatReport(report, flags))
+  const result = { header: backup.summary.header, dryRun: flags.dryRun === true, contents, ...report }
+  if (flags.json || !flags.quiet) show(flags, result, () => formatReport(report, run))
   if (!mustNotConflict || report.conflicts === 0) return EXIT.ok
   const what = flags.dryRun
     ? 'The restore would fail with conflicts'
@@ -85,7 +124,8 @@ async function checkAndWrite(run: Run): Promise<number> {
   throw new CommandError(EXIT.failed, `${what}. ${CONFLICT_ADVICE}`)
 }
 
-async function send({ backup, target, flags, progress }: Run, pass: Pass): Promise<RestoreReport> {
+async function send(run: Run, pass: Pass): Promise<RestoreReport> {
+  const { backup, target, flags, progress, redirectBacklog, replaceFirstUser } = run
   const { header, counts } = backup.summary
   const types = pass === 'validate' ? VALIDATED_TYPES : (Object.keys(counts) as (keyof RecordCounts)[])
   const total = types.reduce((sum, type) => sum + counts[type], 0)
@@ -96,22 +136,29 @@ async function send({ backup, target, flags, progress }: Run, pass: Pass): Promi
     replace: flags.onConflict === 'replace',
     dryRun: pass !== 'write',
     startConnectors: flags.startConnectors === true,
+    tenant: flags.tenant,
+    redirectBacklog,
+    replaceFirstUser,
     retryMsMax: flags.timeout * 1000,
-    wasReached: pass === 'write',
+    wasReached: pass !== 'probe',
     onRetry: (message) => {
       progress.end()
       printFailure(message)
     },
     onSent: (records) => {
+      if (records === 0) return
       done += records
       const verb = pass === 'write' ? 'Restored' : 'Checked'
       progress.update(() => `${verb} ${done} of ${total} records (${Math.floor((100 * done) / total)}%)`)
     },
   })
   try {
-    // Send an empty batch first. This checks that the node is reachable and permits the restore, even if the backup has
-    // no records.
-    await sender.send({ stage: 'setting', block: new Uint8Array(0), records: 0, continued: false, unfinished: false })
+    if (pass === 'probe') {
+      await sender.send({ stage: 'setting', block: new Uint8Array(0), records: 0, continued: false, unfinished: false })
+      await sender.flush()
+      return sender.report
+    }
+    const backlogs = new BacklogFilter(sender.report)
     const batcher = new RestoreBatcher()
     let left = total
     for await (const part of readBackup(backup.read())) {
@@ -119,7 +166,15 @@ async function send({ backup, target, flags, progress }: Run, pass: Pass): Promi
       if (part.type !== 'records') continue
       const records = part.records.filter(({ type }) => types.includes(type))
       left -= records.length
-      for (const batch of batcher.add(records)) await sender.send(batch)
+      const queueAt = records.findIndex(({ type }) => type === 'connectorQueue')
+      const before = records.splice(0, Math.max(0, queueAt))
+      for (const batch of batcher.add(backlogs.apply(before))) await sender.send(batch)
+      if (queueAt >= 0) {
+        // The outcome of every connector must be known before its queues are sent.
+        for (const batch of batcher.cutConnectors()) await sender.send(batch)
+        await sender.flush()
+      }
+      for (const batch of batcher.add(backlogs.apply(records))) await sender.send(batch)
     }
     for (const batch of batcher.finish()) await sender.send(batch)
     await sender.flush()
@@ -130,7 +185,8 @@ async function send({ backup, target, flags, progress }: Run, pass: Pass): Promi
   }
 }
 
-function formatReport(report: RestoreReport, { dryRun, startConnectors }: RestoreFlags): string {
+function formatReport(report: RestoreReport, { flags, backup, contents }: Run): string {
+  const { dryRun, startConnectors } = flags
   const { counts, warnings } = report
   const rows = Object.entries(RECORD_LABELS).map(([type, label]) => [
     label,
@@ -142,12 +198,18 @@ function formatReport(report: RestoreReport, { dryRun, startConnectors }: Restor
   }
   const title = dryRun ? 'Dry run: nothing was changed. A restore would have this result.' : 'The restore is complete.'
   const table = formatTable([['RECORDS', ...OUTCOMES.map((outcome) => outcome.toUpperCase())], ...rows])
-  return `${title}\n${table}${notes.map((line) => `${line}\n`).join('')}`
+  return `${title}\n${formatContents(backup.summary.header, contents)}\n${table}${notes.map((line) => `${line}\n`).join('')}`
 }
 
-function conflictLines({ conflicts, conflictExamples }: RestoreReport): string[] {
+function conflictLines({ conflicts, conflictExamples, skippedConnectors }: RestoreReport): string[] {
   if (conflicts === 0) return []
   const more = conflicts - conflictExamples.length
   const examples = [...conflictExamples, ...(more > 0 ? [`and ${more} more`] : [])]
-  return [`Conflicts with existing data in the cluster: ${conflicts}`, ...examples.map((each) => `  ${each}`)]
+  const lines = [`Conflicts with existing data in the cluster: ${conflicts}`, ...examples.map((each) => `  ${each}`)]
+  if (skippedConnectors.length === 0) return lines
+  const advice = `--redirect-backlog ${skippedConnectors[0]}`
+  return [
+    ...lines,
+    `A skipped connector's backlog is not restored. To give it to the cluster's connector, add ${advice}`,
+  ]
 }

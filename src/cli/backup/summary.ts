@@ -1,4 +1,5 @@
-import type { BackupProgress, BackupSummary, RecordCounts } from '../../admin/backup/format/index.ts'
+import type { BackupHeader, BackupProgress, BackupSummary, RecordCounts } from '../../admin/backup/format/index.ts'
+import type { BackupContents } from '../../admin/backup/scope.ts'
 import { formatBytes, formatTable } from '../table.ts'
 
 /** The label that the command line shows for each type of record in a backup. */
@@ -26,4 +27,24 @@ export function formatSummary({ header, counts, bytes, checksum }: BackupSummary
     ['checksum', checksum],
     ...Object.entries(RECORD_LABELS).map(([type, label]) => [label, String(counts[type as keyof RecordCounts])]),
   ])
+}
+
+/** Formats what a backup's records would affect, next to what its header claims. */
+export function formatContents(header: BackupHeader, contents: BackupContents): string {
+  const { tenants, hasMoreTenants, clusterWide, tokens, moreTokens } = contents
+  const wide = Object.entries(clusterWide).flatMap(([kind, count]) => (count > 0 ? [`${kind}: ${count}`] : []))
+  const scope = formatTable([
+    ['scope in the header', header.tenant === null ? 'whole cluster' : `tenant ${header.tenant}`],
+    ['tenants', `${tenants.join(', ') || 'none'}${hasMoreTenants ? ' and more' : ''}`],
+    ['cluster-wide records', wide.join(', ') || 'none'],
+    ['API tokens', String(tokens.length + moreTokens || 'none')],
+  ])
+  if (tokens.length === 0) return scope
+  const rows = tokens.map(({ tenant, name, role }) => [
+    role,
+    tenant === null ? 'WHOLE CLUSTER' : `tenant ${tenant}`,
+    name,
+  ])
+  const rest = moreTokens === 0 ? '' : `and ${moreTokens} more, none with more access than the last\n`
+  return `${scope}\n${formatTable([['ROLE', 'SCOPE', 'TOKEN'], ...rows])}${rest}`
 }

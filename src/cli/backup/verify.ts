@@ -1,22 +1,30 @@
 import { createReadStream } from 'node:fs'
 import { BLOCK_BYTES, verifyBackup } from '../../admin/backup/format/index.ts'
+import { ContentsCollector } from '../../admin/backup/scope.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { describeFileError } from '../../base/io/text-file.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
 import { Progress } from '../progress.ts'
-import { formatProgress, formatSummary } from './summary.ts'
+import { formatContents, formatProgress, formatSummary } from './summary.ts'
 
 /** Checks a backup without a running node. @param file `-` for standard input */
 export async function verify(file: string, flags: { json?: boolean; quiet?: boolean }): Promise<number> {
   const name = file === '-' ? 'standard input' : `"${file}"`
   const source = file === '-' ? process.stdin : createReadStream(file, { highWaterMark: BLOCK_BYTES })
   const progress = new Progress(flags.quiet)
-  const summary = await verifyBackup(source, (done) => progress.update(() => `Verified ${formatProgress(done)}`))
+  const collector = new ContentsCollector()
+  const summary = await verifyBackup(source, (done, records) => {
+    collector.add(records)
+    progress.update(() => `Verified ${formatProgress(done)}`)
+  })
     .catch((error) => {
       if (error instanceof BrokerError) throw new CommandError(EXIT.failed, `${name}: ${error.message}`)
       throw new CommandError(EXIT.failed, `Cannot read ${name}: ${describeFileError(error)}`)
     })
     .finally(() => progress.end())
-  return show(flags, summary, () => `The backup is complete and intact.\n${formatSummary(summary)}`)
+  const contents = collector.result()
+  const format = () =>
+    `The backup is complete and intact.\n${formatSummary(summary)}\n${formatContents(summary.header, contents)}`
+  return show(flags, { ...summary, contents }, format)
 }

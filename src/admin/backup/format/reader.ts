@@ -72,11 +72,11 @@ export async function* readBackup(source: BackupSource): AsyncGenerator<BackupPa
  */
 export async function verifyBackup(
   source: BackupSource,
-  onProgress?: (progress: BackupProgress) => void,
+  onProgress?: (progress: BackupProgress, records: readonly BackupRecord[]) => void,
 ): Promise<BackupSummary> {
   let summary: BackupSummary | undefined
   for await (const part of readBackup(source)) {
-    if (part.type === 'records') onProgress?.(part.progress)
+    if (part.type === 'records') onProgress?.(part.progress, part.records)
     else if (part.type === 'end') summary = part.summary
   }
   return summary!

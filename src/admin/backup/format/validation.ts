@@ -76,7 +76,7 @@ export function problemOf(record: BackupRecord): string | null {
  * Returns the tenant that a backup record belongs to. Returns null for cluster-wide records and queued messages, which
  * have no tenant field.
  */
-function tenantOf(record: BackupRecord): string | null {
+export function tenantOf(record: BackupRecord): string | null {
   if (record.type === 'setting') return record.section === 'tenants' ? record.name : null
   if (record.type === 'queued' || (record.type === 'row' && record.tenant === '')) return null
   return record.tenant

@@ -61,6 +61,11 @@ export class RestoreBatcher {
     }
   }
 
+  /** Yields the current batch if it holds connectors. */
+  *cutConnectors(): Generator<RestoreBatch> {
+    if (this.#stage === 'connector') yield* this.#cut(false)
+  }
+
   *finish(): Generator<RestoreBatch> {
     yield* this.#cut(false)
     yield* this.#cutTokens()

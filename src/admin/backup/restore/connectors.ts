@@ -1,21 +1,34 @@
 import { isDeepStrictEqual } from 'node:util'
 import { connectorInbox } from '../../../base/connector-inbox.ts'
-import { BrokerError } from '../../../base/errors.ts'
+import { BrokerError, errorMessage } from '../../../base/errors.ts'
 import type { TenantId } from '../../../base/ids.ts'
-import type { ConnectorControl, ConnectorDefinition, ConnectorView } from '../../../connectors/contract.ts'
-import { isConnectorName, redactDefinition, restoreDefinition } from '../../../connectors/definition.ts'
+import { MASK } from '../../../base/redaction.ts'
+import type { Connector, ConnectorControl, ConnectorDefinition, ConnectorView } from '../../../connectors/contract.ts'
+import {
+  checkDefinition,
+  invalidDefinition,
+  isConnectorName,
+  redactDefinition,
+  restoreDefinition,
+} from '../../../connectors/definition.ts'
+import { CONNECTORS_SECTION, decodeRecord, recordKey } from '../../../connectors/manager/records.ts'
 import type { InboxRestorer, RestorePart } from '../../../inbox/index.ts'
 import type { ConnectorRecord } from '../format/index.ts'
+import { type MetadataRestoreParts, readSetting } from './metadata.ts'
 import { describe, type RestoreOptions, type RestoreReport } from './report.ts'
 
-export interface ConnectorRestoreParts {
-  connectors: Pick<ConnectorControl, 'get' | 'create' | 'update' | 'setPaused'>
+export interface ConnectorRestoreParts extends Pick<MetadataRestoreParts, 'metaRanges'> {
+  connectors: Pick<ConnectorControl, 'get' | 'create' | 'update' | 'setPaused' | 'backlogs'>
   inbox: InboxRestorer
 }
 
+/** A connector with its secrets, as far as a restore needs it. */
+type StoredConnector = Pick<Connector, 'id' | 'name' | 'definition'>
+
 /**
  * Restores a connector's definition from a backup. Unless the connector is skipped, this also prepares its queues to
- * accept the backup's messages.
+ * accept the backup's messages. Definitions are compared with their secrets, because a secret often selects the account
+ * that receives the messages.
  */
 export async function restoreConnector(
   parts: ConnectorRestoreParts,
@@ -25,34 +38,89 @@ export async function restoreConnector(
 ): Promise<void> {
   const { connectors } = parts
   const { tenant, name } = record
+  const key = recordKey(tenant, name)
   const definition = definitionOf(record)
+  // The flag alone is not trusted: an update replaces a mask with the stored secret, and would send that secret to the
+  // address in the backup.
+  const isMasked = record.redacted || JSON.stringify(definition).includes(MASK)
   const paused = record.paused || !options.startConnectors
-  const stored = await findConnector(parts, tenant, name)
+  const redirectAdvice = `restore again with --redirect-backlog ${key}`
+  const stored = await readStored(parts, key)
   if (stored === null) {
-    if (record.redacted)
-      return report.leaveOut(record, "the backup lacks the connector's secrets; create the connector and restore again")
-    if (!options.dryRun) await admitBacklog(parts, await connectors.create(tenant, name, definition, paused), options)
+    if (isMasked) return report.leaveOut(record, `the backup lacks its secrets; create it and ${redirectAdvice}`)
+    checkStorable(record, definition)
+    if (!options.dryRun) {
+      const { id } = await connectors.create(tenant, name, definition, paused)
+      await admitBacklog(parts, { id, name, definition }, options)
+    }
     return report.add(record, 'restored')
   }
-  if (isDeepStrictEqual(stored.definition, redactDefinition(definition))) {
+  const isSame = isDeepStrictEqual(stored.definition, definition)
+  const hasSameQueues =
+    stored.definition.type === definition.type && stored.definition.partitions === definition.partitions
+  if (isSame || (hasSameQueues && options.redirectBacklog?.includes(key))) {
     if (!options.dryRun) await admitBacklog(parts, stored, options)
     return report.add(record, 'present')
   }
-  if (!options.replace) return report.add(record, 'skipped')
-  if (stored.source === 'config')
-    return report.leaveOut(record, "a node's configuration file defines this connector differently")
-  if (stored.type !== definition.type || stored.definition.partitions !== definition.partitions) {
+  const difference = describeDifference(stored.definition, definition, isMasked)
+  if (!options.replace) return report.add(record, 'skipped', difference)
+  if (!hasSameQueues) {
     return report.leaveOut(
       record,
       'the existing connector has a different type or number of partitions; delete it and restore again',
     )
   }
+  const keepAdvice = `to give the backlog to the existing connector, ${redirectAdvice}`
+  if (isMasked) return report.leaveOut(record, `the backup lacks its secrets; ${keepAdvice}`)
+  if ((await connectors.get(tenant, name)).source === 'config') {
+    return report.leaveOut(record, `a node's configuration file defines this connector differently; ${keepAdvice}`)
+  }
+  checkStorable(record, definition)
+  const queued = (await connectors.backlogs(tenant, name)).reduce((sum, { messages }) => sum + messages, 0)
+  if (queued > 0) {
+    report.warn(`Replacing ${describe(record)} sends the ${queued} messages in its queues to the backup's destination`)
+  }
   if (!options.dryRun) {
     await connectors.setPaused(tenant, name, true)
     await connectors.update(tenant, name, definition)
-    await admitBacklog(parts, await connectors.setPaused(tenant, name, paused), options)
+    await connectors.setPaused(tenant, name, paused)
+    await admitBacklog(parts, stored, options)
   }
-  report.add(record, 'replaced')
+  report.add(record, 'replaced', difference)
+}
+
+/** Reads a connector from the leader, because this node's copy may predate a change of its secret. */
+async function readStored(parts: ConnectorRestoreParts, key: string): Promise<StoredConnector | null> {
+  const setting = await readSetting(parts, CONNECTORS_SECTION, key)
+  if (setting === null) return null
+  const record = decodeRecord(setting.value)
+  if (record !== null) return record
+  throw new BrokerError(
+    'CONFLICT',
+    `Cannot restore: this version cannot read the connector "${key}". Use a node of the newest version`,
+  )
+}
+
+/** Names the options in which two definitions differ. It shows no value, because any of them may hold a secret. */
+function describeDifference(stored: ConnectorDefinition, given: ConnectorDefinition, isMasked: boolean): string {
+  if (stored.type !== given.type) return 'it differs in type'
+  const [ours, theirs] = [stored, given].map((each) =>
+    isMasked ? redactDefinition(each) : ({ ...each } as Record<string, unknown>),
+  )
+  const keys = Object.keys(stored).filter((key) => !isDeepStrictEqual(ours![key], theirs![key]))
+  return keys.length > 0
+    ? `it differs in ${keys.join(', ')}`
+    : 'its secrets cannot be compared, because the backup lacks them'
+}
+
+/** Throws if the cluster would refuse the definition, so that a dry run finds this before anything is written. */
+function checkStorable(record: ConnectorRecord, definition: ConnectorDefinition): void {
+  const problems = checkDefinition(definition)
+  if (problems.length === 0) return
+  throw new BrokerError(
+    'INVALID_ARGUMENT',
+    `Cannot restore ${describe(record)}: ${errorMessage(invalidDefinition(problems))}`,
+  )
 }
 
 export async function findConnector(
@@ -74,9 +142,10 @@ export function admission({ backup }: RestoreOptions): RestorePart {
   return { backup, replace: false, isFirst: true, isLast: false, session: null, subscriptions: [], entries: [] }
 }
 
-async function admitBacklog({ inbox }: ConnectorRestoreParts, connector: ConnectorView, options: RestoreOptions) {
-  const { tenant, name } = connector
-  const length = connector.definition.partitions as number
+async function admitBacklog({ inbox }: ConnectorRestoreParts, connector: StoredConnector, options: RestoreOptions) {
+  const { name, definition } = connector
+  const tenant = definition.tenant as TenantId
+  const length = definition.partitions
   const outcomes = await Promise.all(
     Array.from({ length }, (_, at) =>
       inbox.restore({ tenant, inbox: connectorInbox(connector, at, length) }, admission(options)),

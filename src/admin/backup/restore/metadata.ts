@@ -1,5 +1,6 @@
 /** Restores settings, traffic rules, users, roles, API tokens and bans. */
 import { checkBanRecord } from '../../../auth/bans/records.ts'
+import { isUnchangedFirstUser } from '../../../auth/builtin/first-user.ts'
 import {
   decodeRole,
   decodeToken,
@@ -11,7 +12,7 @@ import {
 import { BrokerError, errorMessage } from '../../../base/errors.ts'
 import type { RecordStore } from '../../../kv/client/record-store.ts'
 import type { MetaRanges } from '../../../kv/controller/bootstrap.ts'
-import type { MetaObserver } from '../../../kv/meta/index.ts'
+import type { MetaObserver, Setting } from '../../../kv/meta/index.ts'
 import { RECORD_LIMITS, type RecordTable, type RecordWrite, recordBytes } from '../../../kv/records/index.ts'
 import { decodeSettings } from '../../tenants/records.ts'
 import { decodeRule } from '../../traffic-rules/records.ts'
@@ -21,7 +22,7 @@ import { describe, type Outcome, type RestoreOptions, type RestoreReport } from 
 export interface MetadataRestoreParts {
   meta: Pick<MetaObserver, 'state'>
   metaRanges: Pick<MetaRanges, 'query' | 'mutate'>
-  records: Pick<RecordStore, 'sync' | 'get' | 'write'>
+  records: Pick<RecordStore, 'sync' | 'get' | 'scan' | 'write'>
 }
 
 /**
@@ -42,6 +43,27 @@ const ROW_CHECKS = new Map<string, (row: RowRecord) => { value: Uint8Array }>([
   ['bans', checkBanRecord],
 ])
 
+/** How long after its creation the first user counts as new. Later, devices probably depend on its password. */
+const FIRST_USER_NEW_MS = 24 * 3_600_000
+
+/** Reads a record of the cluster metadata from the leader. */
+export async function readSetting(
+  { metaRanges }: Pick<MetadataRestoreParts, 'metaRanges'>,
+  section: string,
+  name: string,
+): Promise<Setting | null> {
+  const found = await metaRanges.query(ANY_KEY, { type: 'setting', section, name })
+  return found.type === 'setting' ? found.setting : null
+}
+
+/** True if the users are as `flockmq init` leaves them: there is only the first user, which is new and unchanged. */
+export async function hasOnlyFirstUser({ records }: MetadataRestoreParts, nowMs: number): Promise<boolean> {
+  await records.sync()
+  const [user, other] = records.scan({ table: 'users', limit: 2 }).records
+  if (user === undefined || other !== undefined || !isUnchangedFirstUser(records, user)) return false
+  return nowMs - decodeUser(user).createdMs < FIRST_USER_NEW_MS
+}
+
 export async function restoreSettings(
   { metaRanges }: MetadataRestoreParts,
   settings: readonly SettingRecord[],
@@ -54,8 +76,7 @@ export async function restoreSettings(
       return report.leaveOut(record, 'balancer rules depend on the nodes; set them with `flockmq balancers`')
     }
     checkSetting(record)
-    const found = await metaRanges.query(ANY_KEY, { type: 'setting', section, name })
-    const stored = found.type === 'setting' ? found.setting : null
+    const stored = await readSetting({ metaRanges }, section, name)
     const outcome = outcomeOf(stored, value, options)
     if (isWritten(outcome, options)) {
       const changes = [{ section, name, value, expected: stored?.version ?? 0 }]
@@ -96,8 +117,14 @@ export async function restoreRows(
     const value = checkedValue(row)
     const key = { table: row.table as RecordTable, tenant: row.tenant, name: row.name }
     const stored = records.get(key)
-    const outcome = outcomeOf(stored, value, options)
-    report.add(row, outcome)
+    let outcome = outcomeOf(stored, value, options)
+    if (outcome === 'skipped' && options.replaceFirstUser && isUnchangedFirstUser(records, stored!)) {
+      outcome = 'replaced'
+      report.counts.replaced.row++
+      report.warn(
+        `The backup's ${describe(row)} replaces the first user of this new cluster. It has its password from the backup, not the one from \`flockmq init\``,
+      )
+    } else report.add(row, outcome)
     if (!isWritten(outcome, options)) continue
     const size = recordBytes({ ...key, value })
     if (writes.length === RECORD_LIMITS.batchMax || bytes + size > RECORD_LIMITS.batchBytesMax) await flush()

@@ -20,7 +20,7 @@ import { queueLimitsOf, type SessionRoutes } from '../../../mqtt/subscriptions/s
 import type { SettingsSource } from '../../../tenant/index.ts'
 import type { BackupRecord, QueueOwner, SessionRecord } from '../format/index.ts'
 import { admission, type ConnectorRestoreParts, findConnector } from './connectors.ts'
-import { type Outcome, predicted, type RestoreOptions, type RestoreReport } from './report.ts'
+import { describe, type Outcome, predicted, type RestoreOptions, type RestoreReport } from './report.ts'
 
 export interface QueueRestoreParts extends ConnectorRestoreParts {
   routes: Pick<SessionRoutes, 'add'>
@@ -56,6 +56,10 @@ export async function restoreQueues(
       if (owner.type === 'session') return
       const outcome = options.dryRun ? 'restored' : await restoreShared(parts, owner, queue)
       if (isFirst) report.counts[outcome][owner.type]++
+      if (outcome === 'skipped' && queue.entries.length > 0) {
+        const reason = owner.type === 'group' ? 'none of its members was restored' : 'its connector was not restored'
+        report.warn(`Skipped the messages of ${describe(owner)}: ${reason}`)
+      }
       countContent(queue, outcome, report)
     }),
   )

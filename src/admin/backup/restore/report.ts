@@ -1,4 +1,5 @@
 /** The options and the result of restoring a batch of records. */
+import { recordKey } from '../../../connectors/manager/records.ts'
 import { type BackupRecord, noRecords, type RecordCounts } from '../format/index.ts'
 
 export interface RestoreOptions {
@@ -17,6 +18,15 @@ export interface RestoreOptions {
   continued: boolean
   /** True if this batch ends in the middle of a session or queue, whose remaining records follow in the next batch. */
   unfinished: boolean
+  /** If set, a batch with a cluster-wide record or a record of another tenant is refused as a whole. */
+  tenant?: string | undefined
+  /**
+   * Connectors, as `TENANT/NAME`, that keep their definition in the cluster and get the backup's backlog even if the
+   * backup defines them differently.
+   */
+  redirectBacklog?: readonly string[] | undefined
+  /** If true, the backup's user of the same name replaces the configured first user, unless that has been changed. */
+  replaceFirstUser?: boolean | undefined
 }
 
 /**
@@ -43,32 +53,52 @@ export class RestoreReport {
   conflicts = 0
   readonly conflictExamples: string[] = []
   readonly warnings: string[] = []
+  /** The connectors, as `TENANT/NAME`, that were skipped. Their backlogs must be skipped too. */
+  readonly skippedConnectors: string[] = []
+  /** True if the cluster's only stored user is its configured first user, which is new and unchanged. */
+  hasOnlyFirstUser = false
 
   /**
    * Counts the outcome of restoring one backup record. `skipped` and `replaced` also count as conflicts, because the
    * cluster had different data under the same name.
+   * @param detail how the two differ, without any content
    */
-  add(record: BackupRecord, outcome: Outcome): void {
-    this.counts[outcome][record.type]++
+  add(record: BackupRecord, outcome: Outcome, detail?: string): void {
+    this.#count(record, outcome)
     if (outcome !== 'skipped' && outcome !== 'replaced') return
     this.conflicts++
-    addExample(this.conflictExamples, describe(record))
+    addExample(this.conflictExamples, detail === undefined ? describe(record) : `${describe(record)}: ${detail}`)
   }
 
   /** Counts a backup record that was skipped for a reason other than a name conflict, and adds a warning. */
   leaveOut(record: BackupRecord, reason: string): void {
-    this.counts.skipped[record.type]++
-    addExample(this.warnings, `Skipped ${describe(record)}: ${reason}`)
+    this.#count(record, 'skipped')
+    this.warn(`Skipped ${describe(record)}: ${reason}`)
   }
 
-  merge(other: Pick<RestoreReport, 'counts' | 'conflicts' | 'conflictExamples' | 'warnings'>): void {
+  warn(text: string): void {
+    if (!this.warnings.includes(text)) addExample(this.warnings, text)
+  }
+
+  /** Adds the report of another batch. The report of an older node lacks the optional fields. */
+  merge(
+    other: Pick<RestoreReport, 'counts' | 'conflicts' | 'conflictExamples' | 'warnings'> & Partial<RestoreReport>,
+  ): void {
     for (const outcome of OUTCOMES) {
       const own = this.counts[outcome]
       for (const type of Object.keys(own) as (keyof RecordCounts)[]) own[type] += other.counts[outcome][type]
     }
     this.conflicts += other.conflicts
     for (const each of other.conflictExamples) addExample(this.conflictExamples, each)
-    for (const each of other.warnings) addExample(this.warnings, each)
+    for (const each of other.warnings) this.warn(each)
+    this.skippedConnectors.push(...(other.skippedConnectors ?? []))
+    this.hasOnlyFirstUser ||= other.hasOnlyFirstUser === true
+  }
+
+  #count(record: BackupRecord, outcome: Outcome): void {
+    this.counts[outcome][record.type]++
+    if (record.type === 'connector' && outcome === 'skipped')
+      this.skippedConnectors.push(recordKey(record.tenant, record.name))
   }
 }
 
@@ -96,8 +126,14 @@ export function describe(record: BackupRecord): string {
       return named('session', record.clientId)
     case 'retained':
       return named('retained message', record.message.topic)
-    default:
-      return `a ${record.type} record`
+    case 'subscription':
+      return named('subscription', record.filter)
+    case 'group':
+      return named('shared subscription', record.filter)
+    case 'connectorQueue':
+      return named('the queue of connector', record.name)
+    case 'queued':
+      return 'a queued message'
   }
 }
 

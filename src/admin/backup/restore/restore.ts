@@ -5,8 +5,9 @@ import { BACKUP_GATE } from '../../../inbox/index.ts'
 import type { RetainRestorer } from '../../../retain/index.ts'
 import { type BackupRecord, decodeRecords, type RetainedRecord } from '../format/index.ts'
 import { RecordSequence } from '../format/validation.ts'
+import { checkScope } from '../scope.ts'
 import { type ConnectorRestoreParts, restoreConnector } from './connectors.ts'
-import { type MetadataRestoreParts, restoreRows, restoreSettings } from './metadata.ts'
+import { hasOnlyFirstUser, type MetadataRestoreParts, restoreRows, restoreSettings } from './metadata.ts'
 import { type QueueRestoreParts, restoreQueues } from './queues.ts'
 import { predicted, type RestoreOptions, RestoreReport } from './report.ts'
 
@@ -37,9 +38,11 @@ export async function restoreBatch(
   }
   const sequence = new RecordSequence({ id: options.backup, createdAtMs: 0, source: '', tenant: null })
   for (const record of records) sequence.add(record)
+  if (options.tenant !== undefined) checkScope(records, options.tenant)
   const ofType = <Type extends BackupRecord['type']>(type: Type) =>
     records.filter((record): record is Extract<BackupRecord, { type: Type }> => record.type === type)
   const report = new RestoreReport()
+  if (records.length === 0) report.hasOnlyFirstUser = await hasOnlyFirstUser(parts, parts.clock.now())
   await restoreSettings(parts, ofType('setting'), options, report)
   await restoreRows(parts, ofType('row'), options, report)
   for (const connector of ofType('connector')) await restoreConnector(parts, connector, options, report)

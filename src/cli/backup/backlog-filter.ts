@@ -1,0 +1,31 @@
+import type { BackupRecord } from '../../admin/backup/format/index.ts'
+import { describe, type RestoreReport } from '../../admin/backup/restore/report.ts'
+import { recordKey } from '../../connectors/manager/records.ts'
+
+/**
+ * Removes the queues of skipped connectors from a restore, and counts them as skipped. The node cannot decide this: it
+ * keeps nothing between the batches of a dry run, and a queue that an interrupted restore has prepared accepts the
+ * backlog even if its connector has been changed since.
+ */
+export class BacklogFilter {
+  readonly #report: RestoreReport
+  #isSkipping = false
+
+  /** @param report the report of the batches so far, which must include all connectors */
+  constructor(report: RestoreReport) {
+    this.#report = report
+  }
+
+  *apply(records: readonly BackupRecord[]): Generator<BackupRecord> {
+    const report = this.#report
+    const skipped = new Set(report.skippedConnectors)
+    for (const record of records) {
+      if (record.type !== 'queued') {
+        this.#isSkipping = record.type === 'connectorQueue' && skipped.has(recordKey(record.tenant, record.name))
+        if (this.#isSkipping) report.warn(`Skipped ${describe(record)}: its connector was skipped`)
+      }
+      if (this.#isSkipping) report.counts.skipped[record.type]++
+      else yield record
+    }
+  }
+}

@@ -1,0 +1,257 @@
+/** A restore must not send a backlog to another account, leave its scope, or fail on the user that `init` creates. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
+import { type BackupRecord, encodeRecords } from '../../../src/admin/backup/format/index.ts'
+import { ContentsCollector } from '../../../src/admin/backup/scope.ts'
+import { encodeToken, encodeUser } from '../../../src/auth/builtin/records.ts'
+import { hashPassword } from '../../../src/auth/password.ts'
+import type { ApiRole } from '../../../src/base/api-access.ts'
+import type { TenantId } from '../../../src/base/ids.ts'
+import { MASK } from '../../../src/base/redaction.ts'
+import { type RestoreFlags, restore } from '../../../src/cli/backup/restore.ts'
+import { type Broker, startBroker } from '../../../src/index.ts'
+import { bytesOf, HEADER, MESSAGE, QUEUED, RECORDS, recordsOf } from './sample.ts'
+
+const tenant = 'default' as TenantId
+const directory = mkdtempSync(join(tmpdir(), 'flockmq-restore-guards-'))
+const quiet = { store: { engine: 'memory' }, log: { level: 'error' } } as const
+let broker: Broker
+let files = 0
+
+afterAll(() => rmSync(directory, { recursive: true }))
+
+function api(method: string, path: string, body?: object): Promise<Response> {
+  const content = Buffer.isBuffer(body)
+    ? { body }
+    : body && { body: JSON.stringify(body), headers: { 'content-type': 'application/json' } }
+  return fetch(`${broker.addresses.api}/api/v1${path}`, { method, ...(content as RequestInit) })
+}
+
+async function stored(): Promise<BackupRecord[]> {
+  return await recordsOf([Buffer.from(await (await api('GET', '/backup')).arrayBuffer())])
+}
+
+async function fileOf(records: readonly BackupRecord[]): Promise<string> {
+  const id = `file-${++files}`
+  writeFileSync(join(directory, id), await bytesOf(records, { ...HEADER, id }))
+  return join(directory, id)
+}
+
+/** Runs the command, and returns what it printed followed by its error. */
+async function run(file: string, flags: Partial<RestoreFlags> = {}): Promise<string> {
+  let output = ''
+  const write = vi.spyOn(process.stdout, 'write').mockImplementation((text) => Boolean((output += text)))
+  await restore(file, { api: broker.addresses.api!, onConflict: 'fail', timeout: 20, ...flags })
+    .catch((error) => (output += `failed: ${error.message}`))
+    .finally(() => write.mockRestore())
+  return output
+}
+
+function token(name: string, role: ApiRole, tenant: string | null): BackupRecord {
+  return {
+    type: 'row',
+    ...encodeToken({ tenant, name, role, secretHash: '0'.repeat(64), createdMs: 1, expiresMs: null }),
+  }
+}
+
+describe('a connector with secret A in the backup and secret B in the cluster', () => {
+  const accounts: string[] = []
+  const endpoint = createServer((request, response) => {
+    accounts.push(`${request.url} ${request.headers.authorization}`)
+    request.resume().on('end', () => response.end())
+  })
+  const definition = (name: string, header: string) => ({
+    type: 'http',
+    tenant,
+    url: `http://127.0.0.1:${(endpoint.address() as AddressInfo).port}/${name}`,
+    headers: [header],
+    out: [{ filter: `${name}/#` }],
+  })
+  const [A, B] = ['Authorization: secret-A', 'Authorization: secret-B']
+
+  beforeAll(async () => {
+    broker = await startBroker(quiet)
+    await new Promise<void>((resolve) => endpoint.listen(0, '127.0.0.1', resolve))
+  }, 60_000)
+  afterAll(async () => {
+    await broker.stop()
+    endpoint.close()
+  })
+
+  function backupOf(name: string, header: string, redacted = false): BackupRecord[] {
+    return [
+      {
+        type: 'connector',
+        tenant,
+        name,
+        paused: false,
+        definition: JSON.stringify(definition(name, header)),
+        redacted,
+      },
+      { type: 'connectorQueue', tenant, name, partition: 0, partitions: 1 },
+      { ...QUEUED, qos: 1, message: { ...MESSAGE, topic: `${name}/1` } },
+    ]
+  }
+
+  /** Creates a paused connector, so that whatever it is given stays in its queue. */
+  async function create(name: string, header: string): Promise<void> {
+    expect(await run(await fileOf(backupOf(name, header).slice(0, 1)))).toContain('The restore is complete')
+  }
+
+  async function backlog(name: string): Promise<number> {
+    return (await stored()).filter((each) => each.type === 'queued' && each.message!.topic.startsWith(name)).length
+  }
+
+  async function deliveredTo(name: string): Promise<string[]> {
+    expect((await api('POST', `/tenants/default/connectors/${name}/resume`)).ok).toBe(true)
+    await expect.poll(() => backlog(name), { timeout: 30_000 }).toBe(0)
+    return accounts.filter((each) => each.startsWith(`/${name} `))
+  }
+
+  test('is a conflict that shows no secret, and its backlog goes to B only on request', async () => {
+    await create('one', B)
+    const file = await fileOf(backupOf('one', A))
+    const refused = await run(file)
+    expect(refused).toMatch(
+      /Nothing was restored.*"one" in tenant default: it differs in headers.*backlog default\/one/s,
+    )
+    expect(refused).not.toContain('secret-')
+    for (const dryRun of [true, false]) {
+      const { counts } = JSON.parse(await run(file, { onConflict: 'skip', dryRun, json: true }))
+      expect(counts.skipped).toMatchObject({ connector: 1, connectorQueue: 1, queued: 1 })
+    }
+    expect(await backlog('one')).toBe(0)
+    expect(await run(file, { redirectBacklog: ['two'] })).toContain('the backup has no connector "default/two"')
+    expect(await run(file, { redirectBacklog: ['one'] })).toContain('The restore is complete')
+    expect(await deliveredTo('one')).toEqual(['/one secret-B'])
+  })
+
+  test("replace restores secret A, and warns about B's own backlog", async () => {
+    await create('two', B)
+    await broker.publish('two/own', '', { qos: 1 })
+    expect(await run(await fileOf(backupOf('two', A)), { onConflict: 'replace' })).toContain('sends the 1 messages')
+    expect(new Set(await deliveredTo('two'))).toEqual(new Set(['/two secret-A']))
+  })
+
+  test('the same secret is no conflict', async () => {
+    await create('same', A)
+    expect(await run(await fileOf(backupOf('same', A)))).toContain('The restore is complete')
+    expect(await backlog('same')).toBe(1)
+  })
+
+  test.each([true, false])('a masked secret matches nothing and replaces nothing (flagged: %s)', async (redacted) => {
+    const name = `masked-${redacted}`
+    await create(name, B)
+    const file = await fileOf(backupOf(name, MASK, redacted))
+    expect(await run(file)).toMatch(/Nothing was restored.*its secrets cannot be compared/s)
+    expect(await run(file, { onConflict: 'replace' })).toContain('the backup lacks its secrets')
+    expect(await backlog(name)).toBe(0)
+    await run(file, { redirectBacklog: [`default/${name}`] })
+    expect(await backlog(name)).toBe(1)
+  })
+
+  test('a rerun skips the backlog of a connector that was changed after the interruption', async () => {
+    const records = backupOf('rerun', A)
+    const file = await fileOf(records)
+    expect((await api('POST', `/restore/file-${files}`, encodeRecords(records.slice(0, 1)))).ok).toBe(true)
+    expect((await api('PUT', '/tenants/default/connectors/rerun', { definition: definition('rerun', B) })).ok).toBe(
+      true,
+    )
+    expect(await run(file, { onConflict: 'skip' })).toContain('Skipped the queue of connector "rerun"')
+    expect(await backlog('rerun')).toBe(0)
+  })
+})
+
+describe('the scope of a backup', () => {
+  beforeAll(async () => {
+    broker = await startBroker(quiet)
+  })
+  afterAll(() => broker.stop())
+
+  const own: BackupRecord = { type: 'retained', tenant, message: MESSAGE }
+  const ban = Buffer.from('{"reason":"","createdMs":1,"expiresMs":null}')
+  const foreign: BackupRecord[] = [
+    token('root', 'admin', null),
+    token('other', 'read', 'acme'),
+    { type: 'row', table: 'bans', tenant: '', name: 'client:x', value: ban },
+    ...(['tenants-common', 'traffic', 'balancer'] as const).map(
+      (section) => ({ type: 'setting', section, name: tenant, value: Buffer.from('{}') }) as const,
+    ),
+    ...RECORDS.filter(({ type }) => type !== 'queued' && type !== 'subscription'),
+  ]
+
+  test('the dry run shows the tenants, the cluster-wide records and the tokens', async () => {
+    const output = await run(await fileOf([token('ci', 'read', 'acme'), token('root', 'admin', null), own]), {
+      dryRun: true,
+    })
+    expect(output).toMatch(/tenants +acme, default\ncluster-wide records +tokens: 1\n/)
+    expect(output).toMatch(/admin +WHOLE CLUSTER +root\nread +tenant acme +ci\n/)
+  })
+
+  test('many weak tokens do not hide a strong one', () => {
+    const collector = new ContentsCollector()
+    collector.add(Array.from({ length: 1_500 }, (_, at) => token(`t${at}`, 'read', `tenant-${at}`)))
+    collector.add([token('root', 'admin', null)])
+    const contents = collector.result()
+    expect(contents.tokens[0]).toEqual({ tenant: null, name: 'root', role: 'admin' })
+    expect(contents).toMatchObject({ moreTokens: 501, hasMoreTenants: true })
+  })
+
+  test('the command and the node refuse every kind of record outside --tenant before they write', async () => {
+    for (const record of foreign) {
+      const refusal = 'The restore is restricted to tenant'
+      expect(await run(await fileOf([own, record]), { tenant, onConflict: 'skip' })).toContain(refusal)
+      const response = await api('POST', '/restore/x?tenant=default', encodeRecords([own, record]))
+      expect([response.status, await response.text()]).toEqual([400, expect.stringContaining(refusal)])
+    }
+    expect(await stored()).toEqual([])
+    expect(await run(await fileOf([own]), { tenant })).toContain('The restore is complete')
+    expect(await stored()).toHaveLength(1)
+  })
+})
+
+describe('the first user of a new cluster', () => {
+  const user = (name: string): BackupRecord => ({
+    type: 'row',
+    ...encodeUser({ tenant, name, passwordHash: null, roles: [], disabled: false, clientId: null, createdMs: 1 }),
+  })
+
+  async function withNewCluster(body: () => Promise<void>): Promise<void> {
+    const firstUser = { name: 'admin', passwordHash: await hashPassword('from init') }
+    broker = await startBroker({ ...quiet, plugins: { auth: 'builtin', authBuiltin: { firstUser } } })
+    await body().finally(() => broker.stop())
+  }
+
+  test("gives way to the backup's user, unless conflicts are skipped", () =>
+    withNewCluster(async () => {
+      await run(await fileOf([user('admin')]), { onConflict: 'skip' })
+      expect(await stored()).not.toContainEqual(user('admin'))
+      // The other users fill the batches before the one with the first user.
+      const others = Array.from({ length: 2_001 }, (_, at) => user(`a${at}`))
+      const file = await fileOf([...others, user('admin')])
+      for (const dryRun of [true, false]) {
+        const output = await run(file, { dryRun })
+        expect(output).toContain('replaces the first user of this new cluster')
+        expect(output).not.toContain('failed')
+      }
+      expect(await stored()).toContainEqual(user('admin'))
+    }))
+
+  test.each([
+    ['another user exists', async () => run(await fileOf([user('other')]))],
+    ['it was changed', async () => run(await fileOf([{ ...user('admin'), value: CHANGED } as BackupRecord]))],
+  ])('is a conflict once %s', (_, change) =>
+    withNewCluster(async () => {
+      await change()
+      expect(await run(await fileOf([user('admin')]))).toMatch(/Nothing was restored.*user "admin"/s)
+    }),
+  )
+
+  const CHANGED = Buffer.from(
+    JSON.stringify({ passwordHash: null, roles: [], disabled: true, clientId: null, createdMs: Date.now() }),
+  )
+})
