@@ -26,6 +26,14 @@ export interface RequestCredentials {
   origin: string | undefined
 }
 
+/** The access that a request's token gave when its headers arrived. */
+export interface Grant {
+  /** False once the token is deleted, has expired or was changed, or if a request without a token would now need one. */
+  isValid(): boolean
+  /** Calls `onRevoked` within a second after the grant becomes invalid. Returns a function that stops watching. */
+  watch(onRevoked: () => void): () => void
+}
+
 /** Authenticates API requests by their bearer token. */
 export class ApiAuthenticator {
   #tokens: TokenTable
@@ -78,22 +86,27 @@ export class ApiAuthenticator {
     )
   }
 
-  /**
-   * Calls `onRevoked` when the request's API token is revoked or changed, or when a request without a token would now
-   * need one. Returns a function that stops watching.
-   */
-  watch(authorization: string | undefined, onRevoked: () => void): () => void {
-    const stored = storedTokenOf(authorization)
-    if (stored !== null && this.#stored && this.#tokens.find(stored) === null)
-      return this.#stored.watch(stored, onRevoked)
-    const given = bearerTokenOf(authorization) ?? ''
-    const current = () => (this.#tokens.isEmpty && stored === null ? ANONYMOUS : this.#tokens.find(given))
-    const caller = current()
-    const recheck = () => {
-      if (!isDeepStrictEqual(current(), caller)) onRevoked()
+  /** Returns the grant of a request that `identify` has just accepted. */
+  grantOf(authorization: string | undefined, caller: ApiCaller): Grant {
+    const secret = storedTokenOf(authorization)
+    const stored = this.#stored
+    if (secret !== null && stored && this.#tokens.find(secret) === null) {
+      return { isValid: () => stored.find(secret) !== null, watch: (onRevoked) => stored.watch(secret, onRevoked) }
     }
-    this.#rechecks.add(recheck)
-    return () => this.#rechecks.delete(recheck)
+    const tokens = this.#tokens
+    const current = () =>
+      this.#tokens.isEmpty && secret === null ? ANONYMOUS : this.#tokens.find(bearerTokenOf(authorization) ?? '')
+    const isValid = () => this.#tokens === tokens || isDeepStrictEqual(current(), caller)
+    return {
+      isValid,
+      watch: (onRevoked) => {
+        const recheck = () => {
+          if (!isValid() && this.#rechecks.delete(recheck)) onRevoked()
+        }
+        this.#rechecks.add(recheck)
+        return () => this.#rechecks.delete(recheck)
+      },
+    }
   }
 }
 

@@ -1,6 +1,7 @@
 import { Readable } from 'node:stream'
 import type { FastifyReply } from 'fastify'
 import { BrokerError } from '../base/errors.ts'
+import { FairPool, type Holder } from '../base/fair-pool.ts'
 import type { Logger } from '../base/logging.ts'
 import type { Download } from './routes.ts'
 
@@ -15,7 +16,12 @@ const IDLE_MS_MAX = 60_000
 /** Sends binary responses, and reads each body only as fast as its client receives it. */
 export class Downloads {
   readonly #log: Logger
-  #open = 0
+  readonly #pool = new FairPool({
+    capacity: DOWNLOADS_MAX,
+    reserve: DOWNLOADS_MAX / 4,
+    preemptible: true,
+    refusal: `This node's ${DOWNLOADS_MAX} download slots are in use or reserved: retry later`,
+  })
 
   constructor(log: Logger) {
     this.#log = log
@@ -26,15 +32,17 @@ export class Downloads {
    * response. A later error closes the connection without the final chunk, so that the client cannot mistake the
    * download for a complete one.
    */
-  async serve(reply: FastifyReply, start: () => Download | Promise<Download>): Promise<FastifyReply> {
-    if (this.#open >= DOWNLOADS_MAX) {
-      throw new BrokerError('OVERLOADED', `This node is already serving ${DOWNLOADS_MAX} downloads: retry later`)
-    }
+  async serve(
+    reply: FastifyReply,
+    holder: Holder,
+    checkpoint: () => Promise<void>,
+    start: () => Download | Promise<Download>,
+  ): Promise<FastifyReply> {
     if (reply.raw.destroyed) throw new BrokerError('CANCELLED', 'Download cancelled: the client disconnected')
-    this.#open++
-    reply.raw.once('close', () => this.#open--)
+    reply.raw.once('close', this.#pool.take(holder, 1, () => reply.raw.destroy()).release)
     const { body, filename, type = 'application/octet-stream' } = await start()
-    const payload = body instanceof Uint8Array ? body : Readable.from(await this.#begin(body), { objectMode: false })
+    const payload =
+      body instanceof Uint8Array ? body : Readable.from(await this.#begin(body, checkpoint), { objectMode: false })
     reply.raw.setTimeout(IDLE_MS_MAX, () => reply.raw.destroy())
     reply.type(type).header('cache-control', 'no-store')
     if (filename !== undefined) {
@@ -47,13 +55,16 @@ export class Downloads {
    * Waits for the first chunk of a response body, so that an early failure is thrown before the response starts.
    * Returns an iterable over the whole body, including that chunk.
    */
-  async #begin(body: AsyncIterable<Uint8Array>): Promise<AsyncIterable<Uint8Array>> {
+  async #begin(body: AsyncIterable<Uint8Array>, checkpoint: () => Promise<void>): Promise<AsyncIterable<Uint8Array>> {
     const log = this.#log
     const chunks = body[Symbol.asyncIterator]()
     const first = await chunks.next()
     return (async function* () {
       try {
-        for (let chunk = first; !chunk.done; chunk = await chunks.next().catch(logFailure)) yield chunk.value
+        for (let chunk = first; !chunk.done; chunk = await chunks.next().catch(logFailure)) {
+          yield chunk.value
+          await checkpoint()
+        }
       } finally {
         await chunks.return?.()
       }

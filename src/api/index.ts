@@ -85,7 +85,7 @@ export async function startApi(options: ApiOptions): Promise<Api> {
   const tls = await openTls(options)
   const authenticator = new ApiAuthenticator(tokens, clock, log, options.storedTokens)
   let configured = tokens
-  const server = createServer(authenticator, tls?.credentials ?? null, log)
+  const server = createServer(authenticator, tls?.credentials ?? null, clock, log)
   addProbes(server, options, new Exposition(new MetricReader([delay, streams, ...options.metrics], log)))
   if (options.probesOnly)
     for (const path of ['/api/*', '/', '/console', '/console/*']) server.all(path, guarded('anybody'), refuseApi)

@@ -1,4 +1,6 @@
 import type { ApiCaller, ApiRole } from '../base/api-access.ts'
+import type { Holder } from '../base/fair-pool.ts'
+import type { Grant } from './auth.ts'
 import type { EventSink } from './sse.ts'
 
 export { API_ROLES, type ApiCaller, type ApiRole } from '../base/api-access.ts'
@@ -10,6 +12,15 @@ export interface ApiRequest {
   /** The parsed JSON body, validated against the route's `body`, or a Buffer. Null if the request has no body. */
   body: unknown
   caller: ApiCaller
+  /** The party to charge for what the request takes from a `FairPool`. */
+  holder: Holder
+  /** For work that outlives the request, and must end with its token. */
+  grant: Grant
+  /**
+   * Long work awaits this between its steps. It lets other work run once the request has used its time slice, and throws
+   * if the token was revoked or the client of a GET has left.
+   */
+  checkpoint(): Promise<void>
 }
 
 /**
@@ -36,6 +47,11 @@ interface RouteMetadata {
   anyTenant?: true
   /** Whether calls are recorded in the audit log. By default, downloads and all methods but GET are. */
   audited?: boolean
+  /**
+   * Set if a tenant may run any number of these requests at a time, within its share of requests and body bytes. The
+   * response must be small, and the handler must charge what it holds to a `FairPool`.
+   */
+  concurrent?: true
   /** The section of the API documentation that lists the route, such as `ranges`. */
   tag: string
   /** What the route does, in one sentence. */

@@ -1,14 +1,18 @@
 import { STATUS_CODES } from 'node:http'
 import type { Socket } from 'node:net'
-import { finished } from 'node:stream'
 import Fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify'
 import { InvariantError } from '../base/assert.ts'
 import type { AuditSink } from '../base/audit.ts'
+import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
+import { holderOf } from '../base/fair-pool.ts'
 import type { Logger } from '../base/logging.ts'
+import { Admission, type AdmittedRequest } from './admission.ts'
 import { auditHooks } from './audit.ts'
 import { type ApiAuthenticator, checkAllowed } from './auth.ts'
+import { Connections } from './connections.ts'
 import type { Downloads } from './downloads.ts'
+import { checkJsonShape } from './json-body.ts'
 import { HttpError, PROBLEM_TYPE, type Problem, problemOf, problemOfError } from './problems.ts'
 import type { ApiCaller, ApiRequest, ApiRoute } from './routes.ts'
 import type { Streams } from './sse.ts'
@@ -18,8 +22,9 @@ import { Validation } from './validation.ts'
 const PARAM_CHARS_MAX = 3 * 65_535
 const HEADER_BYTES_MAX = PARAM_CHARS_MAX + 16_384
 const BODY_BYTES_MAX = 65_536
-/** Maximum total body size of all requests in progress. */
-const BODIES_BYTES_MAX = 64 * 1024 * 1024
+/** The time for a request's headers to arrive, and for the whole request. */
+const HEADERS_MS_MAX = 10_000
+const REQUEST_MS_MAX = 60_000
 
 /** Who may call an HTTP API path. The value `anybody` skips authentication. */
 type Guard = Pick<ApiRoute, 'path' | 'role' | 'overTenant' | 'anyTenant'> | 'anybody'
@@ -40,13 +45,18 @@ export interface TlsFiles {
 }
 
 /** Creates a server without routes. It authenticates every request and converts errors to problem responses. */
-export function createServer(callers: ApiAuthenticator, tls: TlsFiles | null, log: Logger): FastifyInstance {
-  const http = { maxHeaderSize: HEADER_BYTES_MAX }
+export function createServer(
+  callers: ApiAuthenticator,
+  tls: TlsFiles | null,
+  clock: Clock,
+  log: Logger,
+): FastifyInstance {
+  const http = { maxHeaderSize: HEADER_BYTES_MAX, headersTimeout: HEADERS_MS_MAX, connectionsCheckingInterval: 1_000 }
   const server = Fastify({
     ...(tls === null ? { http } : { https: { ...http, ...tls } }),
     logger: false,
     bodyLimit: BODY_BYTES_MAX,
-    requestTimeout: 10_000,
+    requestTimeout: REQUEST_MS_MAX,
     routerOptions: { maxParamLength: PARAM_CHARS_MAX },
     schemaController: { compilersFactory: { buildValidator: noCompiler, buildSerializer: noCompiler } },
     // Close all connections on shutdown, because the keep-alive connections of metrics scrapers would delay it.
@@ -55,7 +65,12 @@ export function createServer(callers: ApiAuthenticator, tls: TlsFiles | null, lo
     frameworkErrors: (error, _request, reply) => void sendProblem(reply, problemOfError(error)!),
   }) as FastifyInstance
   server.decorateRequest('caller', null)
+  server.decorateRequest('admitted', null)
+  const connections = new Connections(server.server)
+  const admission = new Admission(clock)
   server.addHook('onRequest', async (request, reply) => {
+    if (reply.raw.socket === null) await connections.waitForEarlier(request.raw, reply.raw)
+    if (request.socket.destroyed) throw new BrokerError('CANCELLED', 'Request cancelled: the client disconnected')
     const { guard } = request.routeOptions.config as { guard?: Guard }
     if (guard === 'anybody') return
     const { authorization, host, origin } = request.headers
@@ -63,13 +78,11 @@ export function createServer(callers: ApiAuthenticator, tls: TlsFiles | null, lo
     request.setDecorator<ApiCaller>('caller', caller)
     takeParamsFromQuery(request)
     if (guard !== undefined) checkAllowed(caller, guard, request.params as ApiRequest['params'])
-    // Abort a GET response when its API token stops being valid, because event streams and downloads can run for long.
-    // Requests with other HTTP methods run to completion, so that a caller can delete its own token.
-    // A response that has already ended is left to flush, so that its client sees a clean end.
-    const abort = () => void (reply.raw.writableEnded || reply.raw.destroy())
-    if (request.method === 'GET') finished(reply.raw, callers.watch(authorization, abort))
+    const holder = holderOf(caller, (request.params as ApiRequest['params']).tenant)
+    connections.charge(request.socket, holder)
+    const grant = callers.grantOf(authorization, caller)
+    request.setDecorator('admitted', admission.admit(reply.raw, holder, grant, bodyBytesOf(request)))
   })
-  boundBodies(server)
   server.addHook('onSend', async (_request, reply) => void reply.header('x-content-type-options', 'nosniff'))
   server.setErrorHandler((error, request, reply) => {
     const problem = problemOfError(error)
@@ -110,6 +123,7 @@ export function addRoutes(server: FastifyInstance, routes: readonly ApiRoute[], 
 
 function addRoute(server: FastifyInstance, route: ApiRoute, { streams, downloads, audit }: Responders): void {
   const validation = new Validation(route)
+  const parseJson = jsonParserOf(server)
   server.route({
     method: route.method,
     url: `/api/v1${route.path}`,
@@ -117,13 +131,19 @@ function addRoute(server: FastifyInstance, route: ApiRoute, { streams, downloads
     ...(audit && auditHooks(route, audit)),
     ...(route.bodyBytesMax === undefined ? {} : { bodyLimit: route.bodyBytesMax }),
     exposeHeadRoute: 'handle' in route,
-    handler: async (request, reply) => {
-      const apiRequest = toApiRequest(request)
-      await validation.check(apiRequest)
-      if ('handle' in route) return await route.handle(apiRequest)
-      if ('download' in route) return await downloads.serve(reply, () => route.download(apiRequest))
-      await streams.serve(reply.raw, apiRequest.params.tenant ?? '', (sink) => route.stream(apiRequest, sink))
-      return reply.hijack()
+    handler: (request, reply) => {
+      const admitted = request.getDecorator<AdmittedRequest>('admitted')
+      const { holder, checkpoint } = admitted
+      return admitted.run('handle' in route && !route.concurrent, async () => {
+        if (typeof request.body === 'string') request.body = await parseJson(request, request.body)
+        const apiRequest = toApiRequest(request, admitted)
+        await validation.check(apiRequest)
+        if ('handle' in route) return await route.handle(apiRequest)
+        if ('download' in route)
+          return await downloads.serve(reply, holder, checkpoint, () => route.download(apiRequest))
+        await streams.serve(reply.raw, holder, (sink) => route.stream(apiRequest, sink))
+        return reply.hijack()
+      })
     },
   })
 }
@@ -144,40 +164,43 @@ function takeParamsFromQuery(request: FastifyRequest): void {
   }
 }
 
-function toApiRequest(request: FastifyRequest): ApiRequest {
+function toApiRequest(request: FastifyRequest, { holder, grant, checkpoint }: AdmittedRequest): ApiRequest {
   return {
     params: request.params as ApiRequest['params'],
     query: request.query as ApiRequest['query'],
     body: request.body ?? null,
     caller: request.getDecorator<ApiCaller>('caller'),
+    holder,
+    grant,
+    checkpoint,
   }
 }
 
-/** Accepts only JSON bodies. Web pages can send other content types cross-origin without a CORS preflight. */
+/**
+ * Accepts only JSON bodies. Web pages can send other content types cross-origin without a CORS preflight. A body stays
+ * text until its request's turn, because parsing takes time.
+ */
 function readBodies(server: FastifyInstance): void {
-  const parse = server.getDefaultJsonParser('error', 'error')
   server.removeAllContentTypeParsers()
-  server.addContentTypeParser('application/json', { parseAs: 'string' }, (request, body, done) => {
-    // Accept an empty body, because many clients set the content type even when they send none.
-    if (body === '') done(null, null)
-    else void parse(request, body as string, done)
-  })
+  // Accept an empty body, because many clients set the content type even when they send none.
+  server.addContentTypeParser('application/json', { parseAs: 'string' }, (_request, body, done) =>
+    done(null, body || null),
+  )
 }
 
-/** Limits the total size of request bodies in progress, so that concurrent large requests cannot exhaust memory. */
-function boundBodies(server: FastifyInstance): void {
-  let waitingBytes = 0
-  server.addHook('onRequest', async ({ headers, routeOptions: { bodyLimit = BODY_BYTES_MAX } }, reply) => {
-    const unknown = headers['transfer-encoding'] === undefined ? 0 : bodyLimit
-    const bytes = Math.min(Number(headers['content-length'] ?? unknown), bodyLimit)
-    if (waitingBytes + bytes > BODIES_BYTES_MAX) {
-      throw new BrokerError('OVERLOADED', 'Too many large requests are in progress: retry later')
-    }
-    waitingBytes += bytes
-    reply.raw.once('close', () => {
-      waitingBytes -= bytes
+function jsonParserOf(server: FastifyInstance): (request: FastifyRequest, text: string) => Promise<unknown> {
+  const parse = server.getDefaultJsonParser('error', 'error')
+  return (request, text) =>
+    new Promise((resolve, reject) => {
+      checkJsonShape(text)
+      void parse(request, text, (error, body) => (error === null ? resolve(body) : reject(error)))
     })
-  })
+}
+
+/** Returns the most bytes that the request's body can occupy. */
+function bodyBytesOf({ headers, routeOptions: { bodyLimit = BODY_BYTES_MAX } }: FastifyRequest): number {
+  const unknown = headers['transfer-encoding'] === undefined ? 0 : bodyLimit
+  return Math.min(Number(headers['content-length'] ?? unknown), bodyLimit)
 }
 
 function sendProblem(reply: FastifyReply, problem: Problem): FastifyReply {

@@ -1,7 +1,6 @@
 import type { ServerResponse } from 'node:http'
 import type { Clock } from '../base/clock.ts'
-import { BrokerError } from '../base/errors.ts'
-import { chooseOwnerToEvict } from '../base/fair-eviction.ts'
+import { FairPool, type Holder } from '../base/fair-pool.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 
 /** Sends server-sent events to one HTTP client. */
@@ -51,6 +50,12 @@ const HEAD = {
 export class Streams implements MetricSource {
   readonly #clock: Clock
   readonly #open = new Set<Stream>()
+  readonly #pool = new FairPool({
+    capacity: STREAMS_MAX,
+    reserve: STREAMS_MAX / 8,
+    preemptible: true,
+    refusal: `Cannot open an event stream: this node already has ${STREAMS_MAX} open or reserved; close one or use another node`,
+  })
   #stopTimer: () => void = () => {}
   #dropped = 0
 
@@ -61,23 +66,22 @@ export class Streams implements MetricSource {
   /**
    * Opens a stream of server-sent events. Resolves once it is open or the client has disconnected, and rejects if
    * `begin` throws.
-   * @param owner the stream's tenant. If too many streams are open, one of the tenant with the most streams is closed.
    */
-  async serve(response: ServerResponse, owner: string, begin: Begin): Promise<void> {
-    if (this.#open.size >= STREAMS_MAX && !this.#evictFor(owner)) {
-      throw new BrokerError(
-        'OVERLOADED',
-        `Cannot open an event stream: this node already has ${STREAMS_MAX} open; close one or use another node`,
-      )
-    }
-    const stream = new Stream(response, owner, () => this.#dropped++)
+  async serve(response: ServerResponse, holder: Holder, begin: Begin): Promise<void> {
+    if (response.closed) return
+    const stream = new Stream(response, () => this.#dropped++)
+    const share = this.#pool.take(holder, 1, () => stream.cut())
     if (this.#open.size === 0) this.#scheduleHeartbeat()
     this.#open.add(stream)
-    response.once('close', () => this.#remove(stream))
+    const remove = () => {
+      share.release()
+      if (this.#open.delete(stream) && this.#open.size === 0) this.#stopTimer()
+    }
+    response.once('close', remove)
     try {
       await stream.begin(begin)
     } catch (error) {
-      this.#remove(stream)
+      remove()
       throw error
     }
   }
@@ -98,24 +102,6 @@ export class Streams implements MetricSource {
     sink.counter('flockmq_api_stream_events_dropped_total', help, this.#dropped)
   }
 
-  #evictFor(owner: string): boolean {
-    const open = [...this.#open]
-    const most = chooseOwnerToEvict(
-      open.map((stream) => stream.owner),
-      owner,
-    )
-    const latest = open.findLast((stream) => stream.owner === most)
-    if (latest === undefined) return false
-    this.#remove(latest)
-    latest.cut()
-    return true
-  }
-
-  #remove(stream: Stream): void {
-    this.#open.delete(stream)
-    if (this.#open.size === 0) this.#stopTimer()
-  }
-
   #scheduleHeartbeat(): void {
     this.#stopTimer = this.#clock.after(HEARTBEAT_MS, () => {
       for (const stream of this.#open) stream.beat()
@@ -125,14 +111,12 @@ export class Streams implements MetricSource {
 }
 
 class Stream implements EventSink {
-  readonly owner: string
   readonly #response: ServerResponse
   readonly #onDrop: () => void
   #dropped = 0
   #unread = 0
 
-  constructor(response: ServerResponse, owner: string, onDrop: () => void) {
-    this.owner = owner
+  constructor(response: ServerResponse, onDrop: () => void) {
     this.#response = response
     this.#onDrop = onDrop
   }

@@ -31,6 +31,7 @@ export function publishRoutes(
       method: 'POST',
       path: '/tenants/:tenant/publish',
       audited: false,
+      concurrent: true,
       bodyBytesMax,
       summary: 'Publish a message. At QoS 1 and 2, the response is sent once the message is persisted.',
       body: MESSAGE,
@@ -42,6 +43,7 @@ export function publishRoutes(
       method: 'POST',
       path: '/tenants/:tenant/publish/batch',
       audited: false,
+      concurrent: true,
       bodyBytesMax,
       summary: 'Publish up to 1,000 messages in order and return a result for each.',
       body: {

@@ -153,10 +153,15 @@ function bulkRoutes(users: UserAdmin): ApiRoute[] {
       handle: async (request) => {
         const { params, query, body } = request
         const { readUpload } = await import('../../admin/users/files/upload.ts')
-        const inputs = await readUpload((body as Buffer | null) ?? Buffer.alloc(0), params.tenant!, {
-          ...(query as ReadOptions),
-          ignoreUnknown: query.ignoreUnknown === 'true',
-        })
+        const inputs = await readUpload(
+          (body as Buffer | null) ?? Buffer.alloc(0),
+          params.tenant!,
+          {
+            ...(query as ReadOptions),
+            ignoreUnknown: query.ignoreUnknown === 'true',
+          },
+          request.checkpoint,
+        )
         return await users.import(params.tenant!, inputs, importOf(request))
       },
     },

@@ -1,0 +1,177 @@
+import type { IncomingMessage, ServerResponse } from 'node:http'
+import type { Clock } from '../base/clock.ts'
+import { BrokerError } from '../base/errors.ts'
+import { FairPool, type Holder, type Share } from '../base/fair-pool.ts'
+import type { Grant } from './auth.ts'
+import { HttpError } from './problems.ts'
+import { SLICE_MS, Turns } from './turns.ts'
+
+const REQUESTS_MAX = 4_096
+/** Maximum total size of the bodies of all requests in progress. */
+const BODIES_BYTES_MAX = 64 * 1024 * 1024
+/** A body up to this size, such as that of a ban, is covered by its request's slot. */
+const SMALL_BODY_BYTES = 512
+/**
+ * Maximum requests of one tenant that run or send their response at a time. This bounds its unread responses, and its
+ * use of everything that handlers call, such as RPCs to other nodes.
+ */
+const TENANT_RUNNING_MAX = 16
+/** After its token is revoked, a client has this long to read a response that is already complete. */
+const LINGER_MS = 5_000
+
+/** Admission control for authenticated requests: divides request slots, body bytes and processing time. */
+export class Admission {
+  readonly clock: Clock
+  readonly turns: Turns
+  readonly #requests = new FairPool({
+    capacity: REQUESTS_MAX,
+    reserve: REQUESTS_MAX / 4,
+    refusal: 'Too many requests are in progress: retry later',
+  })
+  readonly #bodies = new FairPool({
+    capacity: BODIES_BYTES_MAX,
+    reserve: BODIES_BYTES_MAX / 4,
+    refusal: 'Too many large requests are in progress: retry later',
+  })
+  /** By tenant: the number of running requests, and the callbacks that start the waiting ones, oldest first. */
+  readonly #lanes = new Map<string, { running: number; waiting: Set<() => void> }>()
+
+  constructor(clock: Clock) {
+    this.clock = clock
+    this.turns = new Turns(clock)
+  }
+
+  /** Admits a request whose body may have up to `bodyBytes`, or throws OVERLOADED. */
+  admit(response: ServerResponse, holder: Holder, grant: Grant, bodyBytes: number): AdmittedRequest {
+    const request = new AdmittedRequest(this, response, holder, grant)
+    request.hold(this.#requests.take(holder))
+    if (bodyBytes > SMALL_BODY_BYTES) request.hold(this.#bodies.take(holder, bodyBytes))
+    return request
+  }
+
+  /** Calls `start` once the tenant may run another request. Returns a function that frees the place, or stops waiting. */
+  enterLane(tenant: string, start: () => void): () => void {
+    const lane = this.#lanes.get(tenant) ?? { running: 0, waiting: new Set<() => void>() }
+    this.#lanes.set(tenant, lane)
+    if (lane.running < TENANT_RUNNING_MAX) {
+      lane.running++
+      start()
+    } else lane.waiting.add(start)
+    return () => {
+      if (lane.waiting.delete(start)) return
+      const [next] = lane.waiting
+      if (next !== undefined) {
+        lane.waiting.delete(next)
+        next()
+      } else if (--lane.running === 0) this.#lanes.delete(tenant)
+    }
+  }
+}
+
+/**
+ * One request from its headers on. It keeps its shares until its response has closed and its handler has returned, so
+ * that a client cannot exceed a limit by disconnecting.
+ */
+export class AdmittedRequest {
+  readonly holder: Holder
+  readonly grant: Grant
+  readonly #admission: Admission
+  readonly #response: ServerResponse<IncomingMessage>
+  readonly #shares: Share[] = []
+  readonly #cleanups: (() => void)[] = []
+  #isHandling = false
+  #isClosed = false
+  /** Why the request must not continue. */
+  #failure: Error | null = null
+  #stopWaiting: (() => void) | null = null
+  #turnEndMs = 0
+
+  constructor(admission: Admission, response: ServerResponse, holder: Holder, grant: Grant) {
+    this.holder = holder
+    this.grant = grant
+    this.#admission = admission
+    this.#response = response
+    this.#cleanups.push(grant.watch(() => this.#onRevoked()))
+    response.once('close', () => {
+      this.#isClosed = true
+      // A change is carried out even if its client does not wait for the response.
+      if (this.#isRead) this.#fail(new BrokerError('CANCELLED', 'Request cancelled: the client disconnected'))
+      this.#releaseIfDone()
+    })
+  }
+
+  /** Keeps a share until the request ends. It can be evicted until the handler starts. */
+  hold(share: Share): void {
+    share.evict = (error) => this.#fail(error)
+    this.#shares.push(share)
+  }
+
+  /**
+   * Runs the request's handler in its holder's turn, if its token is still valid.
+   * @param usesLane whether the request counts towards its tenant's running requests
+   */
+  async run<Result>(usesLane: boolean, handler: () => Promise<Result>): Promise<Result> {
+    if (this.#isClosed) throw new BrokerError('CANCELLED', 'Request cancelled: the client disconnected')
+    this.#isHandling = true
+    try {
+      if (usesLane && !this.holder.isOperator && this.#failure === null) {
+        await new Promise<void>((resolve) => {
+          this.#stopWaiting = resolve
+          this.#cleanups.push(this.#admission.enterLane(this.holder.key, resolve))
+        })
+      }
+      await this.#takeTurn(!this.holder.isOperator)
+      for (const share of this.#shares) share.evict = null
+      return await handler()
+    } finally {
+      this.#isHandling = false
+      this.#releaseIfDone()
+    }
+  }
+
+  /** See `ApiRequest.checkpoint`. */
+  readonly checkpoint = async (): Promise<void> => {
+    if (this.#failure !== null) throw this.#failure
+    if (this.#admission.clock.monotonic() >= this.#turnEndMs) await this.#takeTurn(true)
+  }
+
+  get #isRead(): boolean {
+    return this.#response.req.method === 'GET'
+  }
+
+  async #takeTurn(waits: boolean): Promise<void> {
+    if (waits && this.#failure === null) await this.#admission.turns.next(this.holder.key)
+    if (this.#failure !== null) throw this.#failure
+    if (!this.grant.isValid()) throw revoked()
+    this.#turnEndMs = this.#admission.clock.monotonic() + SLICE_MS
+  }
+
+  /**
+   * A read is aborted. A change stops at its next checkpoint, and otherwise responds with its result, so that a caller
+   * can delete its own token.
+   */
+  #onRevoked(): void {
+    const response = this.#response
+    this.#fail(revoked())
+    if (response.writableEnded) this.#cleanups.push(this.#admission.clock.after(LINGER_MS, () => response.destroy()))
+    else if (this.#isRead) response.destroy()
+  }
+
+  #fail(error: Error): void {
+    this.#failure ??= error
+    this.#stopWaiting?.()
+    // If the body is still arriving, the error makes Fastify stop reading it, respond, and close the connection.
+    const { req } = this.#response
+    if (!req.complete && req.listenerCount('error') > 0) req.emit('error', error)
+  }
+
+  #releaseIfDone(): void {
+    if (this.#isHandling || !this.#isClosed) return
+    for (const share of this.#shares) share.release()
+    for (const cleanup of this.#cleanups.splice(0)) cleanup()
+  }
+}
+
+function revoked(): HttpError {
+  return new HttpError('TOKEN_NEEDED', 'Invalid token: it was deleted, changed or expired during the request')
+}

@@ -1,0 +1,74 @@
+import type { IncomingMessage, Server, ServerResponse } from 'node:http'
+import type { Socket } from 'node:net'
+import { FairPool, type Holder, type Share } from '../base/fair-pool.ts'
+import { UnauthenticatedConnections } from '../rpc/grpc/unauthenticated-connections.ts'
+
+const CONNECTIONS_MAX = 8_192
+const UNAUTHENTICATED_MAX = 4_096
+/** Maximum pipelined requests that wait on one connection. One more closes the connection. */
+const PIPELINED_MAX = 128
+
+interface Connection {
+  key: string | null
+  share: Share | null
+  pipelined: number
+}
+
+/** Limits the HTTP server's connections. Each is charged to the holder of its latest authenticated request. */
+export class Connections {
+  readonly #unauthenticated = new UnauthenticatedConnections(UNAUTHENTICATED_MAX)
+  readonly #pool = new FairPool({
+    capacity: CONNECTIONS_MAX,
+    reserve: CONNECTIONS_MAX / 8,
+    preemptible: true,
+    refusal: 'Too many API connections are open on this node: reuse or close some',
+  })
+  readonly #open = new WeakMap<Socket, Connection>()
+
+  constructor(server: Server) {
+    server.on('connection', (socket: Socket) => {
+      const peer = peerOf(socket)
+      socket.once('close', () => this.#unauthenticated.remove(peer))
+      this.#unauthenticated.add(peer, socket)
+    })
+  }
+
+  /**
+   * Resolves when the requests before this one on its connection have ended. A pipelined request must take nothing
+   * until then: if the connection closes first, Node emits no `close` event on which to release it.
+   */
+  waitForEarlier({ socket }: IncomingMessage, response: ServerResponse): Promise<void> {
+    const connection = this.#connectionOf(socket)
+    if (++connection.pipelined > PIPELINED_MAX) socket.destroy()
+    return new Promise((resolve) => {
+      response.once('socket', () => {
+        connection.pipelined--
+        resolve()
+      })
+    })
+  }
+
+  /** Charges the connection to `holder`, or throws OVERLOADED. */
+  charge(socket: Socket, holder: Holder): void {
+    const connection = this.#connectionOf(socket)
+    if (connection.key === holder.key) return
+    const share = this.#pool.take(holder, 1, () => socket.destroy())
+    if (connection.share === null) this.#unauthenticated.remove(peerOf(socket))
+    connection.share?.release()
+    connection.share = share
+    connection.key = holder.key
+  }
+
+  #connectionOf(socket: Socket): Connection {
+    const known = this.#open.get(socket)
+    if (known !== undefined) return known
+    const connection: Connection = { key: null, share: null, pipelined: 0 }
+    this.#open.set(socket, connection)
+    socket.once('close', () => connection.share?.release())
+    return connection
+  }
+}
+
+function peerOf({ remoteAddress, remotePort }: Socket): string {
+  return `${remoteAddress}:${remotePort}`
+}
