@@ -1,8 +1,8 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
+import type { Grant } from '../base/api-access.ts'
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import { FairPool, type Holder, type Share } from '../base/fair-pool.ts'
-import type { Grant } from './auth.ts'
 import { HttpError } from './problems.ts'
 import { SLICE_MS, Turns } from './turns.ts'
 

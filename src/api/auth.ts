@@ -4,6 +4,7 @@ import {
   type ApiToken,
   bearerTokenOf,
   checkRole,
+  type Grant,
   type StoredTokens,
   storedTokenOf,
 } from '../base/api-access.ts'
@@ -24,14 +25,6 @@ export interface RequestCredentials {
   authorization: string | undefined
   host: string | undefined
   origin: string | undefined
-}
-
-/** The access that a request's token gave when its headers arrived. */
-export interface Grant {
-  /** False once the token is deleted, has expired or was changed, or if a request without a token would now need one. */
-  isValid(): boolean
-  /** Calls `onRevoked` within a second after the grant becomes invalid. Returns a function that stops watching. */
-  watch(onRevoked: () => void): () => void
 }
 
 /** Authenticates API requests by their bearer token. */

@@ -1,6 +1,5 @@
-import type { ApiCaller, ApiRole } from '../base/api-access.ts'
+import type { ApiCaller, ApiRole, Grant } from '../base/api-access.ts'
 import type { Holder } from '../base/fair-pool.ts'
-import type { Grant } from './auth.ts'
 import type { EventSink } from './sse.ts'
 
 export { API_ROLES, type ApiCaller, type ApiRole } from '../base/api-access.ts'

@@ -22,6 +22,14 @@ export interface ApiToken extends ApiCaller {
   token: string
 }
 
+/** The access that a request's token gave when its headers arrived. */
+export interface Grant {
+  /** False once the token is deleted, has expired or was changed, or if a request without a token would now need one. */
+  isValid(): boolean
+  /** Calls `onRevoked` within a second after the grant becomes invalid. Returns a function that stops watching. */
+  watch(onRevoked: () => void): () => void
+}
+
 /** The prefix of every API token that is stored in the cluster. */
 export const STORED_TOKEN_PREFIX = 'fmq_'
 
