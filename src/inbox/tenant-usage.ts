@@ -5,7 +5,7 @@ import type { Cursor } from '../kv/engine/engine.ts'
 import type { Reader } from '../kv/range/coprocessor.ts'
 import type { InboxUsage, InboxUsageByTenant } from './contract.ts'
 import { decodeGroup } from './store/group-record.ts'
-import { decodeQueueState, decodeSession } from './store/records.ts'
+import { countSession, decodeQueueState, decodeSession } from './store/records.ts'
 import { skipInbox } from './store/scan.ts'
 import {
   GROUP_MARK,
@@ -226,9 +226,8 @@ export class InboxUsageScan {
     // Read the session's counts from its first two keys, which hold the session record and the state of its queue.
     if (isAt(KIND_SESSION)) {
       const session = decodeSession(cursor.value)
-      stored.sessions++
+      countSession(stored, session, 1)
       stored.subscriptions += session.filters
-      if (session.attached) stored.attached++
       this.#more = cursor.next()
     }
     if (this.#more && isAt(KIND_QUEUE_STATE)) {

@@ -31,6 +31,22 @@ test('an inbox at the start of its range is counted too', async () => {
   expect(after.inbox.stats(new Set())).toMatchObject({ sessions: 0, queuedMessages: 0 })
 })
 
+test('a clean session with a will is not counted as a persistent session', async () => {
+  const before = new World(lastingEngine()).start()
+  const counts = ({ inbox }: World) => [inbox.stats().sessions, inbox.stats().attached]
+  const clean = await before.owner('clean', { expirySeconds: 0, will: will('gone') })
+  await before.owner('other', { node: 'n2', expirySeconds: 0, will: will('gone') })
+  await before.owner('kept', { node: 'n2', expirySeconds: 60 })
+  await before.detach(await before.owner('changed', { expirySeconds: 60 }))
+  expect(counts(before)).toEqual([2, 1])
+  await before.owner('changed', { node: 'n2', expirySeconds: 0, cleanStart: false })
+  await before.detach(clean)
+  expect(counts(before)).toEqual([1, 1])
+  const after = await before.restart()
+  await after.settle()
+  expect(counts(after)).toEqual([1, 1])
+})
+
 test('the sessions of the old process are detached: they expire and their wills fire', async () => {
   const before = new World(lastingEngine()).start()
   for (const name of ['a', 'm', 'z']) await before.owner(name, { expirySeconds: 10, will: will(name, 5) })

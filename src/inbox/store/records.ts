@@ -55,6 +55,16 @@ export function sessionEndMs(session: Pick<Session, 'attached' | 'expirySeconds'
   return session.detachedAtMs + session.expirySeconds * 1_000
 }
 
+/**
+ * Adds a session to the counts of persistent sessions, or subtracts it. A session that ends with its connection is
+ * stored only for its will, and does not count.
+ */
+export function countSession(counts: { sessions: number; attached: number }, session: Session, sign: 1 | -1): void {
+  if (session.expirySeconds === 0) return
+  counts.sessions += sign
+  if (session.attached) counts.attached += sign
+}
+
 export function encodeSession(session: Session): Buffer {
   const writer = new BinaryWriter()
   writer.u8(VERSION)

@@ -13,6 +13,7 @@ import { assignAll } from './group-assign.ts'
 import { assignedTo, assignmentsOf, type GroupContext, publisherIn, putReturned } from './group-entries.ts'
 import { decodeEntry, isReleased, packetIdOf, qosOf, SEQUENCES_MAX } from './queue-entry-codec.ts'
 import {
+  countSession,
   decodeRestoreMark,
   encodeSubscription,
   type QueueState,
@@ -127,6 +128,7 @@ function openSession(txn: InboxTxn, inbox: InboxState, command: RestoreCommand):
   const client = { user, address, protocol, expirySeconds, detachedAtMs, filtersMax: limits.filtersMax }
   const session = { ...create(txn, inbox, limits), ...client }
   inbox.session.set(session)
+  countSession(txn.count, session, 1)
   armExpiry(txn, inbox, session)
   if (given.receivedPacketIds.length > 0) {
     const numbers = numbersOf(inbox, session.incarnation)

@@ -10,7 +10,14 @@ import type {
   Response,
 } from './command.ts'
 import { admit, isFenced } from './fencing.ts'
-import { decodeSubscription, newQueueState, type Session, sessionEndMs, toQueueLimits } from './records.ts'
+import {
+  countSession,
+  decodeSubscription,
+  newQueueState,
+  type Session,
+  sessionEndMs,
+  toQueueLimits,
+} from './records.ts'
 import { after, PART_FILTER, partStart, partsBounds, textOf } from './schema.ts'
 import { arm, disarm, isHere, nextIncarnation } from './timers.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
@@ -118,7 +125,6 @@ function replace(
 export function create(txn: InboxTxn, inbox: InboxState, limits: InboxLimits): Session {
   const incarnation = nextIncarnation(txn)
   inbox.queue.set(newQueueState(incarnation, toQueueLimits(limits)))
-  txn.count.sessions++
   return {
     incarnation,
     connection: '',
@@ -138,7 +144,7 @@ export function create(txn: InboxTxn, inbox: InboxState, limits: InboxLimits): S
 }
 
 function setOwner(txn: InboxTxn, inbox: InboxState, session: Session, command: AttachCommand): void {
-  if (!session.attached) txn.count.attached++
+  countSession(txn.count, session, -1)
   session.connection = command.connection
   session.attached = true
   session.attachment++
@@ -150,6 +156,7 @@ function setOwner(txn: InboxTxn, inbox: InboxState, session: Session, command: A
   session.expirySeconds = command.expirySeconds
   session.detachedAtMs = 0
   session.filtersMax = command.limits.filtersMax
+  countSession(txn.count, session, 1)
   inbox.session.set(session)
   const queue = inbox.queue.get()!
   queue.attached = true
@@ -206,9 +213,11 @@ export function detachSession(
   session: Session,
   options: Pick<DetachCommand, 'expirySeconds' | 'sentUpTo'> & { moment: WillMoment },
 ): void {
+  countSession(txn.count, session, -1)
   release(txn, inbox, session, options.sentUpTo)
   txn.effects.push({ type: 'freed', name: inbox.name })
   if (options.expirySeconds !== null) session.expirySeconds = options.expirySeconds
+  countSession(txn.count, session, 1)
   const { expirySeconds, incarnation } = session
   settleWill(txn, inbox, incarnation, { moment: options.moment, expirySeconds, cleanStart: false })
   if (expirySeconds === 0) endSession(txn, inbox, session, 'expired', subscriptionsOf(txn, inbox, session))
@@ -225,7 +234,6 @@ function release(txn: InboxTxn, inbox: InboxState, session: Session, sentUpTo: n
   session.attached = false
   session.detachedAtMs = txn.nowMs
   inbox.session.set(session)
-  txn.count.attached--
   const queue = inbox.queue.get()!
   queue.attached = false
   // `sentUpTo` is the sequence number of the last queued message that the client may have received. It must never
@@ -310,9 +318,8 @@ export function endSession(
   }
   inbox.session.set(null)
   inbox.deleteQueue()
-  txn.count.sessions--
+  countSession(txn.count, session, -1)
   txn.count.subscriptions -= session.filters
-  if (session.attached) txn.count.attached--
   txn.count.messages -= queue.messages
   txn.count.bytes -= queue.bytes
   txn.effects.push({ type: 'ended', key, name, incarnation, reason, subscriptions, messages: queue.messages })

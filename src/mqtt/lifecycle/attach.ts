@@ -259,14 +259,15 @@ async function attachSession(
   }
   // Count the new persistent session against the tenant's quota now, because many clients may connect before the
   // session store reports the new count.
-  persistentSessions.claim(1)
+  const claimed = agreement.expirySeconds > 0 ? 1 : 0
+  persistentSessions.claim(claimed)
   const closed = new AbortController()
   client.abortOnClose(closed)
   const waitedMs = services.clock.monotonic() - startedMs
   const attached: Attached = await services.inbox.attach({ left: closed.signal, waitedMs, ...request })
   client.abortOnClose(null)
   if (attached.willPending) willPending()
-  if (attached.sessionPresent) persistentSessions.claim(-1)
+  if (attached.sessionPresent) persistentSessions.claim(-claimed)
   if (attached.ended !== null) {
     services.events.report('session.stopped', key.tenant, key.inbox, 0, { reason: 'clean-start' })
     void services.routes.removeEnded(key, attached.ended.incarnation, attached.ended.subscriptions)
