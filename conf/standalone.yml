@@ -247,6 +247,9 @@ api:
     #   role: read
     #   # Restricts the token to this tenant. If unset: all tenants and the cluster-wide routes.
     #   tenant:
+  # Maximum number of stored users per tenant. Every node keeps all users on its disk. (an integer from 1 to
+  # 1000000000)
+  #usersPerTenantMax: 5000000
   # Serves HTTPS instead of HTTP. Changed files are reloaded without a restart.
   tls:
     # PEM file: certificate chain. If unset: HTTP.

@@ -39,6 +39,14 @@ export const API_OPTIONS = {
       },
     },
   },
+  usersPerTenantMax: {
+    type: 'integer',
+    default: 5_000_000,
+    min: 1,
+    max: 1_000_000_000,
+    unit: 'count',
+    sentence: 'Maximum number of stored users per tenant. Every node keeps all users on its disk.',
+  },
   tls: {
     type: 'group',
     reload: 'if-set',

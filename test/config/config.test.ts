@@ -67,6 +67,7 @@ test('without any input, every option has its default', () => {
     port: 8091,
     token: null,
     tokens: {},
+    usersPerTenantMax: 5_000_000,
     tls: { cert: null, key: null },
   })
   expect(config.log).toEqual({ level: 'info', format: 'pretty' })
@@ -203,7 +204,7 @@ const mistakes: [string, Given, string][] = [
   [
     'a wrong key',
     { yaml: 'api:\n  prot: 1' },
-    'api.prot (my.yml:2): unknown key; did you mean api.port? (keys of api: host, port, token, tokens, tls)',
+    'api.prot (my.yml:2): unknown key; did you mean api.port? (keys of api: host, port, token, tokens, usersPerTenantMax, tls)',
   ],
   [
     'a wrong group',
@@ -235,7 +236,7 @@ const mistakes: [string, Given, string][] = [
   [
     'a value for a group',
     { set: ['api=1'] },
-    'api (--set): is a section, not a value (keys of api: host, port, token, tokens, tls)',
+    'api (--set): is a section, not a value (keys of api: host, port, token, tokens, usersPerTenantMax, tls)',
   ],
   [
     'keys under a value',
@@ -245,7 +246,7 @@ const mistakes: [string, Given, string][] = [
   [
     'a value in the file for a group',
     { yaml: 'api: 5' },
-    'api (my.yml:1): must be a mapping with these keys: host, port, token, tokens, tls',
+    'api (my.yml:1): must be a mapping with these keys: host, port, token, tokens, usersPerTenantMax, tls',
   ],
   [
     'a list for a map',

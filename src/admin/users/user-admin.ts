@@ -43,8 +43,11 @@ export interface UserAdminOptions {
   clock: Clock
   /** Whether this node runs with `plugins.auth: builtin`. */
   active: boolean
+  /** Maximum number of users per tenant. Default 5,000,000. */
+  usersMax?: number
 }
 
+const USERS_MAX = 5_000_000
 /**
  * Maximum number of plaintext passwords in one API request that writes users, because each takes about 100 ms to hash.
  */
@@ -63,13 +66,15 @@ export class UserAdmin {
   readonly #records: RecordStore
   readonly #clock: Clock
   readonly #active: boolean
+  readonly #usersMax: number
   /**
    * Hashes the passwords of new or changed users. It runs one hash at a time, so that the other threads of libuv's pool
    * stay free for logins.
    */
   readonly #hashes: HashPool
 
-  constructor({ records, clock, active }: UserAdminOptions) {
+  constructor({ records, clock, active, usersMax = USERS_MAX }: UserAdminOptions) {
+    this.#usersMax = usersMax
     this.#records = records
     this.#clock = clock
     this.#active = active
@@ -96,7 +101,7 @@ export class UserAdmin {
 
   /** Sets the given fields of a user, and keeps the others. */
   async update(tenant: string, input: UserInput): Promise<UserInfo> {
-    await this.#validate(tenant, [input])
+    await this.#validate(tenant, [input], false)
     const hashed = await this.#hashed(tenant, input)
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       const stored = this.#require(tenant, input.name)
@@ -173,6 +178,7 @@ export class UserAdmin {
         writes.push({ ...write, expected: stored?.version ?? 0, input })
       }
       if (writes.length === 0) continue
+      this.#checkRoom(tenant, writes.filter(({ expected }) => expected === 0).length)
       const result = await this.#records.write(
         writes.map(({ input: _, ...write }) => write),
         { onConflict: 'skip' },
@@ -190,16 +196,19 @@ export class UserAdmin {
    * Validates users before they are written, and checks that their roles exist. Without that check, a misspelled role
    * would silently create a user with no access.
    */
-  async #validate(tenant: string, inputs: readonly UserInput[]): Promise<void> {
+  async #validate(tenant: string, inputs: readonly UserInput[], mayCreate = true): Promise<void> {
     const names = new Set<string>()
     const roles = new Set([DEFAULT_ROLE])
+    let added = 0
     await this.#records.sync()
+    const mayNotFit = mayCreate && this.#records.count('users', tenant) + inputs.length > this.#usersMax
     for (const batch of batchesOf(inputs)) {
       if (names.size > 0) await yieldToEventLoop()
       for (const input of batch) {
         validateUserInput(input)
         if (names.has(input.name)) throw new BrokerError('INVALID_ARGUMENT', `The user "${input.name}" is listed twice`)
         names.add(input.name)
+        if (mayNotFit && this.#records.get({ table: 'users', tenant, name: input.name }) === null) added++
         for (const name of input.roles ?? []) {
           if (!roles.has(name) && this.#records.get({ table: 'roles', tenant, name }) === null) {
             const problem = `there is no role "${name}" in tenant "${tenant}"; create it first`
@@ -209,6 +218,15 @@ export class UserAdmin {
         }
       }
     }
+    this.#checkRoom(tenant, added)
+  }
+
+  /** Requests that run at the same time can each exceed the limit by one batch. */
+  #checkRoom(tenant: string, added: number): void {
+    const count = this.#records.count('users', tenant)
+    if (added === 0 || count + added <= this.#usersMax) return
+    const limit = `the limit is ${this.#usersMax} (api.usersPerTenantMax)`
+    throw new BrokerError('QUOTA_EXCEEDED', `Cannot add ${added} to the ${count} users of tenant "${tenant}": ${limit}`)
   }
 
   async #hashed(tenant: string, { password, ...input }: UserInput): Promise<UserInput> {

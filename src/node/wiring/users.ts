@@ -9,6 +9,11 @@ import type { NodeParts } from './parts.ts'
 export function wireUsers({ config, cluster, ranges: { records }, clock }: NodeParts): ApiRoute[] {
   const tokens = new Tokens(records, clock)
   cluster.rpcAccess.useStoredTokens(tokens)
-  const users = new UserAdmin({ records, clock, active: config.plugins.auth === 'builtin' })
+  const users = new UserAdmin({
+    records,
+    clock,
+    active: config.plugins.auth === 'builtin',
+    usersMax: config.api.usersPerTenantMax,
+  })
   return userRoutes({ records, users, roles: new RoleAdmin(records), tokens })
 }

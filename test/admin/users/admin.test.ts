@@ -59,3 +59,20 @@ test("a token cannot exceed its creator's role or pass for a configured one", as
   await expect(tokens.create(request, { ...ANONYMOUS, role: 'operate' })).rejects.toThrow('requires the role "admin"')
   await expect(tokens.create({ ...request, name: 'api.token' }, ANONYMOUS)).rejects.toThrow('Invalid token name')
 })
+
+test('a tenant has a limit on users, which an import checks before it writes any', async () => {
+  const records = new MemoryRecords()
+  const users = new UserAdmin({ records, clock: new ManualClock(), active: true, usersMax: 3 })
+  const named = (...names: string[]) => names.map((name) => ({ name }))
+  await users.import('t', named('a', 'b'), SKIP)
+  for (const dryRun of [true, false]) {
+    await expect(users.import('t', named('a', 'c', 'd'), { ...SKIP, dryRun })).rejects.toThrow(
+      'Cannot add 2 to the 2 users of tenant "t": the limit is 3 (api.usersPerTenantMax)',
+    )
+  }
+  expect(await users.import('t', named('a', 'b', 'c'), SKIP)).toEqual({ created: 1, updated: 0, skipped: 2 })
+  await expect(users.create('t', { name: 'd' })).rejects.toMatchObject({ code: 'QUOTA_EXCEEDED' })
+  await users.update('t', { name: 'a', disabled: true })
+  await users.create('other', { name: 'd' })
+  expect(records.count('users')).toBe(4)
+})
