@@ -73,8 +73,32 @@ export function checkSource(path: string, text: string): string[] {
     ...checkImports(path, text),
     ...checkPurity(path, text),
     ...checkEnvironment(path, text),
+    ...checkWholeReads(path, text),
     ...checkText(path, text),
   ]
+}
+
+/** The code that reads only the system's files, or those that FlockMQ wrote or installed itself. */
+const OWN_FILES = [
+  'src/api/console.ts',
+  'src/auth/file-mount.ts',
+  'src/cluster/underlay/shell/state-file.ts',
+  'src/kv/engine/',
+  'src/loadgen/proc.ts',
+  'src/loadgen/fleet/resources.ts',
+  'src/node/data-dir/',
+  'src/node/fd-limit.ts',
+  'src/node/memory-limits.ts',
+  'src/node/version.ts',
+]
+
+/** Every other file or stream is read through `base/io/bounded-read.ts`, so that it has a limit. */
+function checkWholeReads(path: string, text: string): string[] {
+  if (OWN_FILES.some((start) => path.startsWith(start))) return []
+  const isUnbounded = /\breadFile(Sync)?\b[^}]*\} from 'node:fs|'node:stream\/consumers'/.test(
+    stripComments(text, false),
+  )
+  return isUnbounded ? [`${path}: reads a whole file or stream without a limit`] : []
 }
 
 /** Checks that imports go only to lower layers, and into a service only through its index.ts. */

@@ -74,6 +74,11 @@ describe('the source tree', () => {
   })
 })
 
+test('a read of a whole file without a limit is caught', () => {
+  const text = "import { open, readFile } from 'node:fs/promises'"
+  expect(checkSource('src/cli/x.ts', text)).toEqual(['src/cli/x.ts: reads a whole file or stream without a limit'])
+})
+
 describe('planted violations of the layer table are caught', () => {
   const cases: [string, string, string][] = [
     ['src/base/x.ts', "import { a } from '../kv/engine/engine.ts'", 'above base'],

@@ -1,7 +1,6 @@
-import { readFile } from 'node:fs/promises'
 import { BrokerError, errorMessage } from '../base/errors.ts'
 import type { TenantId } from '../base/ids.ts'
-import { decodeText, describeFileError } from '../base/io/text-file.ts'
+import { describeFileError, readListFile } from '../base/io/text-file.ts'
 import type { Logger } from '../base/logging.ts'
 import type { Message } from '../base/message.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
@@ -263,7 +262,7 @@ function isWrittenInPlace(before: string, now: string): boolean {
 
 async function readText(path: string): Promise<string> {
   try {
-    return decodeText(await readFile(path))
+    return await readListFile(path)
   } catch (cause) {
     const { code } = cause as NodeJS.ErrnoException
     const why = code === 'ENOENT' ? 'there is no such file; create it with "flockmq passwd"' : describeFileError(cause)

@@ -1,11 +1,11 @@
 import { randomBytes } from 'node:crypto'
-import { chmod, chown, open, readFile, realpath, rename, rm, stat } from 'node:fs/promises'
+import { chmod, chown, open, realpath, rename, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { type Document, isMap, isScalar, isSeq, parseDocument, type YAMLMap, type YAMLSeq } from 'yaml'
 import { BrokerError } from '../base/errors.ts'
 import { DEFAULT_TENANT } from '../base/ids.ts'
 import { syncDirectory } from '../base/io/sync-directory.ts'
-import { decodeText } from '../base/io/text-file.ts'
+import { readListFile } from '../base/io/text-file.ts'
 import { fingerprint } from './file-watch.ts'
 import { splitUserName } from './identity.ts'
 import { hashPassword, hashPasswordForMosquitto } from './password.ts'
@@ -54,7 +54,7 @@ export async function deleteUser(file: string, user: UserName): Promise<boolean>
 
 /** Lists the users in file order. */
 export async function listUsers(file: string): Promise<{ tenant: string; user: string; superuser: boolean }[]> {
-  const { users } = parseUsersFile(decodeText(await readFile(file)), file)
+  const { users } = parseUsersFile(await readListFile(file), file)
   return [...users.values()].map(({ tenant, name, superuser }) => ({ tenant, user: name, superuser }))
 }
 
@@ -142,7 +142,7 @@ async function editAlone(
 ): Promise<void> {
   for (let tries = 0; tries < TRIES_MAX; tries++) {
     const before = await fingerprint(target)
-    const text = before === 'missing' ? NEW_FILE : decodeText(await readFile(target))
+    const text = before === 'missing' ? NEW_FILE : await readListFile(target)
     const changed = await change(text)
     if (changed === text) return
     // Parse the edited text before saving it, so that a good users file is never replaced by one that the broker cannot

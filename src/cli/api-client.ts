@@ -1,6 +1,7 @@
 import type { IncomingMessage } from 'node:http'
-import { text as readText } from 'node:stream/consumers'
 import type { Problem } from '../api/problems.ts'
+import { readBounded } from '../base/io/bounded-read.ts'
+import { jsonSizeProblem } from '../base/io/heap-limits.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { openHttp } from './http.ts'
 import { type NodeFlags, type Target, targetOf } from './target.ts'
@@ -12,6 +13,8 @@ const HTTP_MS_MAX = 5_000
  * that the user sees the node's error. That error says which range failed and why, and whether the change was applied.
  */
 const RESPONSE_MS_MAX = 15_000
+/** Maximum size of a response that is read as a whole, and of one event of a stream. */
+export const RESPONSE_BYTES_MAX = 64 * 1024 * 1024
 
 /** Fetches a JSON document from the node. Status 503 is accepted, because /readyz returns it with a body. */
 export async function getJson(target: Target, path: string): Promise<unknown> {
@@ -92,6 +95,13 @@ function send({ api, token, cert }: Target, { path, method = 'GET', body }: Sent
   if (body !== undefined) headers['content-type'] = isBinary ? 'application/octet-stream' : 'application/json'
   const sent = body === undefined ? null : isBinary ? body : JSON.stringify(body)
   return openHttp(api + path, { method, headers, body: sent, signal, cert })
+}
+
+async function readText(response: IncomingMessage): Promise<string> {
+  const text = new TextDecoder().decode(await readBounded(response, RESPONSE_BYTES_MAX))
+  const problem = jsonSizeProblem(text)
+  if (problem !== null) throw new Error(problem)
+  return text
 }
 
 /** Parses JSON. Returns null if the text is not JSON. */

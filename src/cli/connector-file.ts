@@ -1,5 +1,6 @@
 /** Reads a connector's definition from a YAML or JSON file, or from standard input. */
 
+import { readBounded } from '../base/io/bounded-read.ts'
 import { decodeText, describeFileError, readTextFileSync } from '../base/io/text-file.ts'
 import { isMapping } from '../base/mapping.ts'
 import { type ConfigFile, parseConfigText } from '../config/config-file.ts'
@@ -64,12 +65,5 @@ function expand(value: unknown, path: string[], file: ConfigFile, environment: E
 
 async function readStdin(): Promise<string> {
   if (process.stdin.isTTY) throw new Error('it is a terminal; give a file, or pipe the definition in')
-  const chunks: Buffer[] = []
-  let bytes = 0
-  for await (const chunk of process.stdin) {
-    bytes += chunk.length
-    if (bytes > BYTES_MAX) throw new Error(`it is larger than ${BYTES_MAX} bytes`)
-    chunks.push(chunk)
-  }
-  return decodeText(Buffer.concat(chunks))
+  return decodeText(await readBounded(process.stdin, BYTES_MAX))
 }

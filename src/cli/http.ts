@@ -1,8 +1,8 @@
 import { X509Certificate } from 'node:crypto'
-import { readFileSync } from 'node:fs'
 import { type ClientRequest, type IncomingMessage, request } from 'node:http'
 import { request as requestOverTls } from 'node:https'
 import { type ConnectionOptions, checkServerIdentity } from 'node:tls'
+import { PEM_BYTES_MAX, readBoundedFileSync } from '../base/io/bounded-read.ts'
 
 export interface HttpRequest {
   method: string
@@ -43,7 +43,7 @@ function rawPath(url: string): string {
 
 function trustIn(path: string | null): ConnectionOptions {
   if (path === null) return {}
-  const ca = readFileSync(path)
+  const ca = readBoundedFileSync(path, PEM_BYTES_MAX)
   const { raw } = new X509Certificate(ca)
   return {
     ca,

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
-import { readFileSync } from 'node:fs'
 import { errorMessage } from '../base/errors.ts'
+import { PEM_BYTES_MAX, readBoundedFileSync } from '../base/io/bounded-read.ts'
 import type { QoS } from '../base/message.ts'
 import { isValidTopicName } from '../base/topic.ts'
 import { readSecretFile } from '../config/references.ts'
@@ -82,9 +82,9 @@ export function transportOf({ ca, cert, key, insecure }: AccessFlags, url: URL):
   return { tls, caSetting: '--ca' }
 }
 
-export function readFile(file: string): Buffer {
+export function readFile(file: string, bytesMax = PEM_BYTES_MAX): Buffer {
   try {
-    return readFileSync(file)
+    return readBoundedFileSync(file, bytesMax)
   } catch (error) {
     throw new CommandError(EXIT.usage, `Cannot read "${file}": ${errorMessage(error)}`, { cause: error })
   }

@@ -3,7 +3,7 @@ import type { Readable } from 'node:stream'
 import type { MessageInput, MessageOutput } from '../admin/messages/dto.ts'
 import { DEFAULT_TENANT } from '../base/ids.ts'
 import type { PublishResponse } from '../rpc/generated/mqtt.ts'
-import { apiRequestTo, openApiStream } from './api-client.ts'
+import { apiRequestTo, openApiStream, RESPONSE_BYTES_MAX } from './api-client.ts'
 import { tenantPath } from './common-options.ts'
 import { findTarget } from './default-ports.ts'
 import { CommandError, EXIT } from './exit.ts'
@@ -68,7 +68,12 @@ export async function* readOverApi(
 async function* eventsOf(input: Readable) {
   let rest = ''
   for await (const chunk of input.setEncoding('utf8')) {
-    const blocks = (rest + chunk).split('\n\n')
+    if (rest.length > RESPONSE_BYTES_MAX) {
+      throw new CommandError(EXIT.failed, `The node sent an event of more than ${RESPONSE_BYTES_MAX} bytes`)
+    }
+    rest += chunk
+    if (!chunk.includes('\n')) continue
+    const blocks = rest.split('\n\n')
     rest = blocks.pop()!
     for (const block of blocks) {
       const [, event, json] = /^event: (\S+)\ndata: (.*)$/s.exec(block) ?? []

@@ -1,6 +1,6 @@
-import { readFile } from 'node:fs/promises'
 import { createSecureContext } from 'node:tls'
 import { BrokerError, errorMessage } from '../base/errors.ts'
+import { PEM_BYTES_MAX, readBoundedFile } from '../base/io/bounded-read.ts'
 import type { OptionValues } from '../base/option.ts'
 import type { TLS_OPTIONS } from './options.ts'
 
@@ -20,7 +20,7 @@ export async function loadTls(options: OptionValues<typeof TLS_OPTIONS>): Promis
   for (const name of ['ca', 'cert', 'key'] as const) {
     const path = options[name]
     if (path === null) continue
-    const pem = await readFile(path).catch((error) => {
+    const pem = await readBoundedFile(path, PEM_BYTES_MAX).catch((error) => {
       throw new BrokerError('UNAVAILABLE', `Cannot read tls.${name}: ${errorMessage(error)}`)
     })
     if (!pem.includes('-----BEGIN ')) throw new BrokerError('UNAVAILABLE', `tls.${name} is not a PEM file: ${path}`)

@@ -1,12 +1,12 @@
 import { accessSync, constants, existsSync, readdirSync, statSync } from 'node:fs'
-import { open, readFile } from 'node:fs/promises'
+import { open } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { chooseAuth } from '../auth/factory.ts'
 import { parseAclFile, parseUsersFile } from '../auth/users-file.ts'
 import { systemClock } from '../base/clock.ts'
 import { errorMessage } from '../base/errors.ts'
 import { proxyFor } from '../base/io/http-proxy.ts'
-import { decodeText, describeFileError } from '../base/io/text-file.ts'
+import { describeFileError, readListFile } from '../base/io/text-file.ts'
 import { silentLogger } from '../base/logging.ts'
 import { outgoingUrls } from '../config/cross-validation.ts'
 import type { Config } from '../config/index.ts'
@@ -194,19 +194,15 @@ async function checkUsersAndAcl({ path, acl }: Config['plugins']['authFile'], lo
   const users = await checkReadable({ 'plugins.authFile.path': path })
   const rules = await checkReadable({ 'plugins.authFile.acl': acl })
   if (users.length === 0 && path !== null) {
-    users.push(...(await attempt('plugins.authFile.path', async () => parseUsersFile(await readText(path), path))))
+    users.push(...(await attempt('plugins.authFile.path', async () => parseUsersFile(await readListFile(path), path))))
   }
   if (rules.length === 0 && acl !== null) {
-    rules.push(...(await attempt('plugins.authFile.acl', async () => parseAclFile(await readText(acl), acl))))
+    rules.push(...(await attempt('plugins.authFile.acl', async () => parseAclFile(await readListFile(acl), acl))))
   }
   if (users.length + rules.length > 0 || path === null || acl === null) return [...users, ...rules]
   // The users file and the ACL file are each valid. Now load the file authentication plugin, which also checks that
   // they are consistent with each other.
   return await attempt('plugins.authFile', load)
-}
-
-async function readText(path: string): Promise<string> {
-  return decodeText(await readFile(path))
 }
 
 /**

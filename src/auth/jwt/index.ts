@@ -18,7 +18,7 @@ import { refused } from '../identity.ts'
 import { readIdentity } from './claims.ts'
 import { RemoteKeys } from './jwks.ts'
 import { SigningKeys, signedBy } from './key-revocation.ts'
-import { FileKeys, type Key, type KeySource, secretKey } from './keys.ts'
+import { FileKeys, KEY_SET_BYTES_MAX, type Key, type KeySource, secretKey } from './keys.ts'
 import type { JwtOptions } from './options.ts'
 
 export interface JwtContext {
@@ -39,7 +39,6 @@ interface Verified {
  * Timeout for fetching the JWT key set. It is shorter than the default timeout for plugin calls; see `node/plugins.ts`.
  */
 const FETCH_MS_MAX = 3_000
-const KEY_SET_BYTES_MAX = 1024 * 1024
 
 /**
  * Implements `auth: jwt`. Clients present a signed token (RFC 7519) with their identity, permissions and expiry time.

@@ -1,13 +1,16 @@
 import { createPublicKey, type JsonWebKey } from 'node:crypto'
-import { readFile } from 'node:fs/promises'
 import { type CryptoKey, createLocalJWKSet, errors, type JSONWebKeySet, type JWTHeaderParameters } from 'jose'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
+import { readBoundedFile } from '../../base/io/bounded-read.ts'
 import { decodeText } from '../../base/io/text-file.ts'
 import type { Logger } from '../../base/logging.ts'
 import { warnAboutFileMounts } from '../file-mount.ts'
 import { FileWatch, fingerprint } from '../file-watch.ts'
 import type { SigningKeys } from './key-revocation.ts'
+
+/** Maximum size of a key file, and of the reply of a JWKS endpoint. */
+export const KEY_SET_BYTES_MAX = 1024 * 1024
 
 export type Key = CryptoKey | Uint8Array
 
@@ -113,7 +116,7 @@ export class FileKeys implements KeySource {
   async #read(): Promise<void> {
     this.#lastRead = await fingerprint(this.#path)
     try {
-      this.#keys = parseKeys(decodeText(await readFile(this.#path)))
+      this.#keys = parseKeys(decodeText(await readBoundedFile(this.#path, KEY_SET_BYTES_MAX)))
     } catch (cause) {
       const why = errorMessage(cause)
       throw new BrokerError('CONFIG_INVALID', `Cannot read keys from "${this.#path}": ${why}`, { cause })

@@ -1,6 +1,5 @@
-import { closeSync, openSync, readSync } from 'node:fs'
-
-const CHUNK_BYTES = 64 * 1024
+import { readBoundedFile, readBoundedFileSync } from './bounded-read.ts'
+import { type ParseLimits, parseLimits, RAISE_HEAP } from './heap-limits.ts'
 
 /**
  * Decodes a text file as editors save it: UTF-8 with or without a byte order mark, or UTF-16, which Windows PowerShell writes.
@@ -19,22 +18,35 @@ export function encodingOf([first, second]: Uint8Array): string {
   return 'utf-8'
 }
 
-/** Reads and decodes a file or pipe of at most `bytesMax` bytes. Pass what it throws to {@link describeFileError}. */
-export function readTextFileSync(path: string, bytesMax: number): string {
-  const descriptor = openSync(path, 'r')
-  try {
-    const chunks: Buffer[] = []
-    for (let total = 0; total <= bytesMax; ) {
-      const chunk = Buffer.allocUnsafe(CHUNK_BYTES)
-      const length = readSync(descriptor, chunk)
-      if (length === 0) return decodeText(Buffer.concat(chunks))
-      chunks.push(chunk.subarray(0, length))
-      total += length
-    }
-    throw new Error(`it is larger than ${bytesMax} bytes`)
-  } finally {
-    closeSync(descriptor)
-  }
+/**
+ * Reads and decodes a file or pipe of at most `bytesMax` bytes, within the limits of the heap. Pass what it throws to
+ * {@link describeFileError}.
+ */
+export function readTextFileSync(path: string, bytesMax: number, limits = parseLimits()): string {
+  return decodeWithin(readBoundedFileSync(path, bytesMax), limits)
+}
+
+/** Reads and decodes a users or ACL file, which may be as large as the heap allows. */
+export async function readListFile(path: string, limits = parseLimits()): Promise<string> {
+  const bytes = await readBoundedFile(path, limits.bytesMax).catch((error: NodeJS.ErrnoException) => {
+    throw error.code === undefined ? new Error(`${error.message}; ${RAISE_HEAP}`) : error
+  })
+  return decodeWithin(bytes, limits)
+}
+
+function decodeWithin(bytes: Buffer, { bytesMax, itemsMax }: ParseLimits): string {
+  if (bytes.length > bytesMax) throw new Error(`it is larger than ${bytesMax} bytes; ${RAISE_HEAP}`)
+  if (hasMoreLines(bytes, itemsMax)) throw new Error(`it has more than ${itemsMax} lines; ${RAISE_HEAP}`)
+  return decodeText(bytes)
+}
+
+/** Counts both kinds of line ending separately, because a file may use either or both. */
+function hasMoreLines(bytes: Buffer, linesMax: number): boolean {
+  return [0x0a, 0x0d].some((ending) => {
+    let lines = 0
+    for (let at = bytes.indexOf(ending); at >= 0 && lines <= linesMax; at = bytes.indexOf(ending, at + 1)) lines++
+    return lines > linesMax
+  })
 }
 
 const FILE_ERRORS: Readonly<Record<string, string>> = {

@@ -1,13 +1,19 @@
 import {
-  type Document,
+  Composer,
+  Document,
   type ErrorCode,
+  isMap,
+  isScalar,
   LineCounter,
-  parseDocument,
   type Scalar,
   type SchemaOptions,
   visit,
   type YAMLError,
+  type YAMLMap,
+  YAMLParseError,
 } from 'yaml'
+import { parseLimits } from './heap-limits.ts'
+import { parseWithinLimits, YamlLimitError } from './yaml-limits.ts'
 
 export interface YamlProblem {
   line: number
@@ -26,6 +32,7 @@ export interface YamlDocument {
   lineAt(offset: number): number
 }
 
+const PROBLEMS_MAX = 100
 const TABS = 'tabs are not allowed as indentation; use spaces'
 const QUOTE_IT = 'put the value in straight quotes'
 
@@ -43,14 +50,20 @@ const MESSAGES: Partial<Record<ErrorCode, string>> = {
 }
 
 /** Parses a YAML file that a person wrote: the configuration, users or ACL. */
-export function parseYaml(text: string, options: SchemaOptions = {}): YamlDocument {
+export function parseYaml(text: string, options: SchemaOptions = {}, tokensMax = parseLimits().itemsMax): YamlDocument {
   const lines = new LineCounter()
-  const document = parseDocument(text, { ...options, lineCounter: lines, prettyErrors: false })
   const lineAt = (offset: number) => lines.linePos(offset).line
+  let document: Document
+  try {
+    document = compose(text, options, tokensMax, lines)
+  } catch (error) {
+    if (!(error instanceof YamlLimitError)) throw error
+    return { document: new Document(), problems: [{ line: lineAt(error.offset), message: error.message }], lineAt }
+  }
   // Treat an unknown YAML tag as an error. The parser only warns about it, and would read `!env TOKEN` as the plain
   // text TOKEN.
   const errors = [...document.errors, ...document.warnings.filter(({ code }) => code === 'TAG_RESOLVE_FAILED')]
-  const layout = errors.length > 0 ? findLayoutProblems(text) : []
+  const layout = errors.length > 0 ? findLayoutProblems(text).slice(0, PROBLEMS_MAX) : []
   if (layout.length > 0) return { document, problems: layout, lineAt }
   const found = errors.map((error) => ({ line: lineAt(error.pos[0]), message: describeError(error) }))
   const anchors = new Set<string>()
@@ -60,8 +73,10 @@ export function parseYaml(text: string, options: SchemaOptions = {}): YamlDocume
       if (anchors.has(source)) return
       misread.push({ line: lineAt(range![0]), message: `* starts an alias, and its anchor is not set; ${QUOTE_IT}` })
     },
-    Collection: (_key, { anchor }) => {
-      if (anchor) anchors.add(anchor)
+    Collection: (_key, node) => {
+      if (node.anchor) anchors.add(node.anchor)
+      const repeated = isMap(node) ? findRepeatedKey(node) : null
+      if (repeated !== null) misread.push({ line: lineAt(repeated.range![0]), message: 'Map keys must be unique' })
     },
     Scalar: (_key, node) => {
       if (node.anchor) anchors.add(node.anchor)
@@ -74,7 +89,32 @@ export function parseYaml(text: string, options: SchemaOptions = {}): YamlDocume
   for (const problem of [...misread, ...found]) {
     if (!problems.has(problem.line)) problems.set(problem.line, problem)
   }
-  return { document, problems: [...problems.values()].sort((a, b) => a.line - b.line), lineAt }
+  return { document, problems: [...problems.values()].sort((a, b) => a.line - b.line).slice(0, PROBLEMS_MAX), lineAt }
+}
+
+function compose(text: string, options: SchemaOptions, tokensMax: number, lines: LineCounter): Document {
+  // The library's check for repeated keys takes quadratic time, and its errors are too large with a stack trace each.
+  const composer = new Composer({ ...options, uniqueKeys: false })
+  const { stackTraceLimit } = Error
+  Error.stackTraceLimit = 0
+  try {
+    const [first, second] = composer.compose(parseWithinLimits(text, tokensMax, lines.addNewLine), true, text.length)
+    if (second !== undefined)
+      first!.errors.push(new YAMLParseError([second.range[0], second.range[1]], 'MULTIPLE_DOCS', ''))
+    return first!
+  } finally {
+    Error.stackTraceLimit = stackTraceLimit
+  }
+}
+
+function findRepeatedKey({ items }: YAMLMap): Scalar | null {
+  const keys = new Set<unknown>()
+  for (const { key } of items) {
+    if (!isScalar(key)) continue
+    if (keys.has(key.value)) return key
+    keys.add(key.value)
+  }
+  return null
 }
 
 /**

@@ -1,8 +1,8 @@
-import { buffer } from 'node:stream/consumers'
 import { setTimeout as delay } from 'node:timers/promises'
 import { type BackupPage, decodePage } from '../../admin/backup/pages.ts'
 import type { Problem } from '../../api/problems.ts'
 import { errorMessage } from '../../base/errors.ts'
+import { readBounded } from '../../base/io/bounded-read.ts'
 import { isLoopback } from '../../base/io/loopback.ts'
 import type { Member, MemberList } from '../../cluster/member-list.ts'
 import { apiRequestTo, openApiStream } from '../api-client.ts'
@@ -27,6 +27,8 @@ export interface PageClientOptions {
  * The timeout for fetching one page of a backup. It is longer than the node's own timeout for reading from storage, so
  * that the user sees the node's error instead of a bare timeout.
  */
+/** Far above the size of a page, which the node limits. It only stops a server that is not FlockMQ. */
+const PAGE_BYTES_MAX = 256 * 1024 * 1024
 const REQUEST_MS_MAX = 20_000
 const DISCOVERY_MS_MAX = 3_000
 const RETRY_DELAY_MS = 500
@@ -89,7 +91,7 @@ export class PageClient {
       signal.throwIfAborted()
       const response = await openApiStream(target, request, attempt.signal)
       return decodePage(
-        await buffer(response).catch((error) => {
+        await readBounded(response, PAGE_BYTES_MAX).catch((error) => {
           throw new CommandError(EXIT.failed, `The response of ${target.api} was cut off: ${errorMessage(error)}`)
         }),
       )

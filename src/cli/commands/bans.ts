@@ -1,10 +1,10 @@
 import { X509Certificate } from 'node:crypto'
-import { readFileSync } from 'node:fs'
 import { Argument, type Command, Option } from 'commander'
 import type { BanPage } from '../../admin/bans/ban-admin.ts'
 import { banWarnings } from '../../admin/typing-warnings.ts'
 import { BAN_KINDS, BAN_LIMITS, type Ban, type BanKind } from '../../auth/bans/records.ts'
 import { DEFAULT_TENANT } from '../../base/ids.ts'
+import { PEM_BYTES_MAX, readBoundedFileSync } from '../../base/io/bounded-read.ts'
 import { markStray } from '../../base/stray-characters.ts'
 import { apiRequest } from '../api-client.ts'
 import { examples, integerBetween, type TenantFlags, tenantPath, withTenant } from '../common-options.ts'
@@ -114,7 +114,7 @@ function pathOf(kind: BanKind, given: string, flags: BanFlags): string {
 
 function fingerprintOf(file: string): string {
   try {
-    return new X509Certificate(readFileSync(file)).fingerprint256
+    return new X509Certificate(readBoundedFileSync(file, PEM_BYTES_MAX)).fingerprint256
   } catch (cause) {
     const { code, syscall } = cause as NodeJS.ErrnoException
     const problem = syscall === undefined ? 'it holds no certificate' : code

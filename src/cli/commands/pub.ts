@@ -1,12 +1,19 @@
 import { createInterface } from 'node:readline'
-import { buffer } from 'node:stream/consumers'
+import { Readable } from 'node:stream'
 import { showProperties } from '../../admin/messages/dto.ts'
+import { errorMessage } from '../../base/errors.ts'
+import { readBounded } from '../../base/io/bounded-read.ts'
 import type { QoS } from '../../base/message.ts'
 import { type PublishProperties, REASON, reasonName } from '../../mqtt/codec/index.ts'
 import { describeReasonCode, type MqttClient } from '../../mqtt-client/client.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { type ClientFlags, checkTopic, connectClient, readFile, unlessLost } from '../mqtt-connection.ts'
 import { publishOverApi, type TenantEndpoint, tenantEndpointOf } from '../pubsub-http.ts'
+
+/** The most that an MQTT packet can hold. */
+const PAYLOAD_BYTES_MAX = 268_435_455
+/** A line is held as a string, which takes heap space. */
+const LINE_BYTES_MAX = 32 * 1024 * 1024
 
 export interface PubFlags extends ClientFlags {
   topic: string
@@ -105,19 +112,32 @@ function payloadsOf(flags: PubFlags): Payloads {
     )
   }
   if (message !== undefined) return [Buffer.from(message)]
-  if (file !== undefined) return [readFile(file)]
+  if (file !== undefined) return [readFile(file, PAYLOAD_BYTES_MAX)]
   if (lines) return linesOfStdin()
   return stdin ? allOfStdin() : [Buffer.alloc(0)]
 }
 
 async function* linesOfStdin(): AsyncGenerator<Buffer> {
-  for await (const line of createInterface({ input: process.stdin, crlfDelay: Number.POSITIVE_INFINITY })) {
-    yield Buffer.from(line)
+  const input = Readable.from(withShortLines(process.stdin))
+  for await (const line of createInterface({ input, crlfDelay: Number.POSITIVE_INFINITY })) yield Buffer.from(line)
+}
+
+async function* withShortLines(source: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+  let lineBytes = 0
+  for await (const chunk of source) {
+    const lastEnd = Math.max(chunk.lastIndexOf('\n'), chunk.lastIndexOf('\r'))
+    lineBytes = lastEnd < 0 ? lineBytes + chunk.length : chunk.length - lastEnd - 1
+    if (lineBytes > LINE_BYTES_MAX) {
+      throw new CommandError(EXIT.usage, `Cannot read standard input: a line is longer than ${LINE_BYTES_MAX} bytes`)
+    }
+    yield chunk
   }
 }
 
 async function* allOfStdin(): AsyncGenerator<Buffer> {
-  yield await buffer(process.stdin)
+  yield await readBounded(process.stdin, PAYLOAD_BYTES_MAX).catch((error) => {
+    throw new CommandError(EXIT.usage, `Cannot read standard input: ${errorMessage(error)}`)
+  })
 }
 
 function propertiesOf({ expiry, contentType, responseTopic, correlation, property = [] }: PubFlags): PublishProperties {

@@ -1,8 +1,8 @@
 import { createPrivateKey, type KeyObject, randomBytes } from 'node:crypto'
-import { readFile } from 'node:fs/promises'
 import { createSecureContext, type PeerCertificate } from 'node:tls'
 import { fingerprint } from '../../auth/file-watch.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { PEM_BYTES_MAX, readBoundedFile } from '../../base/io/bounded-read.ts'
 import type { CertificateInfo, TlsOptions } from './contract.ts'
 import { parseCrls } from './crl.ts'
 import { earliestExpiryMs, type PemCertificate, parseCertificates, withTrustAnchors } from './pem.ts'
@@ -110,7 +110,7 @@ async function loadRevocations(endpoint: string, path: string, authorities: PemC
 async function readPem(endpoint: string, option: string, path: string | null): Promise<Buffer> {
   if (path === null) throw invalid(endpoint, `tls.${option}: is required: the path of a PEM file`)
   try {
-    return await readFile(path)
+    return await readBoundedFile(path, PEM_BYTES_MAX)
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException
     throw invalid(endpoint, `tls.${option}: cannot read "${path}": ${code ?? message}`, error)

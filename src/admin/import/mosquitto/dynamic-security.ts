@@ -2,6 +2,7 @@ import { TopicTemplate } from '../../../auth/acl-template.ts'
 import { DEFAULT_ROLE, encodeRole, encodeUser, USER_LIMITS, type User } from '../../../auth/builtin/records.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import { DEFAULT_TENANT } from '../../../base/ids.ts'
+import { jsonSizeProblem } from '../../../base/io/heap-limits.ts'
 import { hasWildcard } from '../../../base/topic.ts'
 import { type Conversion, invalidSource, type Subject, uniqueName } from '../conversion.ts'
 import { type DefaultAccess, type Grants, isPlaceholder, toRules } from './dynamic-security-rules.ts'
@@ -125,6 +126,8 @@ export function convertDynamicSecurity(file: string, text: string, conversion: C
 }
 
 function parseJson(file: string, text: string): unknown {
+  const problem = jsonSizeProblem(text)
+  if (problem !== null) throw invalidSource({ where: file, name: 'dynamic security' }, problem)
   try {
     return JSON.parse(text)
   } catch (error) {

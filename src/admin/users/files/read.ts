@@ -1,5 +1,6 @@
 import { splitUserName, validateTenant } from '../../../auth/identity.ts'
 import { BrokerError } from '../../../base/errors.ts'
+import { jsonSizeProblem } from '../../../base/io/heap-limits.ts'
 import { validateUserInput } from '../user-input.ts'
 import { CsvTable } from './csv.ts'
 import { type Fields, type FileUser, fieldsOf, refuse, toUser } from './fields.ts'
@@ -153,6 +154,8 @@ function readObject(value: unknown, { ignoreUnknown }: ReadOptions): Fields {
  * quotes the text, which may contain a password.
  */
 function parseJson(text: string, problem: string): unknown {
+  const tooLarge = jsonSizeProblem(text)
+  if (tooLarge !== null) refuse(`Cannot read the JSON: ${tooLarge}`)
   try {
     return JSON.parse(text)
   } catch {
