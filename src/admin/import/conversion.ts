@@ -2,6 +2,7 @@ import { resolve } from 'node:path'
 import type { Role, User } from '../../auth/builtin/records.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { describeFileError } from '../../base/io/text-file.ts'
+import type { ImportedBridge } from './mosquitto-db-bridges.ts'
 
 /**
  * Read access to the files of the broker that is being imported. `read` and `list` throw file system errors, which
@@ -63,6 +64,8 @@ export class Conversion {
   readonly notes: Note[] = []
   /** The path of the `mosquitto.db` to convert, if there is one. */
   database: string | null = null
+  /** The bridges whose queues in that database go to their connectors. */
+  readonly bridges: ImportedBridge[] = []
   /**
    * True if an imported bridge publishes messages into FlockMQ, other than on `$SYS` topics. Such a bridge must not
    * start before the imported sessions have been restored.

@@ -28,6 +28,7 @@ import { readProperties } from '../../mqtt/codec/properties.ts'
 import { stripProperties } from '../../mqtt/codec/property-bytes.ts'
 import { decodeUtf8 } from '../../mqtt/codec/utf8.ts'
 import { readVarint, varintSize } from '../../mqtt/codec/varint.ts'
+import { ChunkList, KeyTable, NONE } from './mosquitto-db-index.ts'
 
 const MAGIC = Buffer.from('\x00\xb5\x00mosquitto db', 'latin1')
 const FILE_HEADER_BYTES = MAGIC.length + 8
@@ -38,11 +39,15 @@ const CHUNK = { config: 1, message: 2, entry: 3, retained: 4, subscription: 5, c
  * that are stored with a message.
  */
 const CHUNK_BYTES_MAX = 257 * 1024 * 1024
-/**
- * Maximum number of records in a `mosquitto.db` file. It bounds the memory of the in-memory index, and is below the
- * maximum size of a `Map`.
- */
+/** Maximum number of records in a `mosquitto.db` file. It bounds the memory of the index. */
 const CHUNKS_MAX = 16_000_000
+/** Maximum size of a chunk other than a message. It has at most two strings of 64 KiB, and subscription identifiers. */
+const SMALL_CHUNK_BYTES_MAX = 256 * 1024
+/**
+ * Maximum size of the payload and properties of an imported message. It is small enough that the message's whole record
+ * fits into one block of a backup.
+ */
+const MESSAGE_BYTES_MAX = 16 * 1024 * 1024
 /**
  * The latest plausible timestamp, in seconds since 1970. A higher value means that the file is damaged or was written
  * on a big-endian machine.
@@ -65,6 +70,8 @@ export interface DbMessage {
   publisher: string
   /** When the message expires, as Unix time in seconds. 0 if it never does. */
   expiresAt: number
+  /** True if the message exceeds 16 MiB. Its properties are then not read. */
+  isTooLarge: boolean
 }
 
 export interface DbEntry {
@@ -98,41 +105,116 @@ export interface DbClient {
    * file was saved.
    */
   expiresAt: number
-  subscriptions: Map<string, DbSubscription>
-  entries: DbEntry[]
+  subscriptions: Iterable<DbSubscription>
+  entries: Iterable<DbEntry>
 }
 
-/** An in-memory index of a `mosquitto.db` file. Messages stay on disk until {@link message} reads them. */
+/** The clients of a `mosquitto.db`. Their subscriptions and entries are read from the file on each iteration. */
+export interface DbClients {
+  has(clientId: string): boolean
+  /** Loads a client with its queue into memory. From then on, `values` yields that object. */
+  get(clientId: string): (DbClient & { entries: DbEntry[] }) | undefined
+  /** Yields the clients in the order of the file. */
+  values(): Iterable<DbClient>
+}
+
+/** An index of a `mosquitto.db` file. All content stays on disk until it is read, so the heap does not grow with it. */
 export class MosquittoDb {
-  readonly clients = new Map<string, DbClient>()
+  readonly clients: DbClients = {
+    has: (clientId) => this.#clientsById.get(clientId) !== NONE,
+    get: (clientId) => this.#load(clientId),
+    values: () => this.#clients(),
+  }
   /** The ids of the retained messages. */
-  readonly retained = new Set<bigint>()
+  readonly retained: Iterable<bigint> = { [Symbol.iterator]: () => this.#retained() }
   /**
    * The number of records (chunks) of `mosquitto.db` that were skipped, because they have an unknown type or refer to a
    * client that the file does not contain.
    */
   ignoredChunks = 0
-  readonly #messageOffsets = new Map<bigint, number>()
+  /** False if no queue holds a QoS 2 publish that awaits its PUBREL. */
+  hasReceived = false
+  readonly #messages = new ChunkList()
+  readonly #messagesById = new KeyTable((chunk) => this.#idAt(this.#messages.offsetOf(chunk)))
+  /** The clients. Each owns its subscriptions and queue entries. */
+  readonly #sessions = new ChunkList()
+  readonly #clientsById = new KeyTable((chunk) => this.#clientAt(chunk).clientId)
+  /** Two lists in the order of the file: the clients' numbers in `#sessions`, and the retained chunks' offsets. */
+  readonly #order = new ChunkList()
+  readonly #allClients = this.#order.add(0)
+  readonly #allRetained = this.#order.add(0)
+  readonly #loaded = new Map<string, DbClient & { entries: DbEntry[] }>()
+  /** The client that was looked up last. mosquitto writes a queue directly after its client. */
+  #recent = { clientId: '', chunk: NONE }
   readonly #source: ByteSource
   readonly #name: string
+  readonly #version: number
 
   /** Checks and indexes the whole file. Throws INVALID_ARGUMENT with the cause if it is not valid. */
   constructor(source: ByteSource, name: string) {
     this.#source = source
     this.#name = name
-    const version = this.#readVersion()
-    for (let offset = FILE_HEADER_BYTES, count = 1; offset < source.size; count++) {
-      if (count > CHUNKS_MAX) throw unreadable(name, `it has more than ${CHUNKS_MAX} records`)
+    this.#version = this.#readVersion()
+    this.#checkCount()
+    for (let offset = FILE_HEADER_BYTES; offset < source.size; ) {
       const chunk = this.#chunkAt(offset)
-      this.#index(chunk, version)
+      this.#index(chunk)
       offset += CHUNK_HEADER_BYTES + chunk.body.length
     }
   }
 
   /** Returns a stored message, or null if the file lacks it. mosquitto omits some `$SYS` messages. */
   message(id: bigint): DbMessage | null {
-    const offset = this.#messageOffsets.get(id)
-    return offset === undefined ? null : readMessage(this.#chunkAt(offset))
+    const chunk = this.#messagesById.get(String(id))
+    return chunk === NONE ? null : readMessage(this.#chunkAt(this.#messages.offsetOf(chunk)))
+  }
+
+  *#clients(): Generator<DbClient> {
+    for (const chunk of this.#order.ownedBy(this.#allClients)) {
+      const client = this.#clientAt(chunk)
+      yield this.#loaded.get(client.clientId) ?? client
+    }
+  }
+
+  *#retained(): Generator<bigint> {
+    for (const offset of this.#order.ownedBy(this.#allRetained)) yield this.#chunkAt(offset).body.readBigUInt64LE(0)
+  }
+
+  #load(clientId: string): (DbClient & { entries: DbEntry[] }) | undefined {
+    const chunk = this.#clientsById.get(clientId)
+    if (chunk !== NONE && !this.#loaded.has(clientId)) {
+      const client = this.#clientAt(chunk)
+      this.#loaded.set(clientId, { ...client, entries: [...client.entries] })
+    }
+    return this.#loaded.get(clientId)
+  }
+
+  #clientAt(chunk: number): DbClient {
+    const client = readClient(this.#chunkAt(this.#sessions.offsetOf(chunk)), this.#version)
+    const { clientId, user, expirySeconds, expiresAt } = client
+    const subscriptions = new Rereadable(() => this.#owned(chunk, CHUNK.subscription, readSubscription))
+    const entries = new Rereadable(() => this.#owned(chunk, CHUNK.entry, readEntry))
+    return { clientId, user, expirySeconds, expiresAt, subscriptions, entries }
+  }
+
+  *#owned<Item>(client: number, type: number, read: (chunk: Chunk) => [string, Item]): Generator<Item> {
+    for (const offset of this.#sessions.ownedBy(client)) {
+      const chunk = this.#chunkAt(offset)
+      if (chunk.type === type) yield read(chunk)[1]
+    }
+  }
+
+  #idAt(offset: number): string {
+    return String(this.#source.read(offset + CHUNK_HEADER_BYTES, 8).readBigUInt64LE(0))
+  }
+
+  /** Counts the chunks from their headers alone, so that a file with too many is refused before it is indexed. */
+  #checkCount(): void {
+    const { size } = this.#source
+    for (let offset = FILE_HEADER_BYTES, count = 1; offset + CHUNK_HEADER_BYTES <= size; count++) {
+      if (count > CHUNKS_MAX) throw unreadable(this.#name, `it has more than ${CHUNKS_MAX} records`)
+      offset += CHUNK_HEADER_BYTES + this.#source.read(offset, CHUNK_HEADER_BYTES).readUInt32BE(4)
+    }
   }
 
   #readVersion(): number {
@@ -157,37 +239,54 @@ export class MosquittoDb {
     return new Chunk(header.readUInt32BE(0), body, offset, this.#name)
   }
 
-  #index(chunk: Chunk, version: number): void {
+  #index(chunk: Chunk): void {
+    const isSmall = chunk.type === CHUNK.entry || chunk.type === CHUNK.subscription
+    if (isSmall && chunk.body.length > SMALL_CHUNK_BYTES_MAX) throw chunk.damaged('an invalid length')
     switch (chunk.type) {
       case CHUNK.config:
         if (chunk.take(10)[9] !== 8) throw chunk.damaged('message ids that are not 64 bits wide')
         return
       case CHUNK.message:
         readMessage(chunk)
-        return void this.#messageOffsets.set(chunk.body.readBigUInt64LE(0), chunk.offset)
+        return void this.#messagesById.set(String(chunk.body.readBigUInt64LE(0)), this.#messages.add(chunk.offset))
       case CHUNK.retained:
-        return void this.retained.add(chunk.take(8).readBigUInt64LE(0))
+        chunk.take(8)
+        return this.#order.append(this.#allRetained, chunk.offset)
       case CHUNK.client: {
-        const client = readClient(chunk, version)
-        if (this.clients.has(client.clientId)) throw chunk.damaged('a duplicate client id')
-        return void this.clients.set(client.clientId, client)
+        const { clientId } = readClient(chunk, this.#version)
+        this.#recent = { clientId, chunk: this.#sessions.add(chunk.offset) }
+        if (this.#clientsById.set(clientId, this.#recent.chunk) !== NONE) throw chunk.damaged('a duplicate client id')
+        return this.#order.append(this.#allClients, this.#recent.chunk)
       }
       case CHUNK.entry: {
-        const [clientId, entry] = readEntry(chunk)
-        return void this.#clientOf(clientId)?.entries.push(entry)
+        const [clientId, { stage }] = readEntry(chunk)
+        this.hasReceived ||= stage === 'received'
+        return this.#addToClient(clientId, chunk)
       }
-      case CHUNK.subscription: {
-        const [clientId, subscription] = readSubscription(chunk)
-        return void this.#clientOf(clientId)?.subscriptions.set(subscription.filter, subscription)
-      }
+      case CHUNK.subscription:
+        return this.#addToClient(readSubscription(chunk)[0], chunk)
       default:
         this.ignoredChunks++
     }
   }
 
-  #clientOf(clientId: string): DbClient | undefined {
-    if (!this.clients.has(clientId)) this.ignoredChunks++
-    return this.clients.get(clientId)
+  #addToClient(clientId: string, { offset }: Chunk): void {
+    if (this.#recent.clientId !== clientId) this.#recent = { clientId, chunk: this.#clientsById.get(clientId) }
+    if (this.#recent.chunk === NONE) this.ignoredChunks++
+    else this.#sessions.append(this.#recent.chunk, offset)
+  }
+}
+
+/** An iterable that starts a new iterator for each loop. */
+class Rereadable<Item> implements Iterable<Item> {
+  readonly #open: () => Iterator<Item>
+
+  constructor(open: () => Iterator<Item>) {
+    this.#open = open
+  }
+
+  [Symbol.iterator](): Iterator<Item> {
+    return this.#open()
   }
 }
 
@@ -196,10 +295,12 @@ function readMessage(chunk: Chunk): DbMessage {
   const publisher = chunk.text(fixed.readUInt16BE(22))
   chunk.take(fixed.readUInt16BE(24))
   const topic = chunk.text(fixed.readUInt16BE(26))
+  const isTooLarge = chunk.left > MESSAGE_BYTES_MAX
   const payload = chunk.take(fixed.readUInt32BE(16))
-  const properties = chunk.properties().forwarded
+  const properties = isTooLarge ? NO_BYTES : chunk.properties().forwarded
   const expiresAt = chunk.time(fixed, 8)
-  return { topic, payload, qos: chunk.qos(fixed[30]!), retain: fixed[31] !== 0, properties, publisher, expiresAt }
+  const qos = chunk.qos(fixed[30]!)
+  return { topic, payload, qos, retain: fixed[31] !== 0, properties, publisher, expiresAt, isTooLarge }
 }
 
 function readEntry(chunk: Chunk): [clientId: string, entry: DbEntry] {
@@ -235,7 +336,7 @@ function readSubscription(chunk: Chunk): [clientId: string, subscription: DbSubs
   return [clientId, subscription]
 }
 
-function readClient(chunk: Chunk, version: number): DbClient {
+function readClient(chunk: Chunk, version: number): Omit<DbClient, 'subscriptions' | 'entries'> {
   const fixed = chunk.take(version === 5 ? 16 : 20)
   const idBytes = fixed.readUInt16BE(14)
   const userBytes = version === 5 ? 0 : fixed.readUInt16BE(18)
@@ -249,8 +350,6 @@ function readClient(chunk: Chunk, version: number): DbClient {
     user: decodeUtf8(chunk.take(userBytes), 0, userBytes) ?? '',
     expirySeconds: fixed.readUInt32BE(8),
     expiresAt: chunk.time(fixed, 0),
-    subscriptions: new Map(),
-    entries: [],
   }
 }
 
@@ -267,6 +366,10 @@ class Chunk {
     this.body = body
     this.offset = offset
     this.#file = file
+  }
+
+  get left(): number {
+    return this.body.length - this.#at
   }
 
   take(length: number): Buffer {

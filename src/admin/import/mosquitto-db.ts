@@ -3,27 +3,30 @@ import { closeSync, fstatSync, openSync, readSync, statSync } from 'node:fs'
 import { lastTimestamp } from '../../base/hlc.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { describeFileError } from '../../base/io/text-file.ts'
-import { type Message, NO_EXPIRY, type QoS } from '../../base/message.ts'
+import { type Message, NO_EXPIRY } from '../../base/message.ts'
 import { topicMatches } from '../../base/topic.ts'
+import { toStoredJson } from '../../connectors/manager/records.ts'
 import type { BackupRecord, QueuedRecord, SessionRecord } from '../backup/format/index.ts'
 import { problemOf, SESSION_PACKET_IDS } from '../backup/format/validation.ts'
+import { findBridgeSessions, forwards, type ImportedBridge } from './mosquitto-db-bridges.ts'
 import { type ByteSource, type DbClient, type DbEntry, MosquittoDb, unreadable } from './mosquitto-db-file.ts'
 
 export interface MosquittoDbOptions {
   /** The tenant into which all sessions and messages are imported. */
   tenant: TenantId
   nowMs: number
+  /** The converted bridges. The messages that mosquitto has queued for each go to its connector. */
+  bridges?: readonly ImportedBridge[]
   /** Called at the end of the import, once for each kind of data that was skipped or changed. */
   warn(text: string): void
 }
 
 const NEVER = 0xffff_ffff
-/**
- * Maximum size of an imported message. It is small enough that the message's whole record fits into one block of a
- * backup.
- */
-const MESSAGE_BYTES_MAX = 16 * 1024 * 1024
-const READ_AHEAD_BYTES = 16 * 1024
+const READ_AHEAD_BYTES = 4 * 1024
+/** The number of places in the file that are buffered: clients, subscriptions and messages are read alternately. */
+const WINDOWS = 4
+/** Maximum subscription identifiers of a queue entry that the import creates. */
+const SUBSCRIPTION_IDS_MAX = 1_000
 /**
  * Maximum number of imported QoS 2 publishes that still await their PUBREL. Further ones are dropped. The number is
  * limited because the import must match each one against every subscription.
@@ -70,8 +73,13 @@ class Converter {
 
   *records(): Generator<BackupRecord> {
     const db = this.#db
-    for (const client of db.clients.values()) this.#collectUnrouted(client)
-    for (const client of db.clients.values()) yield* this.#session(client)
+    const { bridges = [], warn } = this.#options
+    if (db.hasReceived) for (const client of db.clients.values()) this.#collectUnrouted(client)
+    const bridgesById = findBridgeSessions(bridges, db.clients, warn)
+    for (const client of db.clients.values()) {
+      const bridge = bridgesById.get(client.clientId)
+      yield* bridge === undefined ? this.#session(client) : this.#backlog(bridge, client)
+    }
     yield* this.#retained()
     if (db.ignoredChunks > 0) this.#warnings.set('Records of an unknown type or client were skipped', db.ignoredChunks)
     for (const [text, count] of this.#warnings) this.#options.warn(`${text}: ${count}`)
@@ -89,15 +97,16 @@ class Converter {
 
   *#session(client: DbClient): Generator<BackupRecord> {
     const session = this.#sessionRecord(client)
+    if (client.expirySeconds === 0) this.#reportLostQueue(client)
     if (session === null || !this.#isValid(session)) return
     yield session
     const { tenant, clientId } = session
-    for (const subscription of client.subscriptions.values()) {
+    for (const subscription of client.subscriptions) {
       const record = { type: 'subscription', tenant, clientId, ...subscription } as const
       if (this.#isValid(record)) yield record
     }
     let sequence = 0
-    for (const entry of [...client.entries, ...this.#routedTo(client)]) {
+    for (const entry of this.#queueOf(client)) {
       const record = this.#queuedRecord(entry, sequence)
       if (record === null || !this.#isValid(record)) continue
       sequence = record.sequence
@@ -105,12 +114,58 @@ class Converter {
     }
   }
 
+  /**
+   * Converts the queue of a bridge into the backlog of its connector. The connector's definition precedes it, so that a
+   * restore gives the backlog only to a connector with the same destination.
+   */
+  *#backlog(bridge: ImportedBridge, client: DbClient): Generator<BackupRecord> {
+    const { tenant } = this.#options
+    const { name, definition } = bridge
+    let sequence = 0
+    for (const { stage, messageId, qos, retain } of this.#queueOf(client)) {
+      const message = stage === 'queued' || stage === 'sent' ? this.#message(messageId, false) : null
+      if (message === null) continue
+      if (!forwards(bridge, message.topic)) {
+        // The connector publishes its own connection state, so mosquitto's is not missed.
+        if (!message.topic.startsWith('$SYS/'))
+          this.#warn(`Messages for the bridge ${name} on a topic that is not converted were skipped`)
+        continue
+      }
+      message.retain = retain
+      const delivery = { qos: qos === 0 ? 0 : 1, retain, standing: false, packetId: 0, member: '' } as const
+      const record: QueuedRecord = { type: 'queued', sequence: sequence + 1, message, subscriptionIds: [], ...delivery }
+      if (!this.#isValid(record)) continue
+      if (sequence++ === 0) {
+        yield { type: 'connector', tenant, name, paused: false, definition: toStoredJson(definition), redacted: false }
+        yield { type: 'connectorQueue', tenant, name, partition: 0, partitions: 1 }
+      }
+      yield record
+    }
+  }
+
+  /** Counts the messages of a session without an expiry interval. That is how mosquitto 2.0 stores a bridge. */
+  #reportLostQueue({ entries }: DbClient): void {
+    for (const { stage } of entries) {
+      if (stage !== 'queued' && stage !== 'sent') continue
+      this.#warn(
+        'Messages for a bridge that is not converted, or for a session that ended with its connection, were skipped',
+      )
+    }
+  }
+
+  *#queueOf(client: DbClient): Generator<DbEntry> {
+    yield* client.entries
+    if (this.#unrouted.length > 0) yield* this.#routedTo(client)
+  }
+
   /** Converts a mosquitto session into a backup record. Returns null if the session has expired. */
   #sessionRecord({ clientId, user, expirySeconds, expiresAt, entries }: DbClient): SessionRecord | null {
     const { tenant, nowMs } = this.#options
     const isCountingDown = expirySeconds !== NEVER && expiresAt !== 0
     if (expirySeconds === 0 || (isCountingDown && expiresAt * 1000 <= nowMs)) return null
-    const received = entries.filter(({ stage }) => stage === 'received').map(({ packetId }) => packetId)
+    const received = new Set<number>()
+    if (this.#db.hasReceived)
+      for (const { stage, packetId } of entries) if (stage === 'received') received.add(packetId)
     return {
       type: 'session',
       tenant,
@@ -123,7 +178,7 @@ class Converter {
       expirySeconds,
       disconnectedAtMs: isCountingDown ? Math.max(0, expiresAt - expirySeconds) * 1000 : nowMs,
       limits: null,
-      receivedPacketIds: [...new Set(received)],
+      receivedPacketIds: [...received],
     }
   }
 
@@ -132,16 +187,26 @@ class Converter {
    * subscriptions.
    */
   *#routedTo({ clientId, subscriptions }: DbClient): Generator<DbEntry> {
-    for (const { id, topic, publisher, retain } of this.#unrouted) {
-      const matches = [...subscriptions.values()].filter(
-        ({ filter, qos, noLocal }) => qos > 0 && !(noLocal && publisher === clientId) && topicMatches(filter, topic),
-      )
-      if (matches.length === 0) continue
-      const qos: QoS = matches.some((match) => match.qos === 2) ? 2 : 1
-      const subscriptionIds = matches.map((match) => match.subscriptionId).filter((each) => each !== 0)
-      const keepsRetain = retain && matches.some((match) => match.retainAsPublished)
-      yield { messageId: id, packetId: 0, qos, retain: keepsRetain, subscriptionIds, stage: 'queued' }
+    const entries = new Map<Unrouted, DbEntry>()
+    for (const { filter, qos, noLocal, retainAsPublished, subscriptionId } of subscriptions) {
+      for (const each of this.#unrouted) {
+        if (qos === 0 || (noLocal && each.publisher === clientId) || !topicMatches(filter, each.topic)) continue
+        const entry: DbEntry = entries.get(each) ?? {
+          messageId: each.id,
+          packetId: 0,
+          qos,
+          retain: false,
+          subscriptionIds: [],
+          stage: 'queued',
+        }
+        entries.set(each, entry)
+        if (qos > entry.qos) entry.qos = qos
+        entry.retain ||= each.retain && retainAsPublished
+        if (subscriptionId !== 0 && entry.subscriptionIds.length < SUBSCRIPTION_IDS_MAX)
+          entry.subscriptionIds.push(subscriptionId)
+      }
     }
+    if (entries.size > 0) yield* this.#unrouted.flatMap((each) => entries.get(each) ?? [])
   }
 
   /**
@@ -170,11 +235,15 @@ class Converter {
 
   *#retained(): Generator<BackupRecord> {
     const newer = new Map(this.#unrouted.filter(({ retain }) => retain).map(({ topic, id }) => [topic, id]))
-    for (const id of new Set([...this.#db.retained, ...newer.values()])) {
-      const message = this.#message(id, false)
-      if (message === null || message.payload.length === 0 || (newer.get(message.topic) ?? id) !== id) continue
-      const record = { type: 'retained', tenant: this.#options.tenant, message: { ...message, retain: true } } as const
-      if (this.#isValid(record)) yield record
+    for (const ids of [this.#db.retained, newer.values()]) {
+      for (const id of ids) {
+        const message = this.#message(id, false)
+        if (message === null || message.payload.length === 0) continue
+        if (ids === this.#db.retained && newer.has(message.topic)) continue
+        message.retain = true
+        const record = { type: 'retained', tenant: this.#options.tenant, message } as const
+        if (this.#isValid(record)) yield record
+      }
     }
   }
 
@@ -188,15 +257,16 @@ class Converter {
       this.#warn('References to messages that the file does not contain were skipped')
       return null
     }
-    if (stored.payload.length + stored.properties.length > MESSAGE_BYTES_MAX) {
+    if (stored.isTooLarge) {
       this.#warn('Messages larger than 16 MiB were skipped')
       return null
     }
-    const { expiresAt, ...fields } = stored
+    const { topic, payload, qos, retain, properties, publisher, expiresAt } = stored
     const leftSeconds = Math.min(Math.max(0, Math.ceil(expiresAt - this.#options.nowMs / 1000)), NEVER - 1)
     if (expiresAt !== 0 && leftSeconds === 0 && !isInFlight) return null
     // `mosquitto.db` does not record when a message was published, so use the time of the import instead.
-    return { ...fields, expirySeconds: expiresAt === 0 ? NO_EXPIRY : leftSeconds, timestamp: ++this.#timestamp }
+    const expirySeconds = expiresAt === 0 ? NO_EXPIRY : leftSeconds
+    return { topic, payload, qos, retain, properties, publisher, expirySeconds, timestamp: ++this.#timestamp }
   }
 
   #isValid(record: BackupRecord): boolean {
@@ -225,17 +295,20 @@ function openFile(path: string): number {
  */
 function fileSource(file: number, path: string): ByteSource {
   const { size } = fstatSync(file)
-  let start = 0
-  let window = Buffer.alloc(0)
+  /** The buffered parts of the file, with the most recently used first. */
+  const windows: { start: number; bytes: Buffer }[] = []
   const read = (offset: number, length: number): Buffer => {
-    if (offset < start || offset + length > start + window.length) {
-      start = offset
-      window = Buffer.allocUnsafe(Math.min(Math.max(length, READ_AHEAD_BYTES), size - offset))
-      if (readSync(file, window, 0, window.length, offset) < window.length) {
+    const at = windows.findIndex(({ start, bytes }) => offset >= start && offset + length <= start + bytes.length)
+    if (at > 0) windows.unshift(windows.splice(at, 1)[0]!)
+    if (at < 0) {
+      const bytes = Buffer.allocUnsafe(Math.min(Math.max(length, READ_AHEAD_BYTES), size - offset))
+      if (readSync(file, bytes, 0, bytes.length, offset) < bytes.length) {
         throw unreadable(path, 'it changed while it was read; stop mosquitto first')
       }
+      if (windows.unshift({ start: offset, bytes }) > WINDOWS) windows.pop()
     }
-    return window.subarray(offset - start, offset - start + length)
+    const { start, bytes } = windows[0]!
+    return bytes.subarray(offset - start, offset - start + length)
   }
   return { size, read }
 }

@@ -16,16 +16,15 @@ export class BacklogFilter {
     this.#report = report
   }
 
-  *apply(records: readonly BackupRecord[]): Generator<BackupRecord> {
+  /** Call it for each record in order. Returns false for one that must not be sent. */
+  keeps(record: BackupRecord): boolean {
     const report = this.#report
-    const skipped = new Set(report.skippedConnectors)
-    for (const record of records) {
-      if (record.type !== 'queued') {
-        this.#isSkipping = record.type === 'connectorQueue' && skipped.has(recordKey(record.tenant, record.name))
-        if (this.#isSkipping) report.warn(`Skipped ${describe(record)}: its connector was skipped`)
-      }
-      if (this.#isSkipping) report.counts.skipped[record.type]++
-      else yield record
+    if (record.type !== 'queued') {
+      this.#isSkipping =
+        record.type === 'connectorQueue' && report.skippedConnectors.includes(recordKey(record.tenant, record.name))
+      if (this.#isSkipping) report.warn(`Skipped ${describe(record)}: its connector was skipped`)
     }
+    if (this.#isSkipping) report.counts.skipped[record.type]++
+    return !this.#isSkipping
   }
 }

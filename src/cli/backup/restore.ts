@@ -47,6 +47,8 @@ interface Run {
 type Pass = 'probe' | 'validate' | 'dry-run' | 'write'
 
 const VALIDATED_TYPES: readonly (keyof RecordCounts)[] = ['setting', 'row', 'connector']
+/** Maximum connectors in a backup, far more than a cluster holds. It bounds the list of skipped ones. */
+const CONNECTORS_MAX = 10_000
 const CONFLICT_ADVICE =
   "Use --on-conflict skip to keep the cluster's versions, or --on-conflict replace to overwrite them"
 
@@ -82,6 +84,9 @@ export async function restore(file: string, flags: RestoreFlags): Promise<number
     })
     .finally(() => progress.end())
   try {
+    if (backup.summary.counts.connector > CONNECTORS_MAX) {
+      throw new CommandError(EXIT.failed, `${name}: The backup has more than ${CONNECTORS_MAX} connectors`)
+    }
     const [unknown] = unmatched
     if (unknown !== undefined) {
       throw new CommandError(EXIT.usage, `--redirect-backlog: the backup has no connector "${unknown}"`)
@@ -161,20 +166,22 @@ async function send(run: Run, pass: Pass): Promise<RestoreReport> {
     const backlogs = new BacklogFilter(sender.report)
     const batcher = new RestoreBatcher()
     let left = total
+    let isConnectorPending = false
     for await (const part of readBackup(backup.read())) {
       if (left === 0) break
       if (part.type !== 'records') continue
       const records = part.records.filter(({ type }) => types.includes(type))
       left -= records.length
-      const queueAt = records.findIndex(({ type }) => type === 'connectorQueue')
-      const before = records.splice(0, Math.max(0, queueAt))
-      for (const batch of batcher.add(backlogs.apply(before))) await sender.send(batch)
-      if (queueAt >= 0) {
-        // The outcome of every connector must be known before its queues are sent.
-        for (const batch of batcher.cutConnectors()) await sender.send(batch)
-        await sender.flush()
+      for (const record of records) {
+        // The outcome of a connector must be known before its queues are sent.
+        if (record.type === 'connector') isConnectorPending = true
+        else if (isConnectorPending && record.type === 'connectorQueue') {
+          for (const batch of batcher.cutConnectors()) await sender.send(batch)
+          await sender.flush()
+          isConnectorPending = false
+        }
+        if (backlogs.keeps(record)) for (const batch of batcher.add([record])) await sender.send(batch)
       }
-      for (const batch of batcher.add(backlogs.apply(records))) await sender.send(batch)
     }
     for (const batch of batcher.finish()) await sender.send(batch)
     await sender.flush()

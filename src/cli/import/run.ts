@@ -162,7 +162,7 @@ async function writeOutput(
 }
 
 async function writeData(conversion: Conversion, path: string): Promise<ImportReport['backup']> {
-  const { users, roles, database } = conversion
+  const { users, roles, database, bridges } = conversion
   if (database === null && roles.length === 0) {
     rmSync(path, { force: true })
     return null
@@ -174,8 +174,10 @@ async function writeData(conversion: Conversion, path: string): Promise<ImportRe
     for (const user of users) yield { type: 'row', ...encodeUser(user) }
     if (database === null) return
     const warn = (text: string) => conversion.note('unconverted', { where: database, name: 'data' }, text)
-    for await (const record of mosquittoDbRecords(database, { tenant: DEFAULT_TENANT, nowMs, warn })) {
+    for await (const record of mosquittoDbRecords(database, { tenant: DEFAULT_TENANT, nowMs, bridges, warn })) {
       counts[record.type]++
+      // A bridge must not send new messages ahead of its restored backlog.
+      if (record.type === 'connectorQueue') conversion.bridgesPublish = true
       yield record
     }
   }

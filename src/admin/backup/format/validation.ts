@@ -30,6 +30,11 @@ const FORWARDED_PROPERTIES = [
   'userProperties',
 ]
 const STRING_BYTES_MAX = 65_535
+/** Maximum size of a setting, row or connector. It bounds the memory that parsing its JSON takes. */
+const VALUE_BYTES_MAX = 2 ** 20
+/** Maximum size of a message's payload and properties: the largest packet, with a margin. */
+const MESSAGE_BYTES_MAX = 17 * 2 ** 20
+const SUBSCRIPTION_IDS_MAX = 2 ** 20
 const PACKET_ID_MAX = 65_535
 const SUBSCRIPTION_ID_MAX = 268_435_455
 /**
@@ -47,6 +52,8 @@ const TIME_MS_MAX = 8.64e15
 export function problemOf(record: BackupRecord): string | null {
   const tenant = tenantOf(record)
   if (tenant !== null && !isTenantName(tenant)) return 'an invalid tenant'
+  const value = record.type === 'connector' ? record.definition : 'value' in record ? record.value : ''
+  if (value.length > VALUE_BYTES_MAX) return `a value of more than ${VALUE_BYTES_MAX} bytes`
   switch (record.type) {
     case 'setting':
       if (!SETTING_SECTIONS.includes(record.section)) return 'an unknown section'
@@ -104,12 +111,14 @@ function queuedProblem({ sequence, message, qos, subscriptionIds, packetId, memb
   if (qos > 2) return 'an invalid QoS'
   if (packetId > PACKET_ID_MAX) return 'an invalid packet id'
   if (member !== '' && !isName(member)) return 'an invalid member'
+  if (subscriptionIds.length > SUBSCRIPTION_IDS_MAX) return `more than ${SUBSCRIPTION_IDS_MAX} subscription identifiers`
   if (subscriptionIds.some((id) => id < 1 || id > SUBSCRIPTION_ID_MAX)) return 'an invalid subscription identifier'
   if (message !== null) return messageProblem(message)
   return qos === 2 && packetId !== 0 ? null : 'no message'
 }
 
-function messageProblem({ topic, qos, timestamp, publisher, properties }: Message): string | null {
+function messageProblem({ topic, qos, timestamp, publisher, payload, properties }: Message): string | null {
+  if (payload.length + properties.length > MESSAGE_BYTES_MAX) return `a message of more than ${MESSAGE_BYTES_MAX} bytes`
   if (!isValidTopicName(topic)) return 'an invalid topic'
   if (qos > 2) return 'an invalid QoS'
   if (!isWhole(timestamp)) return 'an invalid timestamp'

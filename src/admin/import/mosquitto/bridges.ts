@@ -1,5 +1,6 @@
 import { filterCovers, filtersOverlap } from '../../../auth/filter-subset.ts'
 import { hasWildcard, isShared, isValidTopicFilter } from '../../../base/topic.ts'
+import { restoreDefinition } from '../../../connectors/definition.ts'
 import { RULES_MAX } from '../../../connectors/options.ts'
 import { type ConfigTree, type Conversion, invalidSource } from '../conversion.ts'
 import { caFileOf, choiceOf, type Directive, integerOf, pathOf, type Section, wordsOf } from './directives.ts'
@@ -43,6 +44,13 @@ export function convertBridge(bridge: Bridge, name: string, hostName: string, co
   if (password) config.passwordFile = conversion.addFile(`bridge-${name}.password`, `${password.value}\n`)
   conversion.bridgesPublish ||= rules.in.length > 0 || !String(config.stateTopic ?? '$SYS/').startsWith('$SYS/')
   conversion.set(`connectors.${name}`, config)
+  const { passwordFile: _, ...options } = config
+  const definition = restoreDefinition({ ...options, password: password?.value.trim() })
+  const localId = section.take('local_clientid')?.value
+  const connection =
+    localId === undefined && clientId.startsWith(`${hostName}.`) ? clientId.slice(hostName.length + 1) : null
+  if (definition)
+    conversion.bridges.push({ name, definition, localClientId: localId ?? `local.${clientId}`, connection })
 }
 
 function urlsOf(address: Directive, scheme: string): string[] {

@@ -20,7 +20,7 @@ const OF_LISTENER =
 const OF_POLICY = /^(acl_file|allow_anonymous|password_file|plugin|plugin_opt_config_file)$/
 /** The mosquitto directives that configure a bridge. Each belongs to the preceding `connection` line. */
 const OF_BRIDGE =
-  /^(address|bridge_\w+|cleansession|keepalive_interval|notification\w+|remote_\w+|restart_timeout|start_type|topic)$/
+  /^(address|bridge_\w+|cleansession|keepalive_interval|local_clientid|notification\w+|remote_\w+|restart_timeout|start_type|topic)$/
 
 interface Sections {
   global: Section
