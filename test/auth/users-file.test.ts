@@ -185,3 +185,10 @@ test('the example in conf/ does what its comments say', async () => {
   expect(of('acme', 'backend', 'b').publish('secret/x')).toBe(false)
   expect(of('default', 'any', 'gateway-1').publish('health/gateway-1')).toBe(true)
 })
+
+test.each(['{allow, all, subscribe, ["a/#"]}.\n{deny, all}.\n', '%%-----\n%% rules: first match\n\n{deny, all}.\n'])(
+  "names EMQX's acl.conf as the cause: %j",
+  (text) => {
+    for (const parse of [parseAclFile, parseUsersFile]) expect(() => parse(text, 'acl.conf')).toThrow('EMQX acl.conf')
+  },
+)

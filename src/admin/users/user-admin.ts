@@ -25,6 +25,8 @@ export interface UserList {
    * `plugins.auth: builtin`.
    */
   active: boolean
+  /** The responding node's `plugins.tenantFromUser`. */
+  tenantFromUser: boolean
 }
 
 export interface ImportOptions {
@@ -45,6 +47,8 @@ export interface UserAdminOptions {
   active: boolean
   /** Maximum number of users per tenant. Default 5,000,000. */
   usersMax?: number
+  /** Whether the text before a `/` in a login is the tenant. Default: true. */
+  tenantFromUser?: boolean
 }
 
 const USERS_MAX = 5_000_000
@@ -63,6 +67,7 @@ const BATCH_BYTES = RECORD_LIMITS.batchBytesMax - 2 * RECORD_LIMITS.valueBytesMa
 
 /** Manages the users of `plugins.auth: builtin`. Reads use the local replica, so they work without a quorum. */
 export class UserAdmin {
+  readonly tenantFromUser: boolean
   readonly #records: RecordStore
   readonly #clock: Clock
   readonly #active: boolean
@@ -73,8 +78,9 @@ export class UserAdmin {
    */
   readonly #hashes: HashPool
 
-  constructor({ records, clock, active, usersMax = USERS_MAX }: UserAdminOptions) {
+  constructor({ records, clock, active, usersMax = USERS_MAX, tenantFromUser = true }: UserAdminOptions) {
     this.#usersMax = usersMax
+    this.tenantFromUser = tenantFromUser
     this.#records = records
     this.#clock = clock
     this.#active = active
@@ -84,7 +90,13 @@ export class UserAdmin {
   list(tenant: string, query: NameQuery): UserList {
     const { records, next } = this.#records.scan(scanOf('users', tenant, query))
     const users = records.map((record) => infoOf(decodeUser(record)))
-    return { users, next: next?.name ?? null, total: this.#records.count('users', tenant), active: this.#active }
+    return {
+      users,
+      next: next?.name ?? null,
+      total: this.#records.count('users', tenant),
+      active: this.#active,
+      tenantFromUser: this.tenantFromUser,
+    }
   }
 
   show(tenant: string, name: string): UserInfo {

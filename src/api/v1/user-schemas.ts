@@ -60,8 +60,9 @@ export const USERS = object({
   next: NEXT,
   total: field('integer', 'Number of users in the tenant, regardless of `prefix`.'),
   active: ACTIVE,
+  tenantFromUser: field('boolean', 'Whether this node reads the text before a / in a login as the tenant.'),
 })
-export const IMPORTED = object({
+export const IMPORTED = warned({
   created: field('integer'),
   updated: field('integer'),
   skipped: field('integer', 'Number of users that already existed and were left unchanged.'),

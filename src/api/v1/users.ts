@@ -1,5 +1,13 @@
+import { withWarnings } from '../../admin/typing-warnings.ts'
 import { ACCESS_ACTIONS, type AccessQuery, testAccess } from '../../admin/users/access.ts'
-import { CONFLICT_POLICIES, SALT_POSITIONS, USER_FORMATS, type UserFormat } from '../../admin/users/files/formats.ts'
+import {
+  CONFLICT_POLICIES,
+  PBKDF2_FORM,
+  PBKDF2_PATTERN,
+  SALT_POSITIONS,
+  USER_FORMATS,
+  type UserFormat,
+} from '../../admin/users/files/formats.ts'
 import type { ReadOptions } from '../../admin/users/files/read.ts'
 import { type NameQuery, PAGE_DEFAULT } from '../../admin/users/paging.ts'
 import type { RoleAdmin } from '../../admin/users/role-admin.ts'
@@ -145,24 +153,35 @@ function bulkRoutes(users: UserAdmin): ApiRoute[] {
         ...IMPORT_QUERY,
         format: { ...FORMAT, description: 'Default: detected from the content.' },
         ignoreUnknown: { type: 'boolean', default: false, description: 'Skip unknown columns and fields.' },
-        saltPosition: { type: 'string', enum: SALT_POSITIONS, description: "EMQX's salt_position." },
+        saltPosition: {
+          type: 'string',
+          enum: SALT_POSITIONS,
+          description: "EMQX's salt_position, if its algorithm is sha256 or sha512.",
+        },
+        pbkdf2: { type: 'string', pattern: PBKDF2_PATTERN, description: `If the algorithm is pbkdf2: ${PBKDF2_FORM}.` },
+        exact: {
+          type: 'boolean',
+          default: false,
+          description: 'Accept names that look like a typing error, a comment, a total or a login.',
+        },
       },
       body: 'bytes',
       bodyBytesMax: UPLOAD_BYTES_MAX,
       result: schemas.IMPORTED,
       handle: async (request) => {
         const { params, query, body } = request
+        const warnings: string[] = []
         const { readUpload } = await import('../../admin/users/files/upload.ts')
-        const inputs = await readUpload(
-          (body as Buffer | null) ?? Buffer.alloc(0),
-          params.tenant!,
-          {
-            ...(query as ReadOptions),
-            ignoreUnknown: query.ignoreUnknown === 'true',
-          },
-          request.checkpoint,
-        )
-        return await users.import(params.tenant!, inputs, importOf(request))
+        const options = {
+          ...(query as ReadOptions),
+          ignoreUnknown: query.ignoreUnknown === 'true',
+          exact: query.exact === 'true',
+          tenantFromUser: users.tenantFromUser,
+          onWarning: (warning: string) => void warnings.push(warning),
+        }
+        const file = (body as Buffer | null) ?? Buffer.alloc(0)
+        const inputs = await readUpload(file, params.tenant!, options, request.checkpoint)
+        return withWarnings(await users.import(params.tenant!, inputs, importOf(request)), warnings)
       },
     },
     {

@@ -12,6 +12,7 @@ import {
   type YAMLMap,
   YAMLParseError,
 } from 'yaml'
+import { EMQX_ACL, isEmqxAcl } from './emqx-acl.ts'
 import { parseLimits } from './heap-limits.ts'
 import { parseWithinLimits, YamlLimitError } from './yaml-limits.ts'
 
@@ -53,6 +54,7 @@ const MESSAGES: Partial<Record<ErrorCode, string>> = {
 export function parseYaml(text: string, options: SchemaOptions = {}, tokensMax = parseLimits().itemsMax): YamlDocument {
   const lines = new LineCounter()
   const lineAt = (offset: number) => lines.linePos(offset).line
+  if (isEmqxAcl(text)) return { document: new Document(), problems: [{ line: 1, message: EMQX_ACL }], lineAt }
   let document: Document
   try {
     document = compose(text, options, tokensMax, lines)

@@ -12,6 +12,7 @@ import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
 import { formatTable } from '../table.ts'
 import { EXACT, type ExactFlags, formatWarnings, refuseUnlessExact } from '../typed-names.ts'
+import { readsTenantFromUser } from '../users/logins.ts'
 
 interface BanFlags extends TenantFlags, ExactFlags {
   allTenants?: boolean
@@ -46,6 +47,11 @@ export function addBans(program: Command, finish: (exitCode: number) => void): v
     .action(async (kind: BanKind, value: string, _flags, own: Command) => {
       const flags = own.optsWithGlobals<BanFlags>()
       refuseUnlessExact(flags, banWarnings({ kind, value }))
+      if (kind === 'user' && value.includes('/') && !flags.exact && (await readsTenantFromUser(flags))) {
+        refuseUnlessExact(flags, [
+          `a ban takes the user name without its tenant: give the text before the / as --tenant`,
+        ])
+      }
       const body = { seconds: flags.for, reason: flags.reason }
       const ban = await apiRequest<Ban>(flags, {
         to: 'add a ban',

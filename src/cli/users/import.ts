@@ -1,7 +1,9 @@
 import { createReadStream } from 'node:fs'
 import { stat } from 'node:fs/promises'
+import { withWarnings } from '../../admin/typing-warnings.ts'
 import type { Chunks } from '../../admin/users/files/lines.ts'
-import { type ReadOptions, readUsers, SeenUsers } from '../../admin/users/files/read.ts'
+import { readUsers } from '../../admin/users/files/read.ts'
+import { ImportReview, placeUser, type ReviewOptions } from '../../admin/users/files/review.ts'
 import type { ImportCounts, ImportOptions } from '../../admin/users/user-admin.ts'
 import type { UserInput } from '../../admin/users/user-input.ts'
 import { hashPassword } from '../../auth/password.ts'
@@ -14,9 +16,11 @@ import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
 import { Progress } from '../progress.ts'
 import { type Target, targetOf } from '../target.ts'
+import { formatWarnings } from '../typed-names.ts'
+import { readsTenantFromUser } from './logins.ts'
 import { queryOf } from './pages.ts'
 
-interface ImportFlags extends TenantFlags, ReadOptions, Pick<ImportOptions, 'onConflict'> {
+interface ImportFlags extends TenantFlags, ReviewOptions, Pick<ImportOptions, 'onConflict'> {
   dryRun?: boolean
 }
 
@@ -29,13 +33,17 @@ const BATCH_PASSWORDS = 32
  * Imports users from a file. The whole file is validated first. It is then read again and sent to the broker in
  * batches. Passwords are hashed here in the CLI, before they are sent.
  */
-export async function importUsers(file: string, flags: ImportFlags): Promise<number> {
-  const target = targetOf(flags)
+export async function importUsers(file: string, given: ImportFlags): Promise<number> {
+  const target = targetOf(given)
+  const flags = { ...given, tenantFromUser: await readsTenantFromUser(given) }
+  const review = new ImportReview(flags.tenant, flags)
+  let warnings: string[]
   const progress = new Progress()
   const counts: ImportCounts = { created: 0, updated: 0, skipped: 0 }
   try {
     const open = await openTwice(file)
-    const total = await validate(open(), target, flags, progress)
+    const total = await validate(open(), target, flags, review, progress)
+    warnings = review.finish()
     for await (const { tenant, users } of batchesOf(open(), flags)) {
       const body = { users: await Promise.all(users.map((user) => withHash(user, flags))) }
       const path = `${tenantPath(tenant)}/user-batch${queryOf({ onConflict: flags.onConflict, dryRun: flags.dryRun })}`
@@ -48,9 +56,9 @@ export async function importUsers(file: string, flags: ImportFlags): Promise<num
   } finally {
     progress.end()
   }
-  return show(flags, counts, ({ created, updated, skipped }) => {
+  return show(flags, withWarnings(counts, warnings), ({ created, updated, skipped }) => {
     const hint = skipped === 0 ? '' : ' that already exist (change them with --on-conflict update)'
-    return `${flags.dryRun ? 'dry run, nothing was changed: ' : ''}${created} created, ${updated} updated, ${skipped} skipped${hint}\n`
+    return `${flags.dryRun ? 'dry run, nothing was changed: ' : ''}${created} created, ${updated} updated, ${skipped} skipped${hint}\n${formatWarnings(warnings)}`
   })
 }
 
@@ -58,14 +66,18 @@ export async function importUsers(file: string, flags: ImportFlags): Promise<num
  * Validates every row of a file of users to import, and checks that the roles named in it exist. Returns the number of
  * users.
  */
-async function validate(chunks: Chunks, target: Target, flags: ImportFlags, progress: Progress): Promise<number> {
-  const seen = new SeenUsers()
+async function validate(
+  chunks: Chunks,
+  target: Target,
+  flags: ImportFlags,
+  review: ImportReview,
+  progress: Progress,
+): Promise<number> {
   const roles = new Set<string>()
   let total = 0
   for await (const rows of readUsers(chunks, flags)) {
     for (const row of rows) {
-      const { tenant = flags.tenant } = row.user
-      seen.add(tenant, row)
+      const { tenant } = review.add(row)
       for (const role of row.user.roles ?? []) {
         const path = `${tenantPath(tenant)}/roles/${encodeURIComponent(role)}`
         if (roles.has(path)) continue
@@ -90,7 +102,7 @@ async function* batchesOf(chunks: Chunks, flags: ImportFlags): AsyncGenerator<{ 
   let batch = { tenant: flags.tenant, users: [] as UserInput[], bytes: 0, passwords: 0 }
   for await (const rows of readUsers(chunks, flags)) {
     for (const row of rows) {
-      const { tenant = flags.tenant, ...user } = row.user
+      const { tenant, user } = placeUser(row, flags.tenant, flags)
       const isFull =
         batch.users.length === RECORD_LIMITS.batchMax ||
         batch.bytes >= RECORD_LIMITS.batchBytesMax ||

@@ -2,6 +2,7 @@ import type { Command } from 'commander'
 import { roleWarnings } from '../../admin/typing-warnings.ts'
 import type { RoleInfo, RoleList } from '../../admin/users/role-admin.ts'
 import type { RoleRule } from '../../auth/builtin/records.ts'
+import { isEmqxAcl } from '../../base/io/emqx-acl.ts'
 import { markStray, quoteVisibly } from '../../base/stray-characters.ts'
 import { apiRequest } from '../api-client.ts'
 import { examples, type TenantFlags, tenantPath, withTenant, withTenantTitle } from '../common-options.ts'
@@ -71,7 +72,11 @@ function parseRule(text: string, { exact }: ExactFlags): RoleRule {
   ).exec(text)
   if (match !== null) return { effect: match[1], action: match[2], topics: [match[3]] } as RoleRule
   const form = "write allow or deny, then publish, subscribe or both, then a topic filter, as in 'allow publish a/#'"
-  throw new CommandError(EXIT.usage, `Invalid rule ${quoteVisibly(text)}: ${form}, with the quotes`)
+  const cause = isEmqxAcl(text) ? "it is in the syntax of EMQX's acl.conf; " : ''
+  throw new CommandError(
+    EXIT.usage,
+    `Invalid rule ${quoteVisibly(text.slice(0, 200))}: ${cause}${form}, with the quotes`,
+  )
 }
 
 function pathOf(name: string, { tenant }: TenantFlags): string {

@@ -1,7 +1,7 @@
 import { Argument, type Command, Option } from 'commander'
 import { userWarnings } from '../../admin/typing-warnings.ts'
 import type { AccessResult } from '../../admin/users/access.ts'
-import { CONFLICT_POLICIES, SALT_POSITIONS, USER_FORMATS } from '../../admin/users/files/formats.ts'
+import { CONFLICT_POLICIES, PBKDF2_FORM, SALT_POSITIONS, USER_FORMATS } from '../../admin/users/files/formats.ts'
 import type { UserInfo, UserList } from '../../admin/users/user-admin.ts'
 import type { UserInput } from '../../admin/users/user-input.ts'
 import { splitUserName } from '../../auth/identity.ts'
@@ -14,6 +14,7 @@ import { show } from '../output.ts'
 import { readNewPassword } from '../prompt.ts'
 import { formatTable } from '../table.ts'
 import { EXACT, formatWarnings } from '../typed-names.ts'
+import { readsTenantFromUser } from './logins.ts'
 import { formatNext, type PageFlags, pageQuery, queryOf, withPaging } from './pages.ts'
 
 interface UserFlags extends TenantFlags {
@@ -95,7 +96,15 @@ export function addUsers(program: Command, finish: (exitCode: number) => void): 
         .choices(CONFLICT_POLICIES)
         .default('skip'),
     )
-    .addOption(new Option('--salt-position <position>', "EMQX's salt_position, for its hashes").choices(SALT_POSITIONS))
+    .addOption(
+      new Option('--salt-position <position>', "EMQX's salt_position, if its algorithm is sha256 or sha512").choices(
+        SALT_POSITIONS,
+      ),
+    )
+    .addOption(
+      new Option('--pbkdf2 <parameters>', `if the algorithm is pbkdf2: ${PBKDF2_FORM}`).conflicts('saltPosition'),
+    )
+    .option(EXACT[0], 'accept names that look like a typing error, a comment, a total or a login')
     .option('--ignore-unknown', 'skip unknown columns and fields instead of refusing the file')
     .option('--dry-run', 'validate and count, but change nothing')
   add('export', 'flockmq users export users.csv --tenant acme', async (flags: never, file) => {
@@ -116,7 +125,7 @@ async function listUsers(flags: TenantFlags & PageFlags): Promise<number> {
 }
 
 async function addUser(flags: UserFlags, login: string): Promise<number> {
-  const { tenant, user: name } = nameOf(login, flags)
+  const { tenant, user: name } = await nameOf(login, flags)
   const password = flags.password === false ? {} : { password: await passwordOf(flags) }
   const body = { name, ...password, ...accessOf(flags) }
   const request = { to: 'create the user', method: 'POST', path: `${tenantPath(tenant)}/users`, body } as const
@@ -125,7 +134,7 @@ async function addUser(flags: UserFlags, login: string): Promise<number> {
 }
 
 async function showUser(flags: TenantFlags, login: string): Promise<number> {
-  const user = await apiRequest<UserInfo>(flags, { to: 'show the user', path: pathOf(login, flags) })
+  const user = await apiRequest<UserInfo>(flags, { to: 'show the user', path: await pathOf(login, flags) })
   return show(flags, user, () => formatUsers([user]))
 }
 
@@ -136,17 +145,17 @@ async function setUser(flags: UserFlags, login: string): Promise<number> {
 }
 
 async function changeUser(flags: TenantFlags, login: string, body: Partial<UserInput>): Promise<number> {
-  const request = { to: 'change the user', method: 'PUT', path: pathOf(login, flags), body } as const
+  const request = { to: 'change the user', method: 'PUT', path: await pathOf(login, flags), body } as const
   return show(flags, await apiRequest<UserInfo>(flags, request), (user) => formatUsers([user]))
 }
 
 async function deleteUser(flags: TenantFlags, login: string): Promise<number> {
-  const request = { to: 'delete the user', method: 'DELETE', path: pathOf(login, flags) } as const
+  const request = { to: 'delete the user', method: 'DELETE', path: await pathOf(login, flags) } as const
   return show(flags, await apiRequest<object>(flags, request), () => `deleted ${login}\n`)
 }
 
 async function testUser(flags: UserFlags, login: string, action: string, topic: string): Promise<number> {
-  const path = `${pathOf(login, flags)}/access${queryOf({ action, topic, clientId: flags.clientId })}`
+  const path = `${await pathOf(login, flags)}/access${queryOf({ action, topic, clientId: flags.clientId })}`
   const result = await apiRequest<AccessResult>(flags, { to: 'test access', path })
   show(flags, result, ({ allowed, reason, matches }) => {
     const rows = matches.map(({ role, rule, effect, pattern }) => [role, String(rule), effect, markStray(pattern)])
@@ -167,16 +176,18 @@ function accessOf({ role, clientId }: UserFlags): Partial<UserInput> {
 
 /**
  * Splits a login such as `acme/alice` into tenant and user name. If `--tenant` already names a tenant other than the
- * default, nothing is split: the whole login is the user name, even if it contains `/`.
+ * default, or the node has `plugins.tenantFromUser: false`, nothing is split: the whole login is the user name, even if it contains `/`.
  */
-function nameOf(login: string, { tenant }: TenantFlags): { tenant: string; user: string } {
-  const name = tenant === DEFAULT_TENANT ? splitUserName(login) : { tenant, user: login }
+async function nameOf(login: string, flags: TenantFlags): Promise<{ tenant: string; user: string }> {
+  const { tenant } = flags
+  const isSplit = tenant === DEFAULT_TENANT && login.includes('/') && (await readsTenantFromUser(flags))
+  const name = isSplit ? splitUserName(login) : { tenant, user: login }
   if (name.tenant !== '' && name.user !== '') return name
   throw new CommandError(EXIT.usage, `"${login}" is not a login name: write NAME or TENANT/NAME`)
 }
 
-function pathOf(login: string, flags: TenantFlags): string {
-  const { tenant, user } = nameOf(login, flags)
+async function pathOf(login: string, flags: TenantFlags): Promise<string> {
+  const { tenant, user } = await nameOf(login, flags)
   return `${tenantPath(tenant)}/users/${encodeURIComponent(user)}`
 }
 

@@ -1983,7 +1983,7 @@ export interface Operations {
         }[]
       }
     }
-    result: { created: number; updated: number; skipped: number }
+    result: { created: number; updated: number; skipped: number; warnings?: string[] }
   }
   'GET /tenants/{tenant}/user-export': {
     input: { params: { tenant: string }; query?: { format?: 'csv' | 'jsonl' | 'mosquitto' | undefined } }
@@ -1998,10 +1998,12 @@ export interface Operations {
         format?: 'csv' | 'jsonl' | 'mosquitto' | undefined
         ignoreUnknown?: boolean | undefined
         saltPosition?: 'prefix' | 'suffix' | undefined
+        pbkdf2?: string | undefined
+        exact?: boolean | undefined
       }
       body: Blob
     }
-    result: { created: number; updated: number; skipped: number }
+    result: { created: number; updated: number; skipped: number; warnings?: string[] }
   }
   'GET /tenants/{tenant}/users': {
     input: {
@@ -2022,6 +2024,7 @@ export interface Operations {
       next: string | null
       total: number
       active: boolean
+      tenantFromUser: boolean
     }
   }
   'POST /tenants/{tenant}/users': {

@@ -33,6 +33,8 @@ interface InputProps extends FieldProps<string> {
    * the form cannot be submitted until the user corrects or confirms it.
    */
   holds?: 'name' | 'patterns'
+  /** A further reason to doubt the text, which the user must confirm in the same way. */
+  doubt?: string | false
 }
 
 function Field(props: { id: string; of: Omit<FieldProps<unknown>, 'onChange'>; children: ComponentChildren }): VNode {
@@ -97,7 +99,8 @@ export function TextField(props: InputProps): VNode {
   )
 }
 
-function warningOf({ holds, value }: InputProps): string | null {
+function warningOf({ holds, value, doubt }: InputProps): string | null {
+  if (doubt) return doubt
   if (holds === undefined) return null
   const find = holds === 'name' ? findStray : findStrayInPattern
   const warnings = value.split('\n').flatMap((line) => {

@@ -1,8 +1,10 @@
+import { pbkdf2Sync } from 'node:crypto'
 import { parse } from 'csv-parse/sync'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { UserFormat } from '../../../src/admin/users/files/formats.ts'
 import { type ReadOptions, readUsers } from '../../../src/admin/users/files/read.ts'
+import type { ReviewOptions } from '../../../src/admin/users/files/review.ts'
 import { readUpload } from '../../../src/admin/users/files/upload.ts'
 import { writeUsers } from '../../../src/admin/users/files/write.ts'
 import type { User } from '../../../src/auth/builtin/records.ts'
@@ -116,7 +118,73 @@ test("converts EMQX's salted digests", async () => {
   }
 })
 
+test("converts EMQX's PBKDF2 hashes, and says when it reads a hash as SHA-2", async () => {
+  const file = (hash: string) => `user_id,password_hash,salt\nu,${hash},salt\n`
+  for (const [digest, bytes] of [
+    ['sha1', 20],
+    ['sha256', 32],
+    ['sha512', 64],
+    ['sha512', 32],
+  ] as const) {
+    const csv = file(pbkdf2Sync('pw', 'salt', 10, bytes, digest).toString('hex'))
+    const [user] = await read(csv, { pbkdf2: `${digest}:10` })
+    expect(await verifyPassword(parseStoredPassword(user!.passwordHash!)!, Buffer.from('pw'))).toBe(true)
+    await expect(read(csv)).rejects.toThrow('--pbkdf2 sha256:4096')
+    await expect(read(csv, { pbkdf2: 'sha256:10', saltPosition: 'suffix' })).rejects.toThrow('not both')
+  }
+  expect((await upload(file('ab'.repeat(32)), { saltPosition: 'suffix' })).warnings).toEqual([
+    expect.stringContaining('--pbkdf2'),
+  ])
+})
+
+async function upload(file: string, options: ReviewOptions = {}, tenant = 'default') {
+  const warnings: string[] = []
+  const users = await readUpload(Buffer.from(file), tenant, { ...options, onWarning: (text) => warnings.push(text) })
+  return { names: users.map(({ name }) => name), warnings }
+}
+
+test('a name with a / is a login, unless names are kept whole', async () => {
+  const file = 'name,password\nacme/anna,pw\n'
+  expect((await upload(file, {}, 'acme')).names).toEqual(['anna'])
+  await expect(upload(file)).rejects.toThrow('belongs to tenant "acme"')
+  await expect(upload(file, {}, 'beta')).rejects.toThrow('would have to log in as "beta/acme/anna"')
+  expect((await upload(file, { exact: true })).names).toEqual(['acme/anna'])
+  for (const each of [file, `acme/anna:${HASH}`]) {
+    expect((await upload(each, { tenantFromUser: false })).names).toEqual(['acme/anna'])
+  }
+})
+
+test.each(['#anna', 'Total: 1', 'TOTAL', '(3 rows)', '-----', 'Exported on 1 May', 'anna ', '“anna”', 'an\u200bna'])(
+  'the name %j is imported only as an exact name',
+  async (name) => {
+    const file = `name,password\ntotal-energies,pw\n"${name}",pw\n`
+    await expect(upload(file)).rejects.toThrow(/^Line 3: .*--exact/)
+    expect((await upload(file, { exact: true })).names).toEqual(['total-energies', name])
+  },
+)
+
+test('a title that is also the name of a column is skipped', async () => {
+  for (const title of ['User', 'Name,', 'Login\n\nAll sites']) {
+    expect(await read(`${title}\nname,password\nanna,pw\n`, {}, 3)).toEqual([{ name: 'anna', password: 'pw' }])
+  }
+  expect((await upload('User\nanna\nuser\n')).names).toEqual(['anna', 'user'])
+})
+
+test('warns of empty and padded passwords, once for each kind', async () => {
+  expect((await upload('name,password\na,\nb,"pw "\nc,\n')).warnings).toEqual([
+    'Line 2 and 1 more: the password is empty, so a new user can log in only with a certificate',
+    'Line 3: the password has white space at one end, or an invisible character',
+  ])
+})
+
 test.each<[string | Buffer, string]>([
+  ['', 'has no users'],
+  ['# none yet\nname,password\n', 'has no users'],
+  ['[]', 'has no users'],
+  ['{allow, all}.', 'EMQX acl.conf'],
+  ['%% who: all | user\n{deny, all}.', 'EMQX acl.conf'],
+  ['user a\ntopic read a/#', 'mosquitto ACL file'],
+  ['users:\n  - name: a', 'is YAML'],
   ['name,pasword\na,s3cret', 'Line 1: unknown column "pasword"'],
   ['a,s3cret\nb,s3cret', 'has no CSV header'],
   ['name,password\n\na,"s3cret\nb,c', 'Line 3: a quote is not closed'],

@@ -163,6 +163,7 @@ test('a mistyped name or topic is refused, and is stored and marked with --exact
     ['trace', 'dev1\u00a0'],
     ['trace', '--topic', "'a'"],
     ['subs', 'add', 'dev1', 'a '],
+    ['bans', 'add', 'user', 'acme/anna'],
     ['users', 'set', 'u', '--client-id', 'dev1 '],
   ]) {
     await expect(typed(...words)).rejects.toThrow('--exact')

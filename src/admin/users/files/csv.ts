@@ -48,16 +48,16 @@ export class CsvTable {
     this.#columns = titles.map((title) => (title === '' ? null : fields.shift()!))
   }
 
-  /**
-   * Parses a line as the header of a CSV file of users, and returns a parser for the file's rows. Returns null if the
-   * line has no column for the user name.
-   */
-  static fromHeader(text: string, ignoreUnknown = false): CsvTable | null {
-    for (const delimiter of DELIMITERS) {
-      const titles = parseRows(text, delimiter)?.[0] ?? []
-      if (titles.some((title) => fieldOf(title) === 'name')) return new CsvTable(delimiter, titles, ignoreUnknown)
-    }
-    return null
+  /** Counts the titles in a line, and those that name a field. Both are 0 if the line has no column for the user name. */
+  static countTitles(text: string): { all: number; known: number } {
+    const titles = splitHeader(text)?.titles.filter(Boolean) ?? []
+    return { all: titles.length, known: titles.filter(fieldOf).length }
+  }
+
+  /** Returns a parser for the rows under a header, which must have a column for the user name. */
+  static fromHeader(text: string, ignoreUnknown = false): CsvTable {
+    const { delimiter, titles } = splitHeader(text)!
+    return new CsvTable(delimiter, titles, ignoreUnknown)
   }
 
   /**
@@ -94,6 +94,14 @@ export class CsvTable {
     }
     return fields
   }
+}
+
+function splitHeader(text: string): { delimiter: string; titles: string[] } | null {
+  for (const delimiter of DELIMITERS) {
+    const titles = parseRows(text, delimiter)?.[0] ?? []
+    if (titles.some((title) => fieldOf(title) === 'name')) return { delimiter, titles }
+  }
+  return null
 }
 
 /** Returns null for malformed CSV. The parser's message is dropped, because it quotes cells, which may be passwords. */

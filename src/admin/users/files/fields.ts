@@ -1,11 +1,19 @@
-import { saltedDigestHash } from '../../../auth/password-formats.ts'
+import { saltedDigestHash, unpaddedBase64 } from '../../../auth/password-formats.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import type { UserInput } from '../user-input.ts'
-import type { SaltPosition } from './formats.ts'
+import { PBKDF2_FORM, PBKDF2_PATTERN, type SaltPosition } from './formats.ts'
 
 /** A user in a file. `tenant` is set only if the file names one. */
 export interface FileUser extends UserInput {
   tenant?: string
+}
+
+/** The algorithm of the hexadecimal hashes in a file from EMQX. */
+export interface HashOptions {
+  /** The hashes are SHA-256 or SHA-512, with the salt in this position. */
+  saltPosition?: SaltPosition | undefined
+  /** The hashes are PBKDF2 with these parameters, such as `sha256:4096`. */
+  pbkdf2?: string | undefined
 }
 
 /** The accepted names of each CSV column or JSON field, in lower case and without punctuation. */
@@ -55,13 +63,13 @@ export function fieldsOf(titles: readonly string[], what: 'column' | 'field', ig
 }
 
 /** Converts a CSV row or JSON object from a user file to a user. The caller validates the result. */
-export function toUser(fields: Fields, saltPosition: SaltPosition | undefined): FileUser {
+export function toUser(fields: Fields, options: HashOptions): FileUser {
   const { name, tenant, password, passwordHash, salt, roles, disabled, clientId } = fields
   if (name === undefined || name === '') refuse('the user has no name')
   const user: FileUser = { name: textOf('name', name) }
   if (isGiven(tenant)) user.tenant = textOf('tenant', tenant)
   if (isGiven(password)) user.password = textOf('password', password)
-  if (isGiven(passwordHash)) user.passwordHash = hashOf(textOf('password_hash', passwordHash), salt, saltPosition)
+  if (isGiven(passwordHash)) user.passwordHash = hashOf(textOf('password_hash', passwordHash), salt, options)
   else if (passwordHash === null) user.passwordHash = null
   if (roles !== undefined) user.roles = typeof roles === 'string' ? parseRoles(roles) : ((roles ?? []) as string[])
   if (disabled !== undefined) user.disabled = booleanOf(disabled ?? false)
@@ -86,15 +94,44 @@ function parseRoles(text: string): string[] {
   }
 }
 
+/** Returns what the author of a valid row may not expect. */
+export function warningsOf(fields: Fields, { password, passwordHash }: FileUser): string[] {
+  if (passwordHash?.startsWith('$salted-') && passwordHash !== fields.passwordHash) {
+    return [
+      "the hash is read as SHA-256 or SHA-512. EMQX's PBKDF2 hashes look the same: if its algorithm is pbkdf2, import with --pbkdf2 and --on-conflict update instead",
+    ]
+  }
+  if (password !== undefined) {
+    // Do not describe the character, because it is part of a password.
+    return /^\s|\s$|\p{Cf}/u.test(password)
+      ? ['the password has white space at one end, or an invisible character']
+      : []
+  }
+  const isBlank = passwordHash === undefined && (fields.password === '' || fields.passwordHash === '')
+  return isBlank ? ['the password is empty, so a new user can log in only with a certificate'] : []
+}
+
 /**
- * Converts an imported password hash to the stored form. A bare hexadecimal SHA-256 or SHA-512 digest is taken to come
- * from EMQX. Any other hash already names its algorithm, and is returned unchanged.
+ * Converts an imported password hash to the stored form. A bare hexadecimal hash is taken to come from EMQX, which
+ * keeps the algorithm in its configuration. Any other hash already names its algorithm, and is returned unchanged.
  */
-function hashOf(hash: string, salt: unknown, saltPosition: SaltPosition | undefined): string {
-  if (!/^(?:[0-9a-f]{64}){1,2}$/i.test(hash)) return hash
+function hashOf(hash: string, salt: unknown, { saltPosition, pbkdf2 }: HashOptions): string {
+  if (!/^(?:[0-9a-f]{2}){16,}$/i.test(hash)) return hash
   const saltText = isGiven(salt) ? textOf('salt', salt) : ''
+  if (pbkdf2 !== undefined) {
+    const [, digest, iterations] = new RegExp(PBKDF2_PATTERN).exec(pbkdf2) ?? refuse(`--pbkdf2 must be ${PBKDF2_FORM}`)
+    if (saltPosition !== undefined) refuse('PBKDF2 has no salt position: give --pbkdf2 or --salt-position, not both')
+    if (saltText === '') refuse('a PBKDF2 hash needs its salt, in the column "salt"')
+    const [saltPart, hashPart] = [Buffer.from(saltText), Buffer.from(hash, 'hex')].map(unpaddedBase64)
+    return `$pbkdf2-${digest === 'sha' ? 'sha1' : digest}$i=${iterations}$${saltPart}$${hashPart}`
+  }
+  const ifPbkdf2 = "for pbkdf2, give EMQX's mac_fun and iterations, as in --pbkdf2 sha256:4096"
+  if (hash.length !== 64 && hash.length !== 128) {
+    refuse(`the hash is not SHA-256 or SHA-512, and MD5 and SHA-1 are not supported; ${ifPbkdf2}`)
+  }
   if (saltText !== '' && saltPosition === undefined) {
-    refuse("the hash has a separate salt: give EMQX's salt_position with --salt-position prefix or suffix")
+    const ifSha = 'for sha256 or sha512, give its salt_position with --salt-position prefix or suffix'
+    refuse(`the hash does not name its algorithm: see EMQX's password_hash_algorithm; ${ifSha}; ${ifPbkdf2}`)
   }
   const algorithm = hash.length === 64 ? 'sha256' : 'sha512'
   const digest = { algorithm, hexDigest: hash, salt: saltText, saltPosition: saltPosition ?? 'suffix' } as const

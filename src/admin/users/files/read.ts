@@ -1,16 +1,19 @@
 import { splitUserName, validateTenant } from '../../../auth/identity.ts'
+import { isMosquittoAcl } from '../../../auth/mosquitto-acl.ts'
 import { BrokerError } from '../../../base/errors.ts'
+import { EMQX_ACL, isEmqxAcl } from '../../../base/io/emqx-acl.ts'
 import { jsonSizeProblem } from '../../../base/io/heap-limits.ts'
 import { validateUserInput } from '../user-input.ts'
 import { CsvTable } from './csv.ts'
-import { type Fields, type FileUser, fieldsOf, refuse, toUser } from './fields.ts'
-import type { SaltPosition, UserFormat } from './formats.ts'
+import { type Fields, type FileUser, fieldsOf, type HashOptions, refuse, toUser, warningsOf } from './fields.ts'
+import type { UserFormat } from './formats.ts'
 import { type Chunks, invalidLine, LINE_CHARS_MAX, type Line, readLines } from './lines.ts'
 
-export interface ReadOptions {
+export interface ReadOptions extends HashOptions {
   /** The format of the file of users. By default it is detected from the content. */
   format?: UserFormat | undefined
-  saltPosition?: SaltPosition | undefined
+  /** The node's `plugins.tenantFromUser`. If it is false, a `/` is an ordinary character of a name. */
+  tenantFromUser?: boolean | undefined
   /** Skips unknown columns and fields instead of refusing the file. */
   ignoreUnknown?: boolean | undefined
 }
@@ -19,6 +22,11 @@ export interface ReadOptions {
 export interface UserRow {
   place: string
   user: FileUser
+  warnings: string[]
+  /** True for a row of a CSV file, where a footer or a comment has the same form as a user. */
+  isCsv?: boolean
+  /** True if the file gave a login, from which the tenant has already been split. */
+  isLogin?: boolean
 }
 
 /**
@@ -37,7 +45,8 @@ const ARRAY_BATCH = 500
 export async function* readUsers(chunks: Chunks, options: ReadOptions = {}): AsyncGenerator<UserRow[]> {
   let format: UserFormat | 'array' | null = null
   let table: CsvTable | null = null
-  let titleLines = 0
+  /** The first lines of a CSV file, until there are enough to choose the header. */
+  let head: Line[] = []
   let array = ''
   for await (let lines of readLines(chunks)) {
     if (format === null) {
@@ -45,6 +54,7 @@ export async function* readUsers(chunks: Chunks, options: ReadOptions = {}): Asy
       const first = lines.findIndex(({ text }) => !isComment(text))
       if (first < 0) continue
       lines = lines.slice(first)
+      if (isEmqxAcl(lines[0]!.text)) throw invalidLine(lines[0]!.number, EMQX_ACL)
       format = detectFormat(lines[0]!.text.trim(), options.format)
     }
     if (format === 'array') {
@@ -57,34 +67,41 @@ export async function* readUsers(chunks: Chunks, options: ReadOptions = {}): Asy
     if (long) throw invalidLine(long.number, `it is longer than ${ROW_CHARS_MAX} characters`)
     if (format !== 'csv') {
       const read = format === 'jsonl' ? readJsonLine : readMosquittoLine
-      yield rowsOf(lines, ({ text }) => (isComment(text) ? null : read(text, options)), options)
+      const rows = rowsOf(lines, ({ text }) => (isComment(text) ? null : read(text, options)), options)
+      yield format === 'jsonl' ? rows : rows.map((row) => Object.assign(row, { isLogin: true }))
       continue
     }
-    while (table === null && lines.length > 0) {
-      const { number, text } = lines.shift()!
-      table = at(`Line ${number}`, () => CsvTable.fromHeader(text, options.ignoreUnknown))
-      if (table === null && ++titleLines > TITLE_LINES_MAX) refuseHeader()
+    if (table === null) {
+      head = head.concat(lines)
+      if (head.length <= TITLE_LINES_MAX) continue
+      ;[table, lines] = findHeader(head, options)
     }
-    if (table === null) continue
-    const cells = table.split(lines)
-    yield rowsOf(lines, (_, index) => table!.read(cells[index]!), options)
+    yield csvRows(table, lines, options)
   }
-  if (format === 'csv' && table === null) refuseHeader()
+  if (format === 'csv' && table === null) yield csvRows(...findHeader(head, options), options)
   if (format === 'array') yield* readArray(array, options)
 }
 
-/** Detects a user that a file lists twice. */
-export class SeenUsers {
-  static readonly USERS_MAX = 5_000_000
-  readonly #keys = new Set<string>()
+/**
+ * Finds the header of a CSV file, and returns the lines that follow it. It is the first line with a name column. A line
+ * with only that one cell, such as `User`, is a title if a header with more columns follows.
+ */
+function findHeader(lines: Line[], { ignoreUnknown }: ReadOptions): [CsvTable, Line[]] {
+  const head = lines.slice(0, TITLE_LINES_MAX + 1)
+  const counts = head.map(({ text }) => CsvTable.countTitles(text))
+  const first = counts.findIndex(({ known }) => known > 0)
+  if (first < 0) refuseHeader(head)
+  const wider = counts[first]!.all === 1 ? counts.findIndex(({ known }) => known > 1) : -1
+  const index = Math.max(first, wider)
+  const { number, text } = head[index]!
+  return [at(`Line ${number}`, () => CsvTable.fromHeader(text, ignoreUnknown)), lines.slice(index + 1)]
+}
 
-  add(tenant: string, { place, user }: UserRow): void {
-    const key = `${tenant}/${user.name}`
-    if (this.#keys.has(key)) refuse(`${place}: the user "${user.name}" is listed twice`)
-    if (this.#keys.size === SeenUsers.USERS_MAX)
-      refuse(`A file may have at most ${SeenUsers.USERS_MAX} users: split it`)
-    this.#keys.add(key)
-  }
+function csvRows(table: CsvTable, lines: Line[], options: ReadOptions): UserRow[] {
+  const cells = table.split(lines)
+  return rowsOf(lines, (_, index) => table.read(cells[index]!), options).map((row) =>
+    Object.assign(row, { isCsv: true }),
+  )
 }
 
 function detectFormat(text: string, given: UserFormat | undefined): UserFormat | 'array' {
@@ -102,14 +119,14 @@ function rowsOf(lines: Line[], read: (line: Line, index: number) => Fields | nul
   return lines.flatMap((line, index) => rowOf(`Line ${line.number}`, () => read(line, index), options) ?? [])
 }
 
-function rowOf(place: string, read: () => Fields | null, { saltPosition }: ReadOptions): UserRow | null {
+function rowOf(place: string, read: () => Fields | null, options: ReadOptions): UserRow | null {
   return at(place, () => {
     const fields = read()
     if (fields === null) return null
-    const user = toUser(fields, saltPosition)
+    const user = toUser(fields, options)
     if (user.tenant !== undefined) validateTenant(user.tenant)
     validateUserInput(user)
-    return { place, user }
+    return { place, user, warnings: warningsOf(fields, user) }
   })
 }
 
@@ -117,12 +134,12 @@ function rowOf(place: string, read: () => Fields | null, { saltPosition }: ReadO
  * Parses a `NAME:HASH` line of a mosquitto password file. The name may include a tenant: `acme/alice` is the user
  * `alice` of tenant `acme`, as in a login.
  */
-function readMosquittoLine(text: string): Fields {
+function readMosquittoLine(text: string, { tenantFromUser = true }: ReadOptions): Fields {
   const colon = text.indexOf(':')
   const passwordHash = text.slice(colon + 1).trim()
   if (colon < 0 || passwordHash === '') refuse('expected NAME:HASH')
   const name = text.slice(0, colon).trim()
-  if (!name.includes('/')) return { name, passwordHash }
+  if (!tenantFromUser || !name.includes('/')) return { name, passwordHash }
   const { tenant, user } = splitUserName(name)
   validateTenant(tenant)
   return { tenant, name: user, passwordHash }
@@ -173,7 +190,12 @@ function at<Result>(place: string, work: () => Result): Result {
   }
 }
 
-function refuseHeader(): never {
+function refuseHeader(head: readonly Line[]): never {
+  const text = head.map((line) => line.text).join('\n')
+  if (isMosquittoAcl(text)) refuse('The file is a mosquitto ACL file, which has no users: import the password file')
+  if (/^(?:users:\s*$|- name:)/m.test(text)) {
+    refuse('The file is YAML, which only plugins.auth: file reads: import CSV, JSON Lines or a mosquitto password file')
+  }
   return refuse(
     'The file is not JSON Lines or a mosquitto password file, and has no CSV header with a "name" column, such as name,password,roles',
   )

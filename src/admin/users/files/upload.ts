@@ -1,7 +1,8 @@
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises'
 import type { UserInput } from '../user-input.ts'
 import { refuse } from './fields.ts'
-import { type ReadOptions, readUsers, SeenUsers } from './read.ts'
+import { readUsers } from './read.ts'
+import { ImportReview, type ReviewOptions } from './review.ts'
 
 /** Bytes parsed between two checkpoints. It is small because each malformed CSV row costs the parser an exception. */
 const STEP_BYTES = 1024
@@ -13,7 +14,7 @@ const STEP_BYTES = 1024
 export async function readUpload(
   file: Uint8Array,
   tenant: string,
-  options: ReadOptions,
+  options: ReviewOptions & { onWarning?(warning: string): void },
   checkpoint: () => Promise<void> = yieldToEventLoop,
 ): Promise<UserInput[]> {
   async function* steps(): AsyncGenerator<Uint8Array> {
@@ -22,16 +23,17 @@ export async function readUpload(
       await checkpoint()
     }
   }
-  const seen = new SeenUsers()
+  const review = new ImportReview(tenant, options)
   const users: UserInput[] = []
   for await (const rows of readUsers(steps(), options)) {
     for (const row of rows) {
-      const { tenant: own = tenant, ...user } = row.user
-      if (own !== tenant) refuse(`${row.place}: the user "${user.name}" belongs to tenant "${own}", not "${tenant}"`)
-      seen.add(tenant, row)
+      const { tenant: own, user } = review.add(row)
+      if (own !== tenant)
+        refuse(`${row.place}: the user "${user.name}" belongs to tenant "${own}", not "${tenant}": import it there`)
       users.push(user)
     }
     await checkpoint()
   }
+  for (const warning of review.finish()) options.onWarning?.(warning)
   return users
 }

@@ -176,6 +176,11 @@ function BanDialog({ tenant, onClose }: { tenant: string | null; onClose(): void
         required
         mono
         holds="name"
+        doubt={
+          kind === 'user' &&
+          value.includes('/') &&
+          `"${visible(value)}" has a /, but a ban takes the name without its tenant.`
+        }
         value={value}
         onChange={setValue}
       />

@@ -2,7 +2,7 @@ import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import { call, useLoad } from '../../api/index.ts'
 import { formatBytes, formatCount } from '../../format.ts'
-import { Checkbox, FormDialog, Loading, Notice, Select, Text, toast } from '../../ui/index.ts'
+import { Checkbox, FormDialog, Loading, Notice, Select, Text, TextField, toast } from '../../ui/index.ts'
 
 /** Maximum size of a file of users that the HTTP API accepts for import. */
 const FILE_BYTES_MAX = 4 * 1024 * 1024
@@ -11,9 +11,12 @@ const FILE_BYTES_MAX = 4 * 1024 * 1024
 export function ImportDialog({ tenant, onClose }: { tenant: string; onClose(): void }): VNode {
   const [chosen, setChosen] = useState<{ file: File; at: number } | null>(null)
   const [onConflict, setOnConflict] = useState<'skip' | 'update'>('skip')
-  const [salt, setSalt] = useState<'' | 'prefix' | 'suffix'>('')
+  const [salt, setSalt] = useState<'' | 'prefix' | 'suffix' | 'pbkdf2'>('')
   const [ignoreUnknown, setIgnoreUnknown] = useState(false)
-  const query = { onConflict, ignoreUnknown, saltPosition: salt || undefined }
+  const [pbkdf2, setPbkdf2] = useState('sha256:4096')
+  const [exact, setExact] = useState(false)
+  const hashes = salt === 'pbkdf2' ? { pbkdf2 } : { saltPosition: salt || undefined }
+  const query = { onConflict, ignoreUnknown, exact, ...hashes }
   const run = async (dryRun: boolean, signal?: AbortSignal) => {
     const { file } = chosen!
     if (file.size > FILE_BYTES_MAX) {
@@ -61,12 +64,27 @@ export function ImportDialog({ tenant, onClose }: { tenant: string; onClose(): v
           ]}
         />
         <Select
-          label="EMQX salt position"
+          label="EMQX hash algorithm"
           value={salt}
           onChange={(next) => setSalt(next)}
-          options={[['', 'Not set'], 'prefix', 'suffix']}
+          options={[
+            ['', 'Not set'],
+            ['prefix', 'SHA-2, salt as prefix'],
+            ['suffix', 'SHA-2, salt as suffix'],
+            ['pbkdf2', 'PBKDF2'],
+          ]}
         />
       </div>
+      {salt === 'pbkdf2' && (
+        <TextField
+          label="PBKDF2 parameters"
+          hint="EMQX’s mac_fun and iterations."
+          mono
+          value={pbkdf2}
+          onChange={setPbkdf2}
+        />
+      )}
+      <Checkbox label="Import names as written (--exact)" value={exact} onChange={setExact} />
       <Checkbox label="Skip unknown columns" value={ignoreUnknown} onChange={setIgnoreUnknown} />
       {chosen && !preview.data && !preview.error && <Loading />}
       {preview.error && (
@@ -80,6 +98,11 @@ export function ImportDialog({ tenant, onClose }: { tenant: string; onClose(): v
           {formatCount(preview.data.skipped)} to skip.
         </Notice>
       )}
+      {preview.data?.warnings?.map((warning) => (
+        <Notice key={warning} tone="warn">
+          <Text value={warning} />
+        </Notice>
+      ))}
     </FormDialog>
   )
 }

@@ -163,7 +163,12 @@ export function Users(): VNode {
       </Card>
       {dialog === 'import' && <ImportDialog tenant={tenant} onClose={close} />}
       {dialog !== null && dialog !== 'import' && (
-        <UserDialog tenant={tenant} user={dialog === 'new' ? null : dialog} onClose={close} />
+        <UserDialog
+          tenant={tenant}
+          user={dialog === 'new' ? null : dialog}
+          tenantFromUser={page.data?.tenantFromUser ?? true}
+          onClose={close}
+        />
       )}
     </>
   )
@@ -183,7 +188,14 @@ function confirmDelete({ tenant, name }: User): void {
   })
 }
 
-function UserDialog({ tenant, user, onClose }: { tenant: string; user: User | null; onClose(): void }): VNode {
+interface UserDialogProps {
+  tenant: string
+  user: User | null
+  tenantFromUser: boolean
+  onClose(): void
+}
+
+function UserDialog({ tenant, user, tenantFromUser, onClose }: UserDialogProps): VNode {
   const [name, setName] = useState(user?.name ?? '')
   const [password, setPassword] = useState('')
   const [isCertificateOnly, setCertificateOnly] = useState(user?.hasPassword === false)
@@ -220,6 +232,11 @@ function UserDialog({ tenant, user, onClose }: { tenant: string; user: User | nu
           required
           mono
           holds="name"
+          doubt={
+            tenantFromUser &&
+            name.includes('/') &&
+            `This user would have to log in as "${visible(`${tenant}/${name}`)}".`
+          }
           value={name}
           onChange={setName}
           hint={

@@ -1,0 +1,9 @@
+import type { UserList } from '../../admin/users/user-admin.ts'
+import { apiRequest } from '../api-client.ts'
+import { type TenantFlags, tenantPath } from '../common-options.ts'
+
+/** Whether the node reads the text before a `/` in a login as the tenant. Older nodes do not report it, and always do. */
+export async function readsTenantFromUser(flags: TenantFlags): Promise<boolean> {
+  const request = { to: 'list users', path: `${tenantPath(flags.tenant)}/users?limit=1` }
+  return (await apiRequest<Partial<UserList>>(flags, request)).tenantFromUser ?? true
+}
