@@ -105,7 +105,8 @@ mqtt:
       # TCP port; 0 picks a free one. (an integer from 0 to 65535) If unset: tcp 1883, tls 8883, ws 8083, wss
       # 8084.
       #port: 1883
-      # URL path of a ws or wss listener, or socket file of a unix listener. If unset: /mqtt for ws and wss.
+      # URL path of a ws or wss listener (* for any path), or socket file of a unix listener. If unset: /mqtt
+      # for ws and wss.
       #path:
       # Length of the accept queue. The kernel may cap it (net.core.somaxconn). (an integer from 1 to 65535)
       #backlog: 4096
@@ -120,6 +121,22 @@ mqtt:
       #origins: []
       # IP addresses or CIDR ranges of the HTTP proxies whose X-Forwarded-For header is trusted on ws and wss.
       #trustedProxies: []
+      # Authentication and authorization provider of this listener: 'none', 'builtin', 'file', 'jwt', 'http',
+      # or a module. Its options are under `plugins`. If unset: plugins.auth applies.
+      #auth:
+      # This listener's own options of `auth: 'file'`. If `path` is set, they replace all of
+      # `plugins.authFile`.
+      authFile:
+        # File of user names and password hashes, maintained with `flockmq passwd`. If unset: plugins.authFile
+        # applies.
+        #path:
+        # ACL file with publish and subscribe permissions by topic filter. If unset: the ACL in the users file
+        # applies; without one, users have full access within their tenant.
+        #acl:
+        # Clients of the default tenant that are accepted without a password check: anonymous is those without
+        # a user name, and unlisted adds every name that is not in the users file. The ACL applies to them.
+        # (one of none, anonymous, unlisted)
+        #guests: none
       # Certificates of a tls or wss listener. Changed files are reloaded without a restart.
       tls:
         # PEM file: certificate chain. If unset: required for tls and wss.
@@ -278,6 +295,9 @@ plugins:
   # Authentication and authorization provider: 'none' (allows everything), 'builtin' (users stored in the
   # cluster), 'file', 'jwt', 'http', or a module.
   #auth: none
+  # Whether the text before the first / of a user name is the tenant. If false, a / is an ordinary character
+  # of the name, in logins and in users and ACL files.
+  #tenantFromUser: true
   # Options of `auth: 'none'`.
   authNone:
     # Allows listeners on non-loopback addresses without authentication. Any client that reaches them has full
@@ -302,6 +322,10 @@ plugins:
     # ACL file with publish and subscribe permissions by topic filter. If unset: the ACL in the users file
     # applies; without one, users have full access within their tenant.
     #acl:
+    # Clients of the default tenant that are accepted without a password check: anonymous is those without a
+    # user name, and unlisted adds every name that is not in the users file. The ACL applies to them. (one of
+    # none, anonymous, unlisted)
+    #guests: none
   # Options of `auth: 'jwt'`: clients authenticate with JSON Web Tokens.
   authJwt:
     # URL of the token issuer's key set (JWKS). If unset: keys come from keyFile or secret.

@@ -7,19 +7,21 @@ import type { AuthPlugin } from '../plugin/contract.ts'
 import { DEADLINE_MS, type GuardOptions } from '../plugin/guard.ts'
 import { BuiltinAuth } from './builtin/auth.ts'
 import { FileAuth, type FileAuthOptions } from './file.ts'
+import type { AuthFiles } from './file-options.ts'
 import { HttpAuth } from './http/auth.ts'
 import type { AuthHttpOptions } from './http/options.ts'
 import type { CertificateMapping } from './identity.ts'
 import { JwtAuth } from './jwt/index.ts'
 import type { JwtOptions } from './jwt/options.ts'
 import { NoAuth } from './none.ts'
+import type { PasswordChecker } from './password-checker.ts'
 
 /** Selects the auth plugin and carries its options. */
 export interface AuthChoice {
   /** The auth plugin to use: `none`, `builtin`, `file`, `jwt`, `http`, or a module (see `plugin/loader.ts`). */
   auth: string
   /** The paths of the users and ACL files. Required with `auth: file`. */
-  authFile?: { path: string | null; acl: string | null }
+  authFile?: AuthFiles
   /** The token verification options. Required with `auth: jwt`. */
   authJwt?: JwtOptions
   /** The webhook options. Required with `auth: http`. */
@@ -30,7 +32,11 @@ export interface AuthChoice {
   certificates?: (listener: string) => CertificateMapping
   /** Whether any listener takes user names from client certificates. See {@link FileAuthOptions.certificateUsers}. */
   certificateUsers?: boolean
+  /** False if a user name cannot name a tenant. Default true. */
+  tenantFromUser?: boolean
   hashesMax?: number
+  /** The password checker, if several providers share one. */
+  passwords?: PasswordChecker
   /** The HTTP client for the auth plugins' requests to JWKS endpoints and webhooks. */
   http?: HttpEnvironment
   clock: Clock
@@ -56,11 +62,12 @@ export async function chooseAuth(
   load: () => Promise<AuthPlugin>,
 ): Promise<ChosenAuth> {
   const { auth, authFile, authJwt, authHttp, folder, clock, logger, certificates, certificateUsers, hashesMax } = choice
+  const { tenantFromUser, passwords } = choice
   switch (auth) {
     case 'none':
-      return { plugin: new NoAuth(certificates), trusted: true }
+      return { plugin: new NoAuth(certificates, tenantFromUser), trusted: true }
     case 'builtin':
-      return { plugin: new BuiltinAuth({ clock, certificates, hashesMax }), trusted: true }
+      return { plugin: new BuiltinAuth({ clock, certificates, hashesMax, passwords, tenantFromUser }), trusted: true }
     case 'jwt':
       if (authJwt === undefined) throw missing(auth, 'no options are given in plugins.authJwt')
       return { plugin: new JwtAuth(authJwt, { clock, logger, folder, http: choice.http }), trusted: true }
@@ -74,6 +81,9 @@ export async function chooseAuth(
       const plugin = new FileAuth({
         path: resolve(folder, authFile.path),
         aclPath: authFile.acl === null ? null : resolve(folder, authFile.acl),
+        guests: authFile.guests,
+        tenantFromUser,
+        passwords,
         clock,
         logger,
         ...(certificates && { certificates }),

@@ -12,8 +12,8 @@ export interface FileRules {
 }
 
 export interface FileSubject extends AclSubject {
-  /** How the client authenticated. */
-  by: 'password' | 'certificate' | 'anonymous'
+  /** How the client authenticated. A guest has only claimed its user name. */
+  by: 'password' | 'certificate' | 'anonymous' | 'guest'
 }
 
 /**

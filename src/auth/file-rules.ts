@@ -1,5 +1,6 @@
 import { DEFAULT_TENANT } from '../base/ids.ts'
 import { type Acl, AclIndex, type ClientAcl } from './acl.ts'
+import type { Guests } from './file-options.ts'
 import type { FileRules, FileSubject } from './file-permissions.ts'
 import { MosquittoAcl } from './mosquitto-acl.ts'
 import { costMicroseconds, decoyPassword, type StoredPassword, verifyPassword } from './password.ts'
@@ -17,14 +18,16 @@ export class FileRuleSet implements FileRules {
    */
   readonly decoy: StoredPassword
   readonly #anonymous: boolean
+  readonly #unlisted: boolean
   readonly #acl: AclIndex | MosquittoAcl | null
   readonly #shared = new Map<string, ClientAcl>()
 
-  constructor(file: Omit<UsersFile, 'acl'> & { acl: Acl | MosquittoAcl | null }) {
+  constructor(file: Omit<UsersFile, 'acl'> & { acl: Acl | MosquittoAcl | null }, guests: Guests = 'none') {
     const passwords = [...file.users.values()].map((user) => user.password)
     this.users = file.users
     this.decoy = decoyPassword(passwords.filter((password) => password !== null))
-    this.#anonymous = file.anonymous
+    this.#anonymous = file.anonymous || guests !== 'none'
+    this.#unlisted = guests === 'unlisted'
     this.#acl = file.acl === null || file.acl instanceof MosquittoAcl ? file.acl : new AclIndex(file.acl)
   }
 
@@ -49,6 +52,10 @@ export class FileRuleSet implements FileRules {
         return true
       case 'anonymous':
         return this.#anonymous && subject.tenant === DEFAULT_TENANT
+      case 'guest':
+        return (
+          this.#unlisted && subject.tenant === DEFAULT_TENANT && !this.users.has(userKey(subject.tenant, subject.user))
+        )
       case 'password':
         return (this.users.get(userKey(subject.tenant, subject.user))?.password ?? null) !== null
     }

@@ -6,19 +6,22 @@ import type { Message } from '../base/message.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import type { AuthPlugin, AuthRequest, AuthResult, AwayClient } from '../plugin/contract.ts'
 import { warnAboutFileMounts } from './file-mount.ts'
+import type { Guests } from './file-options.ts'
 import { FilePermissions, type FileSubject } from './file-permissions.ts'
 import { FileRuleSet } from './file-rules.ts'
 import { FileWatch, fingerprint } from './file-watch.ts'
 import type { HashPool } from './hash-pool.ts'
-import { type CertificateMapping, NO_CERTIFICATE_MAPPING, readClaim, refused } from './identity.ts'
-import { PasswordChecker, type PasswordCheckerOptions } from './password-checker.ts'
+import { type CertificateMapping, NO_CERTIFICATE_MAPPING, readClaim, refused, userNameReader } from './identity.ts'
+import { collectUserCount, PasswordChecker, type PasswordProviderOptions } from './password-checker.ts'
 import { isLineFormat, parseAclFile, parseUsersFile, userKey } from './users-file.ts'
 
-export interface FileAuthOptions extends PasswordCheckerOptions {
+export interface FileAuthOptions extends PasswordProviderOptions {
   /** Path of the users file, which may also contain the ACL. */
   path: string
   /** Path of a separate ACL file; null if the ACL is in the users file or there is none. */
   aclPath: string | null
+  /** The clients that are accepted without a password check, besides those that the users file allows. */
+  guests?: Guests | undefined
   logger: Logger
   /** Returns how a listener maps client certificates to tenants and users. */
   certificates?: (listener: string) => CertificateMapping
@@ -67,7 +70,7 @@ export class FileAuth implements AuthPlugin, MetricSource {
 
   constructor(options: FileAuthOptions) {
     this.#options = options
-    this.#passwords = new PasswordChecker(options)
+    this.#passwords = options.passwords ?? new PasswordChecker(options)
     this.pool = this.#passwords.pool
   }
 
@@ -122,11 +125,15 @@ export class FileAuth implements AuthPlugin, MetricSource {
 
   authenticate(request: AuthRequest): AuthResult | Promise<AuthResult> {
     const mapping = (this.#options.certificates ?? (() => NO_CERTIFICATE_MAPPING))(request.listener)
-    const claim = readClaim(request, mapping)
+    const claim = readClaim(request, mapping, this.#options.tenantFromUser)
     if (!claim.ok) return refused(0x86, claim.reason)
     const subject = { tenant: claim.tenant, user: claim.user ?? '', clientId: request.clientId }
     if (claim.proven) return this.#accept({ by: 'certificate', ...subject })
-    if (claim.user === null) return this.#acceptAnonymous({ by: 'anonymous', ...subject }, request)
+    if (claim.user === null || request.username === '') {
+      return this.#acceptAnonymous({ by: 'anonymous', ...subject }, request)
+    }
+    const guest: FileSubject = { by: 'guest', ...subject }
+    if (this.#current.rules.admits(guest)) return this.#accept(guest)
     if (request.password === null) return BAD_CREDENTIALS
     return this.#checkPassword({ by: 'password', ...subject }, request.password)
   }
@@ -138,12 +145,14 @@ export class FileAuth implements AuthPlugin, MetricSource {
   mayPublishWill({ tenant, user, clientId }: AwayClient, { topic }: Pick<Message, 'topic'>): boolean {
     const hasPassword = (this.#current.rules.users.get(userKey(tenant, user))?.password ?? null) !== null
     const isCertified = !hasPassword && this.#options.certificateUsers !== false
-    const by = user === '' ? 'anonymous' : isCertified ? 'certificate' : 'password'
+    const isGuest = this.#current.rules.admits({ tenant, user, clientId, by: 'guest' })
+    const by = user === '' ? 'anonymous' : isGuest ? 'guest' : isCertified ? 'certificate' : 'password'
     return new FilePermissions(this.#current, { tenant, user, clientId, by }).publish(topic)
   }
 
   collect(sink: MetricSink): void {
-    this.#passwords.collect(sink, this.#current.rules.users.size)
+    if (this.#options.passwords === undefined) this.#passwords.collect(sink)
+    collectUserCount(sink, this.#current.rules.users.size)
     sink.counter('flockmq_auth_reload_failures_total', 'Failed reloads of the users or ACL file.', this.#reloadFailures)
   }
 
@@ -154,11 +163,16 @@ export class FileAuth implements AuthPlugin, MetricSource {
     return { result: 'accepted', identity: { tenant, user, attributes: NO_ATTRIBUTES, permissions } }
   }
 
-  /** Refuses a password without a user name (MQTT 5.0 3.1.2.9), because it identifies no user. */
+  /**
+   * Decides on a client whose user name is absent or empty. A password without a user name (MQTT 5.0 3.1.2.9)
+   * identifies no user, so it is refused unless the option `guests` accepts the client, which ignores passwords.
+   */
   #acceptAnonymous(subject: FileSubject, request: AuthRequest): AuthResult {
-    if (request.password !== null) return BAD_CREDENTIALS
+    const { username, password } = request
+    const hasPassword = password !== null && (username === null || password.length > 0)
+    if (hasPassword && (this.#options.guests ?? 'none') === 'none') return BAD_CREDENTIALS
     if (this.#current.rules.admits(subject)) return this.#accept(subject)
-    return refused(0x87, 'a user name is required')
+    return username === null ? refused(0x87, 'a user name is required') : BAD_CREDENTIALS
   }
 
   #checkPassword(subject: FileSubject, password: Uint8Array): AuthResult | Promise<AuthResult> {
@@ -219,9 +233,10 @@ export class FileAuth implements AuthPlugin, MetricSource {
   }
 
   async #read(): Promise<FileRuleSet> {
-    const { path, aclPath } = this.#options
+    const { path, aclPath, guests } = this.#options
+    const readName = userNameReader(this.#options.tenantFromUser)
     const text = await readText(path)
-    const users = parseUsersFile(text, path)
+    const users = parseUsersFile(text, path, readName)
     // Guard against a truncated YAML users file. An empty file would parse as a mosquitto password file, which has no
     // ACL. Users who authenticate by certificate would then be allowed everything.
     if (this.#hasInlineRules && users.users.size === 0 && isLineFormat(text, path)) {
@@ -231,14 +246,14 @@ export class FileAuth implements AuthPlugin, MetricSource {
       )
     }
     this.#hasInlineRules = users.acl !== null
-    if (aclPath === null) return new FileRuleSet(users)
+    if (aclPath === null) return new FileRuleSet(users, guests)
     if (users.acl !== null) {
       throw new BrokerError(
         'CONFIG_INVALID',
         `Cannot use both "${aclPath}" and the section "acl:" of "${path}": keep the ACL in only one of them`,
       )
     }
-    return new FileRuleSet({ ...users, acl: parseAclFile(await readText(aclPath), aclPath) })
+    return new FileRuleSet({ ...users, acl: parseAclFile(await readText(aclPath), aclPath, readName) }, guests)
   }
 
   async #fingerprint(): Promise<string> {

@@ -16,6 +16,16 @@ import type {
 import { type GuardOptions, isPromise, type PluginCaller, PluginGuard } from '../plugin/guard.ts'
 import { isTenantName, UNAVAILABLE } from './identity.ts'
 
+/** Authentication as the MQTT server and the publisher of wills use it. No method throws or exceeds its timeout. */
+export interface ClientAuth extends Pick<AuthPlugin, 'name' | 'generation' | 'authenticate'>, MetricSource {
+  /** False if a user name cannot name a tenant (`plugins.tenantFromUser`). Default true. */
+  readonly tenantFromUser?: boolean
+  authenticateExtended?(request: ExtendedAuthRequest): Promise<ExtendedAuthResult>
+  /** True if the listener has another provider than `plugins.auth`. */
+  hasOwnProvider?(listener: string): boolean
+  mayPublishWill(client: AwayClient, will: Pick<Message, 'topic' | 'qos' | 'retain'>, listener?: string): boolean
+}
+
 export interface GuardedAuthOptions extends GuardOptions {
   /** True for a built-in plugin. Its permission checks cannot throw, so they are called without a guard. */
   trusted: boolean
@@ -26,7 +36,7 @@ export interface GuardedAuthOptions extends GuardOptions {
  * the request is refused temporarily, with reason code 0x88 (Server unavailable). A publish check reports such a
  * failure by returning null.
  */
-export class GuardedAuth implements AuthPlugin, MetricSource {
+export class GuardedAuth implements AuthPlugin, ClientAuth {
   readonly name: string
   /**
    * Handles MQTT 5 enhanced authentication. Absent if the plugin does not implement it: clients then get 0x8C (bad

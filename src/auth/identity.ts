@@ -15,6 +15,8 @@ export interface CertificateMapping {
   userFrom: CertificateField
 }
 
+export type UserNameReader = (username: string) => { tenant: string; user: string }
+
 export const NO_CERTIFICATE_MAPPING: CertificateMapping = { tenantFrom: 'none', userFrom: 'none' }
 
 /**
@@ -44,15 +46,24 @@ export function splitUserName(username: string): { tenant: string; user: string 
   return { tenant: username.slice(0, slash), user: username.slice(slash + 1) }
 }
 
+/** Returns how user names are read under `plugins.tenantFromUser`. If it is false, a `/` is an ordinary character. */
+export function userNameReader(tenantFromUser = true): UserNameReader {
+  return tenantFromUser ? splitUserName : wholeUserName
+}
+
+function wholeUserName(user: string): { tenant: string; user: string } {
+  return { tenant: DEFAULT_TENANT, user }
+}
+
 /**
  * Determines the tenant and user that a CONNECT claims. The tenant comes from the user name or from the client
  * certificate, never from both:
  * - Certificate supplies the tenant: a user name that names another tenant is refused.
  * - Certificate supplies only the user: the default tenant is used, whatever the user name says.
  */
-export function readClaim(request: AuthRequest, mapping: CertificateMapping): Claim {
+export function readClaim(request: AuthRequest, mapping: CertificateMapping, tenantFromUser = true): Claim {
   const { certificate, username } = request
-  const named = username === null ? null : splitUserName(username)
+  const named = username === null ? null : userNameReader(tenantFromUser)(username)
   if (certificate === null || (mapping.tenantFrom === 'none' && mapping.userFrom === 'none')) {
     return finish(named?.tenant ?? DEFAULT_TENANT, named?.user ?? null, false)
   }
@@ -63,7 +74,7 @@ export function readClaim(request: AuthRequest, mapping: CertificateMapping): Cl
     if (user === null) return { ok: false, reason: `the certificate has no field "${mapping.userFrom}"` }
     return finish(tenant, user, true)
   }
-  if (named !== null && username!.includes('/') && named.tenant !== tenant) {
+  if (named !== null && named.user !== username && named.tenant !== tenant) {
     return { ok: false, reason: 'the tenant in the user name differs from the one in the certificate' }
   }
   return finish(tenant, named?.user ?? null, false)
@@ -87,6 +98,9 @@ function readField(
 export function refused(reasonCode: number, reason: string): Extract<AuthResult, { result: 'refused' }> {
   return { result: 'refused', reasonCode, reason }
 }
+
+/** The result for a client that names an authentication method, if its provider has none: 0x8C. */
+export const NO_ENHANCED_AUTH = refused(0x8c, 'Enhanced authentication is not enabled')
 
 /** The result when the authentication provider fails or does not respond: 0x88, Server unavailable. */
 export const UNAVAILABLE = refused(0x88, 'authentication is not available')

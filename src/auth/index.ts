@@ -1,8 +1,16 @@
 export { BanList } from './bans/ban-list.ts'
 export type { BanKind } from './bans/records.ts'
 export { FLAPPING_OPTIONS, FlapGuard, type FlappingOptions } from './flapping.ts'
-export { GuardedAuth, type GuardedAuthOptions } from './guard.ts'
-export { type CertificateField, type CertificateMapping, isTenantName, splitUserName } from './identity.ts'
+export { type ClientAuth, GuardedAuth, type GuardedAuthOptions } from './guard.ts'
+export {
+  type CertificateField,
+  type CertificateMapping,
+  isTenantName,
+  NO_ENHANCED_AUTH,
+  splitUserName,
+  type UserNameReader,
+  userNameReader,
+} from './identity.ts'
 export { checkAnonymousBeyondLoopback, type ListenerAddress } from './none.ts'
 export { hashPassword } from './password.ts'
 export { deleteUser, listUsers, setPassword, type UserName } from './users-edit.ts'

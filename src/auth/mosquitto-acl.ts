@@ -2,7 +2,7 @@ import { BrokerError } from '../base/errors.ts'
 import { isValidTopicFilter } from '../base/topic.ts'
 import { type AclEntry, type AclMode, ClientAcl } from './acl.ts'
 import type { AclSubject } from './acl-template.ts'
-import { splitUserName } from './identity.ts'
+import { splitUserName, type UserNameReader } from './identity.ts'
 
 const ACCESS = ['read', 'write', 'readwrite', 'deny'] as const
 
@@ -33,8 +33,8 @@ export class MosquittoAcl {
   readonly #patterns: Rule[] = []
 
   /** Parses the file. Throws CONFIG_INVALID with the file, the line and the cause. */
-  constructor(text: string, file: string) {
-    let section = sectionKey(splitUserName(''))
+  constructor(text: string, file: string, readName: UserNameReader = splitUserName) {
+    let section = sectionKey(readName(''))
     for (const [index, raw] of text.split('\n').entries()) {
       const fail = (problem: string) =>
         new BrokerError('CONFIG_INVALID', `Cannot read "${file}", line ${index + 1}: ${problem}`)
@@ -43,7 +43,7 @@ export class MosquittoAcl {
       if (line.includes('\uFFFD')) throw fail('the text is not valid UTF-8; save the file as UTF-8')
       const [keyword, rest] = splitWord(line)
       if (keyword === 'user') {
-        const name = splitUserName(rest)
+        const name = readName(rest)
         if (name.user === '') throw fail('expected a user name after "user"')
         section = sectionKey(name)
       } else if (keyword === 'pattern') this.#patterns.push(parseRule(rest, fail))

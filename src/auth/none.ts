@@ -21,13 +21,18 @@ export class NoAuth implements AuthPlugin {
   readonly name = 'none'
   readonly generation = 0
   readonly #certificates: (listener: string) => CertificateMapping
+  readonly #tenantFromUser: boolean
 
-  constructor(certificates: (listener: string) => CertificateMapping = () => NO_CERTIFICATE_MAPPING) {
+  constructor(
+    certificates: (listener: string) => CertificateMapping = () => NO_CERTIFICATE_MAPPING,
+    tenantFromUser = true,
+  ) {
+    this.#tenantFromUser = tenantFromUser
     this.#certificates = certificates
   }
 
   authenticate(request: AuthRequest): AuthResult {
-    const claim = readClaim(request, this.#certificates(request.listener))
+    const claim = readClaim(request, this.#certificates(request.listener), this.#tenantFromUser)
     if (!claim.ok) return { result: 'refused', reasonCode: 0x86, reason: claim.reason }
     const { tenant, user } = claim
     return {

@@ -17,6 +17,14 @@ export interface PasswordCheckerOptions {
   hashesWaitingMax?: number | undefined
 }
 
+/** The options of a provider that checks passwords. */
+export interface PasswordProviderOptions extends PasswordCheckerOptions {
+  /** A checker that is shared with other providers. Its owner reports its metrics. By default the provider has its own. */
+  passwords?: PasswordChecker | undefined
+  /** False if a user name cannot name a tenant. Default true. */
+  tenantFromUser?: boolean | undefined
+}
+
 export interface PasswordCheck {
   /** Identifies the user, including its tenant. */
   userKey: string
@@ -89,11 +97,7 @@ export class PasswordChecker {
     })
   }
 
-  /**
-   * Writes the metrics on password checks to `sink`.
-   * @param users the number of users that the auth plugin has, or null if it is not known yet
-   */
-  collect(sink: MetricSink, users: number | null): void {
+  collect(sink: MetricSink): void {
     const { pool } = this
     sink.gauge('flockmq_auth_hashes_running', 'Password hashes being computed.', pool.running)
     sink.gauge('flockmq_auth_hashes_waiting', 'Password hashes queued.', pool.waiting)
@@ -103,7 +107,9 @@ export class PasswordChecker {
       'Logins refused because the password hash queue was full.',
       pool.refusedTotal,
     )
-    if (users !== null)
-      sink.gauge('flockmq_auth_users', 'Users in the users file, or in the cluster with auth builtin.', users)
   }
+}
+
+export function collectUserCount(sink: MetricSink, users: number): void {
+  sink.gauge('flockmq_auth_users', 'Users in the users file, or in the cluster with auth builtin.', users)
 }

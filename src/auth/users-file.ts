@@ -4,7 +4,7 @@ import { parseYaml, withoutValue } from '../base/io/yaml-document.ts'
 import { findChoice, readBoolean } from '../base/option-value.ts'
 import type { Acl, AclRule } from './acl.ts'
 import { TopicTemplate } from './acl-template.ts'
-import { isTenantName, splitUserName } from './identity.ts'
+import { isTenantName, splitUserName, type UserNameReader } from './identity.ts'
 import { isMosquittoAcl, MosquittoAcl } from './mosquitto-acl.ts'
 import { parseStoredPassword, type StoredPassword } from './password.ts'
 
@@ -41,30 +41,34 @@ export const NO_NUMBERS = {
  * Returns the tenant and user of a YAML entry. Without a `tenant` field, the name is split like a login name
  * (`acme/alice`).
  */
-export function nameOf(name: string, tenant: string | null): { tenant: string; user: string } {
-  return tenant === null ? splitUserName(name) : { tenant, user: name }
+export function nameOf(
+  name: string,
+  tenant: string | null,
+  readName: UserNameReader = splitUserName,
+): { tenant: string; user: string } {
+  return tenant === null ? readName(name) : { tenant, user: name }
 }
 
 /**
  * Parses a users file: YAML (see `conf/users.example.yml`), or the `user:hash` lines of mosquitto_passwd. Any error
  * rejects the whole file, by throwing CONFIG_INVALID with the file, the line and what was expected.
  */
-export function parseUsersFile(text: string, file: string): UsersFile {
-  if (isLineFormat(text, file)) return parseLines(text, file)
+export function parseUsersFile(text: string, file: string, readName: UserNameReader = splitUserName): UsersFile {
+  if (isLineFormat(text, file)) return parseLines(text, file, readName)
   rejectMosquittoAcl(text, file)
   const reader = new Reader(text, file)
   const { users, anonymous, acl } = reader.fields([], ['users', 'anonymous', 'acl'])
   if (users === undefined) throw reader.error([], 'missing "users:", which must be a list and may be empty ([])')
   return {
-    users: readUsers(reader),
+    users: readUsers(reader, readName),
     anonymous: anonymous === undefined ? false : reader.flag(['anonymous'], ['deny', 'allow']),
     acl: acl === undefined ? null : readAcl(reader),
   }
 }
 
 /** Parses an ACL file: YAML with only the `acl:` section, or mosquitto's `acl_file`. */
-export function parseAclFile(text: string, file: string): Acl | MosquittoAcl {
-  if (isMosquittoAcl(text)) return new MosquittoAcl(text, file)
+export function parseAclFile(text: string, file: string, readName: UserNameReader = splitUserName): Acl | MosquittoAcl {
+  if (isMosquittoAcl(text)) return new MosquittoAcl(text, file, readName)
   const reader = new Reader(text, file)
   if (reader.fields([], ['acl']).acl === undefined) throw reader.error([], 'missing "acl:"')
   return readAcl(reader)
@@ -89,7 +93,7 @@ function rejectMosquittoAcl(text: string, file: string): void {
   throw invalid(file, line + 1, 'this is a mosquitto ACL file, not a users file; set plugins.authFile.acl to its path')
 }
 
-function parseLines(text: string, file: string): UsersFile {
+function parseLines(text: string, file: string, readName: UserNameReader): UsersFile {
   const users = new Map<string, FileUser>()
   for (const [index, line] of text.split(/\r?\n/).entries()) {
     if (/^\s*(#|$)/.test(line)) continue
@@ -98,19 +102,23 @@ function parseLines(text: string, file: string): UsersFile {
     if (colon < 1) throw fail('expected "user:hash" or "tenant/user:hash"')
     if (line.includes('\uFFFD')) throw fail('the text is not valid UTF-8; save the file as UTF-8')
     // As in mosquitto, white space around a user name is not part of it.
-    const { tenant, user } = splitUserName(line.slice(0, colon).trim())
+    const { tenant, user } = readName(line.slice(0, colon).trim())
     addUser(users, { tenant, name: user, hash: line.slice(colon + 1).trim(), superuser: false }, fail)
   }
   return { users, anonymous: false, acl: null }
 }
 
-function readUsers(reader: Reader): Map<string, FileUser> {
+function readUsers(reader: Reader, readName: UserNameReader): Map<string, FileUser> {
   const users = new Map<string, FileUser>()
   for (let i = 0; i < reader.list(['users']).length; i++) {
     const path = ['users', i]
     const given = reader.fields(path, ['name', 'tenant', 'password', 'superuser'])
     const name = reader.text([...path, 'name'])
-    const { tenant, user } = nameOf(name, given.tenant === undefined ? null : reader.text([...path, 'tenant']))
+    const { tenant, user } = nameOf(
+      name,
+      given.tenant === undefined ? null : reader.text([...path, 'tenant']),
+      readName,
+    )
     const hash = given.password === undefined ? null : reader.text([...path, 'password'])
     const superuser = given.superuser === undefined ? false : reader.flag([...path, 'superuser'])
     addUser(users, { tenant, name: user, hash, superuser }, (problem) => reader.error(path, problem))

@@ -11,6 +11,7 @@ import { SECRETS_MAX } from '../cluster/underlay/shell/keyring.ts'
 import { CONNECTORS_MAX, checkDefinition, isConnectorName, NAME_RULE } from '../connectors/definition.ts'
 import { checkSink } from '../events/sinks/filter.ts'
 import { checkTrustedProxies } from '../mqtt/listener/trusted-proxies.ts'
+import { usesAuth } from './auth-providers.ts'
 import type { Config, ListenerConfig } from './schema.ts'
 
 const TENANT_NAME = '1 to 64 letters, digits and _ . : @ -'
@@ -28,11 +29,11 @@ export function checkRules(config: Config): string[] {
   problems.push(...checkHosts(config, listeners), ...checkUrls(config))
   problems.push(...checkAddresses(config, listeners), ...checkExposure(config, listeners))
   problems.push(...checkApi(config), ...checkCluster(config), ...checkRoles(config), ...checkTags(config))
-  problems.push(...checkConnectors(config), ...checkWorkers(config))
-  if (config.plugins.auth === 'file' && config.plugins.authFile.path === null) {
+  problems.push(...checkConnectors(config), ...checkWorkers(config), ...checkListenerAuth(config))
+  if (usesAuth(config, 'file') && config.plugins.authFile.path === null) {
     problems.push("plugins.authFile.path: is required with plugins.auth: 'file'; create the file with `flockmq passwd`")
   }
-  if (config.plugins.auth === 'http' && config.plugins.authHttp.url === null) {
+  if (usesAuth(config, 'http') && config.plugins.authHttp.url === null) {
     problems.push("plugins.authHttp.url: is required with plugins.auth: 'http'")
   }
   problems.push(
@@ -40,7 +41,7 @@ export function checkRules(config: Config): string[] {
       (problem) => `plugins.authBuiltin.firstUser: ${problem}`,
     ),
   )
-  if (config.plugins.auth === 'jwt') problems.push(...checkJwtOptions(config.plugins.authJwt))
+  if (usesAuth(config, 'jwt')) problems.push(...checkJwtOptions(config.plugins.authJwt))
   for (const [name, sink] of Object.entries(config.plugins.sinks)) {
     problems.push(...checkSink(sink).map((problem) => `plugins.sinks.${name}.${problem}`))
   }
@@ -95,13 +96,26 @@ function checkListener(key: string, listener: ListenerConfig): string[] {
   problems.push(...checkTrustedProxies(listener.trustedProxies).map((problem) => `${key}.${problem}`))
   if (type === 'unix' && path === null)
     problems.push(`${key}.path: is required with type unix: the path of the socket file`)
-  if ((type === 'ws' || type === 'wss') && path !== null && !path.startsWith('/')) {
-    problems.push(`${key}.path: "${path}" is not allowed; the path of a ${type} listener must begin with /`)
+  if ((type === 'ws' || type === 'wss') && path !== null && path !== '*' && !path.startsWith('/')) {
+    problems.push(
+      `${key}.path: "${path}" is not allowed; the path of a ${type} listener must begin with /, or be * for any path`,
+    )
   }
   if ((type === 'tcp' || type === 'tls') && path !== null) {
     problems.push(`${key}.path: a ${type} listener has no path; remove it, or use ws, wss or unix`)
   }
   return problems
+}
+
+/** Rejects `authFile` options that would be ignored, because the listener would then be less protected than it looks. */
+function checkListenerAuth({ mqtt, plugins }: Config): string[] {
+  return Object.entries(mqtt.listeners).flatMap(([name, { enabled, auth, authFile }]) => {
+    const key = `mqtt.listeners.${name}`
+    if (!enabled || (authFile.path === null && authFile.acl === null && authFile.guests === 'none')) return []
+    if ((auth ?? plugins.auth) !== 'file') return [`${key}.authFile: needs ${key}.auth: file`]
+    if (authFile.path !== null) return []
+    return [`${key}.authFile.path: is required with the other authFile options, because none is inherited`]
+  })
 }
 
 function checkApi({ api }: Config): string[] {
@@ -240,22 +254,25 @@ function checkExposure(config: Config, listeners: [string, ListenerConfig][]): s
   if (token === null && Object.keys(tokens).length === 0 && isExposed(host)) {
     problems.push(`api.host: "${host}" is not a loopback address: set api.token, or use 127.0.0.1`)
   }
-  if (config.plugins.auth !== 'none' || config.plugins.authNone.beyondLoopback) return problems
+  if (config.plugins.authNone.beyondLoopback) return problems
   for (const [name, listener] of listeners) {
+    if ((listener.auth ?? config.plugins.auth) !== 'none') continue
     if (listener.type === 'unix' || !isExposed(listener.host)) continue
+    const key = listener.auth === null ? 'plugins.auth' : `mqtt.listeners.${name}.auth`
     problems.push(
-      `mqtt.listeners.${name}.host: "${listener.host}" is not a loopback address and plugins.auth is none: ` +
-        'set plugins.auth, or plugins.authNone.beyondLoopback: true to accept unauthenticated clients',
+      `mqtt.listeners.${name}.host: "${listener.host}" is not a loopback address and ${key} is none: ` +
+        `set ${key}, or plugins.authNone.beyondLoopback: true to accept unauthenticated clients`,
     )
   }
   return problems
 }
 
 /** Returns the URLs that the node sends HTTP requests to, by configuration key. An unset URL is null. */
-export function outgoingUrls({ plugins, metrics }: Config): Map<string, string | null> {
+export function outgoingUrls(config: Config): Map<string, string | null> {
+  const { plugins, metrics } = config
   const urls = new Map([['metrics.influx.url', metrics.influx.url]])
-  if (plugins.auth === 'jwt') urls.set('plugins.authJwt.jwks', plugins.authJwt.jwks)
-  if (plugins.auth === 'http') {
+  if (usesAuth(config, 'jwt')) urls.set('plugins.authJwt.jwks', plugins.authJwt.jwks)
+  if (usesAuth(config, 'http')) {
     urls.set('plugins.authHttp.url', plugins.authHttp.url).set('plugins.authHttp.checkUrl', plugins.authHttp.checkUrl)
   }
   for (const [name, { type, url }] of Object.entries(plugins.sinks)) {

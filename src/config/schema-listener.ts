@@ -1,3 +1,4 @@
+import { AUTH_FILE_OPTIONS } from '../auth/file-options.ts'
 import type { OptionTable } from '../base/option.ts'
 
 /** The options of one listener. */
@@ -23,7 +24,7 @@ export const LISTENER_OPTIONS = {
     path: true,
     default: null,
     absent: '/mqtt for ws and wss',
-    sentence: 'URL path of a ws or wss listener, or socket file of a unix listener.',
+    sentence: 'URL path of a ws or wss listener (* for any path), or socket file of a unix listener.',
   },
   backlog: {
     type: 'integer',
@@ -60,6 +61,21 @@ export const LISTENER_OPTIONS = {
     type: 'list',
     default: [],
     sentence: 'IP addresses or CIDR ranges of the HTTP proxies whose X-Forwarded-For header is trusted on ws and wss.',
+  },
+  auth: {
+    type: 'string',
+    path: true,
+    default: null,
+    absent: 'plugins.auth applies',
+    keywords: ['none', 'builtin', 'file', 'jwt', 'http'],
+    sentence:
+      "Authentication and authorization provider of this listener: 'none', 'builtin', 'file', 'jwt', 'http', or a module. Its options are under `plugins`.",
+  },
+  authFile: {
+    type: 'group',
+    sentence:
+      "This listener's own options of `auth: 'file'`. If `path` is set, they replace all of `plugins.authFile`.",
+    options: { ...AUTH_FILE_OPTIONS, path: { ...AUTH_FILE_OPTIONS.path, absent: 'plugins.authFile applies' } },
   },
   tls: {
     type: 'group',

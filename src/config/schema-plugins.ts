@@ -1,3 +1,4 @@
+import { AUTH_FILE_OPTIONS } from '../auth/file-options.ts'
 import { AUTH_HTTP_OPTIONS } from '../auth/http/options.ts'
 import { JWT_OPTIONS } from '../auth/jwt/options.ts'
 import type { OptionTable } from '../base/option.ts'
@@ -14,6 +15,12 @@ export const PLUGIN_OPTIONS = {
     keywords: ['none', 'builtin', 'file', 'jwt', 'http'],
     sentence:
       "Authentication and authorization provider: 'none' (allows everything), 'builtin' (users stored in the cluster), 'file', 'jwt', 'http', or a module.",
+  },
+  tenantFromUser: {
+    type: 'boolean',
+    default: true,
+    sentence:
+      'Whether the text before the first / of a user name is the tenant. If false, a / is an ordinary character of the name, in logins and in users and ACL files.',
   },
   authNone: {
     type: 'group',
@@ -54,24 +61,7 @@ export const PLUGIN_OPTIONS = {
   authFile: {
     type: 'group',
     sentence: "Options of `auth: 'file'`.",
-    options: {
-      path: {
-        type: 'string',
-        reload: 'if-set',
-        path: true,
-        default: null,
-        absent: "an error with `auth: 'file'`",
-        sentence: 'File of user names and password hashes, maintained with `flockmq passwd`.',
-      },
-      acl: {
-        type: 'string',
-        reload: 'if-set',
-        path: true,
-        default: null,
-        absent: 'the ACL in the users file applies; without one, users have full access within their tenant',
-        sentence: 'ACL file with publish and subscribe permissions by topic filter.',
-      },
-    },
+    options: AUTH_FILE_OPTIONS,
   },
   authJwt: {
     type: 'group',

@@ -1,5 +1,6 @@
 import { defaultSettings, type TenantSettings } from '../tenant/settings.ts'
 import { ineffectiveSettings } from '../tenant/settings-warnings.ts'
+import { authProviders, usesAuth } from './auth-providers.ts'
 import type { Config, ListenerConfig } from './schema.ts'
 
 /** Secrets shorter than this cause a warning. A random hex string of this length has 64 bits. */
@@ -55,25 +56,27 @@ function unusedOfNode({ node, store, cluster, rpc, mqtt, metrics }: Config): Unu
   return unused
 }
 
-function unusedOfAuth({ plugins: { auth, authJwt, authHttp } }: Config): Unused[] {
+function unusedOfAuth(config: Config): Unused[] {
+  const { auth, authJwt, authHttp } = config.plugins
+  const hashes = authProviders(config).some((each) => each.auth === 'builtin' || each.auth === 'file')
   const groups = {
     none: ['plugins.authNone'],
-    file: ['plugins.authFile', ...(auth === 'builtin' ? [] : ['mqtt.limits.passwordHashesMax'])],
+    file: ['plugins.authFile', ...(hashes ? [] : ['mqtt.limits.passwordHashesMax'])],
     builtin: ['plugins.authBuiltin'],
     jwt: ['plugins.authJwt'],
     http: ['plugins.authHttp'],
   }
   const current = auth === 'none' ? 'it is none, so passwords are not checked' : `it is ${auth}`
   const unused = Object.entries(groups)
-    .filter(([name]) => name !== auth)
+    .filter(([name]) => !usesAuth(config, name))
     .map(([name, keys]): Unused => [keys, `without plugins.auth: ${name} (${current})`])
-  if (auth === 'jwt' && authJwt.jwks === null) {
+  if (usesAuth(config, 'jwt') && authJwt.jwks === null) {
     unused.push([under('plugins.authJwt', 'refreshSeconds', 'staleSecondsMax'), 'without plugins.authJwt.jwks'])
   }
-  if (auth === 'http' && authHttp.checkUrl === null) {
+  if (usesAuth(config, 'http') && authHttp.checkUrl === null) {
     unused.push([under('plugins.authHttp', 'allowedSeconds', 'deniedSeconds'), 'without plugins.authHttp.checkUrl'])
   }
-  if (auth === 'http' && authHttp.whenDown !== 'remember') {
+  if (usesAuth(config, 'http') && authHttp.whenDown !== 'remember') {
     unused.push([['plugins.authHttp.rememberSeconds'], 'without plugins.authHttp.whenDown: remember'])
   }
   return unused
@@ -104,12 +107,14 @@ function unusedOfListeners({ mqtt, plugins }: Config, listeners: [string, Listen
     if (connectionsMax !== null && connectionsMax > mqtt.limits.connectionsMax) {
       unused.push([under(key, 'connectionsMax'), `above mqtt.limits.connectionsMax (${mqtt.limits.connectionsMax})`])
     }
-    if (plugins.auth === 'jwt' || plugins.auth === 'http') {
-      unused.push([under(key, 'tls.userFromCert'), `with plugins.auth: ${plugins.auth}, which names the user itself`])
+    const auth = listener.auth ?? plugins.auth
+    if (auth === 'jwt' || auth === 'http') {
+      const setting = listener.auth === null ? 'plugins.auth' : 'auth'
+      unused.push([under(key, 'tls.userFromCert'), `with ${setting}: ${auth}, which names the user itself`])
     }
     // Warn that `tls.ca` has no effect only if the authentication method is known to ignore client certificates. That
     // is not known for a webhook or a plugin module, because they receive the certificate and might check it.
-    const ignoresCertificate = ['none', 'builtin', 'file', 'jwt'].includes(plugins.auth) && tls.userFromCert === 'none'
+    const ignoresCertificate = ['none', 'builtin', 'file', 'jwt'].includes(auth) && tls.userFromCert === 'none'
     if (isSecure(listener) && ignoresCertificate && !tls.requireClientCert) {
       unused.push([
         under(key, 'tls.ca'),

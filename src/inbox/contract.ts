@@ -315,6 +315,8 @@ export interface Will {
   message: Message
   /** Will delay interval in seconds. The will is published earlier if the session ends first. */
   delaySeconds: number
+  /** The client's listener, if it has an auth provider of its own. That provider authorizes the will when it is due. */
+  listener?: string
 }
 
 export interface InboxLimits {
@@ -616,6 +618,8 @@ export interface WillOwner extends InboxKey {
    * it was just made when the client disconnected, or because this is a retry of publishing the will.
    */
   user: string | null
+  /** See {@link Will.listener}. */
+  listener?: string | undefined
 }
 
 /**

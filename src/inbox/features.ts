@@ -22,10 +22,14 @@ export const BACKUP_GATE = 'backup'
  */
 export const RECENT_PUBLISHERS = 'recent-publishers'
 
+/** Feature gate that stores the name of a listener with a will. It extends the command `attach` and the will's record. */
+export const WILL_LISTENER = 'will-listener'
+
 export const INBOX_FEATURES: readonly string[] = [
   QOS0_ORDER,
   TRANSIENT_MEMBERS,
   FAST_TAKEOVER,
   BACKUP_GATE,
   RECENT_PUBLISHERS,
+  WILL_LISTENER,
 ]

@@ -323,13 +323,13 @@ export class InboxObserver implements RangeObserver<Effect> {
     publisher.sessionEnded(key, incarnation, subscriptions, groupsOf(key, subscriptions), reason)
   }
 
-  #publish({ key, number, message, user }: WillEffect, publisher: WillPublisher): void {
+  #publish({ key, number, message, user, listener }: WillEffect, publisher: WillPublisher): void {
     const { tenant, inbox } = parseStart(key)
     const name = `${nameOf(key)}${number}`
     if (this.#firing.has(name)) return
     this.#firing.add(name)
     const published = publisher
-      .publishWill({ tenant, inbox, user }, message, { publisher: inbox, number })
+      .publishWill({ tenant, inbox, user, listener }, message, { publisher: inbox, number })
       .then(
         () => this.#confirm(key, number),
         (error: unknown) => this.#log.warn({ err: error, tenant, inbox }, 'Failed to publish a will: retrying later'),

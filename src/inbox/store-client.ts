@@ -36,7 +36,7 @@ import type {
   WillPublisher,
 } from './contract.ts'
 import { conflict } from './errors.ts'
-import { RECENT_PUBLISHERS, TRANSIENT_MEMBERS } from './features.ts'
+import { RECENT_PUBLISHERS, TRANSIENT_MEMBERS, WILL_LISTENER } from './features.ts'
 import { GroupFeed, type GroupMemberOptions } from './feed/group-feed.ts'
 import { PacketIdBarrier } from './feed/packet-id-barrier.ts'
 import type { FeedUpdate } from './feed/remote/codec.ts'
@@ -258,6 +258,8 @@ export class InboxStoreClient implements Inbox {
     }
     const key = startOf(request)
     const will = request.will === null ? null : copyWill(request.will)
+    const listener = request.will?.listener
+    if (listener !== undefined && this.#isOpen(WILL_LISTENER)) will!.listener = listener
     const response = await this.#ownership.attach(
       { type: 'attach', key, connection, node, cleanStart, expirySeconds, will, ...client, limits },
       request,

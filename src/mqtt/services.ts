@@ -1,4 +1,4 @@
-import type { FlapGuard, GuardedAuth } from '../auth/index.ts'
+import type { ClientAuth, FlapGuard } from '../auth/index.ts'
 import type { Clock } from '../base/clock.ts'
 import type { HybridClock } from '../base/hlc.ts'
 import type { TenantId } from '../base/ids.ts'
@@ -37,7 +37,7 @@ export interface MqttServices {
   routes: SessionRoutes
   /** The registry that records which node of the cluster each client is connected to. Absent on a standalone node. */
   clients?: ClusterClients
-  auth: GuardedAuth
+  auth: ClientAuth
   balancer: BalancerPlugin
   /** Plugin that rewrites user properties. If absent, messages are forwarded unchanged. */
   userProperties?: UserPropertiesPlugin | null

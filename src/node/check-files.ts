@@ -2,12 +2,14 @@ import { accessSync, constants, existsSync, readdirSync, statSync } from 'node:f
 import { open } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { chooseAuth } from '../auth/factory.ts'
+import { userNameReader } from '../auth/identity.ts'
 import { parseAclFile, parseUsersFile } from '../auth/users-file.ts'
 import { systemClock } from '../base/clock.ts'
 import { errorMessage } from '../base/errors.ts'
 import { proxyFor } from '../base/io/http-proxy.ts'
 import { describeFileError, readListFile } from '../base/io/text-file.ts'
 import { silentLogger } from '../base/logging.ts'
+import { authProviders } from '../config/auth-providers.ts'
 import { outgoingUrls } from '../config/cross-validation.ts'
 import type { Config } from '../config/index.ts'
 import { loadTls } from '../connectors/tls.ts'
@@ -31,7 +33,7 @@ export async function checkFiles(config: Config): Promise<string[]> {
   const { plugins } = config
   return [
     ...(await checkEndpoints(config)),
-    ...(await checkAuth(plugins)),
+    ...(await checkAuth(config, () => true)),
     ...(await checkModules(plugins)),
     ...(await checkSinks(plugins)),
     ...(await checkOutgoingHttp(config)),
@@ -44,10 +46,9 @@ export async function checkFiles(config: Config): Promise<string[]> {
  * does not instantiate plugin modules, because that may have side effects.
  */
 export async function checkReloadedFiles(config: Config): Promise<string[]> {
-  const hasAuthFiles = config.plugins.auth === 'file' || config.plugins.auth === 'jwt'
   return [
     ...(await checkEndpoints(config)),
-    ...(hasAuthFiles ? await checkAuth(config.plugins) : []),
+    ...(await checkAuth(config, (auth) => auth === 'file' || auth === 'jwt')),
     ...(await checkConnectors(config)),
   ]
 }
@@ -160,8 +161,21 @@ async function checkCertificates(key: string, files: PemFiles): Promise<string[]
   return await attempt(key, () => loadCredentials(key, files))
 }
 
-async function checkAuth(plugins: Config['plugins']): Promise<string[]> {
-  const { auth, authFile, authJwt, authHttp } = plugins
+/** Checks those auth providers of the node and its listeners that `selects` accepts. */
+async function checkAuth(config: Config, selects: (auth: string) => boolean): Promise<string[]> {
+  const problems: string[] = []
+  const checked = new Set<string>()
+  for (const { key, auth, authFile } of authProviders(config)) {
+    if (!selects(auth) || (authFile === null && checked.has(auth))) continue
+    if (authFile === null) checked.add(auth)
+    const plugins = { ...config.plugins, auth, authFile: authFile ?? config.plugins.authFile }
+    problems.push(...(await checkProvider(plugins, auth === 'file' && authFile === null ? 'plugins' : key)))
+  }
+  return problems
+}
+
+async function checkProvider(plugins: Config['plugins'], key: string): Promise<string[]> {
+  const { auth, authJwt, authHttp } = plugins
   const load = async (start: boolean) => {
     const guard = { ...CONTEXT, events: new EventBus(CONTEXT) }
     const loadModule = () => loadPlugin<AuthPlugin>('auth', auth, process.cwd(), CONTEXT)
@@ -174,7 +188,7 @@ async function checkAuth(plugins: Config['plugins']): Promise<string[]> {
     case 'builtin':
       return []
     case 'file':
-      return await checkUsersAndAcl(authFile, () => load(true))
+      return await checkUsersAndAcl(plugins, `${key}.authFile`, () => load(true))
     case 'jwt': {
       // A JWKS URL is not fetched, because checking the configuration must not depend on the network.
       if (authJwt.keyFile === null || authJwt.jwks !== null) return []
@@ -185,24 +199,26 @@ async function checkAuth(plugins: Config['plugins']): Promise<string[]> {
       return isUrl(authHttp.url) ? await attempt('plugins.authHttp', () => load(false)) : []
     default: {
       const hint = /^\w+$/.test(auth) ? '; the built-in values are none, builtin, file, jwt and http' : ''
-      return (await attempt('plugins.auth', () => load(false))).map((problem) => problem + hint)
+      return (await attempt(`${key}.auth`, () => load(false))).map((problem) => problem + hint)
     }
   }
 }
 
-async function checkUsersAndAcl({ path, acl }: Config['plugins']['authFile'], load: () => unknown): Promise<string[]> {
-  const users = await checkReadable({ 'plugins.authFile.path': path })
-  const rules = await checkReadable({ 'plugins.authFile.acl': acl })
+async function checkUsersAndAcl(plugins: Config['plugins'], key: string, load: () => unknown): Promise<string[]> {
+  const { path, acl } = plugins.authFile
+  const readName = userNameReader(plugins.tenantFromUser)
+  const users = await checkReadable({ [`${key}.path`]: path })
+  const rules = await checkReadable({ [`${key}.acl`]: acl })
   if (users.length === 0 && path !== null) {
-    users.push(...(await attempt('plugins.authFile.path', async () => parseUsersFile(await readListFile(path), path))))
+    users.push(...(await attempt(`${key}.path`, async () => parseUsersFile(await readListFile(path), path, readName))))
   }
   if (rules.length === 0 && acl !== null) {
-    rules.push(...(await attempt('plugins.authFile.acl', async () => parseAclFile(await readListFile(acl), acl))))
+    rules.push(...(await attempt(`${key}.acl`, async () => parseAclFile(await readListFile(acl), acl, readName))))
   }
   if (users.length + rules.length > 0 || path === null || acl === null) return [...users, ...rules]
   // The users file and the ACL file are each valid. Now load the file authentication plugin, which also checks that
   // they are consistent with each other.
-  return await attempt('plugins.authFile', load)
+  return await attempt(key, load)
 }
 
 /**

@@ -1,4 +1,5 @@
 import { systemClock } from '../base/clock.ts'
+import { authProviders } from '../config/auth-providers.ts'
 import type { Config } from '../config/index.ts'
 import { eventLevel } from '../telemetry/logging.ts'
 import type { RunningNode, ServingContext } from './contract.ts'
@@ -56,6 +57,7 @@ function loadPlugins(
   const certificates = (name: string) => config.mqtt.listeners[name]!.tls
   return startPlugins({
     ...config.plugins,
+    listeners: authProviders(config),
     objects,
     tenants: config.tenants,
     folder: process.cwd(),

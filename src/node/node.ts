@@ -15,6 +15,7 @@ import { type Health, healthFrom } from '../base/health.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import { hasMatchingRole } from '../cluster/roles.ts'
+import { usesAuth } from '../config/auth-providers.ts'
 import type { Config } from '../config/index.ts'
 import type { Replication } from '../kv/controller/rules.ts'
 import { type MqttParts, MqttServer } from '../mqtt/index.ts'
@@ -273,7 +274,7 @@ function connectPlugins(plugins: Assembly['plugins'], ranges: RangeNode, log: Lo
 
 /** Creates the initial user account that the configuration defines. This happens only once in the life of a cluster. */
 async function createFirstUser({ config, context, ranges, clock }: NodeCore, stops: Assembly['stops']): Promise<void> {
-  if (config.plugins.auth !== 'builtin') return
+  if (!usesAuth(config, 'builtin')) return
   const firstUser = new FirstUser(config.plugins.authBuiltin.firstUser, ranges.records, clock, context.log)
   stops.push(async () => firstUser.stop())
   await firstUser.start(CONFIGURED_MS_MAX)

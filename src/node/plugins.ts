@@ -1,10 +1,5 @@
-import { resolve } from 'node:path'
-import { BuiltinAuth } from '../auth/builtin/auth.ts'
-import { type AuthChoice, chooseAuth } from '../auth/factory.ts'
-import { FileAuth } from '../auth/file.ts'
-import { GuardedAuth } from '../auth/guard.ts'
 import type { Clock } from '../base/clock.ts'
-import { BrokerError, errorMessage } from '../base/errors.ts'
+import { BrokerError } from '../base/errors.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import type { EventLevel } from '../events/catalogue.ts'
 import { EventBus } from '../events/event-bus.ts'
@@ -13,7 +8,6 @@ import { ReservedTopics } from '../events/reserved-topics.ts'
 import { makeSinks } from '../events/sinks/index.ts'
 import type { SinkOptions } from '../events/sinks/options.ts'
 import { TopicSink } from '../events/sinks/topic.ts'
-import type { RecordReader } from '../kv/records/index.ts'
 import type {
   AuthPlugin,
   BalancerPlugin,
@@ -31,8 +25,9 @@ import { SubBrokerDispatcher } from '../plugin/sub-broker.ts'
 import { guardUserProperties } from '../plugin/user-properties.ts'
 import { Quotas } from '../tenant/quota/quotas.ts'
 import { type ConfiguredSettings, SettingsSource } from '../tenant/settings-source.ts'
+import { type AuthProviders, type AuthProvidersOptions, startAuthProviders } from './auth-providers.ts'
 
-export interface PluginHostOptions extends AuthChoice {
+export interface PluginHostOptions extends AuthProvidersOptions {
   /** The modules to load as event plugins. */
   events?: readonly string[]
   /**
@@ -58,8 +53,7 @@ export interface PluginHostOptions extends AuthChoice {
 }
 
 /** The loaded plugins of a node. Each plugin is wrapped so that no call to it throws or exceeds its timeout. */
-export interface Plugins extends MetricSource {
-  readonly auth: GuardedAuth
+export interface Plugins extends AuthProviders, MetricSource {
   readonly settings: SettingsSource
   readonly events: EventBus
   /**
@@ -77,15 +71,8 @@ export interface Plugins extends MetricSource {
    * running.
    */
   serve(broker: BrokerAccess): void
-  /** Gives the built-in auth plugin (`auth: builtin`) access to the users and roles that are stored in the cluster. */
-  attachRecords(records: RecordReader): void
   /** Changes the minimum level of the events that are logged. */
   logEvents(level: EventLevel): void
-  /**
-   * Gives the file authentication plugin (`auth: file`) the paths of its users file and ACL file, and reloads them if
-   * they have changed. Resolves with true if they were reloaded.
-   */
-  refreshAuthFiles(files: { path: string | null; acl: string | null }): Promise<boolean>
   stop(): Promise<void>
 }
 
@@ -170,10 +157,8 @@ async function assemblePlugins(options: PluginHostOptions, load: Load): Promise<
     guard: guards.settings,
     logger,
   })
-  const loadAuth = () => load<AuthPlugin>('auth', options.auth)
-  const { plugin: authPlugin, trusted } = await chooseAuth(options, guardOptions, loadAuth)
-  const auth = new GuardedAuth(authPlugin, { ...guardOptions, trusted })
-  await startAuth(auth)
+  const providers = await startAuthProviders(options, guardOptions, (specifier) => load<AuthPlugin>('auth', specifier))
+  const { auth } = providers
 
   log.start()
   settings.onChange((tenant) => {
@@ -185,7 +170,7 @@ async function assemblePlugins(options: PluginHostOptions, load: Load): Promise<
   quotas.start()
   let stopped: Promise<void> | null = null
   return {
-    auth,
+    ...providers,
     settings,
     events,
     quotas,
@@ -197,20 +182,13 @@ async function assemblePlugins(options: PluginHostOptions, load: Load): Promise<
       for (const gate of subBrokers.values()) gate.serve(broker)
       for (const sink of sinks) if (sink instanceof TopicSink) sink.serve(broker)
     },
-    attachRecords(records) {
-      if (authPlugin instanceof BuiltinAuth) authPlugin.attach(records)
-    },
     logEvents(level) {
       endLog()
       log.setLevel(level)
       endLog = events.add(log)
     },
-    async refreshAuthFiles({ path, acl }) {
-      if (!(authPlugin instanceof FileAuth) || path === null) return false
-      return await authPlugin.refresh(resolve(options.folder, path), acl && resolve(options.folder, acl))
-    },
     stop() {
-      stopped ??= stopAll([auth, ...subBrokers.values(), ...eventPlugins, ...sinks], clock)
+      stopped ??= stopAll([...auth.providers, ...subBrokers.values(), ...eventPlugins, ...sinks], clock)
       endRefresh()
       quotas.stop()
       return stopped
@@ -243,16 +221,6 @@ async function loadSubBrokers(
     subBrokers.set(plugin.name, new SubBrokerDispatcher(plugin, guardOptions))
   }
   return subBrokers
-}
-
-async function startAuth(auth: GuardedAuth): Promise<void> {
-  try {
-    await auth.start()
-  } catch (cause) {
-    if (cause instanceof BrokerError) throw cause
-    const why = errorMessage(cause)
-    throw new BrokerError('PLUGIN_FAILED', `Cannot start auth plugin "${auth.name}": ${why}`, { cause })
-  }
 }
 
 /**

@@ -1,5 +1,5 @@
 import { joinQuotas } from '../admin/tenants/quota-sync.ts'
-import type { GuardedAuth } from '../auth/index.ts'
+import type { ClientAuth } from '../auth/index.ts'
 import type { Clock, Random } from '../base/clock.ts'
 import { type Health, type HealthReason, healthFrom } from '../base/health.ts'
 import { HybridClock } from '../base/hlc.ts'
@@ -68,7 +68,7 @@ export interface ServiceOptions {
     settings: SettingsSource
     events: EventBus
     /** Authorizes a will message again when it is published. If absent, the will is authorized only at CONNECT. */
-    auth?: GuardedAuth
+    auth?: ClientAuth
     quotas?: Quotas
     reservedTopics: ReservedTopics
   }

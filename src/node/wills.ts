@@ -1,4 +1,4 @@
-import type { GuardedAuth } from '../auth/index.ts'
+import type { ClientAuth } from '../auth/index.ts'
 import type { Clock } from '../base/clock.ts'
 import { isConnectorInbox } from '../base/connector-inbox.ts'
 import { BrokerError } from '../base/errors.ts'
@@ -17,7 +17,7 @@ import type { NodeRouteGc } from './route-gc.ts'
  */
 const LATE_MS = 1_000
 
-type WillAuthorizer = Pick<GuardedAuth, 'mayPublishWill'>
+type WillAuthorizer = Pick<ClientAuth, 'mayPublishWill'>
 
 /** Publishes wills and removes ended sessions' subscriptions from the routing table, on behalf of the session store. */
 export class Wills implements WillPublisher {
@@ -75,9 +75,9 @@ export class Wills implements WillPublisher {
   }
 
   /** Authorizes the will again, because permissions may have changed since CONNECT. */
-  #isDenied({ tenant, inbox: clientId, user }: WillOwner, will: Message): boolean {
+  #isDenied({ tenant, inbox: clientId, user, listener }: WillOwner, will: Message): boolean {
     if (user === null || this.#auth === undefined) return false
-    if (this.#auth.mayPublishWill({ tenant, user, clientId }, will)) return false
+    if (this.#auth.mayPublishWill({ tenant, user, clientId }, will, listener)) return false
     const { topic, qos } = will
     this.#events.report('publish.denied', tenant, clientId, REASON.NOT_AUTHORIZED, { topic, qos })
     this.#events.drop('not-authorized', tenant, clientId, topic, qos)

@@ -6,12 +6,12 @@ import type { AuthPlugin, AuthRequest, AuthResult, AwayClient } from '../../plug
 import { FilePermissions, type FileSubject } from '../file-permissions.ts'
 import { type CertificateMapping, NO_CERTIFICATE_MAPPING, readClaim, refused } from '../identity.ts'
 import { costMicroseconds, decoyPassword, parseStoredPassword, verifyPassword } from '../password.ts'
-import { PasswordChecker, type PasswordCheckerOptions } from '../password-checker.ts'
+import { collectUserCount, PasswordChecker, type PasswordProviderOptions } from '../password-checker.ts'
 import { userKey } from '../users-file.ts'
 import { Accounts } from './accounts.ts'
 import type { User } from './records.ts'
 
-export interface BuiltinAuthOptions extends PasswordCheckerOptions {
+export interface BuiltinAuthOptions extends PasswordProviderOptions {
   /** Returns how a listener maps client certificates to tenants and users. */
   certificates?: ((listener: string) => CertificateMapping) | undefined
 }
@@ -37,7 +37,7 @@ export class BuiltinAuth implements AuthPlugin, MetricSource {
 
   constructor(options: BuiltinAuthOptions) {
     this.#options = options
-    this.#passwords = new PasswordChecker(options)
+    this.#passwords = options.passwords ?? new PasswordChecker(options)
   }
 
   get generation(): number {
@@ -57,7 +57,8 @@ export class BuiltinAuth implements AuthPlugin, MetricSource {
   }
 
   authenticate(request: AuthRequest): AuthResult | Promise<AuthResult> {
-    const claim = readClaim(request, this.#options.certificates?.(request.listener) ?? NO_CERTIFICATE_MAPPING)
+    const { certificates, tenantFromUser } = this.#options
+    const claim = readClaim(request, certificates?.(request.listener) ?? NO_CERTIFICATE_MAPPING, tenantFromUser)
     if (!claim.ok) return refused(0x86, claim.reason)
     if (claim.user === null)
       return request.password === null ? refused(0x87, 'a user name is required') : BAD_CREDENTIALS
@@ -85,7 +86,8 @@ export class BuiltinAuth implements AuthPlugin, MetricSource {
 
   collect(sink: MetricSink): void {
     const records = this.#accounts?.records
-    this.#passwords.collect(sink, records?.loaded ? records.count('users') : null)
+    if (this.#options.passwords === undefined) this.#passwords.collect(sink)
+    if (records?.loaded) collectUserCount(sink, records.count('users'))
   }
 
   #checkPassword(accounts: Accounts, subject: FileSubject, password: Uint8Array): AuthResult | Promise<AuthResult> {

@@ -14,7 +14,7 @@ import { BinaryWriter } from '../../base/binary.ts'
 import type { InboxId } from '../../base/ids.ts'
 import type { Message, QoS } from '../../base/message.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
-import type { Dedup, InboxLimits, InboxSubscription } from '../contract.ts'
+import type { Dedup, InboxLimits, InboxSubscription, Will } from '../contract.ts'
 import type { Command, DetachCommand, InsertCommand, RestoreCommand, RestoredSession } from './command.ts'
 import { decodeSubscription, encodeSubscription } from './records.ts'
 import { TIMERS } from './schema.ts'
@@ -228,10 +228,11 @@ function writeAttach(writer: BinaryWriter, command: Extract<Command, { type: 'at
   writer.varint(command.nodeIncarnation)
   writer.u8(command.cleanStart ? 1 : 0)
   writer.varint(command.expirySeconds)
-  writer.u8(command.will === null ? 0 : 1)
+  writer.u8(command.will === null ? 0 : command.will.listener === undefined ? 1 : WILL_WITH_LISTENER)
   if (command.will !== null) {
     writer.varint(messageIndex)
     writer.varint(command.will.delaySeconds)
+    if (command.will.listener !== undefined) writer.text(command.will.listener)
   }
   writer.text(command.user)
   writer.text(command.address)
@@ -431,7 +432,10 @@ function readAttach(reader: RecordReader, key: Uint8Array, messages: readonly Me
   const at = { connection: reader.text(), node: reader.text(), nodeIncarnation: reader.varint() }
   const cleanStart = reader.u8() === 1
   const expirySeconds = reader.varint()
-  const will = reader.u8() === 0 ? null : { message: readMessageAt(reader, messages), delaySeconds: reader.varint() }
+  const form = reader.u8()
+  const will: Will | null =
+    form === 0 ? null : { message: readMessageAt(reader, messages), delaySeconds: reader.varint() }
+  if (form === WILL_WITH_LISTENER) will!.listener = reader.text()
   const client = { user: reader.text(), address: reader.text(), protocol: reader.u8() as 3 | 4 | 5 }
   return { type: 'attach', key, ...at, cleanStart, expirySeconds, will, ...client, limits: readLimits(reader) }
 }
@@ -503,6 +507,12 @@ function readOptional(reader: RecordReader): number | null {
  * otherwise 0 or 1, and used only once the feature gate `fast-takeover` is enabled.
  */
 const DETACH_ABANDONED = 2
+
+/**
+ * Marks a will that is followed by the name of its listener. Stored in the byte of `attach` that is otherwise 0 or 1,
+ * and used only once the feature gate `will-listener` is enabled.
+ */
+const WILL_WITH_LISTENER = 2
 
 function readDetach(reader: RecordReader, key: Uint8Array): DetachCommand {
   const fence = readFence(reader)

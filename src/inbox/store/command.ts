@@ -496,6 +496,7 @@ export interface WillEffect {
   number: number
   message: Message
   user: WillOwner['user']
+  listener?: string
 }
 
 /** Reports a change in a node's permission to serve the sessions that this range stores. */

@@ -319,9 +319,13 @@ export interface StoredWill extends Will {
   dueMs: number
 }
 
+/** The version of a will's record that begins with the name of its listener (feature gate `will-listener`). */
+const WILL_LISTENER_VERSION = 2
+
 export function encodeWill(will: StoredWill): Buffer {
   const writer = new BinaryWriter()
-  writer.u8(VERSION)
+  writer.u8(will.listener === undefined ? VERSION : WILL_LISTENER_VERSION)
+  if (will.listener !== undefined) writer.text(will.listener)
   writer.varint(will.delaySeconds)
   writer.varint(will.dueMs)
   writer.message(will.message)
@@ -329,7 +333,12 @@ export function encodeWill(will: StoredWill): Buffer {
 }
 
 export function decodeWill(bytes: Uint8Array): StoredWill {
-  const reader = open(bytes)
+  if (bytes[0] !== WILL_LISTENER_VERSION) return readWill(open(bytes))
+  const reader = createRecordReader(bytes, 1)
+  return { listener: reader.text(), ...readWill(reader) }
+}
+
+function readWill(reader: RecordReader): StoredWill {
   return { delaySeconds: reader.varint(), dueMs: reader.varint(), message: reader.message() }
 }
 

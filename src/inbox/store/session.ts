@@ -165,8 +165,7 @@ function setOwner(txn: InboxTxn, inbox: InboxState, session: Session, command: A
   queue.window =
     Math.max(queue.sentUpTo, queue.droppedTo, queue.head - 1) + lookaheadOf(queue.limits.messagesMax, FIRST_CREDIT)
   inbox.queue.set(queue)
-  if (command.will !== null)
-    inbox.will.set({ message: command.will.message, delaySeconds: command.will.delaySeconds, dueMs: 0 })
+  if (command.will !== null) inbox.will.set({ dueMs: 0, ...command.will })
 }
 
 function attachResponse(

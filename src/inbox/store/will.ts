@@ -128,7 +128,8 @@ function fire(
   // Give the will a new timestamp, because its message expiry interval starts at publication. The value is a hybrid
   // logical timestamp (`hlc.ts`) derived from the log entry's time, so every replica computes the same one.
   const message: Message = { ...will.message, timestamp: Math.max(will.message.timestamp + 1, txn.nowMs * 1_024) }
-  announce(txn, inbox, { number, message, user: will.user })
+  const { user, listener } = will
+  announce(txn, inbox, { number, message, user, ...(listener !== undefined && { listener }) })
   txn.count.wills++
 }
 

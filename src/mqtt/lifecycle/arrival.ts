@@ -26,7 +26,7 @@ const TOO_FAST = {
   reason: 'The tenant has exceeded its connection rate limit',
 } as const
 
-export type ArrivalServices = Services<'admission' | 'clock' | 'readScheduler'>
+export type ArrivalServices = Services<'admission' | 'auth' | 'clock' | 'readScheduler'>
 
 /** The client whose arrival is tracked. */
 export interface Arriving extends Client, ArrivingClient {
@@ -72,7 +72,7 @@ export class Arrival implements Applicant {
     const { type, listener, remoteAddress } = this.#client.socket
     let next = proceed
     if (this.#ticket !== null) admission.resume(this.#ticket)
-    else next = () => this.#enter(admission.lanes.ofClaim(listener, username, remoteAddress), proceed)
+    else next = () => this.#enter(admission.lanes.ofClaim(listener, this.#naming(username), remoteAddress), proceed)
     // On the other listener types, a handshake has just shown that the client is there.
     if (type === 'tcp' && admission.expectsStaleConnects) this.#unlessClosed(next)
     else next()
@@ -86,7 +86,7 @@ export class Arrival implements Applicant {
     const lane = admission.lanes.accepted(client.socket.listener, tenant)
     // A token or webhook can name another tenant than the user name did. The client then waits among that tenant's.
     // After a TLS handshake it does not, because the handshake would be wasted if the client gave up.
-    if (!client.socket.secure && splitUserName(username ?? '').tenant !== tenant) this.end()
+    if (!client.socket.secure && splitUserName(this.#naming(username) ?? '').tenant !== tenant) this.end()
     let waited = false
     let isDecided = false
     const decided = (granted: boolean) => {
@@ -136,6 +136,11 @@ export class Arrival implements Applicant {
 
   onRefused(): void {
     this.#client.step({ type: 'refused', ...BUSY })
+  }
+
+  /** Returns the user name if it can name a tenant, and otherwise null, which stands for the default tenant. */
+  #naming(username: string | null): string | null {
+    return this.#services.auth.tenantFromUser === false ? null : username
   }
 
   #unlessClosed(proceed: () => void): void {

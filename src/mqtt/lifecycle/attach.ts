@@ -30,6 +30,7 @@ export interface AttachOutcome extends Attachment {
 }
 
 export type AttachServices = Services<
+  | 'auth'
   | 'balancer'
   | 'checkAdmission'
   | 'clients'
@@ -245,7 +246,7 @@ async function attachSession(
     node: services.node,
     cleanStart,
     expirySeconds: agreement.expirySeconds,
-    will: connect.will === null ? null : toWill(services, agreement, connect.will),
+    will: connect.will === null ? null : toWill(services, client, agreement, connect.will),
     client: { user: identity!.user, address: client.socket.remoteAddress, protocol: agreement.version },
     limits: queueLimitsOf(settings!),
     suspend: (isSuspended) => client.suspend(isSuspended),
@@ -333,7 +334,12 @@ async function hasSession(
   }
 }
 
-function toWill(services: AttachServices, agreement: Agreement, will: NonNullable<Connect['will']>): Will {
+function toWill(
+  services: AttachServices,
+  client: AttachingClient,
+  agreement: Agreement,
+  will: NonNullable<Connect['will']>,
+): Will {
   const message: Message = {
     topic: will.topic,
     payload: will.payload,
@@ -344,5 +350,7 @@ function toWill(services: AttachServices, agreement: Agreement, will: NonNullabl
     timestamp: services.hlc.next(services.clock.now()),
     publisher: agreement.clientId,
   }
-  return { message, delaySeconds: will.properties.willDelayInterval ?? 0 }
+  const delaySeconds = will.properties.willDelayInterval ?? 0
+  const { listener } = client.socket
+  return services.auth.hasOwnProvider?.(listener) ? { message, delaySeconds, listener } : { message, delaySeconds }
 }

@@ -1,3 +1,4 @@
+import { NO_ENHANCED_AUTH } from '../../auth/index.ts'
 import { wallClock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
@@ -461,14 +462,11 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     const session = this.#session
     const connect = (this.#authRequest ??= toAuthRequest(session.connect!, this.#clientId, this.socket))
     const { method, data, reauthentication } = effect
-    const authenticate = this.#services.auth.authenticateExtended
-    if (authenticate === undefined) {
-      const reason = 'Enhanced authentication is not enabled'
-      return this.#authenticated({ result: 'refused', reasonCode: REASON.BAD_AUTHENTICATION_METHOD, reason })
-    }
+    const { auth } = this.#services
+    if (auth.authenticateExtended === undefined) return this.#authenticated(NO_ENHANCED_AUTH)
     const exchange = (this.#exchange ??= {})
     const request = { ...connect, method, data, reauthentication, exchange }
-    pauseUntil(this.#connection, this, authenticate(request), (result) => this.#authenticated(result))
+    pauseUntil(this.#connection, this, auth.authenticateExtended(request), (result) => this.#authenticated(result))
   }
 
   #authenticated(response: ExtendedAuthResult): void {

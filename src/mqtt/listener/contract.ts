@@ -100,7 +100,7 @@ export interface ListenerOptions {
   host: string
   /** The TCP port to listen on. 0 picks a free port. */
   port: number
-  /** The URL path for ws and wss, or the file path for a unix socket. */
+  /** The URL path for ws and wss (`*` for any), or the file path for a unix socket. */
   path: string | null
   backlog: number
   proxyProtocol: 'off' | 'required'

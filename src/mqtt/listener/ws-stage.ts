@@ -105,7 +105,7 @@ export class WsStage {
     // Strip the query string from the URL. It may hold a token, so it must not appear in the logged reason for a
     // refusal.
     const path = request.url?.split('?', 1)[0] ?? ''
-    if (path !== this.#path)
+    if (path !== this.#path && this.#path !== '*')
       return {
         status: '404 Not Found',
         reason: `the client requested the URL path ${quoted(path)}, but the listener serves "${this.#path}"`,

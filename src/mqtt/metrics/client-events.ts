@@ -1,4 +1,4 @@
-import { splitUserName } from '../../auth/index.ts'
+import { type UserNameReader, userNameReader } from '../../auth/index.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { type EventDetail, eventFailureReason } from '../../events/index.ts'
 import { REASON, reasonName } from '../codec/index.ts'
@@ -8,7 +8,7 @@ import type { Attachment, Effect, FilterOutcome } from '../session/effects.ts'
 import { isTemporaryReason } from '../session/refusals.ts'
 import { disconnectEventReason, refusalEventReason } from './disconnect-reasons.ts'
 
-type EventServices = Services<'clock' | 'events' | 'flapping' | 'stopping' | 'traffic'>
+type EventServices = Services<'auth' | 'clock' | 'events' | 'flapping' | 'stopping' | 'traffic'>
 
 /** Emits the events about client connections to the event bus. All connections of a node share one instance. */
 export class ClientEvents {
@@ -41,9 +41,10 @@ export class ClientEvents {
     const { events } = this.#services
     const { tenant, clientId, session } = client
     const { reasonCode, initiator } = effect
+    const readName = userNameReader(this.#services.auth.tenantFromUser)
     const eventReason = initiator === 'broker' ? brokerReason(refusalEventReason(reasonCode)) : 'connection-lost'
     if (eventReason === 'bad-credentials' || eventReason === 'not-authorized')
-      this.#services.traffic.authFailed(claimedTenant(client))
+      this.#services.traffic.authFailed(claimedTenant(client, readName))
     if (!events.enabled('client.refused')) return
     const method = session.connect?.properties.authenticationMethod
     const aborted = method !== undefined && session.identity === null && initiator === 'network'
@@ -51,7 +52,7 @@ export class ClientEvents {
       address: client.socket.remoteAddress,
       listener: client.socket.listener,
       protocol: client.version,
-      ...login(client),
+      ...login(client, readName),
       reason: aborted ? 'auth-aborted' : eventReason,
       initiator,
       message: withReasonName(effect.reason, reasonCode),
@@ -143,21 +144,19 @@ export class ClientEvents {
   }
 }
 
-function claimedTenant(client: ClientInfo): string {
+function claimedTenant(client: ClientInfo, readName: UserNameReader): string {
   const { identity, connect } = client.session
-  return (
-    identity?.tenant ?? client.socket.certificateTenant ?? splitUserName(withoutToken(connect?.username ?? '')).tenant
-  )
+  return identity?.tenant ?? client.socket.certificateTenant ?? readName(withoutToken(connect?.username ?? '')).tenant
 }
 
 /** The user and tenant that a refused client presented. They are unverified if authentication did not succeed. */
-function login(client: ClientInfo): { user?: string; claimedTenant?: string } {
+function login(client: ClientInfo, readName: UserNameReader): { user?: string; claimedTenant?: string } {
   const { identity, connect } = client.session
   if (identity !== null) return { user: identity.user, claimedTenant: identity.tenant }
   if (connect === null) return {}
   const { username } = connect
-  const user = username === null ? client.socket.certificate?.commonName : splitUserName(withoutToken(username)).user
-  return { user: user ?? '', claimedTenant: claimedTenant(client) }
+  const user = username === null ? client.socket.certificate?.commonName : readName(withoutToken(username)).user
+  return { user: user ?? '', claimedTenant: claimedTenant(client, readName) }
 }
 
 function describe({ socket, version, session }: ClientInfo) {

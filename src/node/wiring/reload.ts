@@ -71,6 +71,9 @@ async function apply(parts: ReloadParts, config: Config, previous: Config): Prom
   if (await api?.refreshCertificates(config.api.tls)) files.push('api.tls')
   if (await cluster.rpcAccess.refreshCertificates(config.rpc.tls)) files.push('rpc.tls')
   if (await plugins.refreshAuthFiles(config.plugins.authFile)) files.push('plugins.authFile')
+  for (const [name, { authFile }] of Object.entries(config.mqtt.listeners)) {
+    if (await plugins.refreshAuthFiles(authFile, name)) files.push(`mqtt.listeners.${name}.authFile`)
+  }
   await parts.workers?.reload(config)
   return files
 }

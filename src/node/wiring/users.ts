@@ -3,6 +3,7 @@ import { Tokens } from '../../admin/users/tokens.ts'
 import { UserAdmin } from '../../admin/users/user-admin.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { userRoutes } from '../../api/v1/users.ts'
+import { usesAuth } from '../../config/auth-providers.ts'
 import type { NodeParts } from './parts.ts'
 
 /** Returns the routes for users, roles and tokens, and makes the gRPC services accept stored tokens. */
@@ -12,7 +13,7 @@ export function wireUsers({ config, cluster, ranges: { records }, clock }: NodeP
   const users = new UserAdmin({
     records,
     clock,
-    active: config.plugins.auth === 'builtin',
+    active: usesAuth(config, 'builtin'),
     usersMax: config.api.usersPerTenantMax,
   })
   return userRoutes({ records, users, roles: new RoleAdmin(records), tokens })

@@ -1,0 +1,88 @@
+import type { Message } from '../base/message.ts'
+import type { MetricLabels, MetricSink } from '../base/metrics.ts'
+import type {
+  AuthRequest,
+  AuthResult,
+  AwayClient,
+  ExtendedAuthRequest,
+  ExtendedAuthResult,
+} from '../plugin/contract.ts'
+import type { ClientAuth, GuardedAuth } from './guard.ts'
+import { NO_ENHANCED_AUTH } from './identity.ts'
+import type { PasswordChecker } from './password-checker.ts'
+
+export interface ListenerAuthOptions {
+  /** The provider that `plugins.auth` selects. */
+  fallback: GuardedAuth
+  /** The providers of the listeners that select another one, by listener name. Listeners may share a provider. */
+  own: ReadonlyMap<string, GuardedAuth>
+  /** The password checker that the providers share, or null if none of them checks passwords. */
+  passwords: PasswordChecker | null
+  tenantFromUser: boolean
+}
+
+/** Passes each authentication request to the provider of the client's listener. */
+export class ListenerAuth implements ClientAuth {
+  readonly name: string
+  readonly tenantFromUser: boolean
+  readonly providers: readonly GuardedAuth[]
+  readonly #options: ListenerAuthOptions
+
+  constructor(options: ListenerAuthOptions) {
+    this.#options = options
+    this.name = options.fallback.name
+    this.tenantFromUser = options.tenantFromUser
+    this.providers = [...new Set([options.fallback, ...options.own.values()])]
+  }
+
+  /** Increases when the generation of any provider does. Hot path: it is read for each batch of publishes. */
+  get generation(): number {
+    let sum = 0
+    for (let i = 0; i < this.providers.length; i++) sum += this.providers[i]!.generation || 0
+    return sum
+  }
+
+  hasOwnProvider(listener: string): boolean {
+    return this.#options.own.has(listener)
+  }
+
+  authenticate(request: AuthRequest): AuthResult | Promise<AuthResult> {
+    return this.#providerOf(request.listener).authenticate(request)
+  }
+
+  async authenticateExtended(request: ExtendedAuthRequest): Promise<ExtendedAuthResult> {
+    return (await this.#providerOf(request.listener).authenticateExtended?.(request)) ?? NO_ENHANCED_AUTH
+  }
+
+  /**
+   * Authorizes a will with the provider that accepted its client. `listener` is set if that was a listener's own
+   * provider. If this node lacks that provider, the decision made at CONNECT stands.
+   */
+  mayPublishWill(client: AwayClient, will: Pick<Message, 'topic' | 'qos' | 'retain'>, listener?: string): boolean {
+    const provider = listener === undefined ? this.#options.fallback : this.#options.own.get(listener)
+    return provider?.mayPublishWill(client, will) ?? true
+  }
+
+  /** Reports each series once. Providers of the same kind have the same series, whose values are added up. */
+  collect(sink: MetricSink): void {
+    type Series = [type: 'counter' | 'gauge', name: string, help: string, value: number, labels?: MetricLabels]
+    const totals = new Map<string, Series>()
+    const add = (type: Series[0]) => (name: string, help: string, value: number, labels?: MetricLabels) => {
+      const key = name + JSON.stringify(labels)
+      const total = (totals.get(key)?.[3] ?? 0) + value
+      totals.set(key, labels === undefined ? [type, name, help, total] : [type, name, help, total, labels])
+    }
+    const adder: MetricSink = {
+      counter: add('counter'),
+      gauge: add('gauge'),
+      histogram: (...series) => sink.histogram(...series),
+    }
+    for (const provider of this.providers) provider.collect(adder)
+    for (const [type, ...series] of totals.values()) sink[type](...series)
+    this.#options.passwords?.collect(sink)
+  }
+
+  #providerOf(listener: string): GuardedAuth {
+    return this.#options.own.get(listener) ?? this.#options.fallback
+  }
+}

@@ -1,0 +1,97 @@
+import { resolve } from 'node:path'
+import { BuiltinAuth } from '../auth/builtin/auth.ts'
+import { type AuthChoice, chooseAuth } from '../auth/factory.ts'
+import { FileAuth } from '../auth/file.ts'
+import type { AuthFiles } from '../auth/file-options.ts'
+import { GuardedAuth } from '../auth/guard.ts'
+import { ListenerAuth } from '../auth/listener-auth.ts'
+import { PasswordChecker } from '../auth/password-checker.ts'
+import { BrokerError, errorMessage } from '../base/errors.ts'
+import type { RecordReader } from '../kv/records/index.ts'
+import type { AuthPlugin } from '../plugin/contract.ts'
+import type { GuardOptions } from '../plugin/guard.ts'
+
+export interface AuthProvidersOptions extends AuthChoice {
+  /** The listeners that select another provider than `auth`. A null `authFile` stands for the node's. */
+  listeners?: readonly { listener: string | null; auth: string; authFile: AuthFiles | null }[]
+}
+
+export interface AuthProviders {
+  readonly auth: ListenerAuth
+  /** Gives the built-in auth plugin (`auth: builtin`) access to the users and roles that are stored in the cluster. */
+  attachRecords(records: RecordReader): void
+  /**
+   * Sets the paths of the users file and ACL file of `plugins.authFile`, or of a listener's `authFile`, and reloads the
+   * files if they have changed. Resolves with true if they were reloaded.
+   */
+  refreshAuthFiles(files: AuthFiles, listener?: string): Promise<boolean>
+}
+
+/**
+ * Creates and starts the auth providers of a node and its listeners. Each provider exists once, except for one more
+ * `file` provider for each listener with files of its own. `load` loads a module, and its caller stops the module if
+ * the start fails.
+ */
+export async function startAuthProviders(
+  options: AuthProvidersOptions,
+  guard: GuardOptions,
+  load: (specifier: string) => Promise<AuthPlugin>,
+): Promise<AuthProviders> {
+  const { folder, listeners = [], tenantFromUser = true } = options
+  // One checker for all providers keeps the limit on concurrent hashes a limit of the node.
+  const passwords = new PasswordChecker(options)
+  const providers = new Map<string, { plugin: AuthPlugin; trusted: boolean; guarded: GuardedAuth }>()
+  const provide = async (auth: string, own?: { listener: string; authFile: AuthFiles }): Promise<GuardedAuth> => {
+    const key = own === undefined ? auth : fileKey(own.listener)
+    if (!providers.has(key)) {
+      const choice: AuthChoice = { ...options, auth, passwords }
+      if (own !== undefined) {
+        choice.authFile = own.authFile
+        choice.certificateUsers = options.certificates?.(own.listener).userFrom !== 'none'
+      }
+      const { plugin, trusted } = await chooseAuth(choice, guard, () => load(auth))
+      const guarded = new GuardedAuth(plugin, { ...guard, trusted })
+      await start(guarded)
+      providers.set(key, { plugin, trusted, guarded })
+    }
+    return providers.get(key)!.guarded
+  }
+  const fallback = await provide(options.auth)
+  const own = new Map<string, GuardedAuth>()
+  try {
+    for (const { listener, auth, authFile } of listeners) {
+      if (listener !== null) own.set(listener, await provide(auth, authFile ? { listener, authFile } : undefined))
+    }
+  } catch (error) {
+    await Promise.allSettled([...providers.values()].map(({ trusted, guarded }) => trusted && guarded.stop()))
+    throw error
+  }
+  const checksPasswords = [...providers.values()].some(
+    ({ plugin }) => plugin instanceof FileAuth || plugin instanceof BuiltinAuth,
+  )
+  return {
+    auth: new ListenerAuth({ fallback, own, passwords: checksPasswords ? passwords : null, tenantFromUser }),
+    attachRecords(records) {
+      for (const { plugin } of providers.values()) if (plugin instanceof BuiltinAuth) plugin.attach(records)
+    },
+    async refreshAuthFiles({ path, acl }, listener) {
+      const plugin = providers.get(listener === undefined ? 'file' : fileKey(listener))?.plugin
+      if (!(plugin instanceof FileAuth) || path === null) return false
+      return await plugin.refresh(resolve(folder, path), acl && resolve(folder, acl))
+    },
+  }
+}
+
+function fileKey(listener: string): string {
+  return `file\0${listener}`
+}
+
+async function start(auth: GuardedAuth): Promise<void> {
+  try {
+    await auth.start()
+  } catch (cause) {
+    if (cause instanceof BrokerError) throw cause
+    const why = errorMessage(cause)
+    throw new BrokerError('PLUGIN_FAILED', `Cannot start auth plugin "${auth.name}": ${why}`, { cause })
+  }
+}
