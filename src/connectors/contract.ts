@@ -13,6 +13,7 @@ import type { NodeId, TenantId } from '../base/ids.ts'
 import type { HttpEnvironment } from '../base/io/http-environment.ts'
 import type { Logger } from '../base/logging.ts'
 import type { Message } from '../base/message.ts'
+import type { DropReason } from '../events/index.ts'
 import type { HttpDefinition } from './http/definition.ts'
 import type { KafkaDefinition } from './kafka/definition.ts'
 import type { MqttDefinition } from './mqtt/definition.ts'
@@ -130,8 +131,13 @@ export interface SendLimits {
 
 export interface RemoteConnection {
   readonly limits: SendLimits
-  /** Resolves with one result per message. If it throws, the whole batch is sent again later. */
+  /** Resolves with one result per message. If it throws, its messages are sent again later, possibly in smaller batches. */
   send(messages: readonly OutboundMessage[]): Promise<readonly SendResult[]>
+  /**
+   * Whether a failure or timeout of `send` may have been caused by the content of a message. If so, a message that
+   * keeps failing while the remote system accepts later ones becomes a dead letter. Only for `batchesMax` 1.
+   */
+  mayBeCausedByMessage?(error: unknown): boolean
   /** Aborts the connection immediately. Pending `send` calls reject. */
   close(): void
 }
@@ -179,6 +185,8 @@ export interface PartitionQueue {
   reportExpired(message: Message): void
   /** Called each time the partition has connected to the remote system. */
   connected?(): void
+  /** Counts an inbound or outbound message as dropped because its dead letter cannot be published. */
+  reportDropped(message: Message, reason: DropReason): void
   /** Tries to persist which messages were acknowledged, then gives up ownership of the queue. Never rejects. */
   close(): Promise<void>
 }

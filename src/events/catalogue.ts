@@ -40,6 +40,7 @@ export const DROP_REASONS = [
   'link-lost', // The connection between two nodes was lost
   'quota', // A quota of the tenant is exhausted
   'overload', // The node or a sub-broker is overloaded and sheds load
+  'undeliverable', // A connector can neither deliver the message nor publish it as a dead letter
 ] as const
 export type DropReason = (typeof DROP_REASONS)[number]
 

@@ -92,7 +92,8 @@ export function toMessage(given: PublishedMessage, timestamp: number): Message {
     properties: propertiesOf(given),
     expirySeconds: given.expirySeconds ?? NO_EXPIRY,
     timestamp,
-    publisher: checkText('clientId', given.clientId),
+    // JSON can carry an unpaired surrogate. Replace it as storing the message would, so that every receiver sees one id.
+    publisher: checkText('clientId', given.clientId).replace(/\p{Cs}/gu, '\ufffd'),
   }
 }
 

@@ -192,7 +192,7 @@ export class HttpClient {
       status,
       outcome,
       body,
-      retryAfterMs: outcome === 'retry' ? retryAfterMs(response.headers, clock.now()) : 0,
+      retryAfterMs: outcome === 'ok' ? 0 : retryAfterMs(response.headers, clock.now()),
     }
   }
 

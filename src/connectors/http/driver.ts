@@ -1,6 +1,6 @@
 import { createHash, createHmac } from 'node:crypto'
 import { wallClock } from '../../base/clock.ts'
-import { BrokerError } from '../../base/errors.ts'
+import { BrokerError, errorMessage } from '../../base/errors.ts'
 import { describeStatus, HttpClient, isRedirect } from '../../base/io/http-client.ts'
 import type { Message } from '../../base/message.ts'
 import {
@@ -25,6 +25,12 @@ const RESPONSE_BYTES_MAX = 64 * 1024
  * must fit V8's string limit of 512 MiB.
  */
 const PAYLOAD_BYTES_MAX = 32 * 1024 * 1024
+
+/** The statuses with which an endpoint or its gateway reports its own state, whatever the request contains. */
+const OUTAGE_STATUSES = [408, 429, 502, 503, 504]
+
+/** A response that may be specific to the messages of the request, such as status 500 or 404. */
+class RequestFailed extends RetryAfterError {}
 
 export const httpDriver: ConnectorDriver<HttpDefinition> = {
   async open(context) {
@@ -119,10 +125,17 @@ class HttpConnection implements RemoteConnection {
       for (const { index } of items) results[index] = null
       this.#requestMessagesMax = Math.min(this.limits.messagesMax, this.#requestMessagesMax * 2)
     } else if (!this.#context.connector.definition.rejectStatuses.includes(String(status))) {
-      throw new RetryAfterError(describeResponse(status), retryAfterMs)
+      const isOutage = retryAfterMs > 0 || OUTAGE_STATUSES.includes(status)
+      throw new (isOutage ? RetryAfterError : RequestFailed)(describeResponse(status), retryAfterMs)
     } else if (items.length === 1) results[items[0]!.index] = { rejected: describeResponse(status) }
     else this.#requestMessagesMax = Math.ceil(items.length / 2)
     return results
+  }
+
+  mayBeCausedByMessage(error: unknown): boolean {
+    if (error instanceof RequestFailed) return true
+    // An endpoint may also hang or crash on a message, or close the connection because the body is too large.
+    return error instanceof BrokerError && (error.code === 'TIMEOUT' || /: (ECONNRESET|EPIPE)$/.test(error.message))
   }
 
   close(): void {
@@ -140,17 +153,24 @@ class HttpConnection implements RemoteConnection {
     let bytes = 0
     for (const [index, { id, kind, message }] of messages.entries()) {
       if (deferredTopics.has(message.topic)) continue
-      const target = this.#fixedTarget ?? this.#targetOf(message)
-      if (request !== null && !isSameTarget(request.target, target)) {
-        deferredTopics.add(message.topic)
+      let target: RequestTarget
+      let json: string
+      try {
+        target = this.#fixedTarget ?? this.#targetOf(message)
+        if (request !== null && !isSameTarget(request.target, target)) {
+          deferredTopics.add(message.topic)
+          continue
+        }
+        const problem = payloadProblem(message) ?? (request === null ? targetProblem(target) : null)
+        if (problem !== null) {
+          results[index] = { rejected: problem }
+          continue
+        }
+        json = JSON.stringify(kind === 'event' ? eventEnvelope(id, message) : messageEnvelope(id, tenant, message))
+      } catch (error) {
+        results[index] = { rejected: `Cannot encode the message: ${errorMessage(error)}` }
         continue
       }
-      const problem = payloadProblem(message) ?? (request === null ? targetProblem(target) : null)
-      if (problem !== null) {
-        results[index] = { rejected: problem }
-        continue
-      }
-      const json = JSON.stringify(kind === 'event' ? eventEnvelope(id, message) : messageEnvelope(id, tenant, message))
       bytes += Buffer.byteLength(json) + 1
       if (request !== null && bytes + EMPTY_BODY_BYTES > this.limits.bytesMax) break
       request ??= { target, items: [] }

@@ -3,6 +3,7 @@ import { randomName } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { Fifo } from '../../base/fifo.ts'
 import type { Message } from '../../base/message.ts'
+import type { DropReason } from '../../events/index.ts'
 import { type Feed, type FeedEntry, ownerNameOf, type SessionHandle } from '../../inbox/index.ts'
 import type { Connector, OutboundMessage, PartitionQueue } from '../contract.ts'
 import { partitionKey, type QueueParts } from './parts.ts'
@@ -98,9 +99,13 @@ export class InboxPartitionQueue implements PartitionQueue {
     }
   }
 
-  reportExpired({ topic, qos }: Message): void {
+  reportExpired(message: Message): void {
+    this.reportDropped(message, 'expired')
+  }
+
+  reportDropped({ topic, qos }: Message, reason: DropReason): void {
     const { tenant, inbox } = this.#attached!.owner
-    this.#parts.events.drop('expired', tenant, ownerNameOf(inbox), topic, qos)
+    this.#parts.events.drop(reason, tenant, ownerNameOf(inbox), topic, qos)
   }
 
   close(): Promise<void> {

@@ -1,8 +1,11 @@
+import { isUtf8 } from 'node:buffer'
 import type { Clock, Random } from '../../base/clock.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import { type Message, NO_EXPIRY } from '../../base/message.ts'
-import { decodeForwarded, encodeForwarded } from '../../mqtt/codec/index.ts'
-import type { Connector, ConnectorQueues, InboundMessage } from '../contract.ts'
+import type { DropReason } from '../../events/index.ts'
+import { decodeForwarded, encodeForwarded, REASON } from '../../mqtt/codec/index.ts'
+import type { Connector, ConnectorQueues, InboundMessage, PartitionQueue } from '../contract.ts'
+import { maskSecrets } from '../definition.ts'
 import { retryDelayMs } from './backoff.ts'
 import type { StatusRecorder } from './status.ts'
 
@@ -10,6 +13,12 @@ import type { StatusRecorder } from './status.ts'
 const PREFIX = 'dead-letter-'
 const ORIGINAL_TOPIC = `${PREFIX}topic`
 const REASON_LENGTH_MAX = 1_000
+const LOGGED_TOPIC_LENGTH_MAX = 1_000
+/**
+ * How long a dead letter waits for a quota or a full queue. Without a limit, two full connectors that carry each other's
+ * dead letters would wait for each other permanently.
+ */
+const OVERLOADED_MS_MAX = 300_000
 
 /**
  * Returns the topic for a connector's undeliverable messages. The default starts with `$`, so that another connector's
@@ -30,6 +39,7 @@ export interface DeadLetterOptions {
 /** Publishes dead letters: reports of messages that a connector's destination has rejected permanently. */
 export class DeadLetters {
   readonly #options: DeadLetterOptions
+  readonly #queue: Pick<PartitionQueue, 'reportDropped'>
   /**
    * Cancels the waits between attempts to publish a dead letter (the report of an undeliverable message). The set has
    * one function for each current wait.
@@ -37,23 +47,42 @@ export class DeadLetters {
   readonly #waits = new Set<() => void>()
   #isClosed = false
 
-  constructor(options: DeadLetterOptions) {
+  constructor(options: DeadLetterOptions, queue: Pick<PartitionQueue, 'reportDropped'>) {
     this.#options = options
+    this.#queue = queue
   }
 
   /**
-   * Publishes a report (dead letter) about a message that the connector's destination has rejected, and retries
-   * temporary failures. Resolves once the rejected message may be removed from the connector's queue, or after `close`.
+   * Publishes a dead letter for a rejected message, and retries temporary failures. If that is impossible, counts the
+   * message as dropped. Resolves once the message may be removed from its queue, or after `close`. Never rejects.
    */
   async add(message: Message, reason: string): Promise<void> {
-    const { connector, random, status } = this.#options
-    const letter = deadLetterOf(connector, message, reason)
-    const fields = { topic: message.topic, deadLetterTopic: deadLetterTopic(connector) }
-    status.current.deadLetters++
-    if (letter === null) return status.warn('Connector dead letter rejected: dropping it', reason, fields)
-    status.warn('Connector message rejected: publishing it as a dead letter', reason, fields)
+    const { connector, queues, clock, random, status } = this.#options
+    const topic = deadLetterTopic(connector)
+    const fields = { topic: message.topic.slice(0, LOGGED_TOPIC_LENGTH_MAX), deadLetterTopic: topic }
+    const startMs = clock.monotonic()
     for (let attempt = 1; !this.#isClosed; attempt++) {
-      if ((await this.#publish(letter)) || this.#isClosed) return
+      let letter: InboundMessage | null = null
+      try {
+        letter = deadLetterOf(connector, message, maskSecrets(connector.definition, reason))
+        if (letter === null) {
+          this.#queue.reportDropped(message, 'undeliverable')
+          return status.warn('Connector dead letter rejected: dropping it', reason, fields)
+        }
+        await queues.publish(connector, letter)
+        status.current.deadLetters++
+        return status.warn('Connector message rejected: publishing it as a dead letter', reason, fields)
+      } catch (error) {
+        if (this.#isClosed) return
+        const problem = `Cannot publish a dead letter to ${topic}: ${errorMessage(error)}`
+        const dropReason = letter === null ? 'undeliverable' : dropReasonOf(error, clock.monotonic() - startMs)
+        if (dropReason !== null) {
+          this.#queue.reportDropped(message, dropReason)
+          const cause = maskSecrets(connector.definition, reason).slice(0, REASON_LENGTH_MAX)
+          return status.warn('Cannot publish connector dead letter: dropping it', problem, { ...fields, cause })
+        }
+        status.warn('Cannot publish connector dead letter: retrying', problem, fields)
+      }
       await this.#wait(retryDelayMs(connector.definition.retry, attempt, random))
     }
   }
@@ -61,23 +90,6 @@ export class DeadLetters {
   close(): void {
     this.#isClosed = true
     for (const end of this.#waits) end()
-  }
-
-  /**
-   * Tries once to publish the report of an undeliverable message (a dead letter). Returns false if the attempt must be
-   * repeated.
-   */
-  async #publish(letter: InboundMessage): Promise<boolean> {
-    const { connector, queues, status } = this.#options
-    try {
-      await queues.publish(connector, letter)
-      return true
-    } catch (error) {
-      const action = isPermanent(error) ? 'dropping it' : 'retrying'
-      const problem = `Cannot publish a dead letter to ${letter.topic}: ${errorMessage(error)}`
-      if (!this.#isClosed) status.warn(`Cannot publish connector dead letter: ${action}`, problem)
-      return isPermanent(error)
-    }
   }
 
   #wait(delayMs: number): Promise<void> {
@@ -93,12 +105,12 @@ export class DeadLetters {
   }
 }
 
-/**
- * True if retrying a failed publish cannot succeed. QUOTA_EXCEEDED is worth retrying, because a subscriber's full queue
- * can drain.
- */
-function isPermanent(error: unknown): boolean {
-  return error instanceof BrokerError && (error.code === 'INVALID_ARGUMENT' || error.code === 'NOT_AUTHORIZED')
+/** Returns why a dead letter that has failed for `elapsedMs` must be dropped, or null if it must be retried. */
+function dropReasonOf(error: unknown, elapsedMs: number): DropReason | null {
+  if (!(error instanceof BrokerError)) return null
+  if (error.code === 'OVERLOADED') return elapsedMs >= OVERLOADED_MS_MAX ? 'overload' : null
+  if (error.code !== 'INVALID_ARGUMENT' && error.code !== 'NOT_AUTHORIZED') return null
+  return error.reasonCode === REASON.PACKET_TOO_LARGE ? 'too-large' : 'undeliverable'
 }
 
 /**
@@ -110,6 +122,8 @@ function deadLetterOf(connector: Connector, message: Message, reason: string): I
   const properties = decodeForwarded(message.properties)
   const existing = properties.userProperties ?? []
   if (existing.some(([name, value]) => name === ORIGINAL_TOPIC && value !== message.topic)) return null
+  // A false Payload Format Indicator would get the dead letter refused too.
+  if (properties.payloadFormatIndicator === 1 && !isUtf8(message.payload)) delete properties.payloadFormatIndicator
   const userProperties: [string, string][] = [
     ...existing.filter(([name]) => !name.startsWith(PREFIX)),
     [`${PREFIX}connector`, connector.name],

@@ -195,8 +195,10 @@ class Runner implements PartitionRunner {
     if (this.#status.current.state === 'connected' && uptimeMs >= this.#connector.definition.retry.delayMsMax) {
       this.#failures = 0
     }
+    sender.recordFailure(error)
     this.#disconnect()
-    this.#retry('Connector failed: retrying', error, () => this.#connect(sender))
+    if (sender.hasProbe) void this.#connect(sender)
+    else this.#retry('Connector failed: retrying', error, () => this.#connect(sender))
   }
 
   #retry(logMessage: string, error: unknown, action: () => Promise<void>): void {

@@ -3,12 +3,14 @@
  * never per message.
  */
 import { connectorClientId } from '../../base/connector-inbox.ts'
-import { BrokerError } from '../../base/errors.ts'
+import { BrokerError, errorMessage } from '../../base/errors.ts'
 import { Fifo } from '../../base/fifo.ts'
 import { remainingExpirySeconds } from '../../base/message.ts'
 import type { InboundMessage, OutboundMessage, PartitionQueue, RemoteConnection, SendResult } from '../contract.ts'
+import { BatchSize } from './batch-size.ts'
 import { type DeadLetterOptions, DeadLetters } from './dead-letters.ts'
 import { RateLimit } from './rate-limit.ts'
+import { Suspect } from './suspect.ts'
 
 /**
  * A message from the remote system that has an invalid topic is republished as a dead letter, which quotes that topic.
@@ -22,6 +24,9 @@ const REJECTED_TOPIC_LENGTH_MAX = 16_000
  */
 const WINDOW_MESSAGES_MAX = 16_384
 const WINDOW_BYTES_MAX = 64 * 1024 * 1024
+
+/** A message that fails alone is only retried for this many times `retry.delayMsMax`, before probes are sent. */
+const GRACE_DELAYS = 3
 
 export interface SenderListener {
   /** Called when the connector's remote system has responded to a batch of messages. */
@@ -42,6 +47,9 @@ interface Entry {
 
 interface Batch {
   readonly entries: Entry[]
+  /** True for a message that is sent ahead of a {@link Suspect}. It also keeps its place among the unsent batches. */
+  readonly isProbe: boolean
+  readonly sentAtMs: number
   results: readonly SendResult[] | null
 }
 
@@ -57,6 +65,7 @@ export class Sender {
   readonly #deadLetters: DeadLetters
   readonly #messageRate: RateLimit
   readonly #byteRate: RateLimit
+  readonly #batchSize: BatchSize
   /** The messages that were read from the connector's queue and not yet acknowledged, in queue order. */
   readonly #window = new Fifo<Entry>()
   #windowBytes = 0
@@ -66,6 +75,14 @@ export class Sender {
    */
   #unsent: Entry[][] = []
   #inFlight: Batch[] = []
+  #suspect: Suspect | null = null
+  /** The probe to send first on the next connection. */
+  #probe: Entry | null = null
+  /**
+   * The probes that the remote system has accepted. One is sent again only if an earlier message of its topic is
+   * delivered after it, so that the newest message of a topic still arrives last.
+   */
+  readonly #sentAhead = new Set<Entry>()
   #connection: RemoteConnection | null = null
   #isReading = false
   #isClosed = false
@@ -73,11 +90,12 @@ export class Sender {
   #cancelRateWait: (() => void) | null = null
 
   constructor(queue: PartitionQueue, options: DeadLetterOptions, listener: SenderListener) {
-    const { rate } = options.connector.definition
+    const { rate, timeoutMs } = options.connector.definition
     this.#queue = queue
     this.#options = options
     this.#listener = listener
-    this.#deadLetters = new DeadLetters(options)
+    this.#deadLetters = new DeadLetters(options, queue)
+    this.#batchSize = new BatchSize(timeoutMs)
     this.#messageRate = new RateLimit(rate.messagesPerSecond, options.clock.monotonic())
     this.#byteRate = new RateLimit(rate.bytesPerSecond, options.clock.monotonic())
   }
@@ -87,9 +105,31 @@ export class Sender {
     return this.#unsent.length + this.#inFlight.length > 0
   }
 
+  /** Whether a probe is waiting, which must follow the last failure without a retry delay. */
+  get hasProbe(): boolean {
+    return this.#probe !== null
+  }
+
   attach(connection: RemoteConnection): void {
+    const probe = this.#probe
+    this.#probe = null
     this.#connection = connection
-    this.#pump()
+    if (probe === null) this.#pump()
+    else void this.#send(connection, [probe], true)
+  }
+
+  /** Adapts the next attempt to a failure of the connection. Call it before `detach`. */
+  recordFailure(error: unknown): void {
+    this.#probe = null
+    const batch = this.#inFlight[0]
+    if (batch === undefined) return
+    const { entries, isProbe } = batch
+    if (isProbe) return this.#suspect?.probed(entries[0]!.outbound, false)
+    const isTimeout = error instanceof BrokerError && error.code === 'TIMEOUT'
+    this.#batchSize.failed(entries.length, isTimeout)
+    if (entries.length === 1 && this.#connection?.mayBeCausedByMessage?.(error)) {
+      this.#examine(entries[0]!, errorMessage(error), isTimeout)
+    } else this.#suspect = null
   }
 
   /**
@@ -98,7 +138,7 @@ export class Sender {
    */
   detach(): void {
     this.#connection = null
-    this.#unsent = [...this.#inFlight.map((batch) => batch.entries), ...this.#unsent]
+    this.#unsent = [...this.#inFlight.flatMap(({ entries, isProbe }) => (isProbe ? [] : [entries])), ...this.#unsent]
     this.#inFlight = []
     this.#restartTimeout()
     this.#cancelRateWait?.()
@@ -124,6 +164,31 @@ export class Sender {
     this.#deadLetters.close()
   }
 
+  /** Handles the failure of the only message in flight, which the message itself may have caused. */
+  #examine(entry: Entry, problem: string, isTimeout: boolean): void {
+    const { clock, connector } = this.#options
+    const nowMs = clock.monotonic()
+    if (this.#suspect?.outbound !== entry.outbound) {
+      this.#suspect = new Suspect(entry.outbound, nowMs, GRACE_DELAYS * connector.definition.retry.delayMsMax)
+    }
+    const step = this.#suspect.failed(nowMs)
+    if (step === 'reject') {
+      this.#inFlight = []
+      this.#suspect = null
+      this.#reject(entry, `The message keeps failing while the external system accepts others: ${problem}`)
+      return
+    }
+    if (step === 'probe') {
+      const later = this.#unsent.flat().filter((each) => !this.#sentAhead.has(each) && !isExpired(each, clock.now()))
+      const messages = later.map(({ outbound }) => outbound)
+      const chosen = this.#suspect.chooseProbe(messages, nowMs, isTimeout)
+      this.#probe = later.find(({ outbound }) => outbound === chosen) ?? null
+    }
+    // Read ahead, so that there are probes to choose from.
+    const { messagesMax, bytesMax } = this.#connection!.limits
+    void this.#read(messagesMax, bytesMax)
+  }
+
   /**
    * Reads messages from the connector's queue and sends them to the remote system, until a rate limit or in-flight
    * limit is reached.
@@ -134,14 +199,15 @@ export class Sender {
       if (connection === null || this.#cancelRateWait !== null) return
       const { limits } = connection
       if (this.#inFlight.length >= limits.batchesMax) return
-      const messagesMax = Math.min(limits.messagesMax, this.#messageRate.burst, WINDOW_MESSAGES_MAX)
+      const sizeMax = Math.min(limits.messagesMax, this.#batchSize.messagesMax)
+      const messagesMax = Math.min(sizeMax, this.#messageRate.burst, WINDOW_MESSAGES_MAX)
       const bytesMax = Math.min(limits.bytesMax, this.#byteRate.burst, WINDOW_BYTES_MAX)
       if (this.#unsent.length === 0) {
         void this.#read(messagesMax, bytesMax)
         return
       }
       const entries = this.#takeBatch(messagesMax, bytesMax)
-      if (entries.length > 0) void this.#send(connection, entries)
+      if (entries.length > 0) void this.#send(connection, entries, false)
     }
   }
 
@@ -170,7 +236,7 @@ export class Sender {
    * batch and sets a timer to try again.
    */
   #takeBatch(messagesMax: number, bytesMax: number): Entry[] {
-    const entries = this.#withoutExpired(this.#unsent.shift()!)
+    const entries = this.#withoutDone(this.#unsent.shift()!)
     let count = 0
     let bytes = 0
     for (const entry of entries) {
@@ -195,19 +261,25 @@ export class Sender {
     return entries
   }
 
-  #withoutExpired(entries: Entry[]): Entry[] {
+  /** Removes the expired messages from a batch, and those at its start that were delivered as probes. */
+  #withoutDone(entries: Entry[]): Entry[] {
     const nowMs = this.#options.clock.now()
+    let isAtStart = this.#sentAhead.size > 0
     for (const entry of entries) {
-      if (remainingExpirySeconds(entry.outbound.message, nowMs) !== 0) continue
-      entry.isDone = true
-      this.#queue.reportExpired(entry.outbound.message)
+      if (this.#sentAhead.size > 0 && this.#sentAhead.delete(entry) && isAtStart) {
+        entry.isDone = true
+        this.#options.status.current.sent++
+      } else if (isExpired(entry, nowMs)) {
+        entry.isDone = true
+        this.#queue.reportExpired(entry.outbound.message)
+      } else isAtStart = false
     }
     this.#acknowledge()
     return entries.filter((entry) => !entry.isDone)
   }
 
-  async #send(connection: RemoteConnection, entries: Entry[]): Promise<void> {
-    const batch: Batch = { entries, results: null }
+  async #send(connection: RemoteConnection, entries: Entry[], isProbe: boolean): Promise<void> {
+    const batch: Batch = { entries, isProbe, sentAtMs: this.#options.clock.monotonic(), results: null }
     if (this.#inFlight.push(batch) === 1) this.#restartTimeout()
     try {
       const results = await connection.send(entries.map((entry) => entry.outbound))
@@ -229,7 +301,9 @@ export class Sender {
     this.#pump()
   }
 
-  #apply({ entries, results }: Batch): void {
+  #apply({ entries, isProbe, sentAtMs, results }: Batch): void {
+    if (isProbe) return this.#applyProbe(entries[0]!, results![0] === null)
+    this.#batchSize.succeeded(entries.length, this.#options.clock.monotonic() - sentAtMs)
     const deferred: Entry[] = []
     for (let i = 0; i < entries.length; i++) {
       const entry = entries[i]!
@@ -237,6 +311,7 @@ export class Sender {
       if (result === null) {
         entry.isDone = true
         this.#options.status.current.sent++
+        if (this.#sentAhead.size > 0) this.#resendProbesOf(entry.outbound.message.topic)
       } else if (result === 'deferred') {
         deferred.push(entry)
         this.#messageRate.spend(-1)
@@ -244,6 +319,21 @@ export class Sender {
       } else this.#reject(entry, result.rejected)
     }
     if (deferred.length > 0) this.#unsent.unshift(deferred)
+  }
+
+  #applyProbe(probe: Entry, isAccepted: boolean): void {
+    this.#suspect?.probed(probe.outbound, isAccepted)
+    if (!isAccepted) return
+    // A probe that overtook this one is no longer the last of the topic to arrive.
+    const unsent = this.#unsent.flat()
+    for (const later of unsent.slice(unsent.indexOf(probe))) {
+      if (later.outbound.message.topic === probe.outbound.message.topic) this.#sentAhead.delete(later)
+    }
+    this.#sentAhead.add(probe)
+  }
+
+  #resendProbesOf(topic: string): void {
+    for (const probe of this.#sentAhead) if (probe.outbound.message.topic === topic) this.#sentAhead.delete(probe)
   }
 
   #reject(entry: Entry, reason: string): void {
@@ -279,6 +369,10 @@ export class Sender {
       this.#listener.sendFailed(new BrokerError('TIMEOUT', problem))
     })
   }
+}
+
+function isExpired(entry: Entry, nowMs: number): boolean {
+  return remainingExpirySeconds(entry.outbound.message, nowMs) === 0
 }
 
 function bytesOf(entry: Entry): number {

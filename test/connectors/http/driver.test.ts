@@ -76,6 +76,36 @@ test('a retry waits for Retry-After, and has the same idempotency key on any nod
   expect(keys.map((key) => key === first)).toEqual([true, false, true])
 })
 
+test.each([307, 401, 403, 404, 409, 500, 503])('Retry-After is honoured with status %i', async (status) => {
+  const { url } = await startEndpoint(() => [status, { 'retry-after': '60' }])
+  const { logger, failed } = run({ url }, messageOf('t', '1'))
+  await failed()
+  expect(logger.lines.at(-1)?.fields).toMatchObject({ delayMs: 60_000 })
+})
+
+test('a message that cannot be encoded becomes a dead letter, and the rest is delivered', async () => {
+  const { url, accepted } = await startEndpoint()
+  const messages = [messageOf('t', '1', { publisher: '\ud800' }), messageOf('t', '2')]
+  const { drained, reasons } = run({ url: `${url}/{clientId}` }, ...messages)
+  await drained()
+  expect([reasons(), accepted]).toMatchObject([['Cannot encode the message: URI malformed'], [{ payload: '2' }]])
+})
+
+test.each([
+  [500, ['The message keeps failing while the external system accepts others: The endpoint returned status 500']],
+  [503, []],
+])('status %i for one message makes the dead letters %j', async (status, expected) => {
+  const { url, accepted } = await startEndpoint(({ body }) => [body.includes('"bad"') ? status : 200])
+  const payloads = ['bad', ...'12345678']
+  const { clock, runner, queues, reasons } = run({ url }, ...payloads.map((payload) => messageOf('t', payload)))
+  for (let retries = 0; retries < 40 && queues.acknowledged < payloads.length; retries = runner.status().retries) {
+    clock.advance(10_000)
+    await until(() => expect(runner.status().retries > retries || queues.acknowledged === payloads.length).toBe(true))
+  }
+  expect(reasons()).toEqual(expected)
+  expect(accepted.map(({ payload }) => payload)).toEqual(status === 500 ? payloads.slice(1) : [])
+})
+
 test.each([307, 401, 404, 500])('status %i is retried, is not followed and shows no secret', async (status) => {
   const { url, requests } = await startEndpoint(() => [status, { location: '/other' }])
   const options = { url: `${url.replace('//', '//user:s3cret@')}/?token=s3cret`, headers: ['X-Key: s3cret'] }

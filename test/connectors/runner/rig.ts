@@ -33,6 +33,7 @@ export class FakeQueues implements Pick<ConnectorQueues, 'open' | 'publish'> {
   readonly published: InboundMessage[] = []
   acknowledged = 0
   expired = 0
+  readonly dropped: string[] = []
   isOpen = false
   openError: Error | null = null
   publishError: Error | null = null
@@ -72,6 +73,7 @@ export class FakeQueues implements Pick<ConnectorQueues, 'open' | 'publish'> {
         this.acknowledged += count
       },
       reportExpired: () => void this.expired++,
+      reportDropped: (_message, reason) => void this.dropped.push(reason),
       close,
     }
   }
@@ -92,6 +94,7 @@ export interface PendingSend {
 export class FakeDriver implements ConnectorDriver {
   limits: SendLimits = { messagesMax: 2, bytesMax: 1_000, batchesMax: 2 }
   opening: 'accept' | 'refuse' | 'hang' = 'accept'
+  mayBeCausedByMessage = false
   readonly trace: string[] = []
   pending: PendingSend[] = []
   context!: OpenContext
@@ -107,6 +110,7 @@ export class FakeDriver implements ConnectorDriver {
         this.trace.push(`send ${messages.map(({ id }) => id)}`)
         return new Promise((resolve, reject) => this.pending.push({ messages, resolve, reject }))
       },
+      mayBeCausedByMessage: () => this.mayBeCausedByMessage,
       close: () => {
         this.trace.push('close')
         for (const { reject } of this.pending.splice(0)) reject(new Error('closed'))

@@ -146,6 +146,7 @@ test('a rejected dead letter is dropped, unless it was published to its original
   await after()
   await answer(0, [{ rejected: 'no' }, { rejected: 'no' }])
   expect(queues).toMatchObject({ acknowledged: 2, published: [{ payload: Buffer.from('replay') }] })
+  expect(queues.dropped).toEqual(['undeliverable'])
 })
 
 test('a dead letter that can never be published is dropped with an error', async () => {
@@ -154,8 +155,33 @@ test('a dead letter that can never be published is dropped with an error', async
   queues.publishError = new BrokerError('INVALID_ARGUMENT', 'too large')
   await after()
   await answer(0, [{ rejected: 'no' }])
-  expect(queues.acknowledged).toBe(1)
+  expect(queues).toMatchObject({ acknowledged: 1, dropped: ['undeliverable'] })
+  expect(runner.status().deadLetters).toBe(0)
   expect(runner.status().lastError?.message).toBe('Cannot publish a dead letter to $dead-letter/hook: too large')
+})
+
+test.each([
+  ['OVERLOADED', ['overload']],
+  ['NO_QUORUM', []],
+] as const)('a dead letter that fails with %s for 5 minutes is dropped as %j', async (code, dropped) => {
+  const { queues, after, answer, add } = rig()
+  add(1)
+  queues.publishError = new BrokerError(code, 'not now')
+  await after()
+  await answer(0, [{ rejected: 'no' }])
+  await after(299_000)
+  expect(queues.dropped).toEqual([])
+  await after(10_000)
+  expect(queues).toMatchObject({ acknowledged: dropped.length, dropped })
+})
+
+test('a dead letter has no secret in its reason, and no false Payload Format Indicator', async () => {
+  const { queues, after, answer } = rig({ signingSecret: 's3cret' })
+  queues.add(messageOf('t', Buffer.from([0xff]), { properties: encodeForwarded({ payloadFormatIndicator: 1 }) }))
+  await after()
+  await answer(0, [{ rejected: 'bad key s3cret' }])
+  const { payloadFormatIndicator, userProperties } = decodeForwarded(queues.published[0]!.properties)
+  expect([payloadFormatIndicator, userProperties!.at(-1)![1]]).toEqual([undefined, 'bad key ********'])
 })
 
 test('inbound messages are published, and a failure to do so closes the connection', async () => {
