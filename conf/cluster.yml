@@ -143,7 +143,8 @@ mqtt:
         #cert:
         # PEM file: private key. If unset: required for tls and wss.
         #key:
-        # PEM file: CA certificates that sign client certificates. If unset: the system's CA certificates.
+        # PEM file: CA certificates that sign client certificates. If unset: the public CAs that Node.js
+        # includes.
         #ca:
         # PEM or DER file: a revocation list from each CA that issues client certificates. Revoked clients are
         # refused and disconnected. If unset: revocation is not checked.

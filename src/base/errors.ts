@@ -62,6 +62,16 @@ export class BrokerError extends Error {
   }
 }
 
+/**
+ * A publish exceeds a quota because of its own topic, size or retain flag. Unlike with a rate, waiting does not help, and
+ * other messages are still accepted.
+ */
+export class MessageOverQuota extends BrokerError {
+  constructor(message: string) {
+    super('QUOTA_EXCEEDED', message)
+  }
+}
+
 /** Whether a client should retry after this error. An unexpected error is not the client's fault, so it counts as temporary. */
 export function isTemporary(error: unknown): boolean {
   return !(error instanceof BrokerError) || ERRORS[error.code].temporary

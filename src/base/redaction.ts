@@ -1,9 +1,6 @@
 /** The text shown in place of a secret, such as a password. */
 export const MASK = '********'
 
-/** URL query parameters that are known not to hold credentials, so their values are shown unmasked. */
-export const PUBLIC_PARAMETERS = new Set(['db', 'rp', 'org', 'orgID', 'bucket', 'precision', 'consistency'])
-
 /**
  * Masks what may be a credential in a URL: the user information, query values, and path segments that look like tokens, as in
  * Slack and Discord webhooks. Works on the text, because error messages also show URLs that cannot be parsed.
@@ -11,13 +8,11 @@ export const PUBLIC_PARAMETERS = new Set(['db', 'rp', 'org', 'orgID', 'bucket', 
 export function maskUrl(text: string): string {
   const [, scheme = '', rest = ''] = /^(\s*[a-z][\w+.-]*:\/+)?([\s\S]*)$/i.exec(text)!
   if (scheme === '' && !/:.*@|\?.*=/.test(rest)) return text
-  const masked = rest
-    .replace(/^[\s\S]*@/, `${MASK}@`)
-    .replaceAll(/([?&#])(?:([^=&#]*)=)?[^&#]*/g, (parameter, separator: string, name: string | undefined) => {
-      if (name === undefined) return separator + MASK
-      return PUBLIC_PARAMETERS.has(name) ? parameter : `${separator}${name}=${MASK}`
-    })
-    .replaceAll(/(?<=\/)(?=[\w:-]*[\dA-Z])[\w:-]{20,}(?=[/?#]|$)/g, MASK)
+  // In a valid URL, an `@` after the `?` is part of a query value. In an invalid one, the `?` may be part of a password.
+  const masked = maskQuery((URL.canParse(text) ? maskQuery(rest) : rest).replace(/^[\s\S]*@/, `${MASK}@`)).replaceAll(
+    /(?<=\/)(?=[\w:-]*[\dA-Z])[\w:-]{20,}(?=[/?#]|$)/g,
+    MASK,
+  )
   return scheme + masked
 }
 
@@ -25,4 +20,9 @@ export function maskUrl(text: string): string {
 export function maskUrls(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(maskUrls)
   return typeof value === 'string' && value.includes('://') ? maskUrl(value) : value
+}
+
+/** Masks each query value. A parameter without a value is masked as a whole, because it may be a token in base64. */
+function maskQuery(text: string): string {
+  return text.replaceAll(/([?&#])([^=&#]*=(?=[^=&#]))?[^&#]*/g, `$1$2${MASK}`)
 }

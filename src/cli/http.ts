@@ -3,6 +3,7 @@ import { type ClientRequest, type IncomingMessage, request } from 'node:http'
 import { request as requestOverTls } from 'node:https'
 import { type ConnectionOptions, checkServerIdentity } from 'node:tls'
 import { PEM_BYTES_MAX, readBoundedFileSync } from '../base/io/bounded-read.ts'
+import { systemCas } from '../base/io/system-cas.ts'
 
 export interface HttpRequest {
   method: string
@@ -42,7 +43,7 @@ function rawPath(url: string): string {
 }
 
 function trustIn(path: string | null): ConnectionOptions {
-  if (path === null) return {}
+  if (path === null) return { ca: systemCas() }
   const ca = readBoundedFileSync(path, PEM_BYTES_MAX)
   const { raw } = new X509Certificate(ca)
   return {

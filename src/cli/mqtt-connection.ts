@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { errorMessage } from '../base/errors.ts'
 import { PEM_BYTES_MAX, readBoundedFileSync } from '../base/io/bounded-read.ts'
+import { systemCas } from '../base/io/system-cas.ts'
 import type { QoS } from '../base/message.ts'
 import { isValidTopicName } from '../base/topic.ts'
 import { readSecretFile } from '../config/references.ts'
@@ -74,7 +75,7 @@ export function parseBrokerUrl(text: string): URL {
 export function transportOf({ ca, cert, key, insecure }: AccessFlags, url: URL): TransportOptions {
   if (url.protocol === 'mqtt:' || url.protocol === 'mqtt+unix:') return { tls: {}, caSetting: '--ca' }
   const tls = {
-    ...(ca === undefined ? {} : { ca: readFile(ca) }),
+    ca: ca === undefined ? systemCas() : readFile(ca),
     ...(cert === undefined ? {} : { cert: readFile(cert) }),
     ...(key === undefined ? {} : { key: readFile(key) }),
     rejectUnauthorized: insecure !== true,

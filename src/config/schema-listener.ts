@@ -102,7 +102,7 @@ export const LISTENER_OPTIONS = {
         reload: 'if-set',
         path: true,
         default: null,
-        absent: "the system's CA certificates",
+        absent: 'the public CAs that Node.js includes',
         sentence: 'PEM file: CA certificates that sign client certificates.',
       },
       crl: {

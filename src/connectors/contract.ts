@@ -40,6 +40,11 @@ export interface Connector<Definition extends ConnectorDefinition = ConnectorDef
   source: 'config' | 'api'
   paused: boolean
   definition: Definition
+  /**
+   * The definition with the rules that updates have removed in place of its own, newest first. A queued message that
+   * matches no current rule is sent by the first of these that matches it.
+   */
+  formerDefinitions?: readonly Definition[]
 }
 
 // Drivers: the protocol code for each type of remote system
@@ -254,7 +259,7 @@ export type StartRunner = (connector: Connector, partition: number) => Partition
 // The following types describe the connector manager. It assigns connectors to nodes and serves the admin operations.
 
 /** A connector as users see it. */
-export interface ConnectorView extends Omit<Connector, 'definition'> {
+export interface ConnectorView extends Omit<Connector, 'definition' | 'formerDefinitions'> {
   type: ConnectorTypeName
   /** The definition with its secrets masked. */
   definition: Record<string, unknown>
@@ -273,9 +278,9 @@ export interface ConnectorControl {
   create(tenant: TenantId, name: string, input: unknown, paused?: boolean): Promise<ConnectorView>
   /**
    * Replaces a connector's definition. A secret that is omitted or masked in `input` keeps its stored value. A secret
-   * that is set to null is removed.
+   * that is set to null is removed. `warnings` says how the change affects queued messages.
    */
-  update(tenant: TenantId, name: string, input: unknown): Promise<ConnectorView>
+  update(tenant: TenantId, name: string, input: unknown): Promise<ConnectorView & { warnings: string[] }>
   setPaused(tenant: TenantId, name: string, paused: boolean): Promise<ConnectorView>
   /** Deletes the connector and its backlog. */
   delete(tenant: TenantId, name: string): Promise<void>

@@ -142,12 +142,24 @@ export function maskSecrets(definition: ConnectorDefinition, text: string): stri
 function secretsOf(table: OptionTable, values: Values): string[] {
   return Object.entries(table).flatMap(([name, spec]) => {
     if (spec.type === 'group') return secretsOf(spec.options, values[name] as Values)
+    if (spec.type === 'records') return (values[name] as Values[]).flatMap((entry) => secretsOf(spec.entries, entry))
     const texts = [values[name]].flat().filter((item) => typeof item === 'string')
     // Also treat the last word of a secret as a secret. For `Authorization: Bearer abc`, an error message may repeat
     // only `abc`.
     if (isSecret(spec)) return texts.flatMap((text) => [text, text.split(/[\s:]/).at(-1)!])
     const urls = texts.filter((text) => text.includes('://') && URL.canParse(text)).map((text) => new URL(text))
-    return urls.flatMap(({ password, searchParams }) => [password, unescapeUrl(password), ...searchParams.values()])
+    const encoded = urls.flatMap(({ username, password, search }) => [
+      password || username,
+      ...search
+        .slice(1)
+        .split('&')
+        .map((parameter) => parameter.replace(/^[^=]*=(?=[^=])/, '')),
+    ])
+    const decoded = [
+      ...encoded.map((text) => unescapeUrl(text)),
+      ...urls.flatMap((url) => [...url.searchParams.values()]),
+    ]
+    return [...encoded, ...decoded]
   })
 }
 
@@ -216,12 +228,33 @@ function readOption(
   if (spec.type !== 'records') return readScalar(spec, input, previous, key, problems)
   const entries = input ?? []
   if (Array.isArray(entries) && entries.length <= spec.max) {
-    const before: unknown[] = Array.isArray(previous) ? previous : []
+    const before = matchRules(spec.entries, entries, Array.isArray(previous) ? previous : [])
     return entries.map((entry, index) => readTable(spec.entries, entry, before[index], keyOf(key, index), problems))
   }
   const keys = Object.keys(spec.entries).join(', ')
   problems.push({ key, problem: `must be a list of at most ${spec.max} mappings with these keys: ${keys}` })
   return []
+}
+
+/**
+ * Returns the stored rule whose secrets each given rule keeps, if any. Rules are matched by their required keys, such as
+ * `filter` and `topic`. Matching by position would move a secret to another rule when rules are removed or reordered.
+ */
+function matchRules(table: OptionTable, given: readonly unknown[], stored: readonly unknown[]): unknown[] {
+  const keys = Object.entries(table).flatMap(([name, spec]) => ('required' in spec && spec.required ? [name] : []))
+  const unmatched = new Set(stored)
+  const matches: unknown[] = given.map(() => undefined)
+  for (const needed of [keys.length, 1]) {
+    for (const [index, rule] of given.entries()) {
+      if (matches[index] !== undefined || !isMapping(rule)) continue
+      const similar = [...unmatched].filter(
+        (old) => isMapping(old) && keys.filter((name) => old[name] === rule[name]).length >= needed,
+      )
+      matches[index] = similar.length === 1 ? similar[0] : similar.find((old) => old === stored[index])
+      unmatched.delete(matches[index])
+    }
+  }
+  return matches
 }
 
 function readScalar(

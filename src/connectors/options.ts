@@ -124,6 +124,11 @@ export const OUT_RULE_OPTIONS = {
   },
 } as const satisfies OptionTable
 
+/** Returns the topic filter of an outbound rule in this cluster. */
+export function localFilter(rule: { filter: string; localPrefix?: string | null }): string {
+  return (rule.localPrefix ?? '') + rule.filter
+}
+
 /**
  * The TLS options for a connector's connection to the remote system. The files must exist on every node that has the
  * mqtt role.

@@ -1,13 +1,13 @@
-import { BrokerError } from '../base/errors.ts'
+import { MessageOverQuota } from '../base/errors.ts'
 import type { TenantId } from '../base/ids.ts'
 
 /** The tenant has reached its quota of retained messages. */
-export class RetainFull extends BrokerError {
+export class RetainFull extends MessageOverQuota {
   /** Which of the tenant's retained message quotas was exceeded. */
   readonly of: 'topics' | 'bytes'
 
   constructor(tenant: TenantId, of: 'topics' | 'bytes', limit: number) {
-    super('QUOTA_EXCEEDED', `Retained message quota exceeded: tenant "${tenant}" may retain ${limit} ${of}`)
+    super(`Retained message quota exceeded: tenant "${tenant}" may retain ${limit} ${of}`)
     this.of = of
   }
 }

@@ -6,7 +6,7 @@ import { describeStatus, HttpClient, isRedirect } from '../base/io/http-client.t
 import type { HttpEnvironment } from '../base/io/http-environment.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
-import { MASK, PUBLIC_PARAMETERS } from '../base/redaction.ts'
+import { MASK } from '../base/redaction.ts'
 import { LineWriter } from './line-protocol.ts'
 import type { MetricReader } from './metric-reader.ts'
 
@@ -173,6 +173,9 @@ export class InfluxPush implements MetricSource {
     })
   }
 }
+
+/** InfluxDB's query parameters that hold no credentials. An error about them, such as an unknown bucket, stays readable. */
+const PUBLIC_PARAMETERS = new Set(['db', 'rp', 'org', 'orgID', 'bucket', 'precision', 'consistency'])
 
 /** Masks the credentials in a response body. Error pages of proxies often repeat the request. */
 function withoutSecrets(text: string, { url, token }: InfluxOptions): string {

@@ -90,6 +90,7 @@ test.each<[number, Record<string, string>, string, number]>([
   [204, { 'retry-after': '5' }, 'ok', 0],
   [302, { location: '/other' }, 'retry', 0],
   [404, {}, 'rejected', 0],
+  [404, { 'retry-after': '7' }, 'rejected', 7_000],
   [429, { 'retry-after': '7' }, 'retry', 7_000],
   [429, { 'retry-after': '86400' }, 'retry', 300_000],
   [429, { 'retry-after': '-1' }, 'retry', 0],

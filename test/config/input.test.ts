@@ -171,7 +171,8 @@ describe('secrets', () => {
   })
 
   test.each([
-    ['http://a:hush@db:8086/write?db=x&p=hush', 'http://********@db:8086/write?db=x&p=********'],
+    ['http://a:hush@db:8086/write?db=x&p=hush', 'http://********@db:8086/write?db=********&p=********'],
+    ['http://db/write?p=hush@hush&aHVzaA==', 'http://db/write?p=********&********'],
     ['https://chat/services/T1/hush0123456789abcdefghij', 'https://chat/services/T1/********'],
     ['https://id/.well-known/openid-configuration/keys', 'https://id/.well-known/openid-configuration/keys'],
     [`\${file:${write('url', 'https://db/hush\n')}}`, '********'],

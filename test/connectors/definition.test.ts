@@ -12,6 +12,38 @@ const out = [{ filter: 'a/#' }]
 const HOOK = { type: 'http', url: 'http://127.0.0.1:1/in', out }
 const BRIDGE = { type: 'mqtt', url: 'mqtt://127.0.0.1:1', username: 'u', password: 'hunter22', out }
 
+describe('secrets in rules and URLs', () => {
+  const rule = (name: string, headers?: string[]) => ({ filter: `${name}/#`, topic: name, headers })
+  const lake = (...rules: object[]) => ({ type: 'kafka', brokers: ['127.0.0.1:1'], out: rules })
+  const events = { types: ['client.*'], topic: 'e', headers: ['key: hush-e'] }
+  const stored = parseDefinition({ ...lake(rule('a', ['key: hush-a']), rule('b', ['key: hush-b'])), events })
+  const headersAfter = (...rules: object[]) =>
+    parseDefinition(lake(...rules), stored).out.map((each) => 'headers' in each && each.headers.join())
+
+  test('Kafka headers are masked in a definition and in an error', () => {
+    expect(JSON.stringify(redactDefinition(stored))).not.toContain('hush')
+    expect(maskSecrets(stored, 'hush-a, hush-e')).toBe(`${MASK}, ${MASK}`)
+  })
+
+  test('headers stay with their rule when rules are reordered, removed or edited', () => {
+    expect(headersAfter(rule('b', [MASK]), rule('a'))).toEqual(['key: hush-b', 'key: hush-a'])
+    expect(headersAfter(rule('c'), { ...rule('a', [MASK]), filter: 'x' })).toEqual(['', 'key: hush-a'])
+    expect(headersAfter(rule('b', []))).toEqual([''])
+    expect(() => headersAfter(rule('c', [MASK]))).toThrow('there is no stored secret')
+  })
+
+  test.each(['?db=hush&org=hush&bucket=hush', '?to=me@hush', '?hush==', '?hush', '?a=hush%2Fx'])(
+    'the query %s is masked, and kept in an update',
+    (query) => {
+      const definition = parseDefinition({ ...HOOK, url: HOOK.url + query })
+      const shown = redactDefinition(definition)
+      expect(shown.url).toMatch(/^http:\/\/127.0.0.1:1\/in\?/)
+      expect(shown.url + maskSecrets(definition, query)).not.toContain('hush')
+      expect(parseDefinition(shown, definition)).toEqual(definition)
+    },
+  )
+})
+
 describe('a definition from the API', () => {
   test('gets its defaults, and accepts units', () => {
     expect(parseDefinition({ ...HOOK, type: 'HTTP', timeoutMs: '5s' })).toMatchObject({

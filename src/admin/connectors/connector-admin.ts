@@ -23,6 +23,11 @@ export interface ConnectorRequest {
   by: string
 }
 
+export interface ConnectorUpdated extends ConnectorDetail {
+  /** How the update affects queued messages. */
+  warnings: string[]
+}
+
 export interface ConnectorDeleted {
   tenant: TenantId
   name: string
@@ -61,10 +66,10 @@ export class ConnectorAdmin {
     return await this.#detail(view)
   }
 
-  async update(request: ConnectorRequest, definition: unknown): Promise<ConnectorDetail> {
+  async update(request: ConnectorRequest, definition: unknown): Promise<ConnectorUpdated> {
     const view = await this.#parts.control.update(request.tenant, request.name, definition)
     this.#log(request, 'Connector updated', { version: view.version })
-    return await this.#detail(view)
+    return { ...(await this.#detail(view)), warnings: view.warnings }
   }
 
   async setPaused(request: ConnectorRequest, paused: boolean): Promise<ConnectorDetail> {

@@ -79,6 +79,11 @@ const INFO = {
 }
 
 export const CONNECTOR = object({ ...INFO, silent: SILENT })
+export const UPDATED = object({
+  ...INFO,
+  silent: SILENT,
+  warnings: list(field('string', 'How the update affects queued messages, such as a backlog that goes to a new URL.')),
+})
 export const CONNECTORS = object({ connectors: list(object(INFO)), silent: SILENT })
 const KEY = field('string', 'Path of the option in a definition, such as `tls.ca`. `*` stands for an entry of a list.')
 export const TYPES = object({ types: list(object({ type: TYPE, options: list(optionSchema({ key: KEY })) })) })

@@ -2,7 +2,7 @@ import type { ConnectorAdmin, ConnectorRequest } from '../../admin/connectors/co
 import { listConnectorTypes } from '../../admin/connectors/types.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { ApiRequest, ApiRoute } from '../routes.ts'
-import { CONNECTOR, CONNECTORS, DEFINITION, DELETED, NAME, TESTED, TYPES } from './connector-schemas.ts'
+import { CONNECTOR, CONNECTORS, DEFINITION, DELETED, NAME, TESTED, TYPES, UPDATED } from './connector-schemas.ts'
 
 interface Body {
   name?: string
@@ -62,6 +62,7 @@ export function connectorRoutes(admin: ConnectorAdmin): ApiRoute[] {
       summary:
         "Replace a connector's definition and keep its backlog. A secret that is omitted or masked keeps its value.",
       body: { type: 'object', required: ['definition'], properties: { definition: DEFINITION } },
+      result: UPDATED,
       handle: (request) => admin.update(targetOf(request), bodyOf(request).definition),
     },
     {

@@ -132,7 +132,8 @@ export class HttpAuth implements AuthPlugin, MetricSource {
     if (postponed !== undefined)
       throw new RequestDeclined(`the webhook returned status ${postponed}, and its Retry-After has not passed`)
     const answer = await client.call(body)
-    if (answer.retryAfterMs > 0 && !isRedirect(answer.status))
+    // 401 and 403 are decisions, not failures. Postponing after them would refuse a corrected password.
+    if (answer.retryAfterMs > 0 && !isRedirect(answer.status) && answer.status !== 401 && answer.status !== 403)
       this.#postponed.set(keyOf(), answer.status, this.#clock.monotonic() + answer.retryAfterMs)
     return answer
   }

@@ -37,7 +37,7 @@ export interface HttpClientOptions {
    */
   truncatesResponses?: true
   /** TLS settings for the server of an `https` URL. They do not apply to a proxy. */
-  tls?: Pick<ConnectionOptions, 'ca' | 'cert' | 'key' | 'rejectUnauthorized' | 'servername'>
+  tls?: Pick<ConnectionOptions, 'ca' | 'cert' | 'key' | 'secureContext' | 'rejectUnauthorized' | 'servername'>
 }
 
 /** Overrides for one HTTP call. They cannot change the server. */

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { ConnectorDeleted, ConnectorTest } from '../../admin/connectors/connector-admin.ts'
+import type { ConnectorDeleted, ConnectorTest, ConnectorUpdated } from '../../admin/connectors/connector-admin.ts'
 import type { ConnectorDetail, ConnectorList } from '../../admin/connectors/views.ts'
 import { apiRequest } from '../api-client.ts'
 import { examples, type TenantFlags, tenantPath, WATCH, withTenant, withTenantTitle } from '../common-options.ts'
@@ -115,7 +115,10 @@ async function update(name: string, file: string, flags: Flags): Promise<number>
   const definition = await readDefinition(file, name)
   const path = pathOf(tenantOf(definition, flags), name)
   const request = { to: 'update a connector', method: 'PUT', path, body: { definition }, msMax: CHANGE_MS_MAX } as const
-  return showChange(flags, 'updated', await apiRequest(flags, request))
+  const updated = await apiRequest<ConnectorUpdated>(flags, request)
+  // A node of an earlier release sends no warnings.
+  for (const warning of updated.warnings ?? []) process.stderr.write(formatLine(`warning: ${warning}`))
+  return showChange(flags, 'updated', updated)
 }
 
 async function setPaused(name: string, verb: 'pause' | 'resume', flags: Flags): Promise<number> {

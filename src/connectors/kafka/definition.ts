@@ -14,6 +14,7 @@ export const NO_KEY = 'none'
 const KEY_SENTENCE = `Key of the Kafka record, which may contain placeholders, or ${NO_KEY} for no key.`
 const HEADERS = {
   type: 'list',
+  secret: true,
   default: [],
   sentence: "Headers of the Kafka record, each as 'name: value'. Values may contain placeholders.",
 } as const
@@ -243,7 +244,9 @@ function checkTemplates<Input>(
   if (!isKafkaTopicName(sample)) problems.topic ??= `must be ${TOPIC_NAME_RULE}`
   for (const [index, text] of headers.entries()) {
     const header = parseHeader(text)
-    problems[`headers.${index}`] = header ? templateProblem(header.template, placeholders) : "must be 'name: template'"
+    const problem = header ? templateProblem(header.template, placeholders) : "must be 'name: template'"
+    // The text in braces is not quoted, because a header is a secret.
+    problems[`headers.${index}`] = problem?.replace(/placeholder \{.*?\}:/, 'placeholder:') ?? null
   }
   return Object.entries(problems).flatMap(([name, problem]) => (problem ? [{ key: `${path}.${name}`, problem }] : []))
 }

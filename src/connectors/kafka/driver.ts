@@ -19,7 +19,14 @@ const CREATION_POLL_MS = 100
 export const kafkaDriver: ConnectorDriver<KafkaDefinition> = {
   async open(context: OpenContext<KafkaDefinition>): Promise<RemoteConnection> {
     const { definition } = context.connector
-    const recordsOf = outboundMapping(definition)
+    const mappings = [definition, ...(context.connector.formerDefinitions ?? [])].map((each) => outboundMapping(each))
+    const recordsOf: (typeof mappings)[number] = (message) => {
+      for (const mapping of mappings) {
+        const records = mapping(message)
+        if (records.length > 0) return records
+      }
+      return []
+    }
     const client = await connect(context)
     const consumer = await closeOnFailure(client, context.signal, () => startConsumer(client, context))
     const producer = new KafkaProducer(client, definition, context.clock)

@@ -5,8 +5,9 @@ import type { NodeId, TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
 import type { MetaChange, MetaObserver, Setting, SettingChange } from '../../kv/meta/index.ts'
-import type { Connector, ConnectorDefinition, ConnectorQueues } from '../contract.ts'
-import { CONNECTORS_MAX, invalidDefinition, redactDefinition } from '../definition.ts'
+import type { Backlog, Connector, ConnectorDefinition, ConnectorQueues } from '../contract.ts'
+import { CONNECTORS_MAX, invalidDefinition, redactDefinition, restoreDefinition } from '../definition.ts'
+import { removedRules, withinLimits } from './former-rules.ts'
 import {
   BRIDGE_STATE_GATE,
   CONNECTORS_GATE,
@@ -15,15 +16,17 @@ import {
   decodeRecord,
   encodeRecord,
   keyOf,
+  logFields,
   needsBridgeStateGate,
   TOMBSTONES_SECTION,
 } from './records.ts'
+import { updateWarnings } from './update-warnings.ts'
 
 export interface CatalogOptions {
   meta: Pick<MetaRanges, 'mutate' | 'query'>
   /** This node's copy of the cluster metadata, which may lag behind the leader's. */
   local: Pick<MetaObserver, 'state' | 'watch'>
-  queues: Pick<ConnectorQueues, 'ensure' | 'remove'>
+  queues: Pick<ConnectorQueues, 'ensure' | 'remove' | 'backlog'>
   clock: Clock
   random: Random
   log: Logger
@@ -40,6 +43,8 @@ const ANY_KEY = new Uint8Array(1)
 const ATTEMPTS_MAX = 16
 /** Maximum time in ms to wait for a stored change to reach this node's copy of the cluster metadata. */
 const CATCH_UP_MS_MAX = 2_000
+/** Maximum time in ms for which an update waits for the size of the backlog, which it needs only for its warnings. */
+const BACKLOG_MS_MAX = 2_000
 const ID_LENGTH = 12
 
 /**
@@ -93,6 +98,42 @@ export class ConnectorCatalog {
     return { tenant: definition.tenant as TenantId, name, id, version, source, paused, definition }
   }
 
+  /** Returns the connector with everything that a runner needs. */
+  runnableOf(record: ConnectorRecord): Connector {
+    const { definition, formerRules = [] } = record
+    const formerDefinitions = formerRules.flatMap((rules) => restoreDefinition({ ...definition, ...rules }) ?? [])
+    return { ...this.connectorOf(record), formerDefinitions }
+  }
+
+  backlogs(record: ConnectorRecord): Promise<Backlog[]> {
+    const connector = this.connectorOf(record)
+    const { partitions: length } = record.definition
+    return Promise.all(Array.from({ length }, (_, partition) => this.#options.queues.backlog(connector, partition)))
+  }
+
+  /**
+   * Like {@link change}, for an edit that may replace a definition. Logs and returns warnings about what that does to
+   * queued messages.
+   */
+  async redefine(
+    key: string,
+    edit: (stored: ConnectorRecord | null) => ConnectorRecord,
+  ): Promise<{ record: ConnectorRecord; warnings: string[] }> {
+    // Read the backlog first, because the new definition may drain it immediately.
+    const known = this.#records.get(key)
+    const backlogs = known === undefined ? null : await this.#backlogsOrNull(known)
+    let before = null as ConnectorRecord | null
+    const record = await this.change(key, (stored) => {
+      before = stored
+      return edit(stored)
+    })
+    const warnings = before === null ? [] : updateWarnings(before, record, backlogs)
+    if (warnings.length > 0) {
+      this.#options.log.warn({ ...logFields(record), warnings }, 'Connector update affects queued messages')
+    }
+    return { record, warnings }
+  }
+
   /** Reads a connector from the leader of the metadata range. */
   async read(key: string): Promise<ConnectorRecord | null> {
     return (await this.#readVersioned(key)).record
@@ -122,7 +163,12 @@ export class ConnectorCatalog {
       const problem = `cannot be changed from ${record.definition[key]} to ${definition[key]}; create a connector with another name, and delete this one once its backlog is empty`
       throw invalidDefinition([{ key, problem }])
     }
-    return { ...record, version: record.version + 1, applied: false, definition }
+    const removed = this.#options.local.state.isOpen(BRIDGE_STATE_GATE)
+      ? removedRules(record.definition, definition)
+      : null
+    const kept = withinLimits([...(removed === null ? [] : [removed]), ...(record.formerRules ?? [])], definition)
+    const formerRules = kept.length === 0 ? undefined : kept
+    return { ...record, version: record.version + 1, applied: false, definition, formerRules }
   }
 
   /**
@@ -149,7 +195,7 @@ export class ConnectorCatalog {
         changes.push({
           section: TOMBSTONES_SECTION,
           name: record.id,
-          value: encodeRecord({ ...record, definition }),
+          value: encodeRecord({ ...record, definition, formerRules: undefined }),
           expected: null,
         })
       }
@@ -180,6 +226,15 @@ export class ConnectorCatalog {
   async purge(record: ConnectorRecord): Promise<void> {
     await this.#options.queues.remove(this.connectorOf(record))
     await this.#write([{ section: TOMBSTONES_SECTION, name: record.id, value: null, expected: null }])
+  }
+
+  #backlogsOrNull(record: ConnectorRecord): Promise<Backlog[] | null> {
+    return new Promise((resolve) => {
+      const cancel = this.#options.clock.after(BACKLOG_MS_MAX, () => resolve(null))
+      void this.backlogs(record)
+        .then(resolve, () => resolve(null))
+        .finally(cancel)
+    })
   }
 
   /** Applies a metadata change to the local copy. Returns false if it does not concern connectors. */

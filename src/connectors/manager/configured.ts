@@ -109,13 +109,15 @@ export class ConfiguredConnectors {
   async #declare(key: string, { name, definition }: Declaration): Promise<void> {
     const catalog = this.#catalog
     let replaced = false
-    const record = await catalog.change(key, (stored) => {
+    const edit = (stored: ConnectorRecord | null): ConnectorRecord => {
       const next = stored === null ? catalog.created(name, definition) : catalog.redefined(stored, definition)
       replaced = stored !== null && next !== stored
       return next.declaredBy.includes(this.#self)
         ? next
         : { ...next, declaredBy: [...catalog.declarers(next), this.#self] }
-    })
+    }
+    const isKnown = isDeepStrictEqual(catalog.records.get(key)?.definition, definition)
+    const record = isKnown ? await catalog.change(key, edit) : (await catalog.redefine(key, edit)).record
     if (replaced) {
       this.#log.info(
         { ...logFields(record), version: record.version },

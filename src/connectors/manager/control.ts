@@ -7,7 +7,6 @@ import type {
   Connector,
   ConnectorControl,
   ConnectorDefinition,
-  ConnectorQueues,
   ConnectorView,
   PartitionStatus,
 } from '../contract.ts'
@@ -19,7 +18,6 @@ import { type ConnectorRecord, keyOf, recordKey } from './records.ts'
 export interface ControlOptions {
   catalog: ConnectorCatalog
   manager: Pick<ConnectorManager, 'nodesOf' | 'localStatus'>
-  queues: Pick<ConnectorQueues, 'backlog'>
   /** Checks that the connector's remote system is reachable and accepts the credentials. */
   test(connector: Connector): Promise<void>
   nodeName(node: string): string
@@ -56,9 +54,7 @@ export class ConnectorOperations implements ConnectorControl {
   }
 
   async backlogs(tenant: TenantId, name: string): Promise<Backlog[]> {
-    const connector = this.#catalog.connectorOf(await this.#find(tenant, name))
-    const { partitions: length } = connector.definition
-    return Promise.all(Array.from({ length }, (_, partition) => this.#options.queues.backlog(connector, partition)))
+    return this.#catalog.backlogs(await this.#find(tenant, name))
   }
 
   async create(tenant: TenantId, name: string, input: unknown, paused = false): Promise<ConnectorView> {
@@ -71,12 +67,12 @@ export class ConnectorOperations implements ConnectorControl {
     return this.#applied(record)
   }
 
-  async update(tenant: TenantId, name: string, input: unknown): Promise<ConnectorView> {
-    const record = await this.#catalog.change(checkedKey(tenant, name), (stored) => {
+  async update(tenant: TenantId, name: string, input: unknown): Promise<ConnectorView & { warnings: string[] }> {
+    const { record, warnings } = await this.#catalog.redefine(checkedKey(tenant, name), (stored) => {
       const current = this.#editable(stored ?? notFound(tenant, name))
       return this.#catalog.redefined(current, parseFor(tenant, input, current.definition))
     })
-    return this.#applied(record)
+    return { ...(await this.#applied(record)), warnings }
   }
 
   async setPaused(tenant: TenantId, name: string, paused: boolean): Promise<ConnectorView> {

@@ -208,12 +208,12 @@ export class ConnectorManager {
           continue
         }
         if (record.applied && !this.#running.has(key)) {
-          const runner = startRunner(catalog.connectorOf(record), partition)
+          const runner = startRunner(catalog.runnableOf(record), partition)
           this.#running.set(key, { runner, version: record.version, stopped: null })
         }
-        // After a connector's definition changes, keep running the old version until the connector's queues have been
-        // updated for the new one.
-        if (!record.applied || this.#running.get(key)?.version === record.version) kept.add(key)
+        // Stop the old version as soon as the definition changes. It has no rule for the messages of a new filter, and
+        // would reject them.
+        if (this.#running.get(key)?.version === record.version) kept.add(key)
       }
     }
     this.#handovers = handovers

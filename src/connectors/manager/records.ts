@@ -9,13 +9,14 @@ import type { NodeId, TenantId } from '../../base/ids.ts'
 import { isMapping } from '../../base/mapping.ts'
 import type { ConnectorDefinition } from '../contract.ts'
 import { restoreDefinition } from '../definition.ts'
+import type { FormerRules } from './former-rules.ts'
 
 /**
  * The feature gate for connectors. Once it is open, connector definitions and their message queues are allowed to be
  * stored in the cluster.
  */
 export const CONNECTORS_GATE = 'connectors'
-/** The feature gate for what was added to MQTT bridges after `connectors`, such as the option `resendRetained`. */
+/** The feature gate for what was added after `connectors`, such as the option `resendRetained` and `formerRules`. */
 export const BRIDGE_STATE_GATE = 'bridge-state'
 
 export const CONNECTORS_SECTION = 'connectors'
@@ -31,6 +32,8 @@ export interface ConnectorRecord {
   /** The nodes that declared this connector in their configuration at their last start. */
   declaredBy: readonly NodeId[]
   definition: ConnectorDefinition
+  /** The rules that updates have removed, newest first. Absent if there are none. */
+  formerRules?: readonly FormerRules[] | undefined
 }
 
 export function recordKey(tenant: string, name: string): string {
@@ -57,8 +60,11 @@ export function encodeRecord({
   applied,
   declaredBy,
   definition,
+  formerRules,
 }: ConnectorRecord): Uint8Array {
-  return new TextEncoder().encode(toStoredJson({ id, name, version, paused, applied, declaredBy, definition }))
+  return new TextEncoder().encode(
+    toStoredJson({ id, name, version, paused, applied, declaredBy, definition, formerRules }),
+  )
 }
 
 /**
@@ -87,5 +93,6 @@ export function decodeRecord(value: Uint8Array): ConnectorRecord | null {
   const definition = restoreDefinition(record.definition)
   if (typeof id !== 'string' || typeof name !== 'string' || typeof version !== 'number') return null
   if (definition === null || !Array.isArray(declaredBy)) return null
-  return { id, name, version, paused: paused === true, applied: applied === true, declaredBy, definition }
+  const former = Array.isArray(record.formerRules) && { formerRules: record.formerRules }
+  return { id, name, version, paused: paused === true, applied: applied === true, declaredBy, definition, ...former }
 }

@@ -14,6 +14,7 @@ import { Fifo } from '../../base/fifo.ts'
 import { hashText } from '../../base/hash.ts'
 import type { HybridClock } from '../../base/hlc.ts'
 import type { Message } from '../../base/message.ts'
+import type { DropReason } from '../../events/index.ts'
 import type { Retain } from '../../retain/index.ts'
 import type { Backlog, Connector, OutboundMessage, PartitionQueue } from '../contract.ts'
 import type { MqttDefinition, MqttRule } from './definition.ts'
@@ -42,7 +43,7 @@ export function withRetainedResend(
 ): PartitionQueue {
   const { definition } = connector
   if (definition.type !== 'mqtt' || !definition.out.some((rule) => rule.resendRetained)) return queue
-  return new ResendingQueue(queue, { ...connector, definition }, partition, parts)
+  return new ResendingQueue(queue, connector as Connector<MqttDefinition>, partition, parts)
 }
 
 class ResendingQueue implements PartitionQueue {
@@ -122,6 +123,10 @@ class ResendingQueue implements PartitionQueue {
 
   reportExpired(message: Message): void {
     this.#queue.reportExpired(message)
+  }
+
+  reportDropped(message: Message, reason: DropReason): void {
+    this.#queue.reportDropped(message, reason)
   }
 
   close(): Promise<void> {

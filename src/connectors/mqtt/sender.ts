@@ -84,7 +84,10 @@ export class Sender {
     this.#connector = connector
     this.#clock = clock
     this.#retry = retry
-    this.#mapping = new TopicMapping(out, 'out')
+    this.#mapping = new TopicMapping(
+      [...out, ...(connector.formerDefinitions ?? []).flatMap((former) => former.out)],
+      'out',
+    )
     this.#packet.version = protocol === 5 ? 5 : 4
     // Split the allowance of `inFlightMax` unacknowledged messages into several batches, so that sending continues
     // while the oldest batch waits for acknowledgements.

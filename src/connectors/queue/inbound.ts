@@ -1,5 +1,5 @@
 import { connectorClientId, connectorInboxPrefix } from '../../base/connector-inbox.ts'
-import { BrokerError } from '../../base/errors.ts'
+import { BrokerError, MessageOverQuota } from '../../base/errors.ts'
 import { Fifo } from '../../base/fifo.ts'
 import type { Message } from '../../base/message.ts'
 import type { Connector, InboundMessage } from '../contract.ts'
@@ -126,7 +126,12 @@ export class InboundPublisher {
   }
 
   #fail(pending: Pending, error: Error): void {
-    // Report an exceeded quota as a temporary failure, so that the connector retries the message instead of giving up
+    if (error instanceof MessageOverQuota) {
+      // A retry would block the messages behind this one, and repeat it to the subscribers that already have it.
+      pending.outcome = new BrokerError('INVALID_ARGUMENT', error.message, { cause: error })
+      return
+    }
+    // Report any other exceeded quota as a temporary failure, so that the connector retries the message instead of giving up
     // on it. An operator can raise the quota, and subscribers can free storage.
     pending.outcome = hasCode(error, 'QUOTA_EXCEEDED')
       ? new BrokerError('OVERLOADED', error.message, { cause: error })

@@ -4,6 +4,7 @@
  */
 import type { InboxKey, InboxLimits, InboxSubscription } from '../../inbox/index.ts'
 import type { Connector, ConnectorDefinition } from '../contract.ts'
+import { localFilter } from '../options.ts'
 import { partitionKey, type QueueParts } from './parts.ts'
 
 type Parts = Pick<QueueParts, 'inbox' | 'dist'>
@@ -65,7 +66,7 @@ function without(all: readonly InboxSubscription[], others: readonly InboxSubscr
 function subscriptionsOf({ out }: ConnectorDefinition): InboxSubscription[] {
   const highest = new Map<string, 0 | 1>()
   for (const rule of out) {
-    const filter = ('localPrefix' in rule ? (rule.localPrefix ?? '') : '') + rule.filter
+    const filter = localFilter(rule)
     highest.set(filter, rule.qos > 0 ? 1 : (highest.get(filter) ?? 0))
   }
   return [...highest].map(([filter, qos]) => {

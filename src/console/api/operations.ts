@@ -584,6 +584,9 @@ export interface Operations {
         startConnectors?: 'true' | 'false' | undefined
         continued?: 'true' | 'false' | undefined
         unfinished?: 'true' | 'false' | undefined
+        tenant?: string | undefined
+        redirectBacklog?: string | undefined
+        replaceFirstUser?: 'true' | 'false' | undefined
       }
       body: Blob
     }
@@ -648,6 +651,8 @@ export interface Operations {
       conflicts: number
       conflictExamples: string[]
       warnings: string[]
+      skippedConnectors: string[]
+      hasOnlyFirstUser: boolean
     }
   }
   'GET /services': {
@@ -1104,6 +1109,7 @@ export interface Operations {
         [other: string]: unknown
       }
       silent: { node: string; error: string }[]
+      warnings: string[]
     }
   }
   'DELETE /tenants/{tenant}/connectors/{name}': {

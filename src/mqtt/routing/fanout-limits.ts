@@ -1,4 +1,4 @@
-import { BrokerError } from '../../base/errors.ts'
+import { BrokerError, MessageOverQuota } from '../../base/errors.ts'
 import type { TopicEntry } from '../../dist/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { TenantQuotaUsage } from '../../tenant/index.ts'
@@ -31,15 +31,11 @@ export function queueExcess({ tenant, totals }: TenantQuotaUsage, bytes: number)
  */
 export function retainExcess({ tenant, totals }: TenantQuotaUsage, bytes: number): BrokerError | null {
   if (totals.retainTopics.fits() && totals.retainBytes.fits(bytes)) return null
-  return new BrokerError(
-    'QUOTA_EXCEEDED',
-    `Cannot retain a message: tenant "${tenant}" has reached its retained message quota`,
-  )
+  return new MessageOverQuota(`Cannot retain a message: tenant "${tenant}" has reached its retained message quota`)
 }
 
 function excess(count: number, what: string, name: string, max: number): BrokerError {
-  return new BrokerError(
-    'QUOTA_EXCEEDED',
+  return new MessageOverQuota(
     `Cannot queue a message: fan-out to ${count} ${what} exceeds the tenant setting ${name} (${max})`,
   )
 }

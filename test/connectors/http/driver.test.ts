@@ -195,6 +195,22 @@ test('TLS verifies the server, and presents the client certificate', async () =>
   await testConnection({ url, tls: { ...pem, verify: false } })
 })
 
+test("without tls.ca, the system's CAs are trusted", async () => {
+  const authority = new Authority()
+  onTestFinished(() => {
+    authority.remove()
+    vi.unstubAllEnvs()
+  })
+  const pem = authority.issue('server', '/CN=server')
+  const { url } = await startEndpoint(undefined, { cert: readFileSync(pem.cert), key: readFileSync(pem.key) })
+  await expect(testConnection({ url })).rejects.toThrow(/SELF_SIGNED|UNABLE_TO_VERIFY/)
+  vi.stubEnv('SSL_CERT_FILE', authority.ca.cert)
+  await testConnection({ url })
+  const other = new Authority()
+  onTestFinished(() => other.remove())
+  await expect(testConnection({ url, tls: { ca: other.ca.cert } })).rejects.toThrow(/SELF_SIGNED|UNABLE_TO_VERIFY/)
+})
+
 test('the connection test checks the credentials without posting', async () => {
   const { url, requests } = await startEndpoint(({ headers }) => [headers['x-key'] === 'right' ? 405 : 401])
   await testConnection({ url, headers: ['X-Key: right'] })

@@ -21,6 +21,8 @@ export class FakeCluster {
   readonly warnings: string[] = []
   readonly nodes = new Map<NodeId, { manager: ConnectorManager; control: ConnectorControl }>()
   readonly draining = new Set<string>()
+  /** The number of messages in every queue. */
+  queued = 0
   hasMetaQuorum = true
   hasInboxQuorum = true
   readonly #listeners = new Set<MetaListener>()
@@ -96,7 +98,7 @@ export class FakeCluster {
           requireQuorum(this.hasInboxQuorum)
           this.queues.delete(id)
         },
-        backlog: async () => ({ messages: 0, oldestAgeMs: null, dropped: 0 }),
+        backlog: async () => ({ messages: this.queued, bytes: 0, oldestAgeMs: null, dropped: 0 }),
         setConnectors: () => {},
       },
       startRunner: (connector, partition) => {

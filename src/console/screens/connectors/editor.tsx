@@ -93,11 +93,7 @@ function Editor({ types, stored, backHref }: { types: Types; stored: Connector |
     // Test the connector before saving it. If the test fails, the user can submit again to save anyway, because the
     // external system may be down only temporarily.
     if (tested === null && !(await runTest()).ok) return
-    const body = { definition: read() }
-    if (stored === null)
-      await call('POST /tenants/{tenant}/connectors', { params: { tenant }, body: { name, ...body } })
-    else await call('PUT /tenants/{tenant}/connectors/{name}', { params: { tenant, name }, body })
-    toast(stored === null ? 'Connector created' : 'Connector saved')
+    await (stored === null ? create : update)(tenant, name, read())
     navigate(['connectors', name])
   }
 
@@ -177,4 +173,16 @@ function Editor({ types, stored, backHref }: { types: Types; stored: Connector |
       </Form>
     </div>
   )
+}
+
+async function create(tenant: string, name: string, definition: Definition): Promise<void> {
+  await call('POST /tenants/{tenant}/connectors', { params: { tenant }, body: { name, definition } })
+  toast('Connector created')
+}
+
+async function update(tenant: string, name: string, definition: Definition): Promise<void> {
+  const request = { params: { tenant, name }, body: { definition } }
+  const { warnings } = await call('PUT /tenants/{tenant}/connectors/{name}', request)
+  toast('Connector saved')
+  if (warnings.length > 0) toast(`${warnings.join('. ')}.`, 'bad')
 }

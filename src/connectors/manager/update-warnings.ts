@@ -1,0 +1,75 @@
+/** Describes what an update of a connector does to queued messages. The texts name keys, because values may be secrets. */
+import { isDeepStrictEqual } from 'node:util'
+import type { Backlog, ConnectorDefinition, ConnectorTypeName } from '../contract.ts'
+import { removedRules } from './former-rules.ts'
+import type { ConnectorRecord } from './records.ts'
+
+/** The keys that select the external system, or the account in it. */
+const DESTINATION_KEYS: Record<ConnectorTypeName, readonly string[]> = {
+  http: ['url', 'headers', 'signingSecret', 'tls.cert', 'tls.serverName'],
+  kafka: ['brokers', 'sasl.username', 'sasl.password', 'tls.cert', 'tls.serverName', 'events.topic'],
+  mqtt: ['url', 'username', 'password', 'clientId', 'tls.cert', 'tls.serverName'],
+}
+/** The keys that select the remote session or consumer group, in which inbound messages wait. */
+const SOURCE_KEYS: Record<ConnectorTypeName, readonly string[]> = {
+  http: [],
+  kafka: ['brokers', 'groupId'],
+  mqtt: ['url', 'username', 'clientId'],
+}
+
+/** @param backlogs the backlog of each partition before the update, or null if it could not be read */
+export function updateWarnings(
+  { definition: before }: ConnectorRecord,
+  { definition: after, formerRules }: ConnectorRecord,
+  backlogs: readonly Backlog[] | null,
+): string[] {
+  const warnings = inboundWarnings(before, after)
+  const count = backlogs?.reduce((sum, { messages }) => sum + messages, 0)
+  if (count === 0) return warnings
+  const backlog = `the backlog (messages: ${count ?? 'unknown'})`
+  const destination = changedKeys(DESTINATION_KEYS[after.type], before, after)
+  if (destination !== '') warnings.push(`${destination} changed: ${backlog} is sent with the new settings`)
+  if (after.type !== 'http' && !isDeepStrictEqual(before.out, after.out))
+    warnings.push(`out changed: a message in ${backlog} that matches the new rules is sent by them`)
+  const removed = removedRules(before, after)
+  if (removed !== null) {
+    const outcome = isDeepStrictEqual(formerRules?.[0], removed)
+      ? 'is still sent by that rule'
+      : 'becomes a dead letter, because the rule cannot be stored; restore the rule until the backlog is empty'
+    warnings.push(`A message in ${backlog} that matches only a removed rule ${outcome}`)
+  } else if (
+    after.type === 'http' &&
+    before.out.some((rule) => !after.out.some(({ filter }) => filter === rule.filter))
+  ) {
+    warnings.push(`out changed: ${backlog} is still sent in full`)
+  }
+  const { messagesMax, bytesMax, whenFull } = after.backlog
+  const isOver = backlogs?.some(({ messages, bytes }) => messages >= messagesMax || bytes >= bytesMax) ?? true
+  if (isOver && !isDeepStrictEqual(before.backlog, after.backlog)) {
+    const outcome = whenFull === 'dropOldest' ? 'its oldest messages are dropped' : 'publishes are refused'
+    warnings.push(`backlog changed: while ${backlog} is at or above the new limit, ${outcome}`)
+  }
+  return warnings
+}
+
+function inboundWarnings(before: ConnectorDefinition, after: ConnectorDefinition): string[] {
+  if (before.type === 'http' || after.type === 'http' || before.in.length === 0) return []
+  const warnings: string[] = []
+  const source = changedKeys(SOURCE_KEYS[after.type], before, after)
+  if (source !== '') {
+    warnings.push(
+      after.type === 'mqtt'
+        ? `${source} changed: if that selects another remote session, the inbound messages in the old one are not received`
+        : `${source} changed: if that selects another consumer group, reading starts at its offsets or at startFrom`,
+    )
+  }
+  if (before.in.some((rule) => !after.in.some((other) => isDeepStrictEqual(rule, other))))
+    warnings.push('in changed: waiting inbound messages follow the new rules, and are not published if none matches')
+  return warnings
+}
+
+function changedKeys(keys: readonly string[], before: ConnectorDefinition, after: ConnectorDefinition): string {
+  const valueAt = (definition: unknown, key: string): unknown =>
+    key.split('.').reduce((group, name) => (group as Record<string, unknown>)[name], definition)
+  return keys.filter((key) => !isDeepStrictEqual(valueAt(before, key), valueAt(after, key))).join(', ')
+}
