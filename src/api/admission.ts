@@ -1,4 +1,4 @@
-import type { IncomingMessage, ServerResponse } from 'node:http'
+import type { ServerResponse } from 'node:http'
 import type { Grant } from '../base/api-access.ts'
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
@@ -44,8 +44,8 @@ export class Admission {
   /** Admits a request whose body may have up to `bodyBytes`, or throws OVERLOADED. */
   admit(response: ServerResponse, holder: Holder, grant: Grant, bodyBytes: number): AdmittedRequest {
     const request = new AdmittedRequest(this, response, holder, grant)
-    request.hold(this.#requests.take(holder))
-    if (bodyBytes > SMALL_BODY_BYTES) request.hold(this.#bodies.take(holder, bodyBytes))
+    request.take(this.#requests, 1)
+    if (bodyBytes > SMALL_BODY_BYTES) request.take(this.#bodies, bodyBytes)
     return request
   }
 
@@ -76,7 +76,7 @@ export class AdmittedRequest {
   readonly holder: Holder
   readonly grant: Grant
   readonly #admission: Admission
-  readonly #response: ServerResponse<IncomingMessage>
+  readonly #response: ServerResponse
   readonly #shares: Share[] = []
   readonly #cleanups: (() => void)[] = []
   #isHandling = false
@@ -100,10 +100,9 @@ export class AdmittedRequest {
     })
   }
 
-  /** Keeps a share until the request ends. It can be evicted until the handler starts. */
-  hold(share: Share): void {
-    share.evict = (error) => this.#fail(error)
-    this.#shares.push(share)
+  /** Takes a share until the request ends. It can be evicted until the handler starts. */
+  take(pool: FairPool, amount: number): void {
+    this.#shares.push(pool.take(this.holder, amount, (error) => this.#fail(error)))
   }
 
   /**
@@ -121,7 +120,7 @@ export class AdmittedRequest {
         })
       }
       await this.#takeTurn(!this.holder.isOperator)
-      for (const share of this.#shares) share.evict = null
+      for (const share of this.#shares) share.pin()
       return await handler()
     } finally {
       this.#isHandling = false

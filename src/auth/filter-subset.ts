@@ -10,7 +10,8 @@
 export function filterCovers(outer: string, inner: string): boolean {
   if (startsWithDollar(inner) && startsWithWildcard(outer)) return false
   const o = outer.split('/')
-  const i = inner.split('/')
+  // Further levels of `inner` cannot change the result, and it may have thousands.
+  const i = inner.split('/', o.length + 1)
   for (let at = 0; ; at++) {
     const level = o[at]
     if (level === '#') return true
@@ -27,7 +28,8 @@ export function filtersOverlap(a: string, b: string): boolean {
   if (startsWithDollar(a) && startsWithWildcard(b)) return false
   if (startsWithDollar(b) && startsWithWildcard(a)) return false
   const x = a.split('/')
-  const y = b.split('/')
+  // Further levels of `b` cannot change the result, and it may have thousands.
+  const y = b.split('/', x.length + 1)
   for (let at = 0; ; at++) {
     if (x[at] === '#' || y[at] === '#') return true
     if (at === x.length || at === y.length) return x.length === y.length

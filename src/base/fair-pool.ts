@@ -13,6 +13,14 @@ export function tenantHolder(tenant: string): Holder {
 }
 
 /**
+ * The holder for work on `tenant` that another node requested. That node reports only whether the caller's token is
+ * restricted to the tenant, and older releases report nothing.
+ */
+export function remoteHolder(tenant: string, byTenantToken = false): Holder {
+  return byTenantToken ? tenantHolder(tenant) : { key: `\0${tenant}`, isOperator: true }
+}
+
+/**
  * All tokens of a tenant are one holder, so that creating tokens gains it nothing. A cluster-wide token is an operator,
  * and a separate holder for each `tenant` that it acts on, because one back end may serve many tenants.
  */
@@ -26,21 +34,26 @@ export interface FairPoolOptions {
   reserve: number
   /** Set if every share can be evicted. One tenant may then use all that is free, because others can reclaim it. */
   preemptible?: boolean
+  /** Evicts a holder's oldest share instead of its newest. */
+  evictsOldest?: boolean
   /** The message of the OVERLOADED error for a refused or evicted holder. */
   refusal: string
 }
 
+/** Ends the work that used a share, after the pool has reclaimed it. */
+export type Evict = (error: BrokerError) => void
+
 export interface Share {
-  /** Ends the work that uses the share, after the pool has reclaimed it. Null while that work cannot be ended. */
-  evict: ((error: BrokerError) => void) | null
+  /** Protects the share from eviction, because its work can no longer be ended. */
+  pin(): void
   /** Returns the share to the pool. Further calls do nothing. */
   release(): void
 }
 
 interface Account extends Holder {
   held: number
-  /** The holder's shares, oldest first. */
-  shares: Set<Share>
+  /** The holder's shares that can be evicted, oldest first. */
+  evictable: Map<Share, Evict>
 }
 
 /**
@@ -65,32 +78,46 @@ export class FairPool {
     return this.#used.tenants + this.#used.operators
   }
 
-  /** Takes `amount` for the holder, or throws OVERLOADED. */
-  take(holder: Holder, amount = 1, evict: Share['evict'] = null): Share {
+  /** Takes a positive `amount` for the holder, or throws OVERLOADED. Without `evict`, the share cannot be evicted. */
+  take(holder: Holder, amount = 1, evict: Evict | null = null): Share {
+    const share = this.tryTake(holder, amount, evict)
+    if (share === null) throw this.#overloaded()
+    return share
+  }
+
+  /** Like {@link take}, but returns null if the holder is refused. */
+  tryTake(holder: Holder, amount = 1, evict: Evict | null = null): Share | null {
     const { key, isOperator } = holder
-    const account = this.#accounts.get(key) ?? { key, isOperator, held: 0, shares: new Set<Share>() }
+    const account = this.#accounts.get(key) ?? { key, isOperator, held: 0, evictable: new Map<Share, Evict>() }
     while (!this.#admits(account, amount)) {
-      const error = new BrokerError('OVERLOADED', this.#options.refusal)
       const victim = this.#chooseVictim(account, amount)
-      if (victim === null) throw error
-      victim.release()
-      victim.evict!(error)
+      if (victim === null) return null
+      const [evicted, end] = [...victim.evictable].at(this.#options.evictsOldest ? 0 : -1)!
+      evicted.release()
+      end(this.#overloaded())
     }
+    let isHeld = true
     const share: Share = {
-      evict,
+      pin: () => void account.evictable.delete(share),
       release: () => {
-        if (account.shares.delete(share)) this.#charge(account, -amount)
+        if (isHeld) this.#charge(account, -amount)
+        isHeld = false
+        account.evictable.delete(share)
       },
     }
-    account.shares.add(share)
+    if (evict !== null) account.evictable.set(share, evict)
     this.#charge(account, amount)
     return share
+  }
+
+  #overloaded(): BrokerError {
+    return new BrokerError('OVERLOADED', this.#options.refusal)
   }
 
   #charge(account: Account, amount: number): void {
     account.held += amount
     this.#used[account.isOperator ? 'operators' : 'tenants'] += amount
-    if (account.shares.size === 0) this.#accounts.delete(account.key)
+    if (account.held === 0) this.#accounts.delete(account.key)
     else this.#accounts.set(account.key, account)
   }
 
@@ -101,17 +128,13 @@ export class FairPool {
     return amount <= free && (preemptible || held < free)
   }
 
-  #chooseVictim(requester: Account, amount: number): Share | null {
+  #chooseVictim(requester: Account, amount: number): Account | null {
     // Evicting an operator frees nothing for a tenant while the operators are within their reserve.
     const sparesOperators = !requester.isOperator && this.#used.operators <= this.#options.reserve
-    let victim: Share | null = null
-    let most = requester.held + amount
-    for (const { isOperator, held, shares } of this.#accounts.values()) {
-      if (held <= most || (isOperator && sparesOperators)) continue
-      const newest = [...shares].findLast(({ evict }) => evict !== null)
-      if (newest === undefined) continue
-      victim = newest
-      most = held
+    let victim: Account | null = null
+    for (const account of this.#accounts.values()) {
+      if (account.evictable.size === 0 || (account.isOperator && sparesOperators)) continue
+      if (account.held > (victim?.held ?? requester.held + amount)) victim = account
     }
     return victim
   }

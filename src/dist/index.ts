@@ -1,4 +1,5 @@
 import type { Clock } from '../base/clock.ts'
+import type { Holder } from '../base/fair-pool.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { RangeObserver } from '../kv/range/coprocessor.ts'
 import type { ServeOptions } from '../kv/store/options.ts'
@@ -48,7 +49,7 @@ export interface DistService extends Dist {
    * Starts recording which subscription routes of a tenant change. Throws UNAVAILABLE if the routes are not loaded yet:
    * see {@link ready}.
    */
-  watch(tenant: TenantId): RouteWatch
+  watch(tenant: TenantId, holder?: Holder): RouteWatch
   /**
    * Removes the subscription routes that `node` created before `incarnation`, such as before a restart. Resolves with
    * the number removed.

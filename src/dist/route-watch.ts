@@ -1,4 +1,5 @@
 import { BrokerError } from '../base/errors.ts'
+import { FairPool, remoteHolder } from '../base/fair-pool.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { Receiver, RouteChange, RouteWatch } from './contract.ts'
 
@@ -15,15 +16,19 @@ const CHANGE_BYTES = 200
 /** Notifies listeners whenever this node applies a change to the cluster's subscriptions. */
 export class RouteWatches {
   readonly #watches = new Set<BufferedWatch>()
+  readonly #pool = new FairPool({
+    capacity: WATCHES_MAX,
+    reserve: WATCHES_MAX / 4,
+    preemptible: true,
+    refusal: `Cannot stream subscription changes: this node already has ${WATCHES_MAX} such streams open or reserved`,
+  })
 
-  open(tenant: TenantId): RouteWatch {
-    if (this.#watches.size >= WATCHES_MAX) {
-      throw new BrokerError(
-        'OVERLOADED',
-        `Cannot stream subscription changes: this node already has ${WATCHES_MAX} such streams open`,
-      )
-    }
-    const watch: BufferedWatch = new BufferedWatch(tenant, () => this.#watches.delete(watch))
+  open(tenant: TenantId, holder = remoteHolder(tenant)): RouteWatch {
+    const share = this.#pool.take(holder, 1, (error) => watch.fail(error))
+    const watch: BufferedWatch = new BufferedWatch(tenant, () => {
+      share.release()
+      this.#watches.delete(watch)
+    })
     this.#watches.add(watch)
     return watch
   }

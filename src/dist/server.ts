@@ -1,4 +1,5 @@
 import { isConnectorInbox, parseConnectorInbox } from '../base/connector-inbox.ts'
+import { type Holder, holderOf } from '../base/fair-pool.ts'
 import type { TenantId } from '../base/ids.ts'
 import { isValidTopicName } from '../base/topic.ts'
 import type * as proto from '../rpc/generated/dist.ts'
@@ -16,7 +17,7 @@ const MATCH_TEXT_MAX = 1024 * 1024
 const PAGE_BYTES = 1024 * 1024
 
 export interface DistServerParts {
-  dist: Pick<Dist, 'match' | 'hasMatchLease' | 'routes'> & { watch(tenant: TenantId): RouteWatch }
+  dist: Pick<Dist, 'match' | 'hasMatchLease' | 'routes'> & { watch(tenant: TenantId, holder?: Holder): RouteWatch }
   /** The id of this node. */
   node: string
   /**
@@ -88,7 +89,7 @@ export class DistServer implements proto.DistRpc {
     const { dist, forwardTo } = this.#parts
     const { tenant } = request
     if (forwardTo !== null) return yield* forwardTo.watchRoutes(request, { signal: call.signal })
-    const watch = dist.watch(tenant as TenantId)
+    const watch = dist.watch(tenant as TenantId, call.caller === null ? undefined : holderOf(call.caller, tenant))
     call.signal.addEventListener('abort', () => watch.close())
     try {
       for (let after: string | null = ''; after !== null; ) {

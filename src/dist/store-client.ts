@@ -1,4 +1,5 @@
 import { BrokerError } from '../base/errors.ts'
+import type { Holder } from '../base/fair-pool.ts'
 import type { TenantId } from '../base/ids.ts'
 import { isShared, isValidTopicFilter } from '../base/topic.ts'
 import type { RangeClient } from '../kv/client/client.ts'
@@ -120,8 +121,8 @@ export class DistStoreClient implements Dist {
     }
   }
 
-  watch(tenant: TenantId): RouteWatch {
-    if (this.#table.ready()) return this.#table.watches.open(tenant)
+  watch(tenant: TenantId, holder?: Holder): RouteWatch {
+    if (this.#table.ready()) return this.#table.watches.open(tenant, holder)
     throw new BrokerError(
       'UNAVAILABLE',
       'Cannot stream subscription changes: this node is still loading its routing table; retry later',

@@ -1,13 +1,13 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { FairPool, type Holder, holderOf, type Share, tenantHolder } from '../../src/base/fair-pool.ts'
+import { type Evict, FairPool, type Holder, holderOf, type Share, tenantHolder } from '../../src/base/fair-pool.ts'
 import { tenant } from '../plugin/helpers.ts'
 
 const operator = holderOf({ name: 'ops', role: 'admin', tenant: null })
 const [a, b, c] = ['a', 'b', 'c'].map(tenantHolder) as [Holder, Holder, Holder]
 
 /** Takes shares until the pool refuses, and returns their number. */
-function fill(pool: FairPool, holder: Holder, evict: Share['evict'] = null): number {
+function fill(pool: FairPool, holder: Holder, evict: Evict | null = null): number {
   for (let count = 0; ; count++) {
     try {
       pool.take(holder, 1, evict)

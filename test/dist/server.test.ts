@@ -61,6 +61,15 @@ test('a watch fails if its reader falls too far behind', async () => {
   await expect(stream.next()).rejects.toMatchObject({ code: 'OVERLOADED' })
 })
 
+test('a tenant that has all the watches it may have loses one to another tenant', async () => {
+  const watches = new RouteWatches()
+  const open = (name: string) => watches.open(name as TenantId, { key: name, isOperator: false })
+  const held = Array.from({ length: 48 }, () => open('a'))
+  expect(() => open('a')).toThrow('open or reserved')
+  open('b')
+  await expect(held.at(-1)!.next()).rejects.toMatchObject({ code: 'OVERLOADED' })
+})
+
 test('the number of watches is limited, and a cancelled one frees its place', async () => {
   const { open } = cluster()
   const first = new AbortController()

@@ -1,5 +1,7 @@
+import { ANONYMOUS } from '../../base/api-access.ts'
 import type { AuditedCall } from '../../base/audit.ts'
 import { type Clock, toWallMs } from '../../base/clock.ts'
+import { FairPool, holderOf, type Share } from '../../base/fair-pool.ts'
 import type { Logger } from '../../base/logging.ts'
 import { TokenBucket } from '../../base/token-bucket.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
@@ -41,6 +43,16 @@ export interface AuditWriterOptions {
 interface Queue {
   kept: number
   entries: RecordAppend[]
+  pool: FairPool
+  /** The share of `pool` for each of `entries`. */
+  shares: Share[]
+}
+
+const QUEUE_FULL = 'Cannot store an audit entry: too many are pending, or the node is stopping'
+
+function queueOf(kept: number): Queue {
+  const { pendingMax: capacity } = AUDIT_LIMITS
+  return { kept, entries: [], shares: [], pool: new FairPool({ capacity, reserve: capacity / 4, refusal: QUEUE_FULL }) }
 }
 
 /**
@@ -50,9 +62,9 @@ interface Queue {
  */
 export class AuditWriter {
   readonly #options: AuditWriterOptions
-  readonly #operators: Queue = { kept: AUDIT_LIMITS.clusterKept, entries: [] }
-  readonly #others: Queue = { kept: AUDIT_LIMITS.clusterKept, entries: [] }
-  readonly #tenants: Queue = { kept: AUDIT_LIMITS.tenantKept, entries: [] }
+  readonly #operators = queueOf(AUDIT_LIMITS.clusterKept)
+  readonly #others = queueOf(AUDIT_LIMITS.clusterKept)
+  readonly #tenants = queueOf(AUDIT_LIMITS.tenantKept)
   readonly #queues = [this.#operators, this.#others, this.#tenants]
   readonly #unauthenticated: TokenBucket
   /**
@@ -75,11 +87,15 @@ export class AuditWriter {
     if (this.#isRecordedDownload(call)) return
     const entry = entryOf(call, Math.floor(toWallMs(clock, clock.now())), node)
     const value = Buffer.from(JSON.stringify(entry))
+    const holder = holderOf(call.caller ?? ANONYMOUS)
     for (const tenant of logsOf(call)) {
-      const { entries } =
-        tenant === OPERATORS_LOG ? this.#operators : tenant === OTHERS_LOG ? this.#others : this.#tenants
-      if (!this.#stopped && entries.length < AUDIT_LIMITS.pendingMax) entries.push({ table: 'audit', tenant, value })
-      else log.warn({ entry }, 'Cannot store an audit entry: too many are pending, or the node is stopping')
+      const queue = tenant === OPERATORS_LOG ? this.#operators : tenant === OTHERS_LOG ? this.#others : this.#tenants
+      const share = this.#stopped ? null : queue.pool.tryTake(holder)
+      if (share === null) log.warn({ entry }, QUEUE_FULL)
+      else {
+        queue.shares.push(share)
+        queue.entries.push({ table: 'audit', tenant, value })
+      }
     }
     this.#flush()
   }
@@ -138,11 +154,12 @@ export class AuditWriter {
   async #appendAll(): Promise<void> {
     const { records } = this.#options
     while (this.#hasPending && records.writable) {
-      for (const { kept, entries } of this.#queues) {
+      for (const { kept, entries, shares } of this.#queues) {
         const batch = firstBatch(entries)
         if (batch.length === 0) continue
         await records.append(batch, kept)
         entries.splice(0, batch.length)
+        for (const share of shares.splice(0, batch.length)) share.release()
       }
     }
   }

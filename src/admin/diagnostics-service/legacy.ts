@@ -17,7 +17,7 @@ export function legacyDiagnosticsAdapter(control: Pick<LegacyControl, 'request'>
     const send = <Response>(ask: string, fields: object, call: CallContext) =>
       control.request(node, { ask, ...fields }, call.deadlineMs) as Promise<Response>
     return {
-      beginTrace: (request, call) => send('trace-begin', request, call),
+      beginTrace: ({ tenant, info }, call) => send('trace-begin', { tenant, info }, call),
       async readTrace(request, call) {
         const response = await send<LegacyEvents>('trace-read', request, call)
         return { ...response, events: response.events.map(toTraceEvent) }

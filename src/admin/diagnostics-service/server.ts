@@ -34,11 +34,11 @@ export class DiagnosticsServer implements rpc.DiagnosticsRpc {
     this.#parts = parts
   }
 
-  async beginTrace({ tenant, info }: rpc.BeginTraceRequest): Promise<rpc.BeginTraceResponse> {
+  async beginTrace({ tenant, info, byTenantToken }: rpc.BeginTraceRequest): Promise<rpc.BeginTraceResponse> {
     if (checkString('info.id', info.id) === '') throw invalidField('info.id', 'set')
     if (Number.isNaN(Date.parse(info.until))) throw invalidField('info.until', 'a time in ISO 8601')
     if (info.topic !== null) checkFilter('info.topic', info.topic)
-    return { began: this.#parts.traces.begin(checkTenant(tenant), info) }
+    return { began: this.#parts.traces.begin(checkTenant(tenant), info, byTenantToken) }
   }
 
   async readTrace({ tenant, id, after, limit }: rpc.ReadTraceRequest): Promise<rpc.ReadTraceResponse> {

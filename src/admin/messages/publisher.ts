@@ -1,6 +1,7 @@
 import { isUtf8 } from 'node:buffer'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { FairPool, tenantHolder } from '../../base/fair-pool.ts'
 import type { HybridClock } from '../../base/hlc.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
@@ -12,8 +13,8 @@ import type { PublishResponse } from '../../rpc/generated/mqtt.ts'
 import type { QuotaIndex, RateName, SettingsSource } from '../../tenant/index.ts'
 import { quote, toMessage } from './dto.ts'
 
-/** Maximum total size of pending API publishes. Above it, callers get OVERLOADED. */
-const WAITING_BYTES_MAX = 64 * 1024 * 1024
+/** Maximum total size of pending API publishes. One tenant can use half. */
+const WAITING_BYTES_MAX = 128 * 1024 * 1024
 /** Estimated memory overhead per pending message. */
 const MESSAGE_BYTES = 256
 
@@ -42,7 +43,11 @@ export interface PublisherParts {
  */
 export class ApiPublisher {
   readonly #parts: PublisherParts
-  #waitingBytes = 0
+  readonly #waiting = new FairPool({
+    capacity: WAITING_BYTES_MAX,
+    reserve: 0,
+    refusal: 'Cannot publish: too many messages are waiting to be persisted on this node; retry later',
+  })
 
   constructor(parts: PublisherParts) {
     this.#parts = parts
@@ -51,18 +56,12 @@ export class ApiPublisher {
   async publish(tenant: TenantId, given: PublishedMessage): Promise<PublishResponse> {
     const message = this.accept(tenant, given)
     const bytes = message.payload.length + message.properties.length + MESSAGE_BYTES
-    if (this.#waitingBytes + bytes > WAITING_BYTES_MAX) {
-      throw new BrokerError(
-        'OVERLOADED',
-        'Cannot publish: too many messages are waiting to be persisted on this node; retry later',
-      )
-    }
-    this.#waitingBytes += bytes
+    const share = this.#waiting.take(tenantHolder(tenant), bytes)
     try {
       const matched = await this.#parts.router.publishMessage(tenant, message)
       return matched === 0 ? NO_SUBSCRIBERS : SUCCESS
     } finally {
-      this.#waitingBytes -= bytes
+      share.release()
     }
   }
 

@@ -1,6 +1,5 @@
 import type { Clock } from '../../base/clock.ts'
-import { BrokerError } from '../../base/errors.ts'
-import { chooseOwnerToEvict } from '../../base/fair-eviction.ts'
+import { FairPool, remoteHolder } from '../../base/fair-pool.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { EventBus } from '../../events/index.ts'
 import type { OpenSessions } from '../../mqtt/index.ts'
@@ -36,7 +35,7 @@ interface NodeEvents {
 /**
  * Maximum traces that a node keeps. The limit is low because every client event is checked against each running trace.
  */
-const TRACES_MAX = 16
+export const TRACES_MAX = 16
 export const TRACE_SECONDS_MAX = 3_600
 /** How long the recorded events of a client trace remain readable after the trace ends, in ms. */
 const KEPT_MS = 300_000
@@ -48,6 +47,13 @@ const KEPT_MS = 300_000
 export class LocalTraces {
   readonly #options: LocalTracesOptions
   readonly #running = new Map<string, Running>()
+  readonly #pool = new FairPool({
+    capacity: TRACES_MAX,
+    reserve: TRACES_MAX / 4,
+    preemptible: true,
+    evictsOldest: true,
+    refusal: `Cannot start a trace: ${TRACES_MAX} traces are open or reserved, which is the limit; delete one, or wait until one expires`,
+  })
 
   constructor(options: LocalTracesOptions) {
     this.#options = options
@@ -57,16 +63,11 @@ export class LocalTraces {
    * Starts a trace, which records the events of selected clients for debugging. Returns false if this node already has
    * a trace with that id.
    */
-  begin(owner: TenantId, info: TraceInfo): boolean {
+  begin(owner: TenantId, info: TraceInfo, byTenantToken = false): boolean {
     const { sessions, events, clock } = this.#options
     const { id, client, topic, address, until } = info
     if (this.#running.has(id)) return false
-    if (this.#running.size >= TRACES_MAX && !this.#evictFor(owner)) {
-      throw new BrokerError(
-        'OVERLOADED',
-        `Cannot start a trace: ${TRACES_MAX} traces are open, which is the limit; delete one, or wait until one expires`,
-      )
-    }
+    const share = this.#pool.take(remoteHolder(owner, byTenantToken), 1, () => this.end(owner, id))
     const leftMs = Math.min(Date.parse(until) - clock.now(), TRACE_SECONDS_MAX * 1_000)
     const clients = address === null ? [] : (sessions?.at(owner, address, CLIENTS_MAX) ?? [])
     const trace = new Trace(owner, { client, topic, address }, { clients, beganMs: clock.now() })
@@ -74,27 +75,15 @@ export class LocalTraces {
     const unlisten = events.add({ name: trace.name, types: trace.types, report })
     let cancel = clock.after(leftMs, () => {
       unlisten()
-      cancel = clock.after(KEPT_MS, () => this.#running.delete(id))
+      cancel = clock.after(KEPT_MS, () => this.end(owner, id))
     })
     const stop = () => {
       unlisten()
       cancel()
+      share.release()
     }
     this.#running.set(id, { tenant: owner, info, trace, stop })
     return true
-  }
-
-  /**
-   * Evicts one trace so that the tenant `owner` can start a new one. The trace is taken from the tenant that has the
-   * most traces, and is that tenant's trace with the earliest end time. Returns false and evicts nothing if `owner`
-   * itself has the most traces.
-   */
-  #evictFor(owner: TenantId): boolean {
-    const owners = [...this.#running.values()].map(({ tenant }) => tenant)
-    const most = chooseOwnerToEvict(owners, owner)
-    if (most === null) return false
-    const [first] = this.list(most).sort((a, b) => (a.until < b.until ? -1 : 1))
-    return this.end(most, first!.id)
   }
 
   /** Returns the events after sequence number `after`. */

@@ -1,6 +1,6 @@
 import { type Clock, toWallMs } from '../../base/clock.ts'
-import { BrokerError } from '../../base/errors.ts'
 import { chooseOwnerToEvict } from '../../base/fair-eviction.ts'
+import { FairPool, tenantHolder } from '../../base/fair-pool.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { InboxClient, InboxHead } from '../../inbox/index.ts'
 import { fromClient } from '../../mqtt/conversions.ts'
@@ -60,9 +60,9 @@ export interface SearchResult extends Found {
 /** A scan of the stored sessions stops after this many sessions or this many ms, whichever comes first. */
 const SCAN_SESSIONS_MAX = 250_000
 const SCAN_MS_MAX = 8_000
-/** Maximum number of session scans that this node runs concurrently: in total, and per tenant. */
-const SCANS_MAX = 8
-const TENANT_SCANS_MAX = 4
+/** Maximum number of session scans that this node runs concurrently, and how many of them are for operators only. */
+const SCANS_MAX = 10
+const SCANS_RESERVED = 2
 /**
  * A search result is cached for this many times the duration of its scan. A client that polls the same search therefore
  * cannot keep the node busy.
@@ -90,7 +90,12 @@ const ORDERS: Record<SearchQuery['sort'], ClientOrder> = {
  */
 export class SessionSearch {
   readonly #options: SessionSearchOptions
-  readonly #running = new Map<string, { tenant: TenantId; result: Promise<SearchResult> }>()
+  readonly #running = new Map<string, { result: Promise<SearchResult> }>()
+  readonly #scans = new FairPool({
+    capacity: SCANS_MAX,
+    reserve: SCANS_RESERVED,
+    refusal: 'Cannot search sessions: too many searches are running; retry in a moment',
+  })
   readonly #finished = new Map<string, { tenant: TenantId; result: SearchResult; untilMs: number }>()
 
   constructor(options: SessionSearchOptions) {
@@ -98,7 +103,7 @@ export class SessionSearch {
   }
 
   /** Identical searches share one scan. Throws OVERLOADED if too many different ones are running. */
-  async search(tenant: TenantId, query: SearchQuery): Promise<SearchResult> {
+  async search(tenant: TenantId, query: SearchQuery, holder = tenantHolder(tenant)): Promise<SearchResult> {
     const search = new Search(this.#options, tenant, query)
     if (!search.scans) return await search.run()
     const key = JSON.stringify([tenant, query])
@@ -106,13 +111,13 @@ export class SessionSearch {
     for (const [other, { untilMs }] of this.#finished) if (untilMs <= nowMs) this.#finished.delete(other)
     const known = this.#finished.get(key) ?? this.#running.get(key)
     if (known !== undefined) return await known.result
-    const own = [...this.#running.values()].filter((each) => each.tenant === tenant).length
-    if (this.#running.size >= SCANS_MAX || own >= TENANT_SCANS_MAX) {
-      throw new BrokerError('OVERLOADED', 'Cannot search sessions: too many searches are running; retry in a moment')
-    }
-    const running = { tenant, result: search.run() }
+    const share = this.#scans.take(holder)
+    const running = { result: search.run() }
     this.#running.set(key, running)
-    const result = await running.result.finally(() => this.#running.delete(key))
+    const result = await running.result.finally(() => {
+      share.release()
+      this.#running.delete(key)
+    })
     if (search.scanMs >= REUSE_SCAN_MS_MIN) this.#keep(key, tenant, result, search.scanMs * REUSE_FACTOR)
     return result
   }

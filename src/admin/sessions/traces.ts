@@ -1,11 +1,12 @@
+import type { Grant } from '../../base/api-access.ts'
 import { type Clock, type Random, randomName, toWallMs } from '../../base/clock.ts'
-import { BrokerError } from '../../base/errors.ts'
+import { BrokerError, nullIfNotFound } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { noResponseSuffix } from '../../mqtt/index.ts'
 import type { UnreachableNode } from '../../rpc/index.ts'
 import type { DiagnosticsClient } from '../diagnostics-service/client.ts'
 import { fromTraceEvent } from '../diagnostics-service/trace-events.ts'
-import type { TraceInfo } from './local-traces.ts'
+import { TRACES_MAX, type TraceInfo } from './local-traces.ts'
 import type { TracedEvent, TraceFilter } from './trace.ts'
 
 export interface TracesOptions {
@@ -53,6 +54,8 @@ const ID_LENGTH = 12
  */
 export class Traces {
   readonly #options: TracesOptions
+  /** By tenant and trace id: functions that stop watching the tokens of the traces that were started on this node. */
+  readonly #watched = new Map<TenantId, Map<string, () => void>>()
 
   constructor(options: TracesOptions) {
     this.#options = options
@@ -63,13 +66,32 @@ export class Traces {
     tenant: TenantId,
     filter: TraceFilter,
     seconds: number,
+    byTenantToken = false,
   ): Promise<TraceInfo & { silent: UnreachableNode[] }> {
     const { clock, random, nodes } = this.#options
     const until = new Date(clock.now() + seconds * 1_000).toISOString()
     const info: TraceInfo = { id: randomName(random, ID_LENGTH), until, ...filter }
-    const { answers, silent } = await nodes.all((stub) => stub.beginTrace({ tenant, info }))
+    const { answers, silent } = await nodes.all((stub) => stub.beginTrace({ tenant, info, byTenantToken }))
     if (answers.length > 0) return { ...this.#withWallClock(info), silent }
     throw new BrokerError('OVERLOADED', `Cannot trace: ${silent[0]?.error ?? 'no node serves clients'}`)
+  }
+
+  /** Ends a trace on all nodes if `grant` is revoked within `seconds`. */
+  async endWith(grant: Grant, tenant: TenantId, id: string, seconds: number): Promise<void> {
+    const watched = this.#watched.get(tenant) ?? new Map<string, () => void>()
+    const earlier = [...watched]
+    const unwatch = grant.watch(() => void this.end(tenant, id).catch(nullIfNotFound))
+    const cancel = this.#options.clock.after(seconds * 1_000, () => forget())
+    const forget = () => {
+      unwatch()
+      cancel()
+      if (watched.delete(id) && watched.size === 0) this.#watched.delete(tenant)
+    }
+    this.#watched.set(tenant, watched.set(id, forget))
+    if (earlier.length < TRACES_MAX) return
+    // Some of the earlier traces must have been evicted, or deleted through another node.
+    const { traces } = await this.list(tenant)
+    for (const [other, forgetOther] of earlier) if (!traces.some((trace) => trace.id === other)) forgetOther()
   }
 
   async list(tenant: TenantId): Promise<TraceList> {
@@ -88,11 +110,13 @@ export class Traces {
     if (info === undefined || info === null) throw noTrace(id, silent)
     const isOver = Date.parse(info.until) <= clock.now()
     // Some nodes may not know this diagnostic trace, because they joined after it began or were unreachable then. Start
-    // it on them now.
+    // it on them now. Its creator is unknown here, so it does not get the operators' reserve.
     const late = answers.filter(({ answer }) => answer.info === null)
     if (!isOver) {
       await Promise.all(
-        late.map(({ node }) => nodes.all((stub) => stub.beginTrace({ tenant, info }), { only: node.id })),
+        late.map(({ node }) =>
+          nodes.all((stub) => stub.beginTrace({ tenant, info, byTenantToken: true }), { only: node.id }),
+        ),
       )
     }
     const merged = answers.flatMap(({ node, answer }) =>
@@ -111,6 +135,7 @@ export class Traces {
   }
 
   async end(tenant: TenantId, id: string): Promise<TraceEnd> {
+    this.#watched.get(tenant)?.get(id)?.()
     const { answers, silent } = await this.#options.nodes.all((stub) => stub.endTrace({ tenant, id }))
     if (answers.some(({ answer }) => answer.ended)) return { id, silent }
     throw noTrace(id, silent)

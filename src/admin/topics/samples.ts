@@ -37,14 +37,16 @@ export class MessageSamples {
    * Returns a function that fetches, from all nodes, a sample of the messages that have matched `filter` since its
    * previous call. Its first call starts the sampling. Nodes that join or restart later are included too.
    */
-  open(tenant: TenantId, filter: string): () => Promise<MessageSample> {
+  open(tenant: TenantId, filter: string, byTenantToken = false): () => Promise<MessageSample> {
     const id = randomName(this.#random, ID_LENGTH)
     let previousMs = this.#clock.monotonic()
     return async () => {
       const nowMs = this.#clock.monotonic()
       const seconds = Math.round(nowMs - previousMs) / 1000
       previousMs = nowMs
-      const { answers, silent } = await this.#nodes.all((stub) => stub.readSample({ tenant, id, filter }))
+      const { answers, silent } = await this.#nodes.all((stub) =>
+        stub.readSample({ tenant, id, filter, byTenantToken }),
+      )
       const matched = answers.reduce((sum, { answer }) => sum + answer.matched, 0)
       // Combine the nodes' message samples into one of limited size. Each node contributes in proportion to how many of
       // its messages matched the filter. Rounding up ensures that every node with a match contributes at least one

@@ -63,8 +63,13 @@ export function topicsServer({ sampler, table, queues, clock }: TopicsServerPart
       const topics = levels.map(({ latest, ...level }) => ({ ...level, latest: latest && present(latest, payloads) }))
       return { topics, next, complete: tree.complete }
     },
-    readSample: async ({ tenant, id, filter }) => {
-      const sample = sampler.sample(checkTenant(tenant), checkString('id', id), checkFilter('filter', filter))
+    readSample: async ({ tenant, id, filter, byTenantToken }) => {
+      const sample = sampler.sample(
+        checkTenant(tenant),
+        checkString('id', id),
+        checkFilter('filter', filter),
+        byTenantToken,
+      )
       const { excerpts, matched } = sample.take()
       return { messages: excerpts.map((excerpt) => present(excerpt, true)), matched }
     },

@@ -5,7 +5,7 @@ import { filterCovers, filtersOverlap } from '../../auth/filter-subset.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { hasWildcard, isShared, isValidTopicFilter, isValidTopicName, parseSharedFilter } from '../../base/topic.ts'
 import type { RecordReader } from '../../kv/records/index.ts'
-import type { RoleAdmin } from './role-admin.ts'
+import type { RoleAdmin, RoleInfo } from './role-admin.ts'
 import type { UserInfo } from './user-admin.ts'
 
 export const ACCESS_ACTIONS = ['publish', 'subscribe'] as const
@@ -38,6 +38,8 @@ export interface AccessResult {
 }
 
 const MATCHES_MAX = 100
+/** Maximum characters that the placeholders in all patterns of the tested user may expand to. */
+const EXPANSION_CHARS_MAX = 8 * 1024 * 1024
 const FILTERED = 'The subscription is granted, but receives only the topics that the rules allow.'
 
 /**
@@ -56,6 +58,10 @@ export function testAccess(records: RecordReader, roles: RoleAdmin, user: UserIn
     return { allowed: false, reason: `The user may connect only as client "${user.clientId}".`, clientId, matches: [] }
   }
   const subject = { tenant: user.tenant, user: user.name, clientId }
+  const own = (user.roles.length === 0 ? [DEFAULT_ROLE] : user.roles).flatMap(
+    (name) => roles.find(user.tenant, name) ?? [],
+  )
+  checkExpansion(own, subject)
   const policy = new TenantPolicies(records, user.tenant).of(user.roles)
   const allowed = policy === null || policy.compile(subject).acl[action](topic)
   const matches: AccessMatch[] = []
@@ -64,8 +70,8 @@ export function testAccess(records: RecordReader, roles: RoleAdmin, user: UserIn
    * to match, and must cover every topic of the filter.
    */
   let isWhole = false
-  for (const name of user.roles.length === 0 ? [DEFAULT_ROLE] : user.roles) {
-    for (const [index, rule] of (roles.find(user.tenant, name)?.rules ?? []).entries()) {
+  for (const { name, rules } of own) {
+    for (const [index, rule] of rules.entries()) {
       if (rule.action !== 'both' && rule.action !== action) continue
       for (const pattern of rule.topics) {
         const filled = fill(pattern, rule, subject)
@@ -77,6 +83,17 @@ export function testAccess(records: RecordReader, roles: RoleAdmin, user: UserIn
   }
   const isFiltered = allowed && policy !== null && hasWildcard(filter) && !isWhole
   return { allowed, reason: isFiltered ? FILTERED : reasonOf(allowed, matches), clientId, matches }
+}
+
+/** A pattern can repeat `%c` thousands of times, so small roles and a long client id could fill the heap. */
+function checkExpansion(roles: readonly RoleInfo[], { tenant, user, clientId }: AclSubject): void {
+  const patterns = roles.flatMap(({ rules }) => rules.flatMap(({ topics }) => topics))
+  const placeholders = patterns.join('/').match(/%[cut]/g)?.length ?? 0
+  if (placeholders * Math.max(tenant.length, user.length, clientId.length) <= EXPANSION_CHARS_MAX) return
+  throw new BrokerError(
+    'INVALID_ARGUMENT',
+    `Cannot test access: the user's roles have ${placeholders} placeholders, which may expand to more than ${EXPANSION_CHARS_MAX} characters; use a shorter client id`,
+  )
 }
 
 function fill(pattern: string, { effect }: RoleRule, subject: AclSubject): string | null {

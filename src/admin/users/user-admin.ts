@@ -32,7 +32,11 @@ export interface UserList {
 export interface ImportOptions {
   onConflict: ConflictPolicy
   dryRun: boolean
+  checkpoint?: Checkpoint
 }
+
+/** Awaited between the steps of a change, so that other work can run. It throws to stop the change. */
+type Checkpoint = () => Promise<void>
 
 export interface ImportCounts {
   created: number
@@ -103,18 +107,18 @@ export class UserAdmin {
     return infoOf(this.#require(tenant, name).user)
   }
 
-  async create(tenant: string, input: UserInput): Promise<UserInfo & { active: boolean }> {
+  async create(tenant: string, input: UserInput, checkpoint?: Checkpoint): Promise<UserInfo & { active: boolean }> {
     await this.#validate(tenant, [input])
-    const user = this.#merge(tenant, await this.#hashed(tenant, input), null)
+    const user = this.#merge(tenant, await this.#hashed(tenant, input, checkpoint), null)
     const { conflicts } = await this.#records.write([{ ...encodeUser(user), expected: 0 }])
     if (conflicts.length === 0) return { ...infoOf(user), active: this.#active }
     throw new BrokerError('CONFLICT', `The user "${input.name}" already exists in tenant "${tenant}"`)
   }
 
   /** Sets the given fields of a user, and keeps the others. */
-  async update(tenant: string, input: UserInput): Promise<UserInfo> {
+  async update(tenant: string, input: UserInput, checkpoint?: Checkpoint): Promise<UserInfo> {
     await this.#validate(tenant, [input], false)
-    const hashed = await this.#hashed(tenant, input)
+    const hashed = await this.#hashed(tenant, input, checkpoint)
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       const stored = this.#require(tenant, input.name)
       const user = this.#merge(tenant, hashed, stored.user)
@@ -139,21 +143,22 @@ export class UserAdmin {
         `A request may contain at most ${PASSWORDS_MAX} plaintext passwords, not ${passwords}: send hashes, or use \`flockmq users import\``,
       )
     }
-    await this.#validate(tenant, inputs)
+    const { checkpoint = yieldToEventLoop } = options
+    await this.#validate(tenant, inputs, true, checkpoint)
     const counts = { created: 0, updated: 0, skipped: 0 }
     for (const batch of batchesOf(inputs)) {
+      await checkpoint()
       let pending: UserInput[] = []
       for (const input of batch) {
         const exists = this.#find(tenant, input.name) !== null
         if (exists && options.onConflict === 'skip') counts.skipped++
         else if (options.dryRun) counts[exists ? 'updated' : 'created']++
-        else pending.push(await this.#hashed(tenant, input))
+        else pending.push(await this.#hashed(tenant, input, checkpoint))
       }
       for (let attempt = 0; pending.length > 0; attempt++) {
         if (attempt === ATTEMPTS_MAX) throw contended(pending[0]!.name)
         pending = await this.#writeSome(tenant, pending, options.onConflict, counts)
       }
-      await yieldToEventLoop()
     }
     return counts
   }
@@ -208,14 +213,19 @@ export class UserAdmin {
    * Validates users before they are written, and checks that their roles exist. Without that check, a misspelled role
    * would silently create a user with no access.
    */
-  async #validate(tenant: string, inputs: readonly UserInput[], mayCreate = true): Promise<void> {
+  async #validate(
+    tenant: string,
+    inputs: readonly UserInput[],
+    mayCreate = true,
+    checkpoint?: Checkpoint,
+  ): Promise<void> {
     const names = new Set<string>()
     const roles = new Set([DEFAULT_ROLE])
     let added = 0
     await this.#records.sync()
     const mayNotFit = mayCreate && this.#records.count('users', tenant) + inputs.length > this.#usersMax
     for (const batch of batchesOf(inputs)) {
-      if (names.size > 0) await yieldToEventLoop()
+      if (names.size > 0) await checkpoint?.()
       for (const input of batch) {
         validateUserInput(input)
         if (names.has(input.name)) throw new BrokerError('INVALID_ARGUMENT', `The user "${input.name}" is listed twice`)
@@ -241,9 +251,11 @@ export class UserAdmin {
     throw new BrokerError('QUOTA_EXCEEDED', `Cannot add ${added} to the ${count} users of tenant "${tenant}": ${limit}`)
   }
 
-  async #hashed(tenant: string, { password, ...input }: UserInput): Promise<UserInput> {
+  async #hashed(tenant: string, { password, ...input }: UserInput, checkpoint?: Checkpoint): Promise<UserInput> {
     if (password === undefined) return input
-    return { ...input, passwordHash: await this.#hashes.run(tenant, () => hashPassword(password)) }
+    const passwordHash = await this.#hashes.run(tenant, () => hashPassword(password))
+    await checkpoint?.()
+    return { ...input, passwordHash }
   }
 
   #merge(tenant: string, input: UserInput, stored: User | null): User {

@@ -82,7 +82,7 @@ export function clientSearchRoutes(search: SessionSearch, sessions: SessionAdmin
       summary: "Search a tenant's sessions, or rank them by backlog, traffic or dropped messages.",
       query: SEARCH_QUERY,
       result: FOUND,
-      handle: ({ params, query }) => search.search(tenantOf(params), parseSearch(query)),
+      handle: ({ params, query, holder }) => search.search(tenantOf(params), parseSearch(query), holder),
     },
     {
       ...common,

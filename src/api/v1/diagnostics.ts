@@ -80,7 +80,12 @@ export function diagnosticRoutes(parts: {
       body: TRACE,
       summary: 'Start a time-limited trace of a client, topic or address on all nodes.',
       result: TRACE_STARTED,
-      handle: ({ params, body }) => traces.begin(tenantOf(params), ...traceOf(body)),
+      handle: async ({ params, body, holder, grant }) => {
+        const [filter, seconds] = traceOf(body)
+        const started = await traces.begin(tenantOf(params), filter, seconds, !holder.isOperator)
+        await traces.endWith(grant, tenantOf(params), started.id, seconds)
+        return started
+      },
     },
     {
       method: 'GET',

@@ -96,8 +96,16 @@ export function publishRoutes(
         },
       },
       stream: (request, sink) => {
-        const { filter, retained } = request.query
-        return live.open(tenantOf(request), { filters: [filter ?? []].flat(), retained: isTrue(retained) }, sink)
+        const {
+          query: { filter, retained },
+          holder,
+          checkpoint,
+        } = request
+        return live.open(
+          tenantOf(request),
+          { filters: [filter ?? []].flat(), retained: isTrue(retained), holder, checkpoint },
+          sink,
+        )
       },
     },
   ]

@@ -1,12 +1,14 @@
 import { quote, showMessage } from '../../admin/messages/dto.ts'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { type Holder, tenantHolder } from '../../base/fair-pool.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
 import { isShared, isValidTopicFilter, topicMatches } from '../../base/topic.ts'
 import { InternalSubscriber, type LocalTable } from '../../mqtt/index.ts'
 import type { Retain, RetainPage } from '../../retain/index.ts'
 import type { EventSink } from '../index.ts'
+import { HttpError } from '../problems.ts'
 
 /** Maximum number of topic filters in one HTTP subscription. */
 const FILTERS_MAX = 64
@@ -15,6 +17,8 @@ const FILTERS_MAX = 64
  * about 5 % of a core. A consumer that needs every message should use MQTT.
  */
 const PER_SECOND_MAX = 5_000
+/** The same limit for all subscriptions of a tenant together. */
+const HOLDER_PER_SECOND_MAX = 4 * PER_SECOND_MAX
 const COST_UNIT_BYTES = 4096
 /** Page size for retained messages. The next page is read only after the client has consumed this one. */
 const PAGE = { messagesMax: 256, bytesMax: 256 * 1024 }
@@ -42,6 +46,10 @@ export interface LiveRequest {
   filters: readonly string[]
   /** Whether a new HTTP subscription first receives the retained messages that match its filters. */
   retained: boolean
+  /** Default: the tenant. */
+  holder?: Holder
+  /** Awaited before each page of retained messages. */
+  checkpoint?: () => Promise<void>
 }
 
 /**
@@ -51,13 +59,19 @@ export interface LiveRequest {
  */
 export class LiveMessages {
   readonly #parts: LiveParts
+  /** By holder: the allowance that its subscriptions share, and their number. */
+  readonly #holders = new Map<string, { allowance: Allowance; readers: number }>()
 
   constructor(parts: LiveParts) {
     this.#parts = parts
   }
 
   /** Resolves once the subscriptions are active on all nodes, with a function that unsubscribes. */
-  async open(tenant: TenantId, { filters, retained }: LiveRequest, sink: EventSink): Promise<() => void> {
+  async open(
+    tenant: TenantId,
+    { filters, retained, holder = tenantHolder(tenant), checkpoint }: LiveRequest,
+    sink: EventSink,
+  ): Promise<() => void> {
     const distinct = [...new Set(filters)]
     checkFilters(distinct)
     const { table, clock, elsewhere } = this.#parts
@@ -66,8 +80,12 @@ export class LiveMessages {
       const others = names.length === 0 ? 'a node with the role "mqtt"' : names.slice(0, 5).join(' or ')
       throw new BrokerError('UNAVAILABLE', `Cannot stream messages: this node serves no MQTT clients; use ${others}`)
     }
-    const reader = new Reader(clock, sink, retained)
+    const shared = this.#holders.get(holder.key) ?? { allowance: new Allowance(HOLDER_PER_SECOND_MAX), readers: 0 }
+    this.#holders.set(holder.key, shared)
+    shared.readers++
+    const reader = new Reader(clock, sink, retained, shared.allowance)
     const unsubscribe = () => {
+      if (--shared.readers === 0) this.#holders.delete(holder.key)
       reader.gone = true
       for (const filter of distinct) table.unsubscribe(tenant, filter, reader.watcher)
     }
@@ -77,16 +95,22 @@ export class LiveMessages {
       unsubscribe()
       throw error
     }
-    if (retained) void this.#sendRetained(tenant, distinct, reader, sink)
+    if (retained) void this.#sendRetained(tenant, distinct, reader, sink, checkpoint)
     return unsubscribe
   }
 
-  async #sendRetained(tenant: TenantId, filters: readonly string[], reader: Reader, sink: EventSink): Promise<void> {
+  async #sendRetained(
+    tenant: TenantId,
+    filters: readonly string[],
+    reader: Reader,
+    sink: EventSink,
+    checkpoint: LiveRequest['checkpoint'],
+  ): Promise<void> {
     let count = 0
     try {
       for (const [index, filter] of filters.entries()) {
         const earlier = filters.slice(0, index)
-        for await (const message of this.#retainedOf(tenant, filter, sink)) {
+        for await (const message of this.#retainedOf(tenant, filter, sink, checkpoint)) {
           if (reader.gone) return
           if (earlier.some((other) => topicMatches(other, message.topic))) continue
           if (reader.sendRetainedMessage(message)) count++
@@ -94,6 +118,7 @@ export class LiveMessages {
       }
       sink.send('retained-end', { count })
     } catch (error) {
+      if (error instanceof HttpError) return sink.end()
       if (!(error instanceof BrokerError)) throw error
       sink.send('retained-end', { count, error: error.message, code: error.code })
     } finally {
@@ -101,14 +126,39 @@ export class LiveMessages {
     }
   }
 
-  async *#retainedOf(tenant: TenantId, filter: string, sink: EventSink): AsyncGenerator<Message> {
+  async *#retainedOf(
+    tenant: TenantId,
+    filter: string,
+    sink: EventSink,
+    checkpoint: LiveRequest['checkpoint'],
+  ): AsyncGenerator<Message> {
     let after: Uint8Array | null = null
     do {
       await sink.waitForDrain()
+      await checkpoint?.()
       const page: RetainPage = await this.#parts.retain.match(tenant, filter, { after, ...PAGE })
       yield* page.messages
       after = page.next
     } while (after !== null)
+  }
+}
+
+/** The messages that may still be sent in the current second. */
+class Allowance {
+  left = 0
+  endsMs = 0
+  readonly #perSecond: number
+
+  constructor(perSecond: number) {
+    this.#perSecond = perSecond
+  }
+
+  isSpent(nowMs: number): boolean {
+    if (nowMs >= this.endsMs) {
+      this.endsMs = nowMs + 1000
+      this.left = this.#perSecond
+    }
+    return this.left <= 0
   }
 }
 
@@ -126,11 +176,12 @@ class Reader {
   live: Map<string, number> | null
   readonly #clock: Clock
   readonly #sink: EventSink
-  #secondEndsMs = 0
-  #allowance = 0
+  readonly #own = new Allowance(PER_SECOND_MAX)
+  readonly #shared: Allowance
   #dropped = 0
 
-  constructor(clock: Clock, sink: EventSink, retained: boolean) {
+  constructor(clock: Clock, sink: EventSink, retained: boolean, shared: Allowance) {
+    this.#shared = shared
     this.#clock = clock
     this.#sink = sink
     this.live = retained ? new Map() : null
@@ -148,15 +199,13 @@ class Reader {
   #onMessage(message: Message): void {
     if (this.live !== null && this.live.size < LIVE_TOPICS_MAX) this.live.set(message.topic, message.timestamp)
     const nowMs = this.#clock.monotonic()
-    if (nowMs >= this.#secondEndsMs) {
-      this.#secondEndsMs = nowMs + 1000
-      this.#allowance = PER_SECOND_MAX
-    }
-    if (this.#allowance <= 0) {
-      if (this.#dropped++ === 0) this.#clock.after(this.#secondEndsMs - nowMs, () => void this.#reportDropped())
+    if (this.#own.isSpent(nowMs) || this.#shared.isSpent(nowMs)) {
+      if (this.#dropped++ === 0) this.#clock.after(this.#own.endsMs - nowMs, () => void this.#reportDropped())
       return
     }
-    this.#allowance -= Math.max(1, message.payload.length / COST_UNIT_BYTES)
+    const cost = Math.max(1, message.payload.length / COST_UNIT_BYTES)
+    this.#own.left -= cost
+    this.#shared.left -= cost
     this.#sink.send('message', showMessage(message, this.#clock, true))
   }
 

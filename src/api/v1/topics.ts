@@ -116,7 +116,8 @@ export function topicRoutes({ tree, samples, groups, clock }: TopicRouteParts): 
       query: { filter: { type: 'string', description: 'Topic filter.' } },
       needs: ['filter'],
       result: { sample: SAMPLE },
-      stream: (request, sink) => streamSamples(samples.open(tenantOf(request), filterOf(request)), sink, clock),
+      stream: (request, sink) =>
+        streamSamples(samples.open(tenantOf(request), filterOf(request), !request.holder.isOperator), sink, clock),
     },
     {
       method: 'GET',

@@ -16,6 +16,7 @@ import type { ImportOptions, UserAdmin } from '../../admin/users/user-admin.ts'
 import type { UserInput } from '../../admin/users/user-input.ts'
 import type { Role } from '../../auth/builtin/records.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { FairPool } from '../../base/fair-pool.ts'
 import { RECORD_LIMITS, type RecordReader } from '../../kv/records/index.ts'
 import type { ApiRequest, ApiRoute } from '../routes.ts'
 import { list, object } from './session-schemas.ts'
@@ -30,6 +31,8 @@ export interface UserServices {
 
 const TENANT = '/tenants/:tenant'
 const UPLOAD_BYTES_MAX = 4 * 1024 * 1024
+/** Maximum total size of the files being imported. A parsed file of short names takes about 30 times its size. */
+const IMPORTS_BYTES_MAX = 3 * UPLOAD_BYTES_MAX
 const FORMAT = { type: 'string', enum: USER_FORMATS }
 const IMPORT_QUERY = {
   onConflict: {
@@ -72,7 +75,7 @@ function accountRoutes({ records, users, roles }: UserServices): ApiRoute[] {
       summary: 'Create a user.',
       body: schemas.NEW_USER,
       result: schemas.CREATED_USER,
-      handle: ({ params, body }) => users.create(params.tenant!, body as UserInput),
+      handle: ({ params, body, checkpoint }) => users.create(params.tenant!, body as UserInput, checkpoint),
     },
     {
       ...read,
@@ -88,7 +91,8 @@ function accountRoutes({ records, users, roles }: UserServices): ApiRoute[] {
       summary: 'Change the given fields of a user, and keep the others.',
       body: schemas.USER_CHANGE,
       result: schemas.USER,
-      handle: ({ params, body }) => users.update(params.tenant!, { ...(body as object), name: params.name! }),
+      handle: ({ params, body, checkpoint }) =>
+        users.update(params.tenant!, { ...(body as object), name: params.name! }, checkpoint),
     },
     {
       ...change,
@@ -129,6 +133,11 @@ function accountRoutes({ records, users, roles }: UserServices): ApiRoute[] {
  * of a user of the same name.
  */
 function bulkRoutes(users: UserAdmin): ApiRoute[] {
+  const imports = new FairPool({
+    capacity: IMPORTS_BYTES_MAX,
+    reserve: UPLOAD_BYTES_MAX,
+    refusal: 'Too many files of users are being imported on this node: retry later',
+  })
   const common = { role: 'admin', tag: 'users' } as const
   return [
     {
@@ -180,8 +189,19 @@ function bulkRoutes(users: UserAdmin): ApiRoute[] {
           onWarning: (warning: string) => void warnings.push(warning),
         }
         const file = (body as Buffer | null) ?? Buffer.alloc(0)
-        const inputs = await readUpload(file, params.tenant!, options, request.checkpoint)
-        return withWarnings(await users.import(params.tenant!, inputs, importOf(request)), warnings)
+        let evicted: BrokerError | null = null
+        const share = imports.take(request.holder, file.length || 1, (error) => {
+          evicted = error
+        })
+        const checkpoint = () => (evicted === null ? request.checkpoint() : Promise.reject(evicted))
+        try {
+          const inputs = await readUpload(file, params.tenant!, options, checkpoint)
+          // An import that has begun to write is not evicted, because it would be left half done.
+          share.pin()
+          return withWarnings(await users.import(params.tenant!, inputs, importOf(request)), warnings)
+        } finally {
+          share.release()
+        }
       },
     },
     {
@@ -293,6 +313,6 @@ function pageOf({ query: { prefix, after, limit } }: ApiRequest): NameQuery {
   return { prefix, after, limit: limit === undefined ? PAGE_DEFAULT : Number(limit) }
 }
 
-function importOf({ query }: ApiRequest): ImportOptions {
-  return { onConflict: query.onConflict === 'update' ? 'update' : 'skip', dryRun: query.dryRun === 'true' }
+function importOf({ query, checkpoint }: ApiRequest): ImportOptions {
+  return { onConflict: query.onConflict === 'update' ? 'update' : 'skip', dryRun: query.dryRun === 'true', checkpoint }
 }

@@ -1,6 +1,5 @@
 import type { Clock, Random } from '../../base/clock.ts'
-import { BrokerError } from '../../base/errors.ts'
-import { chooseOwnerToEvict } from '../../base/fair-eviction.ts'
+import { FairPool, remoteHolder, type Share } from '../../base/fair-pool.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { PublicationSource } from '../routing/publication.ts'
 import type { MessageTap } from '../routing/router.ts'
@@ -31,6 +30,7 @@ interface Lease<Value> {
   key: string
   value: Value
   untilMs: number
+  share: Share | null
 }
 
 /**
@@ -44,6 +44,12 @@ export class MessageSampler implements MessageTap {
   readonly #random: Random
   #trees: Lease<LiveTree>[] = []
   #samples: Lease<Reservoir>[] = []
+  readonly #pool = new FairPool({
+    capacity: SAMPLES_MAX,
+    reserve: SAMPLES_MAX / 4,
+    preemptible: true,
+    refusal: `Cannot sample messages: the limit of ${SAMPLES_MAX} concurrent sampling streams is reached, or the rest is reserved`,
+  })
 
   constructor(router: { tap: MessageTap | null }, clock: Clock, random: Random) {
     this.#router = router
@@ -65,7 +71,7 @@ export class MessageSampler implements MessageTap {
   tree(tenant: TenantId): LiveTree {
     return this.#renew(this.#trees, tenant, tenant, TREE_LEASE_MS, () => {
       if (this.#trees.length >= TREES_MAX) this.#trees.sort((a, b) => b.untilMs - a.untilMs).pop()
-      return new LiveTree(this.#clock.monotonic())
+      return { value: new LiveTree(this.#clock.monotonic()), share: null }
     })
   }
 
@@ -73,29 +79,28 @@ export class MessageSampler implements MessageTap {
    * Returns the sample of published messages that match `filter`, collected for the viewer `id`. Starts a new sample if
    * there is none. At the node's limit, a sample of the tenant that has the most is evicted first.
    */
-  sample(tenant: TenantId, id: string, filter: string): Reservoir {
+  sample(tenant: TenantId, id: string, filter: string, byTenantToken = false): Reservoir {
     return this.#renew(this.#samples, tenant, `${id}\0${filter}`, SAMPLE_LEASE_MS, () => {
-      if (this.#samples.length >= SAMPLES_MAX) this.#evictSampleFor(tenant)
-      return new Reservoir(filter, this.#random)
+      const share = this.#pool.take(remoteHolder(tenant, byTenantToken), 1, () => {
+        this.#samples.splice(
+          this.#samples.findIndex((lease) => lease.share === share),
+          1,
+        )
+      })
+      return { value: new Reservoir(filter, this.#random), share }
     })
   }
 
-  #evictSampleFor(tenant: TenantId): void {
-    const owners = this.#samples.map((lease) => lease.tenant)
-    const most = chooseOwnerToEvict(owners, tenant)
-    if (most === null) {
-      throw new BrokerError(
-        'OVERLOADED',
-        `Cannot sample messages: the limit of ${SAMPLES_MAX} concurrent sampling streams is reached`,
-      )
-    }
-    this.#samples.splice(owners.lastIndexOf(most), 1)
-  }
-
-  #renew<Value>(leases: Lease<Value>[], tenant: TenantId, key: string, leaseMs: number, create: () => Value): Value {
+  #renew<Value>(
+    leases: Lease<Value>[],
+    tenant: TenantId,
+    key: string,
+    leaseMs: number,
+    create: () => Pick<Lease<Value>, 'value' | 'share'>,
+  ): Value {
     let lease = leases.find((each) => each.tenant === tenant && each.key === key)
     if (lease === undefined) {
-      lease = { tenant, key, value: create(), untilMs: 0 }
+      lease = { tenant, key, untilMs: 0, ...create() }
       leases.push(lease)
     }
     lease.untilMs = this.#clock.monotonic() + leaseMs
@@ -110,6 +115,7 @@ export class MessageSampler implements MessageTap {
     this.#clock.after(TICK_MS, () => {
       const nowMs = this.#clock.monotonic()
       this.#trees = this.#trees.filter(({ untilMs }) => untilMs > nowMs)
+      for (const { untilMs, share } of this.#samples) if (untilMs <= nowMs) share?.release()
       this.#samples = this.#samples.filter(({ untilMs }) => untilMs > nowMs)
       for (const { value } of this.#trees) value.tick(nowMs)
       if (this.#trees.length + this.#samples.length > 0) this.#scheduleTick()

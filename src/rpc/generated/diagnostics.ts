@@ -83,6 +83,8 @@ export interface TraceEventField {
 export interface BeginTraceRequest {
   tenant: string
   info: TraceDefinition
+  /** True if the caller's token is restricted to the tenant, so that it may not use the operators' reserve. */
+  byTenantToken: boolean
 }
 
 export interface BeginTraceResponse {

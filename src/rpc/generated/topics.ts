@@ -69,6 +69,8 @@ export interface ReadSampleRequest {
   id: string
   /** A topic filter. */
   filter: string
+  /** True if the caller's token is restricted to the tenant, so that it may not use the operators' reserve. */
+  byTenantToken: boolean
 }
 
 export interface ReadSampleResponse {

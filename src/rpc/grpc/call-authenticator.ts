@@ -47,7 +47,7 @@ export class CallAuthenticator {
   /** The identity of a caller who sends no token, or null if a token is required. */
   #withoutToken: ApiCaller | null = null
   /**
-   * One callback per open gRPC stream that uses an API token from the configuration. Each rechecks its stream's
+   * One callback per open gRPC call that uses an API token from the configuration. Each rechecks its call's
    * authorization when those tokens are replaced.
    */
   readonly #rechecks = new Set<() => void>()
@@ -100,6 +100,15 @@ export class CallAuthenticator {
     }
     this.#rechecks.add(recheck)
     return () => this.#rechecks.delete(recheck)
+  }
+
+  /** Whether `authorization` still identifies the operator that it identified when the call began. */
+  stillIdentifies(authorization: string | undefined, caller: ApiCaller): boolean {
+    const given = bearerTokenOf(authorization)
+    const stored = storedTokenOf(authorization)
+    const configured = given === null ? null : this.#tokens.find(given)
+    const current = configured ?? (stored === null ? this.#withoutToken : this.storedTokens?.find(stored))
+    return current?.name === caller.name && current.role === caller.role && current.tenant === caller.tenant
   }
 
   #findStored(secret: string): ApiCaller | null {

@@ -1,10 +1,11 @@
 import { once } from 'node:events'
-import type { Http2Server, IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2'
+import type { Http2Server, Http2Session, IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2'
 import { Server, type ServerUnaryCall, type ServerWritableStream, type sendUnaryData, status } from '@grpc/grpc-js'
 import { type ApiCaller, checkRole } from '../../base/api-access.ts'
 import type { AuditSink } from '../../base/audit.ts'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError, ERRORS } from '../../base/errors.ts'
+import { FairPool, holderOf } from '../../base/fair-pool.ts'
 import { type Invocation, invokeStream, invokeUnary } from '../services/invoke.ts'
 import type { Handler, Method } from '../services/method.ts'
 import { describeCall, isAudited, type OperatorCall } from './call-audit.ts'
@@ -27,6 +28,8 @@ export interface GatewayOptions {
  * use up the capacity that nodes need.
  */
 const CALLS_MAX = { nodes: 1_024, operators: 128 }
+/** Maximum connections with tenants' tokens. The rest of the port's connections stay free for nodes and operators. */
+const TENANT_CONNECTIONS_MAX = 512
 /**
  * The default deadline of a unary gRPC call whose caller sets none. If the method defines a longer deadline, that one
  * applies.
@@ -37,7 +40,7 @@ const DEADLINE_MS = 30_000
  * that the peer sent in this header is overwritten.
  */
 const CALLER = 'flockmq-caller'
-/** The HTTP/2 error code that ends a response stream whose token was revoked. The caller sees CANCELLED. */
+/** The HTTP/2 error code that ends a call that was evicted, or whose token was revoked. The caller sees CANCELLED. */
 const CANCEL = 0x8
 const STOPPING = 'the node is stopping'
 
@@ -54,7 +57,20 @@ export class ServiceGateway implements StreamRouter {
   readonly #server: Server
   readonly #http2: Http2Server
   readonly #methods = new Map<string, Method>()
-  readonly #calls = { nodes: 0, operators: 0 }
+  #nodeCalls = 0
+  readonly #operatorCalls = new FairPool({
+    capacity: CALLS_MAX.operators,
+    reserve: CALLS_MAX.operators / 4,
+    refusal: `more than ${CALLS_MAX.operators} calls are in flight, or the rest is reserved: retry later`,
+  })
+  readonly #tenantConnections = new FairPool({
+    capacity: TENANT_CONNECTIONS_MAX,
+    reserve: 0,
+    preemptible: true,
+    refusal: `tenants already have ${TENANT_CONNECTIONS_MAX} connections to this node: reuse or close some`,
+  })
+  /** The connections that are charged to a tenant. */
+  readonly #charged = new WeakSet<Http2Session>()
   /** The response streams that are open, which are ended when the node stops. */
   readonly #streams = new Set<AbortController>()
   #state: 'starting' | 'serving' | 'stopping' = 'starting'
@@ -104,7 +120,7 @@ export class ServiceGateway implements StreamRouter {
   }
 
   get isIdle(): boolean {
-    return this.#calls.nodes + this.#calls.operators === 0
+    return this.#nodeCalls + this.#operatorCalls.used === 0
   }
 
   close(): void {
@@ -118,8 +134,11 @@ export class ServiceGateway implements StreamRouter {
 
   handle(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): boolean {
     let caller: ApiCaller | null | undefined
+    let mayStay = false
     try {
       caller = this.#options.callers.identify(stream.session!, headers)
+      if (caller?.tenant) this.#chargeConnection(stream.session!, caller)
+      mayStay = true
       this.#admit(stream, headers, caller)
     } catch (error) {
       const method = this.#methods.get(headers[':path']!)
@@ -129,7 +148,13 @@ export class ServiceGateway implements StreamRouter {
       }
       refuse(stream, error)
     }
-    return caller !== undefined
+    return mayStay
+  }
+
+  #chargeConnection(session: Http2Session, caller: ApiCaller): void {
+    if (this.#charged.has(session)) return
+    session.once('close', this.#tenantConnections.take(holderOf(caller), 1, () => session.destroy()).release)
+    this.#charged.add(session)
   }
 
   /** Passes an authenticated call to grpc-js, or throws if it must be refused. */
@@ -141,18 +166,32 @@ export class ServiceGateway implements StreamRouter {
       if (this.#state === 'starting') throw new Refusal(status.UNAVAILABLE, 'the node is starting')
       throw new Refusal(status.UNIMPLEMENTED, `${path.slice(1)} is not served here: check the node's roles and version`)
     }
-    if (caller !== null) checkAccess(caller, method)
-    const group = caller === null ? 'nodes' : 'operators'
-    if (this.#calls[group] >= CALLS_MAX[group]) {
-      throw new Refusal(status.RESOURCE_EXHAUSTED, `more than ${CALLS_MAX[group]} calls are in flight: retry later`)
-    }
-    this.#calls[group]++
-    stream.once('close', () => this.#calls[group]--)
-    const cancel = method.kind === 'unary' ? null : this.#options.callers.watch(headers, () => stream.close(CANCEL))
-    if (cancel !== null) stream.once('close', cancel)
+    if (caller === null) this.#admitNode(stream)
+    else this.#admitOperator(stream, headers, caller, method)
     if (method.kind === 'unary') headers['grpc-timeout'] ??= `${Math.max(DEADLINE_MS, method.deadlineMs)}m`
     headers[CALLER] = Buffer.from(JSON.stringify(caller)).toString('hex')
     this.#http2.emit('stream', stream, headers)
+  }
+
+  #admitNode(stream: ServerHttp2Stream): void {
+    if (this.#nodeCalls >= CALLS_MAX.nodes) {
+      throw new Refusal(status.RESOURCE_EXHAUSTED, `more than ${CALLS_MAX.nodes} calls are in flight: retry later`)
+    }
+    this.#nodeCalls++
+    stream.once('close', () => this.#nodeCalls--)
+  }
+
+  #admitOperator(stream: ServerHttp2Stream, headers: IncomingHttpHeaders, caller: ApiCaller, method: Method): void {
+    checkAccess(caller, method)
+    const cancel = () => stream.close(CANCEL)
+    const share = this.#operatorCalls.take(holderOf(caller), 1, cancel)
+    const unwatch = this.#options.callers.watch(headers, cancel)
+    stream.once('close', () => {
+      share.release()
+      unwatch?.()
+    })
+    // A unary call is not evicted once its request has arrived, because its outcome would be unknown.
+    if (method.kind === 'unary') stream.once('end', share.pin)
   }
 
   async #unary(method: Method, handler: Handler, call: IncomingCall): Promise<Buffer> {
@@ -207,6 +246,10 @@ export class ServiceGateway implements StreamRouter {
     const codec = (await import('./message-codec.ts')).codecOf(method)
     const request = codec.decodeRequest(call.request)
     const caller = callerOf(call)
+    const authorization = call.metadata.get('authorization')[0]?.toString()
+    if (caller !== null && !this.#options.callers.stillIdentifies(authorization, caller)) {
+      throw new BrokerError('NOT_AUTHORIZED', 'Invalid token: it was deleted, changed or expired during the call')
+    }
     const deadlineMs = Math.max(1, Number(call.getDeadline()) - Date.now())
     const { clock } = this.#options
     const invocation: Invocation = { method, handler, request, caller, deadlineMs, signal: aborter.signal, clock }

@@ -67,6 +67,18 @@ test('entries wait for a quorum, and refused calls cannot displace those of oper
   expect(clock.pending).toBe(0)
 })
 
+test("one tenant's pending entries leave room for those of another tenant", async () => {
+  const { records, clock, writer, record, operations } = setUp()
+  const append = vi.spyOn(records, 'append').mockRejectedValue(new Error('no quorum'))
+  for (let i = 0; i < AUDIT_LIMITS.pendingMax; i++) record('flood', { caller: ACME, tenant: 'acme' })
+  record('change', { caller: { ...ACME, tenant: 'other' as typeof ACME.tenant }, tenant: 'other' })
+  await writer.flushed(1_000)
+  append.mockRestore()
+  clock.advance(1_000)
+  expect(await operations('other')).toEqual(['change'])
+  expect(await operations()).toContain('change')
+})
+
 test('failed authentications are rate limited, and later pages of a download are recorded once a minute', async () => {
   const { clock, record, operations } = setUp()
   for (let i = 0; i < 100; i++) record('guess', { caller: null, ...REFUSED })

@@ -311,6 +311,17 @@ test('a stream gets each message once until it closes, and above its rate limit 
   expect(reader.told.at(-1)).toMatch(/^dropped/)
 })
 
+test("a tenant's streams share one rate limit", async () => {
+  const node = await new TestNode().start()
+  const readers: Reader[] = []
+  for (let i = 0; i < 10; i++) readers.push(await node.watch({ filter: 'a' }))
+  const publisher = await node.harness.connect()
+  publisher.send(...Array.from({ length: 3000 }, () => publisher.publishOf('a', 'x')))
+  await node.harness.settle(50)
+  await node.harness.run(1000)
+  for (const { told } of readers) expect([told.length, told.at(-1)]).toEqual([2001, 'dropped 1000'])
+})
+
 test('a slow stream gets the dropped count once its buffer has drained', async () => {
   const node = await new TestNode().start()
   const { harness } = node

@@ -121,6 +121,17 @@ describe('a search of endless stored sessions', () => {
     expect(pages).toHaveLength(8)
   })
 
+  test('keeps scans for the operator when tenants use all of theirs', async () => {
+    const { world, search } = setUp()
+    const scans = ['a', 'b', 'c', 'd', 'e'].flatMap((tenant) =>
+      [1, 2, 3, 4].map((limit) => search.search(tenant as TenantId, { ...ranking, limit })),
+    )
+    const outcomes = Promise.allSettled([...scans, search.search(acme, ranking, { key: 'ops', isOperator: true })])
+    await world.run(10_000)
+    const admitted = (await outcomes).map(({ status }) => (status === 'fulfilled' ? 'y' : '-')).join('')
+    expect(admitted).toBe('yyyyyy--y---y-------y')
+  })
+
   test('returns a cursor if nothing matched, and limits the scans of one tenant', async () => {
     const { world, search } = setUp()
     const find = (tenant: string, text: string) =>

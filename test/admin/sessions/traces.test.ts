@@ -195,6 +195,37 @@ describe('cluster-wide traces', () => {
     await expect(traces.end(acme, first.id)).rejects.toMatchObject({ code: 'NOT_FOUND' })
   })
 
+  test("tenants' tokens leave four traces for operators", async () => {
+    const { traces } = world('n1', 'n2').nodes[0]!
+    const begin = (byTenantToken: boolean) => traces.begin(acme, { ...noFilter, client: 'a' }, 60, byTenantToken)
+    for (let i = 0; i < 12; i++) await begin(true)
+    await expect(begin(true)).rejects.toMatchObject({ code: 'OVERLOADED' })
+    for (let i = 0; i < 4; i++) expect((await begin(false)).silent).toEqual([])
+    expect((await traces.list(acme)).traces).toHaveLength(16)
+  })
+
+  test('a trace ends on all nodes with its token, and deleted traces are not watched', async () => {
+    const { sim, nodes } = world('n1', 'n2')
+    const { traces } = nodes[0]!
+    const watches = new Set<() => void>()
+    const watch = (onRevoked: () => void) => {
+      watches.add(onRevoked)
+      return () => void watches.delete(onRevoked)
+    }
+    const begin = async () => {
+      const { id } = await traces.begin(acme, { ...noFilter, client: 'a' }, 60)
+      await traces.endWith({ isValid: () => true, watch }, acme, id, 60)
+      return id
+    }
+    await begin()
+    for (let i = 0; i < 40; i++) await nodes[1]!.traces.end(acme, await begin())
+    expect(watches.size).toBeLessThanOrEqual(17)
+    expect((await nodes[1]!.traces.list(acme)).traces).toHaveLength(1)
+    for (const onRevoked of watches) onRevoked()
+    await sim.run(1)
+    expect([(await nodes[1]!.traces.list(acme)).traces, watches.size]).toEqual([[], 0])
+  })
+
   test('the number of traces is limited, and invalid cursors are rejected', async () => {
     const { nodes } = world('n1')
     const { traces } = nodes[0]!

@@ -1,5 +1,6 @@
 /** Manages users, roles and tokens on a running node. Every JSON response is checked against the OpenAPI document. */
 import { once } from 'node:events'
+import { request } from 'node:http'
 import { connect } from 'node:http2'
 import { Ajv2020 } from 'ajv/dist/2020.js'
 import { connectAsync } from 'mqtt'
@@ -119,6 +120,43 @@ test("a tenant's stored token is confined to it, and deleting it ends its stream
   await call('DELETE /tenants/acme/tokens/boss', undefined, token)
   await expect(stream.text()).rejects.toThrow('terminated')
   expect((await call('GET /whoami', undefined, token)).status).toBe(401)
+})
+
+async function tokenOf(tenant: string, fields: object = {}): Promise<string> {
+  return (await call(`POST /tenants/${tenant}/tokens`, { name: 'short', role: 'admin', ...fields })).json
+    .token as string
+}
+
+test('a token that expires ends its stalled upload and its trace', async () => {
+  const token = await tokenOf('brief', { expiresSeconds: 4 })
+  const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json', 'content-length': 100 }
+  const upload = request(`${broker.api}/api/v1/tenants/brief/users`, { method: 'POST', headers }).on('error', () => {})
+  onTestFinished(() => void upload.destroy())
+  const responded = once(upload, 'response')
+  upload.flushHeaders()
+  expect((await call('POST /tenants/brief/traces', { client: 'a' }, token)).status).toBe(200)
+  expect((await responded)[0].statusCode).toBe(401)
+  await vi.waitFor(async () => expect((await call('GET /tenants/brief/traces')).json.traces).toEqual([]), 20_000)
+})
+
+test('an import stops when its token is deleted', async () => {
+  const token = await tokenOf('halted')
+  const file = `name\n${Array.from({ length: 100_000 }, (_, index) => `u${index}`).join('\n')}`
+  const importing = call('POST /tenants/halted/user-import', file, token)
+  const total = async () => (await call('GET /tenants/halted/users?limit=1')).json.total as number
+  await vi.waitUntil(total, { timeout: 60_000 })
+  await call('DELETE /tenants/halted/tokens/short')
+  expect((await importing).status).toBe(401)
+  expect(await total()).toBeLessThan(100_000)
+})
+
+test('the access tester refuses patterns that would expand without bound', async () => {
+  const rules = [{ effect: 'allow', action: 'both', topics: Array(100).fill(`${'%c/'.repeat(100)}a`) }]
+  await call('PUT /tenants/wide/roles/r', { rules })
+  await call('POST /tenants/wide/users', { name: 'u', password: 'secret', roles: ['r'] })
+  const ask = (clientId: string) => call(`GET /tenants/wide/users/u/access?action=publish&topic=a&clientId=${clientId}`)
+  expect((await ask('c')).json).toMatchObject({ allowed: false })
+  expect((await ask('c'.repeat(1_024))).json.detail).toContain('have 10000 placeholders')
 })
 
 test('gRPC accepts a stored token with its role', async () => {

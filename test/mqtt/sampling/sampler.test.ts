@@ -62,6 +62,15 @@ test('a tenant at the limit of samples is refused, and another tenant is not', (
   expect(sampler.sample(OTHER, 'first', '#').take().matched).toBe(0)
 })
 
+test("tenants' tokens leave eight samples for operators, and an expired sample frees its place", () => {
+  const { clock, sampler } = setup()
+  for (let i = 0; i < 24; i++) sampler.sample(TENANT, String(i), '#', true)
+  expect(() => sampler.sample(TENANT, 'more', '#', true)).toThrow('reserved')
+  expect(sampler.sample(TENANT, 'operator', '#').take().matched).toBe(0)
+  for (let second = 0; second < 6; second++) clock.advance(1_000)
+  expect(sampler.sample(TENANT, 'more', '#', true).take().matched).toBe(0)
+})
+
 test('the tree sums subtrees, truncates payloads between characters, and forgets idle topics', () => {
   const { clock, sampler, publish } = setup()
   const tree = sampler.tree(TENANT)

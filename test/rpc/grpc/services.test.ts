@@ -1,9 +1,9 @@
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
-import type { Http2Session } from 'node:http2'
+import { connect, type Http2Session } from 'node:http2'
 import { type AddressInfo, createServer } from 'node:net'
 import { Client, credentials, Metadata, type StatusObject, status } from '@grpc/grpc-js'
-import { afterEach, describe, expect, onTestFinished, test } from 'vitest'
+import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { validateTenant } from '../../../src/auth/identity.ts'
 import type { ApiToken } from '../../../src/base/api-access.ts'
 import { systemClock, systemRandom } from '../../../src/base/clock.ts'
@@ -457,6 +457,41 @@ describe('calls by operators', () => {
     expect(status[(await rawCall(rpc.port, '/grpc.health.v1.Health/Check', Buffer.from([0x0a, 0xff]))).code]).toBe(
       'INVALID_ARGUMENT',
     )
+  })
+
+  test("a tenant's stalled calls leave room for others, and end with its token", async () => {
+    const tokenOf = (name: string): ApiToken => ({ name, token: name, role: 'publish', tenant: name as TenantId })
+    const [acme, other] = [tokenOf('acme'), tokenOf('other')]
+    const b = await start('b', { match: async () => matched('b') }, { tokens: [acme, other] })
+    let closed = 0
+    for (let i = 0; i < 2; i++) {
+      const session = connect(`http://127.0.0.1:${b.rpc.port}`).on('error', () => {})
+      onTestFinished(() => session.destroy())
+      for (let j = 0; j < 64; j++) {
+        const headers = { ':method': 'POST', ':path': MATCH, 'content-type': 'application/grpc', ...bearer('acme') }
+        const stream = session.request({ ...headers, 'grpc-timeout': '1H' }).on('error', () => {})
+        stream
+          .on('response', () => stream.close())
+          .on('close', () => closed++)
+          .resume()
+      }
+    }
+    await until(() => closed === 128 - 48, 'the calls above its share are refused', 30_000)
+    for (const token of ['other', 'secret']) {
+      expect((await rawCall(b.rpc.port, MATCH, { tenant: 'other' }, bearer(token))).code).toBe(status.OK)
+    }
+    b.rpc.setTokens([other])
+    await until(() => closed === 128, 'the stalled calls end', 30_000)
+  })
+
+  test('a stored token is checked again when the request has arrived', async () => {
+    const match = vi.fn(async () => matched('b'))
+    const b = await start('b', { match })
+    const caller = { name: 'acme', role: 'publish', tenant: 'acme' as TenantId } as const
+    b.rpc.useStoredTokens({ find: vi.fn().mockReturnValueOnce(caller).mockReturnValue(null), watch: () => () => {} })
+    const { details } = await rawCall(b.rpc.port, MATCH, { tenant: 'acme' }, bearer('fmq_secret'))
+    expect(details).toContain('during the call')
+    expect(match).not.toHaveBeenCalled()
   })
 
   test('concurrent calls are limited, and nodes are still served', async () => {
