@@ -9,6 +9,7 @@ import { warnAboutFileMounts } from './file-mount.ts'
 import type { Guests } from './file-options.ts'
 import { FilePermissions, type FileSubject } from './file-permissions.ts'
 import { FileRuleSet } from './file-rules.ts'
+import { fileWarnings } from './file-warnings.ts'
 import { FileWatch, fingerprint } from './file-watch.ts'
 import type { HashPool } from './hash-pool.ts'
 import { type CertificateMapping, NO_CERTIFICATE_MAPPING, readClaim, refused, userNameReader } from './identity.ts'
@@ -246,6 +247,7 @@ export class FileAuth implements AuthPlugin, MetricSource {
       )
     }
     this.#hasInlineRules = users.acl !== null
+    this.#warn(path, fileWarnings(users))
     if (aclPath === null) return new FileRuleSet(users, guests)
     if (users.acl !== null) {
       throw new BrokerError(
@@ -253,7 +255,14 @@ export class FileAuth implements AuthPlugin, MetricSource {
         `Cannot use both "${aclPath}" and the section "acl:" of "${path}": keep the ACL in only one of them`,
       )
     }
-    return new FileRuleSet({ ...users, acl: parseAclFile(await readText(aclPath), aclPath, readName) }, guests)
+    const acl = parseAclFile(await readText(aclPath), aclPath, readName)
+    this.#warn(aclPath, fileWarnings(acl))
+    return new FileRuleSet({ ...users, acl }, guests)
+  }
+
+  #warn(path: string, warnings: string[]): void {
+    if (warnings.length > 0)
+      this.#options.logger.warn({ path, warnings }, 'A users or ACL file has probable typing errors')
   }
 
   async #fingerprint(): Promise<string> {

@@ -1,4 +1,5 @@
 import { BrokerError } from '../base/errors.ts'
+import { findStray, findStrayInPattern, strayWarnings } from '../base/stray-characters.ts'
 import { isValidTopicFilter } from '../base/topic.ts'
 import { type AclEntry, type AclMode, ClientAcl } from './acl.ts'
 import type { AclSubject } from './acl-template.ts'
@@ -16,7 +17,7 @@ const MODE: AclMode = { allowByDefault: false, subscriptions: 'any', denyMatches
 /** True if the first line that is not a comment starts with a keyword of mosquitto's `acl_file`. */
 export function isMosquittoAcl(text: string): boolean {
   const first = /^[ \t]*([^#\s].*)$/m.exec(text)?.[1] ?? ''
-  return /^(user|topic|pattern)([ \t]+[^\s:]|\s*$)/.test(first)
+  return /^(user|topic|pattern)(\s+[^\s:]|\s*$)/.test(first)
 }
 
 /**
@@ -36,9 +37,12 @@ export class MosquittoAcl {
   constructor(text: string, file: string, readName: UserNameReader = splitUserName) {
     let section = sectionKey(readName(''))
     for (const [index, raw] of text.split('\n').entries()) {
-      const fail = (problem: string) =>
-        new BrokerError('CONFIG_INVALID', `Cannot read "${file}", line ${index + 1}: ${problem}`)
       const line = trimBlanks(raw)
+      const fail = (problem: string) => {
+        const stray = findStray(line)
+        const cause = stray === null ? '' : `; the line ${stray}`
+        return new BrokerError('CONFIG_INVALID', `Cannot read "${file}", line ${index + 1}: ${problem}${cause}`)
+      }
       if (line === '' || line.startsWith('#')) continue
       if (line.includes('\uFFFD')) throw fail('the text is not valid UTF-8; save the file as UTF-8')
       const [keyword, rest] = splitWord(line)
@@ -51,6 +55,14 @@ export class MosquittoAcl {
         if (!this.#sections.has(section)) this.#sections.set(section, [])
         this.#sections.get(section)!.push(parseRule(rest, fail))
       } else throw fail('expected "user", "topic" or "pattern", followed by a space, in a mosquitto ACL file')
+    }
+  }
+
+  /** Yields a warning for each user name and topic that has a stray character. */
+  *warnings(): Generator<string> {
+    for (const key of this.#sections.keys()) yield* strayWarnings('user name', key.slice(key.indexOf('\0') + 1))
+    for (const rules of [...this.#sections.values(), this.#patterns]) {
+      for (const { topic } of rules) yield* strayWarnings('topic', topic, findStrayInPattern)
     }
   }
 

@@ -3,9 +3,11 @@
 import { readBounded } from '../base/io/bounded-read.ts'
 import { decodeText, describeFileError, readTextFileSync } from '../base/io/text-file.ts'
 import { isMapping } from '../base/mapping.ts'
+import { strayWarnings } from '../base/stray-characters.ts'
 import { type ConfigFile, parseConfigText } from '../config/config-file.ts'
 import { type Environment, expandReferences, UnresolvedReference } from '../config/references.ts'
 import { CommandError, EXIT } from './exit.ts'
+import { printFailure } from './report-error.ts'
 
 /** Maximum size of a connector definition. It equals the HTTP API's limit for a request body. */
 const BYTES_MAX = 64 * 1024
@@ -21,7 +23,16 @@ export async function readDefinition(file: string, name: string): Promise<Mappin
   } catch (error) {
     throw new CommandError(EXIT.usage, `Cannot read the definition from ${source}: ${describeFileError(error)}`)
   }
-  return parseDefinition(text, source, name, process.env)
+  const definition = parseDefinition(text, source, name, process.env)
+  for (const warning of nameWarnings(definition, '')) printFailure(`warning: ${source}: ${warning}`)
+  return definition
+}
+
+/** Returns a warning for each topic, filter and client id of a definition that has a stray character. */
+function nameWarnings(value: unknown, key: string): string[] {
+  if (typeof value === 'string') return /(?:filter|topic|prefix|clientId)$/i.test(key) ? strayWarnings(key, value) : []
+  if (typeof value !== 'object' || value === null || key.endsWith('headers')) return []
+  return Object.entries(value).flatMap(([name, item]) => nameWarnings(item, key === '' ? name : `${key}.${name}`))
 }
 
 /**

@@ -2,6 +2,7 @@ import { accessSync, constants, existsSync, readdirSync, statSync } from 'node:f
 import { open } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { chooseAuth } from '../auth/factory.ts'
+import { fileWarnings } from '../auth/file-warnings.ts'
 import { userNameReader } from '../auth/identity.ts'
 import { parseAclFile, parseUsersFile } from '../auth/users-file.ts'
 import { systemClock } from '../base/clock.ts'
@@ -28,12 +29,13 @@ const CONTEXT = { clock: systemClock, logger: silentLogger }
 /**
  * Opens every file that a node with this configuration would open, with the loaders that start-up uses, and returns one line for
  * each problem. It writes nothing, takes no lock and opens no port, so it can run beside a running node.
+ * @param warnings receives the probable typing errors in users and ACL files
  */
-export async function checkFiles(config: Config): Promise<string[]> {
+export async function checkFiles(config: Config, warnings: string[] = []): Promise<string[]> {
   const { plugins } = config
   return [
     ...(await checkEndpoints(config)),
-    ...(await checkAuth(config, () => true)),
+    ...(await checkAuth(config, () => true, warnings)),
     ...(await checkModules(plugins)),
     ...(await checkSinks(plugins)),
     ...(await checkOutgoingHttp(config)),
@@ -162,19 +164,23 @@ async function checkCertificates(key: string, files: PemFiles): Promise<string[]
 }
 
 /** Checks those auth providers of the node and its listeners that `selects` accepts. */
-async function checkAuth(config: Config, selects: (auth: string) => boolean): Promise<string[]> {
+async function checkAuth(
+  config: Config,
+  selects: (auth: string) => boolean,
+  warnings: string[] = [],
+): Promise<string[]> {
   const problems: string[] = []
   const checked = new Set<string>()
   for (const { key, auth, authFile } of authProviders(config)) {
     if (!selects(auth) || (authFile === null && checked.has(auth))) continue
     if (authFile === null) checked.add(auth)
     const plugins = { ...config.plugins, auth, authFile: authFile ?? config.plugins.authFile }
-    problems.push(...(await checkProvider(plugins, auth === 'file' && authFile === null ? 'plugins' : key)))
+    problems.push(...(await checkProvider(plugins, auth === 'file' && authFile === null ? 'plugins' : key, warnings)))
   }
   return problems
 }
 
-async function checkProvider(plugins: Config['plugins'], key: string): Promise<string[]> {
+async function checkProvider(plugins: Config['plugins'], key: string, warnings: string[]): Promise<string[]> {
   const { auth, authJwt, authHttp } = plugins
   const load = async (start: boolean) => {
     const guard = { ...CONTEXT, events: new EventBus(CONTEXT) }
@@ -188,7 +194,7 @@ async function checkProvider(plugins: Config['plugins'], key: string): Promise<s
     case 'builtin':
       return []
     case 'file':
-      return await checkUsersAndAcl(plugins, `${key}.authFile`, () => load(true))
+      return await checkUsersAndAcl(plugins, `${key}.authFile`, () => load(true), warnings)
     case 'jwt': {
       // A JWKS URL is not fetched, because checking the configuration must not depend on the network.
       if (authJwt.keyFile === null || authJwt.jwks !== null) return []
@@ -204,16 +210,26 @@ async function checkProvider(plugins: Config['plugins'], key: string): Promise<s
   }
 }
 
-async function checkUsersAndAcl(plugins: Config['plugins'], key: string, load: () => unknown): Promise<string[]> {
+async function checkUsersAndAcl(
+  plugins: Config['plugins'],
+  key: string,
+  load: () => unknown,
+  warnings: string[],
+): Promise<string[]> {
   const { path, acl } = plugins.authFile
   const readName = userNameReader(plugins.tenantFromUser)
+  const read = (name: string, file: string, parse: typeof parseUsersFile | typeof parseAclFile) =>
+    attempt(`${key}.${name}`, async () => {
+      const content = parse(await readListFile(file), file, readName)
+      warnings.push(...fileWarnings(content).map((warning) => `${key}.${name}: ${warning}`))
+    })
   const users = await checkReadable({ [`${key}.path`]: path })
   const rules = await checkReadable({ [`${key}.acl`]: acl })
   if (users.length === 0 && path !== null) {
-    users.push(...(await attempt(`${key}.path`, async () => parseUsersFile(await readListFile(path), path, readName))))
+    users.push(...(await read('path', path, parseUsersFile)))
   }
   if (rules.length === 0 && acl !== null) {
-    rules.push(...(await attempt(`${key}.acl`, async () => parseAclFile(await readListFile(acl), acl, readName))))
+    rules.push(...(await read('acl', acl, parseAclFile)))
   }
   if (users.length + rules.length > 0 || path === null || acl === null) return [...users, ...rules]
   // The users file and the ACL file are each valid. Now load the file authentication plugin, which also checks that

@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
 import { FileRuleSet } from '../../src/auth/file-rules.ts'
+import { fileWarnings } from '../../src/auth/file-warnings.ts'
 import { verifyPassword } from '../../src/auth/password.ts'
 import { isLineFormat, parseAclFile, parseUsersFile, userKey } from '../../src/auth/users-file.ts'
 import { BrokerError } from '../../src/base/errors.ts'
@@ -192,3 +193,17 @@ test.each(['{allow, all, subscribe, ["a/#"]}.\n{deny, all}.\n', '%%-----\n%% rul
     for (const parse of [parseAclFile, parseUsersFile]) expect(() => parse(text, 'acl.conf')).toThrow('EMQX acl.conf')
   },
 )
+
+test('stray characters in users and ACL files are kept and reported', () => {
+  const yaml = 'users: [{ name: "a " }]\nacl: { rules: [{ deny: both, client: " c", topics: ["d/%c ", ok] }] }'
+  expect(fileWarnings(parseUsersFile(yaml, 'users.yml'))).toEqual([
+    'user name "a " ends with a space',
+    'rule 1: name " c" begins with a space',
+    'rule 1: topic "d/%c " ends with a space',
+  ])
+  expect(fileWarnings(parseAclFile('user "a"\ntopic deny door\u200b\ntopic read ok\n', 'acl'))).toEqual([
+    expect.stringContaining('quotation mark'),
+    expect.stringContaining('U+200B'),
+  ])
+  expect(() => parseAclFile('topic\u00a0deny door\n', 'acl')).toThrow('U+00A0')
+})

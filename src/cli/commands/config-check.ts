@@ -8,7 +8,7 @@ export async function configCheck(flags: ConfigFlags & { files: boolean }): Prom
   if (flags.files) {
     const { checkDataDirectory, checkFiles } = await import('../../node/check-files.ts')
     if (knowsDataDirectory) problems.push(...(await checkDataDirectory(config.node.data)))
-    problems.push(...(await checkFiles(config)))
+    problems.push(...(await checkFiles(config, warnings)))
   }
   printWarnings(warnings)
   if (problems.length > 0) {

@@ -14,6 +14,7 @@ export function wireUsers({ config, cluster, ranges: { records }, clock }: NodeP
     records,
     clock,
     active: usesAuth(config, 'builtin'),
+    tenantFromUser: config.plugins.tenantFromUser,
     usersMax: config.api.usersPerTenantMax,
   })
   return userRoutes({ records, users, roles: new RoleAdmin(records), tokens })

@@ -218,3 +218,20 @@ test('an ambiguous or empty quantity is refused wherever it is typed', async () 
   const definition = { type: 'http', url: 'http://127.0.0.1:1/', out: [{ filter: 'a' }], timeoutMs: '1M' }
   expect((await call('POST /tenants/typed/connectors', { name: 'c', definition })).json.detail).toContain(choices)
 })
+
+test('with plugins.tenantFromUser off, an imported name with a / logs in', async () => {
+  const whole = await startBroker({ set: ['plugins.auth=builtin', 'plugins.tenantFromUser=false'] })
+  onTestFinished(() => whole.stop())
+  const url = `${whole.api}/api/v1/tenants/default`
+  await vi.waitFor(async () => {
+    const response = await fetch(`${url}/user-import`, { method: 'POST', body: 'name,password\nacme/anna,pw\n' })
+    expect(response.status).toBe(200)
+  }, 20_000)
+  const client = await connectAsync(`mqtt://127.0.0.1:${whole.port}`, {
+    username: 'acme/anna',
+    password: 'pw',
+    reconnectPeriod: 0,
+  })
+  expect(client.connected).toBe(true)
+  await client.endAsync()
+})

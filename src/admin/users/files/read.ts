@@ -37,6 +37,13 @@ const TITLE_LINES_MAX = 20
 /** Maximum length of a line that holds one user. */
 const ROW_CHARS_MAX = 64 * 1024
 const ARRAY_BATCH = 500
+/** The usual mistakes in JSON that was written by hand. */
+const JSON_MISTAKES: readonly [RegExp, string][] = [
+  [/['‘’“”„]/, 'use straight double quotes'],
+  [/\/[/*]|#/, 'remove the comment'],
+  [/,\s*(?:[\]}]|$)/, 'remove the trailing comma'],
+  [/\}\s*\{/, 'a comma or a line break is missing between two objects'],
+]
 
 /**
  * Reads a file of users as a stream, in batches. Throws INVALID_ARGUMENT at the first problem, with its line number and
@@ -57,6 +64,8 @@ export async function* readUsers(chunks: Chunks, options: ReadOptions = {}): Asy
       if (isEmqxAcl(lines[0]!.text)) throw invalidLine(lines[0]!.number, EMQX_ACL)
       format = detectFormat(lines[0]!.text.trim(), options.format)
     }
+    const fence = lines.find(({ text }) => /^```\w*\s*$/.test(text))
+    if (fence) throw invalidLine(fence.number, 'remove the Markdown code fence')
     if (format === 'array') {
       for (const { text } of lines) array += `${text}\n`
       if (array.length > LINE_CHARS_MAX)
@@ -176,7 +185,10 @@ function parseJson(text: string, problem: string): unknown {
   try {
     return JSON.parse(text)
   } catch {
-    return refuse(problem)
+    // Empty the strings first, so that their content is not taken for syntax.
+    const syntax = text.replace(/"(?:[^"\\\n]|\\.){0,1000}"/g, '""')
+    const cause = JSON_MISTAKES.find(([pattern]) => pattern.test(syntax))?.[1]
+    return refuse(cause === undefined ? problem : `${problem}: ${cause}`)
   }
 }
 
@@ -192,6 +204,15 @@ function at<Result>(place: string, work: () => Result): Result {
 
 function refuseHeader(head: readonly Line[]): never {
   const text = head.map((line) => line.text).join('\n')
+  if (
+    head.slice(1).some((line) => /^\s*(?:\[\s*$|\[?\s*\{\s*")/.test(line.text)) &&
+    !head[0]!.text.startsWith('users:')
+  ) {
+    throw invalidLine(head[0]!.number, 'remove the text before the JSON')
+  }
+  if (head.every((line) => /^[^\s:,;]+:\S+$/.test(line.text))) {
+    refuse('The file has NAME:PASSWORD lines without hashes: run `mosquitto_passwd -U` on it, or write it as CSV')
+  }
   if (isMosquittoAcl(text)) refuse('The file is a mosquitto ACL file, which has no users: import the password file')
   if (/^(?:users:\s*$|- name:)/m.test(text)) {
     refuse('The file is YAML, which only plugins.auth: file reads: import CSV, JSON Lines or a mosquitto password file')

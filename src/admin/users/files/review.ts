@@ -94,6 +94,11 @@ function checkName({ place, user, isCsv }: UserRow): void {
   if (kind !== undefined) {
     refuse(`${place}: ${quoteVisibly(user.name)} looks like ${kind}, not a user: delete the line, ${EXACT}`)
   }
+  // Spreadsheets rewrite long numbers, such as an IMEI, as `3.56938E+14`.
+  const number = [user.name, user.clientId ?? ''].find((text) => /^\d(?:[.,]\d+)?E\+\d\d$|^\d+\.0$/.test(text))
+  if (isCsv && number !== undefined) {
+    refuse(`${place}: a spreadsheet has probably reformatted the number ${number}: save its column as text, ${EXACT}`)
+  }
   const [warning] = userWarnings(user)
   if (warning !== undefined) refuse(`${place}: ${warning}: correct it, ${EXACT}`)
 }

@@ -198,6 +198,7 @@ function OptionField(props: FieldsProps & { option: Option; path: string; isBrie
       {...common}
       mono
       required={required}
+      {...(/(?:filter|topic|prefix|clientId|username)$/i.test(path) && { holds: 'name' })}
       type={type === 'secret' ? 'password' : 'text'}
       placeholder={EXAMPLES[`${definition.type} ${path}`] ?? fallback}
       {...(isList && { rows: Math.min(text.split('\n').length, 6) })}
