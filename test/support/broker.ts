@@ -62,16 +62,22 @@ export async function startBroker(options: BrokerOptions = {}): Promise<TestBrok
   }
 }
 
+/** Starts a node in this process with the listeners and the data directory of a configuration file. */
+export function startFromFile(file: string): Promise<Started> {
+  const settings = FREE_PORTS.filter((setting) => !setting.startsWith('mqtt.'))
+  return startInside(settings, silentLogger, file)
+}
+
 interface Started {
   pid: number
   listeners: readonly ListenerInfo[]
   stop(): Promise<void>
 }
 
-async function startInside(settings: readonly string[], log: Logger): Promise<Started> {
+async function startInside(settings: readonly string[], log: Logger, file: string | null = null): Promise<Started> {
   // Report one core, so that it starts no TLS processes, which would need a build.
   const machine = { hostName: 'test', memoryBytes: totalmem(), cores: 1 }
-  const { config } = loadConfig({ file: null, settings, environment: {}, machine })
+  const { config } = loadConfig({ file, settings, environment: {}, machine })
   const directory = openDataDirectory(config.node.data)
   const context = {
     log: { ...log, level: 'info' },

@@ -18,12 +18,17 @@ export interface Mosquitto {
   stop(): Promise<void>
 }
 
-/** Starts a mosquitto broker on a free loopback port, with these lines added to its configuration. */
-export async function startMosquitto(directory: string, lines: readonly string[]): Promise<Mosquitto> {
-  const [port] = await freePorts(1)
+/** Starts a mosquitto broker on a loopback port, by default a free one, with these lines added to its configuration. */
+export async function startMosquitto(directory: string, lines: readonly string[], given?: number): Promise<Mosquitto> {
+  const port = given ?? (await freePorts(1))[0]!
   const file = join(directory, 'mosquitto.conf')
   const common = [`listener ${port} 127.0.0.1`, `user ${userInfo().username}`, 'allow_anonymous true']
   writeFileSync(file, `${[...common, 'set_tcp_nodelay true', 'log_dest stderr', ...lines].join('\n')}\n`)
+  return { port, ...(await runMosquitto(file)) }
+}
+
+/** Starts a mosquitto broker with a configuration file that leaves its log on stderr. */
+export async function runMosquitto(file: string): Promise<Pick<Mosquitto, 'stop'>> {
   const child = spawn(PROGRAM!, ['-c', file], { stdio: ['ignore', 'ignore', 'pipe'] })
   const closed = once(child, 'close')
   let log = ''
@@ -38,5 +43,5 @@ export async function startMosquitto(directory: string, lines: readonly string[]
     child.kill('SIGTERM')
     await closed
   }
-  return { port: port!, stop }
+  return { stop }
 }

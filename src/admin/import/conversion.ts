@@ -16,6 +16,8 @@ export interface SourceFiles {
   list(directory: string): string[]
   /** False only if the path is known not to exist. */
   exists(path: string): boolean
+  /** True if this machine has an IPv6 address, so that a listener can bind to one. */
+  hasIpv6?: boolean
 }
 
 /**
@@ -73,6 +75,8 @@ export class Conversion {
   bridgesPublish = false
   readonly source: SourceFiles
   readonly #directory: string
+  /** The notes that were added, so that a setting which several listeners share is reported once. */
+  readonly #noted = new Set<string>()
 
   constructor(source: SourceFiles, directory: string) {
     this.source = source
@@ -96,6 +100,9 @@ export class Conversion {
   }
 
   note(kind: NoteKind, { where, name }: Subject, text: string): void {
+    const key = `${where}\0${name}\0${text}`
+    if (this.#noted.has(key)) return
+    this.#noted.add(key)
     this.notes.push({ kind, where, name: name.slice(0, NAME_LENGTH_MAX), text })
   }
 

@@ -1,4 +1,5 @@
 import { readdirSync, statSync } from 'node:fs'
+import { networkInterfaces } from 'node:os'
 import { isAbsolute, join, resolve } from 'node:path'
 import type { SourceFiles } from '../../admin/import/conversion.ts'
 import { readTextFileSync } from '../../base/io/text-file.ts'
@@ -15,6 +16,7 @@ export function sourceFiles(root: string | undefined, bases: readonly string[]):
   let bytes = 0
   return {
     exists,
+    hasIpv6: hasIpv6(),
     locate(written) {
       if (isAbsolute(written)) return root === undefined ? written : join(resolve(root), written)
       const candidates = bases.map((base) => resolve(base, written))
@@ -26,6 +28,15 @@ export function sourceFiles(root: string | undefined, bases: readonly string[]):
       if ((bytes += text.length) <= TEXT_BYTES_MAX) return text
       throw new Error(`the files of this import are together larger than ${TEXT_BYTES_MAX} bytes`)
     },
+  }
+}
+
+function hasIpv6(): boolean {
+  try {
+    return Object.values(networkInterfaces()).some((addresses) => addresses?.some(({ address }) => address === '::1'))
+  } catch {
+    // Some sandboxes do not allow listing the interfaces.
+    return false
   }
 }
 

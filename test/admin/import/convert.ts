@@ -13,7 +13,7 @@ export function fixture(name: string): string {
 }
 
 /** Returns a conversion that reads only `files`, whose paths are relative to `/old`. */
-function inMemory(files: Record<string, string>): Conversion {
+function inMemory(files: Record<string, string>, hasIpv6 = false): Conversion {
   const texts = new Map(Object.entries(files).map(([name, text]) => [resolve('/old', name), text]))
   const read = (path: string) => {
     if (texts.has(path)) return texts.get(path)!
@@ -22,13 +22,13 @@ function inMemory(files: Record<string, string>): Conversion {
   const list = (directory: string) =>
     [...texts.keys()].filter((path) => dirname(path) === directory).map((path) => basename(path))
   return new Conversion(
-    { read, list, locate: (path) => resolve('/old', path), exists: (path) => texts.has(path) },
+    { read, list, hasIpv6, locate: (path) => resolve('/old', path), exists: (path) => texts.has(path) },
     '/new',
   )
 }
 
-export function fromMosquitto(text: string, files: Record<string, string> = {}): Conversion {
-  const conversion = inMemory(files)
+export function fromMosquitto(text: string, files: Record<string, string> = {}, hasIpv6 = false): Conversion {
+  const conversion = inMemory(files, hasIpv6)
   convertMosquitto('mosquitto.conf', text, 'host', conversion)
   return conversion
 }

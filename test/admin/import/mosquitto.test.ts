@@ -1,9 +1,8 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import type { Conversion } from '../../../src/admin/import/conversion.ts'
+import type { ConfigTree, Conversion } from '../../../src/admin/import/conversion.ts'
 import { TopicTemplate } from '../../../src/auth/acl-template.ts'
 import { parseStoredPassword, verifyPassword } from '../../../src/auth/password.ts'
-import { parseUsersFile } from '../../../src/auth/users-file.ts'
 import { topicMatches } from '../../../src/base/topic.ts'
 import { formatConfig } from '../../../src/cli/import/run.ts'
 import { fuzz } from '../../fuzz/fuzz.ts'
@@ -18,20 +17,30 @@ const TLS = 'listener 8883 0.0.0.0\ncertfile c.pem\nkeyfile k.pem\n'
 const MUTUAL_TLS = `${TLS}cafile ca.pem\nrequire_certificate true\n`
 const BRIDGE = 'connection b\naddress remote\n'
 
+function listenersOf({ config }: Conversion): ConfigTree[] {
+  const { listeners } = config.mqtt as { listeners: Record<string, ConfigTree> }
+  return Object.values(listeners).filter(({ enabled }) => enabled !== false)
+}
+
 describe('mosquitto.conf', () => {
   test('listeners, limits, bridges, users and included files are converted', () => {
     const conversion = fromMosquitto(fixture('mosquitto.conf'), FILES)
     expect(problemsOf(conversion)).toEqual([])
     expect(conversion.config).toMatchObject({
-      mqtt: { listeners: { tcp: { host: '127.0.0.1', port: 1883, connectionsMax: 100 }, ws: { port: 9001 } } },
-      plugins: { auth: 'file', authFile: { path: '/new/users.yml', acl: '/new/mosquitto.acl' } },
+      mqtt: {
+        listeners: { tcp: { host: '127.0.0.1', port: 1883, connectionsMax: 100 }, ws: { port: 9001, path: '*' } },
+      },
+      plugins: {
+        auth: 'file',
+        authFile: { path: '/new/users.passwd', acl: '/new/mosquitto.acl', guests: 'anonymous' },
+      },
       tenants: { default: { queueMessagesMax: 500, packetBytesMax: 2_000_000, sessionExpirySecondsMax: 14 * 86_400 } },
       connectors: {
         cloud: {
           url: ['mqtt://cloud.example.org:1884', 'mqtt://backup.example.org:1883'],
           protocol: '3.1.1',
           clientId: 'site1',
-          out: [{ filter: 'sensors/#', qos: 1, remotePrefix: 'site1/' }],
+          out: [{ filter: 'sensors/#', qos: 1, remotePrefix: 'site1/', resendRetained: true }],
           in: [{ filter: 'commands/#', qos: 1, localPrefix: 'local/', remotePrefix: 'site1/' }],
         },
       },
@@ -39,8 +48,7 @@ describe('mosquitto.conf', () => {
     expect(conversion.files.get('bridge-cloud.password')).toMatch(/^s3cret \$\{HOME\}\n$/)
     expect(conversion.bridgesPublish).toBe(true)
     expect(conversion.files.get('mosquitto.acl')).toBe(FILES.acl)
-    const { users, anonymous } = parseUsersFile(conversion.files.get('users.yml')!, 'users.yml')
-    expect([anonymous, ...[...users.values()].map(({ name }) => name)]).toEqual([true, 'alice', 'bob'])
+    expect(conversion.files.get('users.passwd')).toBe(FILES.passwd)
     expect(notesOf(conversion, 'unconverted')).toEqual(['upgrade_outgoing_qos'])
     expect(notesOf(conversion, 'unneeded')).toEqual(['pid_file', 'log_dest'])
     expect(JSON.stringify([conversion.notes, conversion.config])).not.toContain('s3cret')
@@ -52,8 +60,50 @@ describe('mosquitto.conf', () => {
     ['port 1883\nallow_anonymous true', { auth: 'none', authNone: { beyondLoopback: true } }, '0.0.0.0'],
   ])('%j lets in the clients that mosquitto 2 lets in', (text, plugins, host) => {
     const { config } = fromMosquitto(text)
-    expect(config.plugins).toEqual(plugins)
+    expect(config.plugins).toEqual({ tenantFromUser: false, ...plugins })
     expect(config.mqtt).toMatchObject({ listeners: { tcp: { host }, ws: { enabled: false } } })
+  })
+
+  test.each([
+    ['listener 1883', ['::']],
+    ['listener 1883\nsocket_domain ipv4', ['0.0.0.0']],
+    ['listener 1883 localhost', ['127.0.0.1', '::1']],
+    ['', ['127.0.0.1', '::1']],
+  ])('on a machine with IPv6, %j listens on %j', (text, hosts) => {
+    const conversion = fromMosquitto(text, {}, true)
+    expect(listenersOf(conversion).map(({ host }) => host)).toEqual(hosts)
+    expect(problemsOf(conversion)).toEqual([])
+  })
+
+  test.each([
+    [`${TLS}tls_version tlsv1.1`, 'tls_version'],
+    ['max_packet_size 20000000', 'max_packet_size'],
+    ['allow_anonymous false', 'allow_anonymous'],
+    [`${BRIDGE}topic a\nbridge_protocol_version mqttv31`, 'bridge_protocol_version'],
+    [`${BRIDGE}topic $SYS/broker/# out`, 'topic'],
+    [`${BRIDGE}topic $SYS/broker/# in`, 'topic'],
+    [`${BRIDGE}topic a/+/c in\ntopic a/b/+ in`, 'topic'],
+    [`${BRIDGE}topic # in 0 "" site/`, 'topic'],
+  ])('%j can lock out a client or lose a message, and is reported as not converted', (text, name) => {
+    expect(notesOf(fromMosquitto(text), 'unconverted')).toEqual([name])
+  })
+
+  test('no limit refuses a message that mosquitto accepted', () => {
+    const { config } = fromMosquitto('message_size_limit 2000\nlistener 1\nmax_qos 0\nlistener 2')
+    expect(config.tenants).toMatchObject({
+      default: { maximumQos: 2, packetBytesMax: 2000 + 65_536, topicLevelsMax: 201 },
+    })
+  })
+
+  test('a comment is not part of the name or the client id of a bridge', () => {
+    const { config } = fromMosquitto('connection up # the hub\naddress remote\ntopic a')
+    expect(config.connectors).toMatchObject({ up: { clientId: 'host.up' } })
+  })
+
+  test('of two inbound topics, the one that covers the other is kept, with the higher QoS', () => {
+    const conversion = fromMosquitto(`${BRIDGE}topic a/b in 1\ntopic a/# in 0\ntopic a/c in 0`)
+    expect(conversion.config.connectors).toMatchObject({ b: { in: [{ filter: 'a/#', qos: 1 }] } })
+    expect(notesOf(conversion, 'unconverted')).toEqual([])
   })
 
   test('client certificates keep their CA and CRL', () => {
@@ -87,7 +137,7 @@ describe('mosquitto.conf', () => {
     expect(notesOf(fromMosquitto(TLS + line), 'permissive')).toEqual([line.split(' ')[0]])
   })
 
-  test('with per_listener_settings, no listener allows more than before', () => {
+  test('with per_listener_settings, each listener keeps its own users and ACL', () => {
     const conversion = fromMosquitto(
       `per_listener_settings true
       listener 1 127.0.0.1
@@ -97,20 +147,33 @@ describe('mosquitto.conf', () => {
       acl_file acl
       listener 3 0.0.0.0
       password_file other
+      acl_file acl
+      listener 4 0.0.0.0
+      allow_anonymous true
       acl_file acl`,
-      FILES,
+      { ...FILES, other: FILES.passwd!.replace('alice', 'carol') },
     )
-    const listeners = Object.values((conversion.config.mqtt as { listeners: object }).listeners)
-    expect(listeners.filter(({ enabled }) => enabled !== false).map(({ port }) => port)).toEqual([1, 2])
-    expect(conversion.files.get('users.passwd')).toBe(FILES.passwd)
-    expect(notesOf(conversion, 'changed')).toEqual(['listener'])
+    const acl = '/new/mosquitto.acl'
+    expect(conversion.config.plugins).toMatchObject({ auth: 'file', authFile: { path: '/new/users.passwd', acl } })
+    expect(listenersOf(conversion).map(({ auth, authFile }) => [auth, authFile])).toEqual([
+      ['none', undefined],
+      [undefined, undefined],
+      ['file', { path: '/new/users-2.passwd', acl }],
+      ['file', { path: '/new/users-3.passwd', acl, guests: 'unlisted' }],
+    ])
+    expect(conversion.files.get('users-2.passwd')).toMatch(/^carol:/)
+    expect([...problemsOf(conversion), ...notesOf(conversion, 'unconverted')]).toEqual([])
   })
 
-  test('password lines that FlockMQ would read differently are left out, without showing a password', () => {
-    const passwd = `${FILES.passwd}carol:plain-secret\n${FILES.passwd!.replace('alice', 'acme/alice')}`
+  test('an unusable password line and the earlier line of a duplicate user are reported, without a password', () => {
+    const hash = FILES.passwd!.split(/[:\n]/)[1]
+    const passwd = `${FILES.passwd}carol:plain-secret\nacme/alice:${hash}\nbob:${hash}\n`
     const conversion = fromMosquitto('listener 1\npassword_file passwd', { passwd })
-    expect(conversion.files.get('users.passwd')).toBe(FILES.passwd)
-    expect(notesOf(conversion, 'unconverted')).toEqual(['user carol', 'user acme/alice', 'user bob'])
+    expect(conversion.files.get('users.passwd')).toBe(`alice:${hash}\nbob:${hash}\nacme/alice:${hash}\n`)
+    expect(conversion.notes.filter(({ kind }) => kind === 'unconverted')).toMatchObject([
+      { name: 'user carol' },
+      { name: 'user bob', where: '/old/passwd:2', text: expect.stringContaining('the password on line 5 applies') },
+    ])
     expect(JSON.stringify(conversion.notes)).not.toContain('plain-secret')
   })
 
@@ -175,6 +238,16 @@ describe('dynamic security', () => {
     const topics = ['plant/line1/a', 'plant/line2/a', 'plant/keys', 'news/a']
     expect(topics.map((topic) => allows(conversion, 'bob', 'publish', topic))).toEqual([false, true, false, false])
     expect(topics.map((topic) => allows(conversion, 'bob', 'subscribe', topic))).toEqual([true, true, false, true])
+  })
+
+  test('a user name keeps its slash, and a listener with another file is disabled', () => {
+    const json = JSON.stringify({ clients: [{ username: 'site/anna' }] })
+    const other = DYNAMIC_SECURITY.replace('dynsec', 'other')
+    const text = `per_listener_settings true\nlistener 1\n${DYNAMIC_SECURITY}listener 2\n${other}`
+    const conversion = fromMosquitto(text, { 'dynsec.json': json, 'other.json': '{}' })
+    expect(conversion.users).toMatchObject([{ tenant: 'default', name: 'site/anna' }])
+    expect(listenersOf(conversion).map(({ port }) => port)).toEqual([1])
+    expect(notesOf(conversion, 'unconverted')).toContain('plugin_opt_config_file')
   })
 
   test('a deny rule that cannot be converted is reported as more permissive', () => {

@@ -1,10 +1,9 @@
-import { stringify } from 'yaml'
-import { parseStoredPassword } from '../../../auth/password.ts'
-import { parseAclFile } from '../../../auth/users-file.ts'
+import { isDeepStrictEqual } from 'node:util'
 import { isLoopback } from '../../../base/io/loopback.ts'
-import { type Conversion, invalidSource } from '../conversion.ts'
+import { type ConfigTree, type Conversion, invalidSource } from '../conversion.ts'
+import { AccessFiles } from './access-files.ts'
 import { type Directive, pathOf, type Section } from './directives.ts'
-import { convertDynamicSecurity, SLASH_IN_NAME } from './dynamic-security.ts'
+import { convertDynamicSecurity } from './dynamic-security.ts'
 import { disableListener, type Listener } from './listeners.ts'
 
 /** Who may connect to a listener, and what they may do. */
@@ -21,10 +20,12 @@ interface Policy {
   plugin: Directive | undefined
 }
 
+/** The options that select an auth provider, under `plugins` or in a listener. */
+type Provider = { auth: 'none' | 'builtin' } | { auth: 'file'; authFile: ConfigTree }
+
 /**
- * Converts mosquitto's authentication and ACL settings. With `per_listener_settings`, each listener has its own policy,
- * but FlockMQ has only one per node, so the strictest is chosen. A listener is disabled if the chosen policy would
- * allow something that its own policy did not.
+ * Converts mosquitto's authentication and ACL settings. The strictest listener's become `plugins.auth`, so that a
+ * listener which is added later is protected. Each listener with other settings gets a provider of its own.
  */
 export function convertAccess(
   listeners: readonly Listener[],
@@ -41,6 +42,11 @@ export function convertAccess(
     const reason = 'FlockMQ cannot load mosquitto plugins; choose a plugins.auth that replaces this one'
     disableListener(listener, policy.plugin, reason, conversion)
   }
+  const ignored = localOnly && global.takeIf('allow_anonymous', false)
+  if (ignored) {
+    const text = 'anonymous clients are refused, although mosquitto 2.0.11 accepts them if there is no listener'
+    conversion.note('unconverted', ignored, text)
+  }
   const isEnabled = (listener: Listener) => listener.config.enabled !== false
   const rank = (listener: Listener) => {
     const { anonymous, passwords, acl, dynamicSecurity } = policies.get(listener)!
@@ -48,27 +54,51 @@ export function convertAccess(
     return (isEnabled(listener) ? 8 : 0) + checks
   }
   const strictest = listeners.reduce((best, listener) => (rank(listener) > rank(best) ? listener : best))
-  const chosen = policies.get(strictest)!
-  for (const [listener, own] of policies) {
-    const difference = compare(chosen, own, listener.certificateLogin)
-    const text = `FlockMQ applies the users and the ACL of ${strictest.name} to all listeners`
-    if (difference === 'stricter') conversion.note('changed', listener.subject, `allows less than before: ${text}`)
-    if (difference === 'other')
-      disableListener(listener, listener.subject, `${text}, but this listener had different ones`, conversion)
+  conversion.set('plugins.tenantFromUser', false)
+  const files = new AccessFiles(conversion)
+  let fallback: Provider | undefined
+  let stored: Directive | undefined
+  for (const listener of new Set([strictest, ...listeners])) {
+    const policy = policies.get(listener)!
+    const provider = providerOf(policy, files)
+    if (fallback === undefined) {
+      fallback = provider
+      for (const [key, value] of Object.entries(provider)) conversion.set(`plugins.${key}`, value)
+    } else if (!isDeepStrictEqual(provider, fallback)) Object.assign(listener.config, provider)
+    const { dynamicSecurity, anonymous, passwords, plugin } = policy
+    if (dynamicSecurity && stored && dynamicSecurity.value !== stored.value) {
+      const reason = `FlockMQ stores one set of users, which comes from the file at ${stored.where}`
+      disableListener(listener, dynamicSecurity, reason, conversion)
+    } else if (dynamicSecurity) {
+      const file = pathOf(dynamicSecurity, conversion)
+      if (!stored) convertDynamicSecurity(file, conversion.read(dynamicSecurity, file), conversion)
+      reportBesideDynamicSecurity(policy, file, conversion)
+      stored ??= dynamicSecurity
+    } else if (!anonymous && !passwords && !plugin && !listener.certificateLogin) {
+      const text =
+        'there is no password_file and no allow_anonymous true, so every client is refused, as in mosquitto 2'
+      conversion.note('changed', listener.subject, text)
+    }
+    if (provider.auth === 'none' && isEnabled(listener) && !isLoopback(String(listener.config.host ?? '127.0.0.1'))) {
+      conversion.set('plugins.authNone.beyondLoopback', true)
+    }
   }
-  if (chosen.acl ?? chosen.dynamicSecurity) {
+  if ([...policies.values()].some(({ acl, dynamicSecurity }) => acl ?? dynamicSecurity)) {
     const subject = global.take('check_retain_source') ?? { ...strictest.subject, name: 'check_retain_source' }
     if (global.flag('check_retain_source') !== false) {
       conversion.note('permissive', subject, 'a retained message is still delivered after its publisher loses access')
     }
   }
-  if (chosen.dynamicSecurity) useDynamicSecurity(chosen, conversion)
-  else if (!isOpen(chosen) || chosen.plugin) useFiles(chosen, strictest, conversion)
-  else {
-    conversion.set('plugins.auth', 'none')
-    if (listeners.filter(isEnabled).every(({ config }) => isLoopback(String(config.host ?? '127.0.0.1')))) return
-    conversion.set('plugins.authNone.beyondLoopback', true)
-  }
+}
+
+function providerOf({ anonymous, passwords, acl, dynamicSecurity, plugin }: Policy, files: AccessFiles): Provider {
+  if (dynamicSecurity) return { auth: 'builtin' }
+  if (anonymous && !passwords && !acl && !plugin) return { auth: 'none' }
+  const authFile: ConfigTree = { path: files.users(passwords) }
+  if (acl) authFile.acl = files.acl(acl)
+  // Without a password file, mosquitto accepts any user name, and applies the ACL rules of that name.
+  if (anonymous && !plugin) authFile.guests = passwords ? 'anonymous' : 'unlisted'
+  return { auth: 'file', authFile }
 }
 
 function readPolicy(section: Section, global: Section, localOnly: boolean): Policy {
@@ -86,31 +116,8 @@ function readPolicy(section: Section, global: Section, localOnly: boolean): Poli
   }
 }
 
-function isOpen({ anonymous, passwords, acl, dynamicSecurity }: Policy): boolean {
-  return anonymous && !passwords && !acl && !dynamicSecurity
-}
-
-/**
- * Compares the access policy `chosen` for the imported node with one Mosquitto listener's `own` policy. Returns `other`
- * if the chosen policy might allow something that the listener denied.
- */
-function compare(chosen: Policy, own: Policy, certificateLogin: boolean): 'same' | 'stricter' | 'other' {
-  const same = (key: 'passwords' | 'acl' | 'dynamicSecurity') => chosen[key]?.value === own[key]?.value
-  const sameRules = same('acl') && same('dynamicSecurity')
-  const sameLogins = certificateLogin || (same('passwords') && chosen.anonymous === own.anonymous)
-  if (sameRules && sameLogins) return 'same'
-  const acceptsAll = own.anonymous && !own.passwords && !own.dynamicSecurity
-  const fewerLogins = sameLogins || acceptsAll || (same('passwords') && own.anonymous)
-  const fewerRights = sameRules || (!own.acl && !own.dynamicSecurity)
-  const sameUsers = certificateLogin || acceptsAll || same('dynamicSecurity')
-  return fewerLogins && fewerRights && sameUsers ? 'stricter' : 'other'
-}
-
-function useDynamicSecurity(policy: Policy, conversion: Conversion): void {
-  const directive = policy.dynamicSecurity!
-  const file = pathOf(directive, conversion)
-  conversion.set('plugins.auth', 'builtin')
-  convertDynamicSecurity(file, conversion.read(directive, file), conversion)
+/** Reports the access settings that have no effect on a listener whose users are those of dynamic security. */
+function reportBesideDynamicSecurity(policy: Policy, file: string, conversion: Conversion): void {
   if (policy.anonymous) {
     conversion.note(
       'unconverted',
@@ -126,59 +133,4 @@ function useDynamicSecurity(policy: Policy, conversion: Conversion): void {
     )
   }
   if (policy.acl) conversion.note('permissive', policy.acl, 'only the roles of dynamic security apply, not this file')
-}
-
-function useFiles({ anonymous, passwords, acl, plugin }: Policy, listener: Listener, conversion: Conversion): void {
-  const users = [...(passwords ? readPasswords(passwords, conversion) : [])]
-  conversion.set('plugins.auth', 'file')
-  // Write the users file as YAML only if anonymous clients must be allowed. mosquitto's password file format cannot
-  // express that, but loads much faster.
-  const path =
-    anonymous && !plugin
-      ? conversion.addFile(
-          'users.yml',
-          stringify(
-            { anonymous: 'allow', users: users.map(([name, password]) => ({ name, password })) },
-            { lineWidth: 0 },
-          ),
-        )
-      : conversion.addFile('users.passwd', users.map(([name, hash]) => `${name}:${hash}\n`).join(''))
-  conversion.set('plugins.authFile.path', path)
-  if (!passwords && !plugin && !listener.certificateLogin) {
-    const text = anonymous
-      ? 'there is no password_file, so a client that sends a user name is refused; add it with `flockmq passwd`'
-      : 'there is no password_file and no allow_anonymous true, so every client is refused, as in mosquitto 2'
-    conversion.note('changed', listener.subject, text)
-  }
-  if (acl === undefined) return
-  const file = pathOf(acl, conversion)
-  const text = conversion.read(acl, file)
-  // mosquitto denies everything if its ACL file has no rules, but FlockMQ would not recognize such a file's format. Add
-  // a rule that denies all topics, which has the same effect.
-  const rules = /^[ \t]*[^#\s]/m.test(text) ? text : `${text}\ntopic deny #\n`
-  parseAclFile(rules, file)
-  conversion.set('plugins.authFile.acl', conversion.addFile('mosquitto.acl', rules))
-}
-
-/**
- * Reads a mosquitto password file, and returns the password hashes by user name. Lines that FlockMQ would reject or
- * interpret differently are reported and skipped.
- */
-function readPasswords(directive: Directive, conversion: Conversion): Map<string, string> {
-  const file = pathOf(directive, conversion)
-  const users = new Map<string, string>()
-  for (const [index, line] of conversion.read(directive, file).split('\n').entries()) {
-    if (/^\s*(#|$)/.test(line)) continue
-    const where = `${file}:${index + 1}`
-    const colon = line.indexOf(':')
-    const [name, hash] = [line.slice(0, Math.max(0, colon)).trim(), line.slice(colon + 1).trim()]
-    const skip = (reason: string) => conversion.note('unconverted', { where, name: `user ${name}`.trim() }, reason)
-    if (name === '' || /[\p{Cc}\uFFFD]/u.test(name)) skip('expected "user:hash" in UTF-8')
-    else if (name.includes('/')) skip(SLASH_IN_NAME)
-    else if (users.has(name)) skip('an earlier line has the same user')
-    else if (parseStoredPassword(hash) === null) skip('the password is not a supported hash; run `mosquitto_passwd -U`')
-    else users.set(name, hash)
-  }
-  if (users.size === 0) conversion.note('changed', directive, 'the file has no usable user')
-  return users
 }

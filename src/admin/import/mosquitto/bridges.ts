@@ -1,8 +1,6 @@
-import { filterCovers, filtersOverlap } from '../../../auth/filter-subset.ts'
-import { hasWildcard, isShared, isValidTopicFilter } from '../../../base/topic.ts'
 import { restoreDefinition } from '../../../connectors/definition.ts'
-import { RULES_MAX } from '../../../connectors/options.ts'
 import { type ConfigTree, type Conversion, invalidSource } from '../conversion.ts'
+import { convertTopics } from './bridge-topics.ts'
 import { caFileOf, choiceOf, type Directive, integerOf, pathOf, type Section, wordsOf } from './directives.ts'
 
 export interface Bridge {
@@ -10,8 +8,6 @@ export interface Bridge {
   start: Directive
   section: Section
 }
-
-type Rule = { filter: string; qos: number; localPrefix?: string; remotePrefix?: string; retain?: boolean }
 
 /** Converts a bridge to the connector `name`. mosquitto derives the default client id from `hostName`. */
 export function convertBridge(bridge: Bridge, name: string, hostName: string, conversion: Conversion): void {
@@ -22,8 +18,9 @@ export function convertBridge(bridge: Bridge, name: string, hostName: string, co
   const tls = convertTls(section, name, conversion)
   const version = section.take('bridge_protocol_version')
   const protocol = version ? choiceOf(version, ['mqttv31', 'mqttv311', 'mqttv50']) : 'mqttv311'
-  if (protocol === 'mqttv31') conversion.note('changed', version!, 'the bridge uses MQTT 3.1.1')
-  const clientId = section.take('remote_clientid')?.value ?? `${hostName}.${start.value}`
+  if (protocol === 'mqttv31')
+    conversion.note('unconverted', version!, 'the bridge uses MQTT 3.1.1, which the remote broker must accept')
+  const clientId = section.take('remote_clientid')?.value ?? `${hostName}.${wordsOf(start)[0]}`
   const password = section.take('remote_password')
   const config: ConfigTree = {
     type: 'mqtt',
@@ -65,51 +62,6 @@ function urlsOf(address: Directive, scheme: string): string[] {
     const port = colon < 0 ? 1883 : integerOf(address, [1, 65_535], word.slice(colon + 1))
     return `${scheme}://${host.includes(':') ? `[${host}]` : host}:${port}`
   })
-}
-
-/**
- * Converts the `topic` lines of a mosquitto bridge into forwarding rules. Their syntax is `topic PATTERN [DIRECTION
- * [QOS [LOCAL-PREFIX REMOTE-PREFIX]]]`.
- */
-function convertTopics(section: Section, conversion: Conversion): { out: Rule[]; in: Rule[] } {
-  const rules: { out: Rule[]; in: Rule[] } = { out: [], in: [] }
-  const clearsRetain = section.flag('bridge_outgoing_retain') === false
-  for (const directive of section.all('topic')) {
-    const [pattern, ...rest] = wordsOf(directive)
-    const comment = rest.findIndex((word) => word.startsWith('#'))
-    const [direction = 'out', level = '0', ...prefixes] = rest.slice(0, comment < 0 ? undefined : comment)
-    const way = choiceOf({ ...directive, value: direction.toLowerCase() }, ['out', 'in', 'both'])
-    const qos = integerOf(directive, [0, 2], level)
-    const [localPrefix, remotePrefix] = prefixes.map((prefix) => (prefix === '""' ? undefined : prefix))
-    const skip = (reason: string) => conversion.note('unconverted', directive, reason)
-    if (pattern === '""') {
-      skip('a connector changes the prefix of a topic, but cannot rename a whole topic')
-      continue
-    }
-    for (const prefix of [localPrefix ?? '', remotePrefix ?? '']) {
-      if (!hasWildcard(prefix) && isValidTopicFilter(prefix + pattern)) continue
-      throw invalidSource(directive, 'the prefix and the pattern do not form a valid topic filter')
-    }
-    if (qos === 2)
-      conversion.note('changed', directive, 'messages cross the bridge at QoS 1, so they can be duplicated')
-    const rule: Rule = { filter: pattern!, qos: Math.min(qos, 1), ...(localPrefix && { localPrefix }) }
-    if (remotePrefix) rule.remotePrefix = remotePrefix
-    for (const side of way === 'both' ? (['out', 'in'] as const) : [way]) {
-      const problem = findProblem(rule, side, rules[side])
-      if (problem !== null) skip(`direction ${side}: ${problem}`)
-      else rules[side].push(side === 'out' && clearsRetain ? { ...rule, retain: false } : { ...rule })
-    }
-  }
-  return rules
-}
-
-function findProblem(rule: Rule, side: 'out' | 'in', earlier: readonly Rule[]): string | null {
-  const source = (each: Rule) => ((side === 'in' ? each.remotePrefix : each.localPrefix) ?? '') + each.filter
-  if (earlier.length === RULES_MAX) return `a connector has at most ${RULES_MAX} rules`
-  if (isShared(source(rule))) return 'a connector cannot use a shared subscription'
-  if (side === 'out' || !earlier.some((other) => filtersOverlap(source(other), source(rule)))) return null
-  const isCovered = earlier.some((other) => filterCovers(source(other), source(rule)))
-  return isCovered ? 'an earlier topic already receives these messages' : 'it overlaps an earlier topic; merge the two'
 }
 
 function convertTls(section: Section, name: string, conversion: Conversion): ConfigTree | undefined {

@@ -7,8 +7,6 @@ import { hasWildcard } from '../../../base/topic.ts'
 import { type Conversion, invalidSource, type Subject, uniqueName } from '../conversion.ts'
 import { type DefaultAccess, type Grants, isPlaceholder, toRules } from './dynamic-security-rules.ts'
 
-export const SLASH_IN_NAME = 'FlockMQ reads the text before a / as a tenant; rename the user'
-
 /**
  * Maximum units of work for converting one mosquitto file, to bound its time and memory. Examining one ACL rule costs
  * one unit, and so does comparing two rules.
@@ -105,10 +103,6 @@ export function convertDynamicSecurity(file: string, text: string, conversion: C
   const createdMs = Date.now()
   for (const [name, client] of root.index('clients', 'username')) {
     const subject = { where: file, name: `user ${name}` }
-    if (name.includes('/')) {
-      conversion.note('unconverted', subject, SLASH_IN_NAME)
-      continue
-    }
     const inherited = inOrder(groupsOfUser.get(name) ?? []).map((group) => rolesOfGroup.get(group)!)
     const user: User = {
       tenant: DEFAULT_TENANT,

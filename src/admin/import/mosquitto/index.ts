@@ -12,7 +12,7 @@ const LISTENERS_MAX = 256
 
 /** The mosquitto directives that configure a listener. Each belongs to the preceding `listener` line. */
 const OF_LISTENER =
-  /^(bind_interface|ca(file|path)|certfile|crlfile|enable_proxy_protocol|keyfile|listener_allow_anonymous|max_connections|mount_point|plugin_use|protocol|proxy_protocol_\w+|psk_hint|require_certificate|socket_domain|tls_(engine|version)|use_\w+|websockets_origin)$/
+  /^(bind_interface|ca(file|path)|certfile|crlfile|enable_proxy_protocol|keyfile|listener_allow_anonymous|max_(connections|qos|topic_alias)|mount_point|plugin_use|protocol|proxy_protocol_\w+|psk_hint|require_certificate|socket_domain|tls_(engine|version)|use_\w+|websockets_origin)$/
 /**
  * The mosquitto directives for authentication and access control. If `per_listener_settings` is true, each belongs to
  * the preceding `listener` line.
@@ -44,7 +44,8 @@ export function convertMosquitto(file: string, text: string, hostName: string, c
   const { global, perListener } = sections
   const { listeners, localOnly } = convertListeners(file, sections, conversion)
   convertAccess(listeners, { global, perListener, localOnly }, conversion)
-  convertLimits(global, conversion)
+  addIpv6Loopback(listeners, localOnly, conversion)
+  convertLimits(global, listeners, conversion)
   const names = new Set<string>()
   for (const bridge of sections.bridges) {
     const name = uniqueName(
@@ -116,6 +117,15 @@ function convertListeners(
   for (const { name, config } of listeners) conversion.set(`mqtt.listeners.${name}`, config)
   for (const name of ['tcp', 'ws']) if (!names.has(name)) conversion.set(`mqtt.listeners.${name}.enabled`, false)
   return { listeners, localOnly }
+}
+
+/** mosquitto listens on both loopback addresses for `localhost` and for its default listener. FlockMQ needs one listener for each. */
+function addIpv6Loopback(listeners: readonly Listener[], localOnly: boolean, conversion: Conversion): void {
+  for (const { name, config } of listeners) {
+    if (!localOnly && config.host !== 'localhost') continue
+    config.host = '127.0.0.1'
+    if (conversion.source.hasIpv6) conversion.set(`mqtt.listeners.${name}-ipv6`, { ...config, host: '::1' })
+  }
 }
 
 function findDatabase(global: Section, conversion: Conversion): void {

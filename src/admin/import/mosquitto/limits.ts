@@ -1,8 +1,11 @@
 import { type Conversion, invalidSource, PACKET_BYTES } from '../conversion.ts'
 import { type Directive, integerOf, type Section, wordsOf } from './directives.ts'
+import type { Listener } from './listeners.ts'
 
 const TENANT = 'tenants.default'
 const NEVER_EXPIRES = 0xffffffff
+/** The allowance for everything but the payload, when a limit on payloads becomes a limit on packets. */
+const HEADER_BYTES = 64 * 1024
 const UNIT_SECONDS: Readonly<Record<string, number>> = { h: 3600, d: 86_400, w: 604_800, m: 2_592_000, y: 31_536_000 }
 
 /**
@@ -17,25 +20,35 @@ const LIMITS: readonly (readonly [directive: string, key: string, range: readonl
   ['global_max_connections', 'mqtt.limits.connectionsMax', [1, 10_000_000]],
 ]
 
+/** The tenant settings whose FlockMQ default would refuse or drop something that mosquitto accepts. */
+const MOSQUITTO_DEFAULTS = {
+  queueBytesMax: 64 * 1024 ** 3,
+  queueDropPolicy: 'newest',
+  topicLevelsMax: 201,
+  filtersPerSubscribeMax: 65_535,
+  payloadFormatValidation: false,
+} as const
+
 /**
  * Converts mosquitto's limits to FlockMQ settings. If FlockMQ's default for a limit is stricter than mosquitto's
  * default, the output sets mosquitto's default explicitly.
  */
-export function convertLimits(global: Section, conversion: Conversion): void {
+export function convertLimits(global: Section, listeners: readonly Listener[], conversion: Conversion): void {
+  for (const [key, value] of Object.entries(MOSQUITTO_DEFAULTS)) conversion.set(`${TENANT}.${key}`, value)
   for (const [name, key, range] of LIMITS) {
     const directive = global.take(name)
     if (directive === undefined) continue
     const value = integerOf(directive)
     conversion.set(key, value > 0 ? conversion.clamp(directive, value, range) : range[1])
   }
-  conversion.set(`${TENANT}.queueDropPolicy`, 'newest')
   convertPacketSize(global, conversion)
   const expiry = global.take('persistent_client_expiration')
   conversion.set(`${TENANT}.sessionExpirySecondsMax`, expiry ? secondsOf(expiry) : NEVER_EXPIRES)
   if (global.flag('queue_qos0_messages')) conversion.set(`${TENANT}.queueQos0`, true)
   if (global.flag('retain_available') === false) conversion.set(`${TENANT}.retainEnabled`, false)
-  convertLowest(global.all('max_qos'), 'maximumQos', 2, conversion)
-  convertLowest(global.all('max_topic_alias'), 'topicAliasMax', 65_535, conversion)
+  const ofListeners = (name: string) => listeners.map(({ section }) => section.take(name))
+  convertHighest(ofListeners('max_qos'), { key: 'maximumQos', byDefault: 2, max: 2 }, conversion)
+  convertHighest(ofListeners('max_topic_alias'), { key: 'topicAliasMax', byDefault: 10, max: 65_535 }, conversion)
   const keepAlive = global.take('max_keepalive')
   if (keepAlive && integerOf(keepAlive, [0, 65_535]) > 0) {
     conversion.set(`${TENANT}.keepAliveSecondsMax`, integerOf(keepAlive))
@@ -56,13 +69,17 @@ function convertPacketSize(global: Section, conversion: Conversion): void {
   const limits = ['max_packet_size', 'message_size_limit'].flatMap((name) => {
     const directive = global.take(name)
     if (directive === undefined || integerOf(directive) <= 0) return []
-    if (name === 'message_size_limit')
-      conversion.note(
-        'changed',
-        directive,
-        'the limit now applies to the whole packet, including the topic and properties',
-      )
-    return [conversion.clamp(directive, integerOf(directive), PACKET_BYTES)]
+    const headerBytes = name === 'message_size_limit' ? HEADER_BYTES : 0
+    const bytes = integerOf(directive) + headerBytes
+    if (bytes > PACKET_BYTES[1]) {
+      conversion.note('unconverted', directive, `FlockMQ refuses packets above ${PACKET_BYTES[1]} bytes`)
+      return []
+    }
+    if (headerBytes > 0) {
+      const text = `the limit applies to the whole packet, so it is raised by ${headerBytes} bytes for the topic and properties`
+      conversion.note('permissive', directive, text)
+    }
+    return [conversion.clamp(directive, bytes, PACKET_BYTES)]
   })
   const bytes = Math.min(PACKET_BYTES[1], ...limits)
   conversion.set('mqtt.limits.packetBytesMax', bytes)
@@ -70,14 +87,22 @@ function convertPacketSize(global: Section, conversion: Conversion): void {
 }
 
 /**
- * Converts a per-listener mosquitto limit to the tenant setting `key`. The setting applies to all listeners, so it gets
- * the lowest of their values.
+ * Converts a per-listener mosquitto limit, whose default is `byDefault`, to the tenant setting `key`. The setting applies
+ * to all listeners, so it gets the highest of their values, which disconnects no client.
  */
-function convertLowest(directives: Directive[], key: string, max: number, conversion: Conversion): void {
-  if (directives.length === 0) return
-  const lowest = directives.reduce((low, directive) => Math.min(low, integerOf(directive, [0, max])), max)
-  conversion.set(`${TENANT}.${key}`, lowest)
-  if (lowest < max) conversion.note('changed', directives[0]!, `the lowest value, ${lowest}, applies to all listeners`)
+function convertHighest(
+  directives: readonly (Directive | undefined)[],
+  { key, byDefault, max }: { key: string; byDefault: number; max: number },
+  conversion: Conversion,
+): void {
+  if (!directives.some(Boolean)) return
+  const values = directives.map((directive) => (directive ? integerOf(directive, [0, max]) : byDefault))
+  const highest = Math.max(...values)
+  conversion.set(`${TENANT}.${key}`, highest)
+  for (const [index, directive] of directives.entries()) {
+    if (directive === undefined || values[index] === highest) continue
+    conversion.note('permissive', directive, `the highest value of all listeners, ${highest}, applies`)
+  }
 }
 
 function secondsOf(directive: Directive): number {

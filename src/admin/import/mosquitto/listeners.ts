@@ -63,11 +63,7 @@ export function convertListener(
   }
   if (protocol === 'http_api') disableListener(listener, protocolLine!, "use FlockMQ's own HTTP API", conversion)
   if (isWebSocket) {
-    conversion.note(
-      'changed',
-      protocolLine!,
-      `clients must use the path /mqtt; set mqtt.listeners.${listener.name}.path`,
-    )
+    config.path = '*'
     const origins = section.all('websockets_origin').map(({ value }) => value)
     if (origins.length > 0) config.origins = origins
   }
@@ -93,7 +89,8 @@ function hostOf({ section, subject }: Listener, host: string | undefined, conver
     return '::'
   }
   if (host === undefined && domain === undefined) {
-    conversion.note('changed', subject, 'listens on IPv4 only; set its host to "::" to add IPv6')
+    if (conversion.source.hasIpv6) return '::'
+    conversion.note('changed', subject, 'listens on IPv4 only, because this machine has no IPv6; the host "::" adds it')
   }
   return host ?? '0.0.0.0'
 }
@@ -107,7 +104,8 @@ function convertTls(listener: Listener, conversion: Conversion): ConfigTree {
   const tls: ConfigTree = { cert: path('certfile'), key: path('keyfile') }
   const version = section.take('tls_version')
   if (version && wordsOf(version)[0] === 'tlsv1.3') conversion.note('permissive', version, 'TLS 1.2 is accepted too')
-  else if (version && wordsOf(version)[0] !== 'tlsv1.2') conversion.note('changed', version, 'the minimum is TLS 1.2')
+  else if (version && wordsOf(version)[0] !== 'tlsv1.2')
+    conversion.note('unconverted', version, 'clients need TLS 1.2 or later')
   if (!section.flag('require_certificate')) {
     // This mosquitto listener does not ask for client certificates, so its CA and CRL directives have no effect.
     for (const unused of ['cafile', 'capath', 'crlfile'].flatMap((each) => section.all(each))) {
