@@ -25,6 +25,7 @@ export function connectorsTests(harness: Harness): void {
     await page.getByLabel('Type', { exact: true }).selectOption('http')
     await page.getByLabel('URL').fill(`http://127.0.0.1:${(server.address() as AddressInfo).port}/in`)
     await page.getByLabel('Topic filter').fill(`${MARKUP}\u202e/#`)
+    await page.getByLabel('Keep as typed').check()
     await click('Test and create')
     await page.getByRole('button', { name: 'Create anyway' }).waitFor()
     expect(await page.getByRole('alert').textContent()).toMatch(/The test failed.*401/)

@@ -159,3 +159,7 @@ test.each([
 ])('%s = %s is stored as %s', (name, text, stored) => {
   expect(canonicalRuleText(name, text)).toBe(stored)
 })
+
+test('an ambiguous unit in a rule is refused with the choices', () => {
+  expect(() => canonicalRuleText('coolDownMs', '1M')).toThrow('1m for minutes, or 30d for months')
+})

@@ -1,4 +1,5 @@
 import { join } from 'node:path'
+import { EMQX_ACL, isEmqxAcl } from '../../../base/io/emqx-acl.ts'
 import { type Conversion, invalidSource, type Subject } from '../conversion.ts'
 
 const DIRECTIVES_MAX = 100_000
@@ -74,7 +75,7 @@ function* parseLines(file: string, text: string): Iterable<Directive> {
     if (!/^[a-z][\w.-]*$/.test(name)) {
       throw invalidSource(
         { where, name: 'not a mosquitto directive' },
-        'expected a name, a space and a value, as in mosquitto.conf',
+        isEmqxAcl(text) ? EMQX_ACL : 'expected a name, a space and a value, as in mosquitto.conf',
       )
     }
     const directive = { where, name: ALIASES.get(name) ?? name, value: line.slice(name.length).trim(), handled: false }
