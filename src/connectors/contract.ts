@@ -115,6 +115,8 @@ export interface OpenContext<Definition extends ConnectorDefinition = ConnectorD
    * If the promise rejects, the connection is closed. The driver must limit the number of pending calls.
    */
   receive(message: InboundMessage): Promise<void>
+  /** Like `receive`, for a message that can never be published. It becomes a dead letter with this reason. */
+  reject(message: InboundMessage, reason: string): Promise<void>
   /**
    * A connector's driver calls this when its connection to the remote system fails outside of a `send` call. The
    * connection is then closed and opened again.

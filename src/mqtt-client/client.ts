@@ -3,15 +3,15 @@ import { BrokerError, errorMessage } from '../base/errors.ts'
 import { Fifo } from '../base/fifo.ts'
 import type { QoS } from '../base/message.ts'
 import { type PublishOut, publishSize, writePublish } from '../mqtt/codec/encode-publish.ts'
-import { FRAME_MORE, FRAME_READY, FrameReader } from '../mqtt/codec/frame.ts'
 import type { Ack, Connack, Connect, Ping, Publish, Suback, Subscription, Unsuback } from '../mqtt/codec/packet.ts'
 import { REASON, reasonName } from '../mqtt/codec/reason.ts'
-import { type ClientPacket, Decoder, encode, type ServerPacket } from './packets.ts'
+import { type Frame, PacketReader } from './packet-reader.ts'
+import { type ClientPacket, Decoder, encode, type ServerPacket, type UnreadablePublish } from './packets.ts'
 
 /** The largest packet size that a tenant can be configured to allow. */
 export const PACKET_BYTES_MAX = 16 * 1024 * 1024
 /** The largest packet that MQTT can frame: a fixed header of 5 bytes and the largest Remaining Length. */
-const PROTOCOL_PACKET_BYTES_MAX = 5 + 268_435_455
+export const PROTOCOL_PACKET_BYTES_MAX = 5 + 268_435_455
 const CONNACK_MS_MAX = 10_000
 /** How long to wait for the broker to close the connection after DISCONNECT. */
 const END_MS_MAX = 1_000
@@ -31,6 +31,9 @@ export type OutgoingMessage = Pick<Publish, 'topic' | 'payload' | 'qos' | 'retai
  * `acknowledge` is called, which may happen later and in any order. For QoS 0, `acknowledge` does nothing.
  */
 export type OnPublish = (message: Publish, acknowledge: () => void) => void
+
+/** Like {@link OnPublish}, for a message that is too large or malformed. */
+export type OnUnreadable = (message: UnreadablePublish, acknowledge: () => void) => void
 
 /**
  * The limits that the broker announced in CONNACK. An MQTT 3.x broker announces none, so the protocol's own limits are
@@ -67,8 +70,9 @@ export class MqttClient {
   readonly ended: Promise<BrokerError | null>
   readonly #socket: Duplex
   readonly #onMessage: OnPublish
+  readonly #onUnreadable: OnUnreadable | undefined
   readonly #connect: Connect
-  readonly #reader: FrameReader
+  readonly #reader: PacketReader
   readonly #decoder: Decoder
   readonly #pending = new Map<number, PendingRequest>()
   /**
@@ -84,6 +88,7 @@ export class MqttClient {
    */
   readonly #unacknowledged = new Fifo<Unacknowledged>()
   #limits: PeerLimits
+  #connack: Connack | null = null
   #packetId = 0
   #failure: BrokerError | null = null
   #disconnecting = false
@@ -92,18 +97,26 @@ export class MqttClient {
   #timer: NodeJS.Timeout | undefined
   readonly #readyWaiters: (() => void)[] = []
 
-  /** Takes an open socket. Call {@link connect} next. */
-  constructor(socket: Duplex, connect: Connect, onMessage: OnPublish) {
+  /**
+   * Takes an open socket. Call {@link connect} next.
+   * @param onUnreadable if given, messages are validated as strictly as the broker does. Without it, a message that is too
+   * large or malformed ends the connection.
+   */
+  constructor(socket: Duplex, connect: Connect, onMessage: OnPublish, onUnreadable?: OnUnreadable) {
     this.#socket = socket
     this.#connect = connect
     this.#onMessage = onMessage
-    this.#reader = new FrameReader(connect.properties.maximumPacketSize ?? PACKET_BYTES_MAX)
-    this.#decoder = new Decoder(connect.version)
+    this.#onUnreadable = onUnreadable
+    const isForwarding = onUnreadable !== undefined
+    this.#reader = new PacketReader(connect.properties.maximumPacketSize ?? PACKET_BYTES_MAX, isForwarding)
+    this.#decoder = new Decoder(connect.version, isForwarding)
     this.#limits = limitsOf({}, connect)
     this.ended = new Promise((resolve) => {
       socket.once('close', () => resolve(this.#closed()))
     })
     socket.on('data', (chunk: Buffer) => this.#onData(chunk))
+    // A WebSocket stream would stay half open after the broker has closed its side.
+    socket.on('end', () => socket.destroy())
     socket.on('drain', () => this.#wake())
     socket.on('error', (error) => this.#fail(`The connection failed: ${error.message}`))
   }
@@ -114,6 +127,11 @@ export class MqttClient {
    */
   get limits(): PeerLimits {
     return this.#limits
+  }
+
+  /** The CONNACK with which the broker accepted the connection, or null before that. */
+  get connack(): Connack | null {
+    return this.#connack
   }
 
   /** Sends CONNECT and waits for CONNACK. On failure, the socket is closed. */
@@ -134,6 +152,7 @@ export class MqttClient {
         reasonCode,
       )
     }
+    this.#connack = connack
     this.#limits = limitsOf(properties, this.#connect)
     if (!this.#socket.destroyed) this.#keepAlive(this.#limits.keepAliveSeconds)
     return connack
@@ -294,22 +313,23 @@ export class MqttClient {
   }
 
   #onData(chunk: Buffer): void {
-    const reader = this.#reader
     this.#receivedSincePing = true
-    reader.push(chunk)
-    for (let status = reader.next(); status !== FRAME_MORE; status = reader.next()) {
-      if (status !== FRAME_READY) return this.#fail("The server's response is not MQTT")
-      let packet: ServerPacket
-      try {
-        packet = this.#decoder.decode(reader)
-      } catch (error) {
-        return this.#fail(`The broker sent a malformed packet: ${errorMessage(error)}`)
-      }
-      this.#onPacket(packet)
-    }
+    const problem = this.#reader.read(chunk, this.#onFrame)
+    if (problem !== null) this.#fail(problem)
   }
 
-  #onPacket(packet: ServerPacket): void {
+  readonly #onFrame = (frame: Frame): void => {
+    if (this.#failure !== null) return
+    let packet: ServerPacket | UnreadablePublish
+    try {
+      packet = this.#decoder.decode(frame)
+    } catch (error) {
+      return this.#fail(`The broker sent a malformed packet: ${errorMessage(error)}`)
+    }
+    this.#onPacket(packet)
+  }
+
+  #onPacket(packet: ServerPacket | UnreadablePublish): void {
     switch (packet.type) {
       case 'connack':
         return this.#onResponse(CONNECTING, packet)
@@ -322,6 +342,7 @@ export class MqttClient {
       case 'pingresp':
         return this.#pings.shift()?.resolve(packet)
       case 'publish':
+      case 'unreadable':
         return this.#onPublish(packet)
       case 'pubrel':
         this.#received.delete(packet.packetId)
@@ -335,16 +356,21 @@ export class MqttClient {
     }
   }
 
-  #onPublish(message: Publish): void {
+  #onPublish(message: Publish | UnreadablePublish): void {
     const { qos, packetId } = message
-    if (qos === 0) return this.#onMessage(message, noAcknowledgement)
+    if (qos === 0) return this.#deliver(message, noAcknowledgement)
     if (this.#unacknowledged.length >= PACKET_IDS)
       return this.#fail('Protocol error: the broker has more than 65,535 unacknowledged messages in flight')
     const entry: Unacknowledged = { type: qos === 1 ? 'puback' : 'pubrec', packetId, released: false }
     this.#unacknowledged.push(entry)
     if (this.#received.has(packetId)) return this.#acknowledge(entry)
     if (qos === 2) this.#received.add(packetId)
-    this.#onMessage(message, () => this.#acknowledge(entry))
+    this.#deliver(message, () => this.#acknowledge(entry))
+  }
+
+  #deliver(message: Publish | UnreadablePublish, acknowledge: () => void): void {
+    if (message.type === 'publish') this.#onMessage(message, acknowledge)
+    else this.#onUnreadable?.(message, acknowledge)
   }
 
   #acknowledge(entry: Unacknowledged): void {
@@ -394,7 +420,7 @@ export function describeReasonCode(reasonCode: number, reasonString?: string): s
 
 function limitsOf(properties: Connack['properties'], connect: Connect): PeerLimits {
   return {
-    receiveMaximum: properties.receiveMaximum ?? PACKET_IDS,
+    receiveMaximum: properties.receiveMaximum || PACKET_IDS,
     maximumQos: Math.min(properties.maximumQoS ?? 2, 2) as QoS,
     maximumPacketBytes: properties.maximumPacketSize ?? PROTOCOL_PACKET_BYTES_MAX,
     retainAvailable: properties.retainAvailable ?? true,

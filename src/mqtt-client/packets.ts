@@ -6,10 +6,10 @@
  */
 import mqttPacket, { type IPublishPacket, type Packet as LibraryPacket } from 'mqtt-packet'
 import { BrokerError, errorMessage } from '../base/errors.ts'
+import type { QoS } from '../base/message.ts'
 import { isValidTopicName } from '../base/topic.ts'
 import { decodePacket } from '../mqtt/codec/decode.ts'
 import { encodePacket } from '../mqtt/codec/encode.ts'
-import type { FrameReader } from '../mqtt/codec/frame.ts'
 import type {
   Ack,
   Connack,
@@ -26,9 +26,20 @@ import type {
 } from '../mqtt/codec/packet.ts'
 import { PACKET, type ProtocolVersion } from '../mqtt/codec/packet-type.ts'
 import { REASON, reasonOfReturnCode } from '../mqtt/codec/reason.ts'
+import { readVarint, varintSize } from '../mqtt/codec/varint.ts'
+import type { Frame } from './packet-reader.ts'
 
 export type ClientPacket = Connect | Publish | Ack | Subscribe | Unsubscribe | Ping | Disconnect
 export type ServerPacket = Connack | Publish | Ack | Suback | Unsuback | Ping | Disconnect
+
+/** What can be read of a PUBLISH that is too large or malformed. The topic and the payload may be empty. */
+export interface UnreadablePublish extends Pick<Publish, 'topic' | 'payload' | 'qos' | 'packetId'> {
+  type: 'unreadable'
+  problem: string
+}
+
+/** Maximum size of a received message's properties. Decoded, they can take 30 times as much memory. */
+const PROPERTIES_BYTES_MAX = 1024 * 1024
 
 // Disable mqtt-packet's cache of encoded numbers. It allocates 65,536 buffers for the first packet, which would delay
 // every `flockmq pub`.
@@ -108,9 +119,12 @@ function toLibraryProperties(properties: Pick<MessageProperties, 'userProperties
 export class Decoder {
   readonly #version: ProtocolVersion
   readonly #parser: mqttPacket.Parser
+  readonly #isForwarding: boolean
   #parsed: LibraryPacket | null = null
 
-  constructor(version: ProtocolVersion) {
+  /** @param isForwarding whether a PUBLISH must meet the broker's own rules, and is reported as unreadable otherwise */
+  constructor(version: ProtocolVersion, isForwarding: boolean) {
+    this.#isForwarding = isForwarding
     this.#version = version
     // The parser has no `error` listener, so `parse` throws its errors.
     this.#parser = mqttPacket.parser({ protocolVersion: version }).on('packet', (packet) => {
@@ -118,9 +132,15 @@ export class Decoder {
     })
   }
 
-  /** Decodes the reader's current frame. Throws if it is malformed, or if a server may not send it. */
-  decode(frame: FrameReader): ServerPacket {
-    const { first, buffer, body, end } = frame
+  /** Decodes a packet. Throws if it is malformed, or if a server may not send it. */
+  decode(frame: Frame): ServerPacket | UnreadablePublish {
+    const { bytes: buffer, body, size: end } = frame
+    const first = buffer[0]!
+    if (first >> 4 === PACKET.PUBLISH) {
+      if (this.#isForwarding) return this.#decodeStrictly(frame)
+      const problem = this.#sizeProblem(frame)
+      if (problem !== null) throw new Error(problem)
+    }
     if (first === PACKET.PUBACK << 4 && end - body >= 2) {
       // Decode the PUBACK without mqtt-packet. The library rejects reason code 0x95 in a PUBACK, but Mosquitto sends it
       // for an oversized message.
@@ -128,11 +148,42 @@ export class Decoder {
       return { type: 'puback', packetId: buffer.readUInt16BE(body), reasonCode, properties: {} }
     }
     this.#parsed = null
-    this.#parser.parse(frame.buffer.subarray(frame.start, frame.end))
+    this.#parser.parse(buffer)
     return this.#fromLibrary(this.#parsed, frame)
   }
 
-  #fromLibrary(packet: LibraryPacket | null, frame: FrameReader): ServerPacket {
+  #decodeStrictly(frame: Frame): Publish | UnreadablePublish {
+    const { bytes, body, size } = frame
+    let problem = this.#sizeProblem(frame)
+    if (problem === null) {
+      const packet = decodePacket(bytes, bytes[0]!, body, size, this.#version, 'from-server')
+      if (packet.type === 'publish' && packet.topic !== '') return packet
+      problem = packet.type === 'error' ? packet.message : 'PUBLISH has no topic name'
+    }
+    const { qos, topicEnd, propertiesEnd } = this.#layoutOf(frame)
+    const packetId = qos === 0 ? 0 : bytes.readUInt16BE(topicEnd)
+    const payload = frame.isOversized ? Buffer.alloc(0) : bytes.subarray(propertiesEnd)
+    return { type: 'unreadable', topic: bytes.toString('utf8', body + 2, topicEnd), payload, qos, packetId, problem }
+  }
+
+  #sizeProblem(frame: Frame): string | null {
+    if (frame.isOversized) return `PUBLISH is too large, with ${frame.size} bytes`
+    if (frame.size <= PROPERTIES_BYTES_MAX || this.#layoutOf(frame).propertiesBytes <= PROPERTIES_BYTES_MAX) return null
+    return `PUBLISH has more than ${PROPERTIES_BYTES_MAX} bytes of properties`
+  }
+
+  /** Locates the parts of a PUBLISH without validating them. Throws if it has no packet id to acknowledge. */
+  #layoutOf({ bytes, body }: Frame): { qos: QoS; topicEnd: number; propertiesBytes: number; propertiesEnd: number } {
+    const qos = (bytes[0]! >> 1) & 3
+    const topicEnd = body + 2 + (body + 2 <= bytes.length ? bytes.readUInt16BE(body) : 0)
+    const idEnd = topicEnd + (qos === 0 ? 0 : 2)
+    if (qos === 3 || idEnd > bytes.length) throw new Error('PUBLISH has an invalid QoS or is truncated')
+    const length = this.#version === 5 ? readVarint(bytes, idEnd, bytes.length) : -1
+    const propertiesBytes = length < 0 ? 0 : varintSize(length) + length
+    return { qos: qos as QoS, topicEnd, propertiesBytes, propertiesEnd: idEnd + propertiesBytes }
+  }
+
+  #fromLibrary(packet: LibraryPacket | null, frame: Frame): ServerPacket {
     switch (packet?.cmd) {
       case 'connack': {
         const code = packet.reasonCode ?? packet.returnCode ?? REASON.MALFORMED_PACKET
@@ -163,7 +214,7 @@ export class Decoder {
     }
   }
 
-  #toPublish(packet: IPublishPacket, frame: FrameReader): Publish {
+  #toPublish(packet: IPublishPacket, frame: Frame): Publish {
     const { topic, qos, retain, dup, messageId: packetId = 0 } = packet
     // This client does not allow topic aliases (it sends no Topic Alias Maximum), so a PUBLISH from the broker must
     // always have a topic name.
@@ -179,8 +230,8 @@ export class Decoder {
   }
 
   /** mqtt-packet groups user properties by name, but a forwarder must keep their order [MQTT-3.3.2-18]. */
-  #orderedUserProperties({ buffer, first, body, end }: FrameReader): UserProperties {
-    const packet = decodePacket(buffer, first, body, end, this.#version, 'from-server')
+  #orderedUserProperties({ bytes, body, size }: Frame): UserProperties {
+    const packet = decodePacket(bytes, bytes[0]!, body, size, this.#version, 'from-server')
     if (packet.type === 'error') throw new Error(packet.message)
     return (packet as Publish).properties.userProperties ?? []
   }

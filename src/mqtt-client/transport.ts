@@ -5,6 +5,8 @@ import { type ConnectionOptions, connect as connectTls } from 'node:tls'
 import { BrokerError } from '../base/errors.ts'
 
 const CONNECT_MS_MAX = 10_000
+/** Maximum size of a received WebSocket message. It may hold several packets of at most 16 MiB. */
+const WEBSOCKET_BYTES_MAX = 32 * 1024 * 1024
 
 /** Default port of each URL scheme. */
 const PORTS: Readonly<Record<string, number>> = { 'mqtt:': 1883, 'mqtts:': 8883, 'ws:': 8083, 'wss:': 8084 }
@@ -22,6 +24,8 @@ export interface TransportOptions {
   >
   /** The flag or configuration key that sets the trusted CA. Errors about an untrusted certificate name it. */
   caSetting: string
+  /** Maximum size of a received WebSocket message. Default: 32 MiB. */
+  webSocketBytesMax?: number
 }
 
 /**
@@ -53,8 +57,8 @@ export function hostAndPort(url: URL): { host: string; port: number } {
 }
 
 /** Connects to the broker. Throws UNAVAILABLE with a one-line reason on failure. */
-export async function openSocket(url: URL, { tls, caSetting }: TransportOptions, abort?: AbortSignal): Promise<Duplex> {
-  const { socket, opened } = await startConnecting(url, tls)
+export async function openSocket(url: URL, { tls, caSetting, webSocketBytesMax }: TransportOptions, abort?: AbortSignal): Promise<Duplex> {
+  const { socket, opened } = await startConnecting(url, tls, undefined, webSocketBytesMax)
   const timeout = AbortSignal.timeout(CONNECT_MS_MAX)
   const signal = abort === undefined ? timeout : AbortSignal.any([timeout, abort])
   try {
@@ -76,6 +80,7 @@ export async function startConnecting(
   url: URL,
   tls: TransportOptions['tls'],
   localAddress?: string,
+  maxPayload: number = WEBSOCKET_BYTES_MAX,
 ): Promise<{ socket: Duplex; opened: string }> {
   const source = localAddress === undefined ? {} : { localAddress }
   const { host, port } = hostAndPort(url)
@@ -98,7 +103,7 @@ export async function startConnecting(
   }
   const { createWebSocketStream, WebSocket } = await import('ws')
   const address = `${url.protocol}//${url.hostname}:${port}${url.pathname === '/' ? '/mqtt' : url.pathname}${url.search}`
-  const socket = new WebSocket(address, 'mqtt', { ...tls, ...source, perMessageDeflate: false })
+  const socket = new WebSocket(address, 'mqtt', { ...tls, ...source, maxPayload, perMessageDeflate: false })
   const stream = createWebSocketStream(socket)
   socket.once('open', () => stream.emit('open'))
   return { socket: stream, opened: 'open' }

@@ -1,7 +1,7 @@
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import type { Connect } from '../../mqtt/codec/packet.ts'
 import { REASON } from '../../mqtt/codec/reason.ts'
-import { MqttClient, type OnPublish } from '../../mqtt-client/client.ts'
+import { MqttClient, type OnPublish, type OnUnreadable, PROTOCOL_PACKET_BYTES_MAX } from '../../mqtt-client/client.ts'
 import { formatAddress, openSocket, parseAddress, type TransportOptions } from '../../mqtt-client/transport.ts'
 import type { DriverContext } from '../contract.ts'
 import { loadTls } from '../tls.ts'
@@ -16,7 +16,7 @@ export type SessionFields = Pick<Connect, 'clientId' | 'cleanStart' | 'will' | '
  * Creates the handler for incoming PUBLISH packets. It is called before each CONNECT is sent, because a resumed session
  * delivers messages right after CONNACK.
  */
-export type CreateReceiver = (client: () => MqttClient) => OnPublish
+export type CreateReceiver = (client: () => MqttClient) => { onPublish: OnPublish; onUnreadable: OnUnreadable }
 
 /**
  * Tries the remote broker's addresses in order, and returns the first connection that succeeds. If all fail, the error
@@ -67,11 +67,8 @@ export async function connectTo(
   try {
     for (let packet = preferred; ; ) {
       const socket = await openSocket(url, transport, signal)
-      const client: MqttClient = new MqttClient(
-        socket,
-        packet,
-        receiver(() => client),
-      )
+      const { onPublish, onUnreadable } = receiver(() => client)
+      const client: MqttClient = new MqttClient(socket, packet, onPublish, onUnreadable)
       try {
         await abortable(client, signal, 'CONNACK', client.connect())
         if (preferred.bridge && !packet.bridge) {
@@ -137,7 +134,9 @@ function adviceOf(error: unknown, { version }: Connect): string {
   return refused && version === 5 ? '; set protocol to 3.1.1' : ''
 }
 
-async function transportOf({ tls }: MqttDefinition): Promise<TransportOptions> {
+async function transportOf({ tls, protocol }: MqttDefinition): Promise<TransportOptions> {
   const alpn = tls.alpn === null ? {} : { ALPNProtocols: [tls.alpn] }
-  return { tls: { ...(await loadTls(tls)), ...alpn }, caSetting: 'tls.ca' }
+  // An MQTT 3.1.1 broker does not know the bridge's size limit, and a WebSocket message cannot be skipped unread.
+  const limit = protocol === 5 ? {} : { webSocketBytesMax: PROTOCOL_PACKET_BYTES_MAX }
+  return { tls: { ...(await loadTls(tls)), ...alpn }, caSetting: 'tls.ca', ...limit }
 }

@@ -14,7 +14,8 @@ import type { Connector, ConnectorDriver, DriverContext, OpenContext, RemoteConn
 import { abortable, connectTo, connectToAny, type SessionFields } from './connect.ts'
 import type { MqttDefinition } from './definition.ts'
 import { RECEIVE_MAXIMUM, Receiver } from './receiver.ts'
-import { RetryState, Sender } from './sender.ts'
+import { RetryState } from './retry-state.ts'
+import { Sender } from './sender.ts'
 import { synchronizeSubscriptions } from './subscriptions.ts'
 
 type Context = OpenContext<MqttDefinition>
@@ -37,10 +38,7 @@ export const mqttDriver: ConnectorDriver<MqttDefinition> = { open, test }
 async function open(context: Context): Promise<RemoteConnection> {
   let client: MqttClient | undefined
   try {
-    client = await connectToAny(context, sessionOf(context), (control) => {
-      const receiver = new Receiver(context, control)
-      return (packet, acknowledge) => receiver.onPublish(packet, acknowledge)
-    })
+    client = await connectToAny(context, sessionOf(context), (control) => new Receiver(context, control))
     if (context.partition === 0) {
       await abortable(client, context.signal, 'SUBACK', synchronizeSubscriptions(client, context.connector))
       await abortable(
@@ -70,7 +68,9 @@ function connectionOf(context: Context, client: MqttClient): RemoteConnection {
     })
   })
   return {
-    limits: sender.limits,
+    get limits() {
+      return sender.limits
+    },
     send: (messages) => sender.send(messages),
     close() {
       if (closed) return
@@ -96,7 +96,7 @@ async function test(context: DriverContext<MqttDefinition>): Promise<void> {
   }
   const failures: string[] = []
   for (const address of url) {
-    await connectTo(context, address, session, () => () => {}).then(
+    await connectTo(context, address, session, () => ({ onPublish() {}, onUnreadable() {} })).then(
       (client) => client.end(),
       (error) => failures.push(errorMessage(error)),
     )
@@ -181,6 +181,6 @@ function publishLocalState(context: Context, state: State): void {
 function memoryOf({ connector, partition }: Context): PartitionMemory {
   const partitions = memories.get(connector) ?? []
   memories.set(connector, partitions)
-  partitions[partition] ??= { retry: new RetryState(), localState: null }
+  partitions[partition] ??= { retry: new RetryState(connector.definition.attemptsMax), localState: null }
   return partitions[partition]
 }

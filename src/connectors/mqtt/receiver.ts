@@ -1,9 +1,10 @@
-import { NO_EXPIRY, type QoS } from '../../base/message.ts'
+import { NO_BYTES, NO_EXPIRY, type QoS } from '../../base/message.ts'
+import { topicMatches } from '../../base/topic.ts'
 import { encodeForwarded } from '../../mqtt/codec/message-properties.ts'
 import type { Publish } from '../../mqtt/codec/packet.ts'
-import type { MqttClient } from '../../mqtt-client/client.ts'
+import type { MqttClient, OnPublish, OnUnreadable } from '../../mqtt-client/client.ts'
 import type { InboundMessage, OpenContext } from '../contract.ts'
-import type { MqttDefinition } from './definition.ts'
+import { type MqttDefinition, remoteFilter } from './definition.ts'
 import { TopicMapping } from './mapping.ts'
 import { HOPS_MAX, ORIGIN_PROPERTY, originMark, originMarks } from './origin.ts'
 
@@ -24,7 +25,7 @@ export class Receiver {
   readonly #context: OpenContext<MqttDefinition>
   readonly #client: () => Pick<MqttClient, 'pause' | 'resume' | 'abort'>
   readonly #mapping: TopicMapping
-  readonly #warned = new Set<string>()
+  #warned = false
   #pending = 0
   #pendingBytes = 0
   #paused = false
@@ -36,13 +37,28 @@ export class Receiver {
     this.#mapping = new TopicMapping(context.partition === 0 ? context.connector.definition.in : [], 'in')
   }
 
-  onPublish(packet: Publish, acknowledge: () => void): void {
+  readonly onPublish: OnPublish = (packet, acknowledge) => {
     if (this.#failed) return
     const message = this.#toLocal(packet)
-    if (message === null) return acknowledge()
-    const bytes = packet.topic.length + message.properties.length + message.payload.length
+    if (message === null) acknowledge()
+    else if (typeof message === 'string') this.#reject(packet, message, acknowledge)
+    else this.#track(message, this.#context.receive(message), acknowledge)
+  }
+
+  /** Without an acknowledgement, the remote broker would send the same message again after every reconnect. */
+  readonly onUnreadable: OnUnreadable = (packet, acknowledge) => {
+    if (!this.#failed) this.#reject(packet, `Cannot read a message from the remote broker: ${packet.problem}`, acknowledge)
+  }
+
+  #reject({ topic, payload }: Pick<Publish, 'topic' | 'payload'>, reason: string, acknowledge: () => void): void {
+    const message = { topic, payload, qos: 1, retain: false, properties: NO_BYTES, expirySeconds: NO_EXPIRY } as const
+    this.#track(message, this.#context.reject(message, reason), acknowledge)
+  }
+
+  #track(message: InboundMessage, handled: Promise<void>, acknowledge: () => void): void {
+    const bytes = message.topic.length + message.properties.length + message.payload.length
     this.#count(1, bytes)
-    this.#context.receive(message).then(
+    handled.then(
       () => {
         acknowledge()
         this.#count(-1, -bytes)
@@ -54,15 +70,17 @@ export class Receiver {
     )
   }
 
-  /** Converts a PUBLISH from the remote broker to a local message. Returns null if it must be discarded. */
-  #toLocal(packet: Publish): InboundMessage | null {
+  /** Converts a PUBLISH from the remote broker to a local message. Returns null to discard it, or the reason for a dead letter. */
+  #toLocal(packet: Publish): InboundMessage | string | null {
     const { id, definition } = this.#context.connector
     // Ignore messages on the topic where the bridge announces whether it is connected. After a reconnect, the remote
     // broker may send the bridge its own outdated will on that topic.
     if (packet.topic === definition.stateTopic) return null
     const mapped = this.#mapping.map(packet.topic)
-    if (mapped === null)
-      return this.#discard(packet, 'Discarding inbound messages that match no "in" rule of the connector')
+    if (mapped === null) {
+      const isWanted = definition.in.some((rule) => topicMatches(remoteFilter(rule), packet.topic))
+      return isWanted ? 'No inbound rule maps the topic to a valid local topic' : this.#discard(packet)
+    }
     const {
       messageExpiryInterval = NO_EXPIRY,
       topicAlias: _,
@@ -73,11 +91,7 @@ export class Receiver {
     const mark = originMark(id, packet.topic)
     const marks = originMarks(userProperties)
     if (marks.includes(mark)) return null
-    if (marks.length >= HOPS_MAX)
-      return this.#discard(
-        packet,
-        `Discarding inbound messages that have crossed ${HOPS_MAX} bridges: check for a loop`,
-      )
+    if (marks.length >= HOPS_MAX) return `The message has crossed ${HOPS_MAX} bridges: check for a loop`
     return {
       topic: mapped.topic,
       payload: packet.payload,
@@ -88,11 +102,12 @@ export class Receiver {
     }
   }
 
-  /** Discards a message from the remote broker. Each distinct `cause` is logged only once per connection. */
-  #discard({ topic }: Publish, cause: string): null {
+  /** Discards a message of an obsolete subscription. This is logged only once per connection. */
+  #discard({ topic }: Publish): null {
     const { connector, logger } = this.#context
-    if (!this.#warned.has(cause)) logger.warn({ tenant: connector.tenant, connector: connector.name, topic }, cause)
-    this.#warned.add(cause)
+    const cause = 'Discarding inbound messages that match no "in" rule of the connector'
+    if (!this.#warned) logger.warn({ tenant: connector.tenant, connector: connector.name, topic }, cause)
+    this.#warned = true
     return null
   }
 

@@ -1,74 +1,37 @@
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { type Message, remainingExpirySeconds } from '../../base/message.ts'
-import { PublishOut, publishSize } from '../../mqtt/codec/encode-publish.ts'
-import { decodeForwarded, encodeForwarded } from '../../mqtt/codec/message-properties.ts'
 import { REASON } from '../../mqtt/codec/reason.ts'
 import { describeReasonCode, type MqttClient } from '../../mqtt-client/client.ts'
 import type { Connector, OutboundMessage, SendLimits, SendResult } from '../contract.ts'
 import type { MqttDefinition } from './definition.ts'
-import { TopicMapping } from './mapping.ts'
-import { HOPS_MAX, ORIGIN_PROPERTY, originMark, originMarks } from './origin.ts'
+import { PublishBuilder } from './publish-builder.ts'
+import { type Failure, type Outgoing, PERMANENT, type RetryState } from './retry-state.ts'
 
 const BATCH_MESSAGES_MAX = 256
 const BATCH_BYTES_MAX = 1024 * 1024
-const ROUTES_CACHED_MAX = 1024
-
 /**
- * The reason codes which mean that the remote broker will never accept this message. Every other failure is retried.
+ * The limits while one message keeps failing. Batches of one let the runner see each result, and a long line of them
+ * offers later messages with which to check the link.
  */
-const PERMANENT: ReadonlySet<unknown> = new Set([
-  REASON.NOT_AUTHORIZED,
-  REASON.TOPIC_NAME_INVALID,
-  REASON.PACKET_TOO_LARGE,
-  REASON.PAYLOAD_FORMAT_INVALID,
-  REASON.RETAIN_NOT_SUPPORTED,
-  REASON.QOS_NOT_SUPPORTED,
-])
-
-/**
- * The state that an MQTT bridge keeps across reconnects about a batch that it failed to send. It lets the retry skip
- * messages that were already delivered, and find a message that always fails.
- */
-export class RetryState {
-  /**
-   * The send results that are already known, by message id. When a failed batch is retried, these messages are skipped.
-   */
-  readonly results = new Map<string, SendResult>()
-  /** True if the retry sends one message at a time, to find out which message makes the remote broker disconnect. */
-  isolate = false
-  failingId = ''
-  attempts = 0
-}
+const SUSPECT_LIMITS: SendLimits = { messagesMax: 1, bytesMax: BATCH_BYTES_MAX, batchesMax: 4_096 }
+const PING_INTERVAL_MS = 50
 
 /** The result of sending one message to the remote broker. An Error means that the message must be sent again. */
 type Outcome = SendResult | Error
 
 /**
- * How messages on one local topic are published to the remote broker. `mark` is sent as a user property, so that a
- * message that loops back to this broker is recognized.
- */
-interface Route {
-  topic: Buffer
-  qos: number
-  retain: boolean
-  mark: string
-  encodedMark: Uint8Array
-}
-
-/**
- * Sends a bridge's messages to the remote MQTT broker, in ordered batches over one connection. It respects that
- * broker's limits.
+ * Sends a bridge's messages to the remote MQTT broker, in ordered batches over one connection. {@link RetryState}
+ * decides what follows from a failure.
  */
 export class Sender {
-  readonly limits: SendLimits
+  readonly #limits: SendLimits
   readonly #client: MqttClient
-  readonly #connector: Connector<MqttDefinition>
+  readonly #timeoutMs: number
   readonly #clock: Clock
   readonly #retry: RetryState
-  readonly #mapping: TopicMapping
-  readonly #routes = new Map<string, Route>()
-  readonly #packet = new PublishOut()
+  readonly #builder: PublishBuilder
+  /** The batches that have no results yet, in order. */
+  readonly #batches = new Set<readonly OutboundMessage[]>()
   /**
    * `#written` settles once the latest batch of messages has been written to the remote broker. `#finished` settles
    * once the results of that batch are known.
@@ -77,74 +40,191 @@ export class Sender {
   #finished: Promise<unknown> = Promise.resolve()
   /** Set once sending a message has failed. No later message is then sent, because it would overtake the failed one. */
   #failure: Error | null = null
+  /** Whether the retry state already knows of the failure. */
+  #isReported = false
+  #isCancelled = false
 
   constructor(client: MqttClient, connector: Connector<MqttDefinition>, clock: Clock, retry: RetryState) {
-    const { inFlightMax, out, protocol } = connector.definition
+    const { inFlightMax, timeoutMs } = connector.definition
     this.#client = client
-    this.#connector = connector
+    this.#timeoutMs = timeoutMs
     this.#clock = clock
     this.#retry = retry
-    this.#mapping = new TopicMapping(
-      [...out, ...(connector.formerDefinitions ?? []).flatMap((former) => former.out)],
-      'out',
-    )
-    this.#packet.version = protocol === 5 ? 5 : 4
+    this.#builder = new PublishBuilder(connector, client.limits, clock)
     // Split the allowance of `inFlightMax` unacknowledged messages into several batches, so that sending continues
     // while the oldest batch waits for acknowledgements.
     const messagesMax = Math.min(BATCH_MESSAGES_MAX, Math.ceil(inFlightMax / 4), 8 * client.limits.receiveMaximum)
     const window = Math.min(inFlightMax, Math.max(client.limits.receiveMaximum, 2 * messagesMax))
-    this.limits = { messagesMax, bytesMax: BATCH_BYTES_MAX, batchesMax: Math.floor(window / messagesMax) }
+    this.#limits = { messagesMax, bytesMax: BATCH_BYTES_MAX, batchesMax: Math.floor(window / messagesMax) }
+  }
+
+  get limits(): SendLimits {
+    return this.#retry.hasSuspect ? SUSPECT_LIMITS : this.#limits
   }
 
   send(batch: readonly OutboundMessage[]): Promise<SendResult[]> {
     const previous = this.#finished
-    const written = this.#written.then(() => this.#write(batch))
+    const startMs = this.#clock.monotonic()
+    this.#batches.add(batch)
+    // After a suspect is delivered, more batches are pending than `inFlightMax` allows, so they go one at a time.
+    const turn = this.#batches.size > this.#limits.batchesMax ? previous : this.#written
+    const written = turn.then(() => this.#write(batch, previous))
     const finished = Promise.all([written.then((outcomes) => Promise.all(outcomes)), previous]).then(([outcomes]) =>
-      this.#finish(batch, outcomes),
+      this.#finish(batch, outcomes, startMs),
     )
     this.#written = written
     this.#finished = finished
     return finished
   }
 
-  async #write(batch: readonly OutboundMessage[]): Promise<(Outcome | Promise<Outcome>)[]> {
+  /** Records that the bridge is closing the connection. Only a message that has waited long is then suspected. */
+  cancel(): void {
+    this.#isCancelled = this.#failure === null
+    this.#failure ??= new BrokerError('CANCELLED', 'The bridge closed its connection to the remote broker')
+  }
+
+  async #write(batch: readonly OutboundMessage[], previous: Promise<unknown>): Promise<(Outcome | Promise<Outcome>)[]> {
     const client = this.#client
-    const { results, isolate } = this.#retry
+    const { packet, outgoing } = this.#builder
     const outcomes: (Outcome | Promise<Outcome>)[] = []
     const qos0: number[] = []
-    for (const { id, message } of batch) {
+    const confirmQos0 = (): void => {
+      if (qos0.length === 0) return
+      const barrier = this.#barrier()
+      for (const index of qos0.splice(0)) outcomes[index] = barrier
+    }
+    for (const outbound of batch) {
       if (!client.canPublish) await client.ready()
-      const known = results.get(id)
-      const outcome = known === undefined ? (this.#failure ?? this.#prepare(message)) : known
+      const outcome = this.#prepare(outbound)
       if (outcome !== undefined) {
         outcomes.push(outcome)
-        continue
-      }
-      const { qos } = this.#packet
-      const acknowledged = client.forward(this.#packet).then(this.#onAcknowledgement, this.#onFailure)
-      if (isolate) {
-        outcomes.push(await (qos === 0 ? this.#barrier() : acknowledged))
+      } else if (this.#retry.mustSendAlone(outgoing)) {
+        const message = { ...outgoing }
+        confirmQos0()
+        await Promise.all([previous, ...outcomes])
+        outcomes.push(this.#failure ?? (await this.#sendAlone(outbound, message)))
       } else {
-        if (qos === 0) qos0.push(outcomes.length)
-        outcomes.push(acknowledged)
+        if (packet.qos === 0) qos0.push(outcomes.length)
+        outcomes.push(client.forward(packet).then(this.#onAcknowledgement, this.#onFailure))
       }
     }
-    if (qos0.length > 0) {
-      const barrier = this.#barrier()
-      for (const index of qos0) outcomes[index] = barrier
-    }
+    confirmQos0()
     return outcomes
   }
 
+  /** Returns undefined if the builder's packet is ready to send, and otherwise the outcome of the message. */
+  #prepare(outbound: OutboundMessage): Outcome | undefined {
+    const known = this.#retry.resultOf(outbound.id)
+    if (known !== undefined) return known
+    const outcome = this.#failure ?? this.#builder.build(outbound)
+    const { outgoing } = this.#builder
+    if (outcome !== undefined || outgoing.traits.length === 0) return outcome
+    return this.#retry.refusalOf(outgoing, this.#clock.monotonic())
+  }
+
+  /** Sends a message while no other is in flight, after checking the link if the message has failed before. */
+  async #sendAlone(outbound: OutboundMessage, message: Outgoing): Promise<Outcome> {
+    const retry = this.#retry
+    const check = retry.checkFor(message)
+    if (check !== null) {
+      const error = (await this.#ping(check.pingMs)) ?? (await this.#sendWitness(outbound, check.excludedWitnesses))
+      this.#isReported ||= error !== null
+      if (error !== null) return error
+    }
+    const result = this.#prepare(outbound)
+    if (result !== undefined) return result
+    const startMs = this.#clock.monotonic()
+    const outcome = await this.#exchange(check !== null)
+    const nowMs = this.#clock.monotonic()
+    if (outcome === null) retry.acceptedAlone(message, nowMs)
+    if (!(outcome instanceof Error)) return outcome
+    const failure = this.#describe(outcome, nowMs - startMs)
+    if (failure !== null) retry.failedAlone(message, failure, check !== null, nowMs)
+    this.#isReported = true
+    return outcome
+  }
+
+  /** Pings the remote broker for `durationMs`. Returns the error if the connection breaks. */
+  async #ping(durationMs: number): Promise<Error | null> {
+    const clock = this.#clock
+    const untilMs = clock.monotonic() + Math.min(durationMs, this.#timeoutMs / 4)
+    for (;;) {
+      const error = await this.#barrier()
+      if (error !== null) this.#retry.pingFailed(clock.monotonic())
+      if (error !== null || clock.monotonic() >= untilMs) return error
+      await new Promise<void>((resolve) => clock.after(PING_INTERVAL_MS, resolve))
+    }
+  }
+
+  /**
+   * Sends a later message ahead of the suspect, if there is one, to see whether the remote broker accepts any. Returns
+   * the error if that fails.
+   */
+  async #sendWitness(suspect: OutboundMessage, excluded: ReadonlySet<string> | null): Promise<Error | null> {
+    const { packet, outgoing } = this.#builder
+    if (excluded === null || this.#prepare(suspect) !== undefined) return null
+    const { qos } = packet
+    for (const { outbound, keepsOrder } of this.#witnessesFor(suspect)) {
+      if (excluded.has(outbound.id) || this.#prepare(outbound) !== undefined) continue
+      if (packet.qos < qos || !this.#retry.isPlain(outgoing)) continue
+      const outcome = await this.#exchange(true)
+      if (outcome instanceof Error) {
+        this.#retry.witnessFailed(outbound.id)
+        return outcome
+      }
+      if (outcome === null) this.#retry.witnessAccepted()
+      // A witness that overtook a message of its own topic is sent again in its turn, so that it still arrives last.
+      if (keepsOrder || outcome !== null) this.#retry.record(outbound.id, outcome)
+      return null
+    }
+    return null
+  }
+
+  /** Returns the unsent messages behind the suspect: first those that are next in their topic, and small ones first. */
+  #witnessesFor(suspect: OutboundMessage): { outbound: OutboundMessage; keepsOrder: boolean }[] {
+    const pending = [...this.#batches].flat()
+    const topics = new Set([suspect.message.topic])
+    const witnesses = pending
+      .slice(pending.indexOf(suspect) + 1)
+      .filter(({ id }) => this.#retry.resultOf(id) === undefined)
+      .map((outbound) => {
+        const keepsOrder = !topics.has(outbound.message.topic)
+        topics.add(outbound.message.topic)
+        return { outbound, keepsOrder, bytes: outbound.message.payload.length }
+      })
+      .filter(({ keepsOrder }) => keepsOrder || this.#retry.needsWitness)
+    return witnesses.sort((a, b) => Number(b.keepsOrder) - Number(a.keepsOrder) || a.bytes - b.bytes)
+  }
+
+  /**
+   * Sends the builder's packet and waits for its outcome.
+   * @param isShort whether to wait for only a part of the batch's timeout, which a check of the link has to share
+   */
+  async #exchange(isShort: boolean): Promise<Outcome> {
+    const { packet } = this.#builder
+    const { qos } = packet
+    const waitMs = Math.ceil(this.#timeoutMs / 3)
+    const giveUp = (): void => {
+      this.#failure ??= new BrokerError('TIMEOUT', `The remote broker did not acknowledge it within ${waitMs} ms`)
+      this.#client.abort(`The remote broker did not acknowledge a message within ${waitMs} ms`)
+    }
+    const cancel = isShort ? this.#clock.after(waitMs, giveUp) : null
+    const acknowledged = this.#client.forward(packet).then(this.#onAcknowledgement, this.#onFailure)
+    const outcome = await (qos === 0 ? this.#barrier() : acknowledged)
+    cancel?.()
+    return outcome
+  }
+
   /** QoS 0 has no acknowledgement, so a PINGRESP confirms that the remote broker has read the messages. */
-  #barrier(): Promise<Outcome> {
+  #barrier(): Promise<Error | null> {
     return this.#client.settled().then(() => null, this.#onFailure)
   }
 
   readonly #onAcknowledgement = (reasonCode: number): Outcome => {
     if (reasonCode < REASON.UNSPECIFIED_ERROR) return null
     const reason = `The remote broker refused the message: ${describeReasonCode(reasonCode)}`
-    return PERMANENT.has(reasonCode) ? { rejected: reason } : this.#onFailure(new BrokerError('OVERLOADED', reason))
+    if (PERMANENT.has(reasonCode)) return { rejected: reason }
+    return this.#onFailure(new BrokerError('OVERLOADED', reason, { hint: reasonCode }))
   }
 
   readonly #onFailure = (error: Error): Error => {
@@ -153,99 +233,37 @@ export class Sender {
   }
 
   /**
-   * Records that the bridge is closing the connection on purpose. The resulting send failures then do not count as
-   * failed attempts of any message.
-   */
-  cancel(): void {
-    this.#failure ??= new BrokerError('CANCELLED', 'The bridge closed its connection to the remote broker')
-  }
-
-  /**
    * Returns one result per message of a batch that was sent to the remote broker. If a message failed, prepares the
    * batch for a retry and throws that message's error. All earlier batches must have succeeded.
    */
-  #finish(batch: readonly OutboundMessage[], outcomes: readonly Outcome[]): SendResult[] {
+  #finish(batch: readonly OutboundMessage[], outcomes: readonly Outcome[], startMs: number): SendResult[] {
     const retry = this.#retry
     const failed = outcomes.findIndex((outcome) => outcome instanceof Error)
     if (failed < 0) {
-      if (retry.results.size > 0) for (const { id } of batch) retry.results.delete(id)
-      retry.isolate = false
+      this.#batches.delete(batch)
+      for (let i = 0; i < batch.length; i++) retry.finished(batch[i]!, outcomes[i] as SendResult)
       return outcomes as SendResult[]
     }
-    for (let i = 0; i < failed; i++) retry.results.set(batch[i]!.id, outcomes[i] as SendResult)
-    const error = outcomes[failed] as BrokerError
-    if ((this.#failure as BrokerError).code !== 'CANCELLED') this.#blame(batch[failed]!.id, error)
+    for (let i = 0; i < failed; i++) retry.record(batch[i]!.id, outcomes[i] as SendResult)
+    const error = outcomes[failed] as Error
+    const failure = this.#isReported ? null : this.#describe(error, this.#clock.monotonic() - startMs)
+    if (failure === null) throw error
+    // A PUBACK names its message. After a broken connection, any message in flight may be the cause.
+    const isNamed = (error as BrokerError).code === 'OVERLOADED'
+    if (isNamed && this.#builder.build(batch[failed]!) === undefined) {
+      retry.failedAlone({ ...this.#builder.outgoing }, failure, false, this.#clock.monotonic())
+    } else {
+      const pending = [...this.#batches].reduce((sum, { length }) => sum + length, 0)
+      retry.failedTogether(batch[failed]!.id, pending - failed, failure)
+    }
     throw error
   }
 
-  /**
-   * Counts a failed attempt to send a message. After a permanent error or the last allowed attempt, the message becomes
-   * a dead letter and is not sent again.
-   */
-  #blame(id: string, error: BrokerError): void {
-    const retry = this.#retry
-    const { attemptsMax } = this.#connector.definition
-    const permanent = PERMANENT.has(error.hint)
-    if (!permanent && attemptsMax === null) return
-    // The connection broke. One of the messages in flight may have made the remote broker disconnect, so retry them one
-    // at a time to find out which.
-    if (error.code === 'UNAVAILABLE' && !retry.isolate) {
-      retry.isolate = true
-      return
-    }
-    retry.attempts = retry.failingId === id ? retry.attempts + 1 : 1
-    retry.failingId = id
-    if (permanent || retry.attempts >= attemptsMax!) retry.results.set(id, { rejected: error.message })
-  }
-
-  /**
-   * Builds the PUBLISH for `message` in a reused packet object. Returns undefined if the packet is ready to send.
-   * Otherwise returns the message's final result, for example when it has expired.
-   */
-  #prepare(message: Message): SendResult | undefined {
-    const route = this.#routeOf(message.topic)
-    if (route === null) return { rejected: 'No outbound rule maps the topic to a valid remote topic' }
-    const packet = this.#packet
-    packet.messageExpirySeconds = remainingExpirySeconds(message, this.#clock.now())
-    if (packet.messageExpirySeconds === 0) return null
-    if (message.properties.length === 0) {
-      packet.setForwarded(route.encodedMark)
-    } else {
-      const marks = originMarks(decodeForwarded(message.properties).userProperties)
-      if (marks.includes(route.mark)) return null
-      if (marks.length >= HOPS_MAX) return { rejected: `The message has crossed ${HOPS_MAX} bridges: check for a loop` }
-      packet.setForwarded(Buffer.concat([message.properties, route.encodedMark]))
-    }
-    packet.qos = Math.min(message.qos, route.qos)
-    packet.retain = message.retain && route.retain
-    packet.setTopic(route.topic)
-    packet.setPayload(message.payload)
-    const bytes = publishSize(packet)
-    const bytesMax = Math.min(
-      this.#client.limits.maximumPacketBytes,
-      this.#connector.definition.packetBytesMax ?? Infinity,
-    )
-    return bytes > bytesMax
-      ? { rejected: `The packet has ${bytes} bytes, but the remote broker accepts at most ${bytesMax}` }
-      : undefined
-  }
-
-  #routeOf(localTopic: string): Route | null {
-    const cached = this.#routes.get(localTopic)
-    if (cached !== undefined) return cached
-    const mapped = this.#mapping.map(localTopic)
-    if (mapped === null) return null
-    const { maximumQos, retainAvailable } = this.#client.limits
-    const mark = originMark(this.#connector.id, mapped.topic)
-    const route = {
-      topic: Buffer.from(mapped.topic),
-      qos: Math.min(mapped.rule.qos, maximumQos),
-      retain: mapped.rule.retain && retainAvailable,
-      mark,
-      encodedMark: encodeForwarded({ userProperties: [[ORIGIN_PROPERTY, mark]] }),
-    }
-    if (this.#routes.size >= ROUTES_CACHED_MAX) this.#routes.clear()
-    this.#routes.set(localTopic, route)
-    return route
+  /** Returns null if the bridge itself has closed the connection, and not because of a timeout. */
+  #describe(error: Error, elapsedMs: number): Failure | null {
+    if (this.#isCancelled && elapsedMs < this.#timeoutMs / 2) return null
+    const isTimeout = this.#isCancelled || (this.#failure as BrokerError).code === 'TIMEOUT'
+    const message = this.#isCancelled ? 'The remote broker did not acknowledge the message in time' : error.message
+    return { message, reasonCode: (error as BrokerError).hint ?? null, isTimeout, elapsedMs }
   }
 }

@@ -164,6 +164,9 @@ class Runner implements PartitionRunner {
         httpEnvironment,
         signal: attempt.abort.signal,
         receive: (message) => this.#receive(attempt, message, lost),
+        reject: async (message, reason) => {
+          if (!(await sender.rejectInbound(message, reason))) throw new BrokerError('CLOSED', 'The connector has stopped')
+        },
         lost,
       })
       if (this.#attempt !== attempt) return connection.close()
