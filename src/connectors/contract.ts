@@ -45,6 +45,10 @@ export interface Connector<Definition extends ConnectorDefinition = ConnectorDef
    * matches no current rule is sent by the first of these that matches it.
    */
   formerDefinitions?: readonly Definition[]
+  /** The id of the cluster that a restored bridge comes from. It replaces this cluster's id in the default client id. */
+  originCluster?: string | undefined
+  /** The client id of the persistent session that a bridge has opened at the remote broker. */
+  remoteSession?: string | undefined
 }
 
 // Drivers: the protocol code for each type of remote system
@@ -122,6 +126,13 @@ export interface OpenContext<Definition extends ConnectorDefinition = ConnectorD
    * connection is then closed and opened again.
    */
   lost(error: Error): void
+  /**
+   * Reports that the connection has a persistent session at the remote system, or none if `clientId` is null. A session
+   * that was opened before and is not resumed counts as lost.
+   */
+  sessionOpened(clientId: string | null, isResumed: boolean): void
+  /** Logs a problem that does not stop the connection, and shows it as the partition's last error. */
+  warn(message: string, problem: string): void
 }
 
 export interface SendLimits {
@@ -235,11 +246,12 @@ export interface PartitionStatus {
   /** When the state last changed, in milliseconds since 1970. */
   sinceMs: number
   lastError: { message: string; timeMs: number } | null
-  /** This counter and the three below restart at 0 whenever the connector partition is started on a node. */
+  /** This counter and those below restart at 0 whenever the connector partition is started on a node. */
   sent: number
   received: number
   deadLetters: number
   retries: number
+  sessionsLost: number
 }
 
 /**
@@ -261,7 +273,7 @@ export type StartRunner = (connector: Connector, partition: number) => Partition
 // The following types describe the connector manager. It assigns connectors to nodes and serves the admin operations.
 
 /** A connector as users see it. */
-export interface ConnectorView extends Omit<Connector, 'definition' | 'formerDefinitions'> {
+export interface ConnectorView extends Omit<Connector, 'definition' | 'formerDefinitions' | 'originCluster' | 'remoteSession'> {
   type: ConnectorTypeName
   /** The definition with its secrets masked. */
   definition: Record<string, unknown>
@@ -277,13 +289,17 @@ export interface ConnectorControl {
   /** Lists the connectors of one tenant, or of all tenants if it is null. */
   list(tenant: TenantId | null): Promise<ConnectorView[]>
   get(tenant: TenantId, name: string): Promise<ConnectorView>
-  create(tenant: TenantId, name: string, input: unknown, paused?: boolean): Promise<ConnectorView>
+  create(tenant: TenantId, name: string, input: unknown, paused?: boolean, originCluster?: string): Promise<ConnectorView>
   /**
    * Replaces a connector's definition. A secret that is omitted or masked in `input` keeps its stored value. A secret
    * that is set to null is removed. `warnings` says how the change affects queued messages.
    */
   update(tenant: TenantId, name: string, input: unknown): Promise<ConnectorView & { warnings: string[] }>
   setPaused(tenant: TenantId, name: string, paused: boolean): Promise<ConnectorView>
+  /** Makes a bridge use the default client id that it had in another cluster, and reconnects it. */
+  setOriginCluster(tenant: TenantId, name: string, clusterId: string): Promise<void>
+  /** Stores {@link Connector.remoteSession}, so that a lost session is also detected after a restart or failover. */
+  setRemoteSession(connector: Connector, clientId: string | null): Promise<void>
   /** Deletes the connector and its backlog. */
   delete(tenant: TenantId, name: string): Promise<void>
   /**

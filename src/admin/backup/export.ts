@@ -5,6 +5,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { redactDefinition } from '../../connectors/definition.ts'
 import { CONNECTORS_SECTION, decodeRecord, recordKey, toStoredJson } from '../../connectors/manager/records.ts'
+import { hasDerivedSession } from '../../connectors/mqtt/client-id.ts'
 import { BACKUP_GATE, type ExportedInbox, type ExportPosition, type InboxExporter } from '../../inbox/index.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
@@ -175,7 +176,10 @@ export class BackupExport {
       const complete = toStoredJson(record.definition)
       const definition = scope.withSecrets ? complete : toStoredJson(redactDefinition(record.definition))
       const tenant = record.definition.tenant as TenantId
-      encoder.add({ type: 'connector', tenant, name, paused, definition, redacted: definition !== complete })
+      const clusterId = record.originCluster ?? this.#parts.meta.state.cluster?.id ?? null
+      const originCluster = hasDerivedSession(record.definition) ? clusterId : null
+      const redacted = definition !== complete
+      encoder.add({ type: 'connector', tenant, name, paused, definition, redacted, originCluster })
     })
   }
 

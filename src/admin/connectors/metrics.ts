@@ -102,6 +102,12 @@ function collectPartition(sink: MetricSink, status: PartitionStatus): void {
     status.retries,
     labels,
   )
+  sink.counter(
+    'flockmq_connector_sessions_lost_total',
+    "Times that the remote broker no longer had a bridge's session, with the inbound messages queued in it.",
+    status.sessionsLost,
+    labels,
+  )
   sink.gauge(
     'flockmq_connector_last_error_timestamp_seconds',
     'Unix time of the last failure, or 0. `flockmq connectors show` has its text.',

@@ -38,6 +38,7 @@ interface Progress {
   received: number
   deadLetters: number
   retries: number
+  sessionsLost: number
 }
 
 export interface PartitionInfo extends Progress {
@@ -93,6 +94,7 @@ export function connectorInfo(
     received: total(({ received }) => received),
     deadLetters: total(({ deadLetters }) => deadLetters),
     retries: total(({ retries }) => retries),
+    sessionsLost: total(({ sessionsLost }) => sessionsLost),
     partitions,
     definition,
   }
@@ -123,7 +125,7 @@ function partitionInfo(
   const status = onNode?.find(
     (each) => each.partition === partition && each.name === view.name && each.tenant === view.tenant,
   )
-  const { sent = 0, received = 0, deadLetters = 0, retries = 0, lastError = null } = status ?? {}
+  const { sent = 0, received = 0, deadLetters = 0, retries = 0, sessionsLost = 0, lastError = null } = status ?? {}
   let state: ConnectorState
   if (view.paused) state = 'paused'
   else if (node === null) state = 'unassigned'
@@ -140,6 +142,7 @@ function partitionInfo(
     received,
     deadLetters,
     retries,
+    sessionsLost,
   }
 }
 

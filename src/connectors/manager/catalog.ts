@@ -77,6 +77,10 @@ export class ConnectorCatalog {
     return this.#options.local.state.isOpen(CONNECTORS_GATE)
   }
 
+  get storesBridgeState(): boolean {
+    return this.#options.local.state.isOpen(BRIDGE_STATE_GATE)
+  }
+
   /**
    * Keeps this node's copy of the stored connectors current, and calls `changed` after each change. Returns a function
    * that stops watching.
@@ -93,9 +97,9 @@ export class ConnectorCatalog {
   }
 
   connectorOf(record: ConnectorRecord): Connector {
-    const { id, name, version, paused, definition } = record
+    const { id, name, version, paused, definition, originCluster, remoteSession } = record
     const source = this.declarers(record).length > 0 ? 'config' : 'api'
-    return { tenant: definition.tenant as TenantId, name, id, version, source, paused, definition }
+    return { tenant: definition.tenant as TenantId, name, id, version, source, paused, definition, originCluster, remoteSession }
   }
 
   /** Returns the connector with everything that a runner needs. */
@@ -186,7 +190,7 @@ export class ConnectorCatalog {
       const next = edit(record)
       if (next === record) return next
       if (next !== null && needsBridgeStateGate(next))
-        await this.#requireGate(BRIDGE_STATE_GATE, `Cannot store bridge "${next.name}" with resendRetained yet`)
+        await this.#requireGate(BRIDGE_STATE_GATE, `Cannot store bridge "${next.name}" with resendRetained or a restored client id yet`)
       const changes: SettingChange[] = [
         { section: CONNECTORS_SECTION, name: key, value: next && encodeRecord(next), expected: version },
       ]

@@ -57,11 +57,11 @@ export class ConnectorOperations implements ConnectorControl {
     return this.#catalog.backlogs(await this.#find(tenant, name))
   }
 
-  async create(tenant: TenantId, name: string, input: unknown, paused = false): Promise<ConnectorView> {
+  async create(tenant: TenantId, name: string, input: unknown, paused = false, originCluster?: string): Promise<ConnectorView> {
     const key = checkedKey(tenant, name)
     const definition = parseFor(tenant, input)
     const record = await this.#catalog.change(key, (stored) => {
-      if (stored === null) return { ...this.#catalog.created(name, definition), paused }
+      if (stored === null) return { ...this.#catalog.created(name, definition), paused, originCluster }
       throw new BrokerError('CONFLICT', `Connector "${name}" already exists in tenant "${tenant}"`)
     })
     return this.#applied(record)
@@ -81,6 +81,20 @@ export class ConnectorOperations implements ConnectorControl {
       return current.paused === paused ? current : { ...current, paused, version: current.version + 1 }
     })
     return this.#viewOf(record)
+  }
+
+  async setOriginCluster(tenant: TenantId, name: string, originCluster: string): Promise<void> {
+    await this.#catalog.change(checkedKey(tenant, name), (stored) => {
+      const current = stored ?? notFound(tenant, name)
+      return { ...current, originCluster, version: current.version + 1 }
+    })
+  }
+
+  async setRemoteSession({ tenant, name, id }: Connector, clientId: string | null): Promise<void> {
+    const key = recordKey(tenant, name)
+    const remoteSession = clientId ?? undefined
+    if (!this.#catalog.storesBridgeState || this.#catalog.records.get(key)?.remoteSession === remoteSession) return
+    await this.#catalog.change(key, (stored) => (stored?.id === id ? { ...stored, remoteSession } : stored))
   }
 
   async delete(tenant: TenantId, name: string): Promise<void> {
@@ -139,8 +153,9 @@ export class ConnectorOperations implements ConnectorControl {
   #viewOf(record: ConnectorRecord): ConnectorView {
     const { definition } = record
     const nodes = this.#options.manager.nodesOf(record)
+    const { originCluster: _, remoteSession: __, ...connector } = this.#catalog.connectorOf(record)
     return {
-      ...this.#catalog.connectorOf(record),
+      ...connector,
       type: definition.type,
       definition: redactDefinition(definition),
       nodes,

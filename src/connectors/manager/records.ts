@@ -7,7 +7,7 @@
 
 import type { NodeId, TenantId } from '../../base/ids.ts'
 import { isMapping } from '../../base/mapping.ts'
-import type { ConnectorDefinition } from '../contract.ts'
+import type { Connector, ConnectorDefinition } from '../contract.ts'
 import { restoreDefinition } from '../definition.ts'
 import type { FormerRules } from './former-rules.ts'
 
@@ -22,7 +22,7 @@ export const BRIDGE_STATE_GATE = 'bridge-state'
 export const CONNECTORS_SECTION = 'connectors'
 export const TOMBSTONES_SECTION = 'connectors-deleted'
 
-export interface ConnectorRecord {
+export interface ConnectorRecord extends Pick<Connector, 'originCluster' | 'remoteSession'> {
   id: string
   name: string
   version: number
@@ -61,10 +61,11 @@ export function encodeRecord({
   declaredBy,
   definition,
   formerRules,
+  originCluster,
+  remoteSession,
 }: ConnectorRecord): Uint8Array {
-  return new TextEncoder().encode(
-    toStoredJson({ id, name, version, paused, applied, declaredBy, definition, formerRules }),
-  )
+  const record = { id, name, version, paused, applied, declaredBy, definition, formerRules, originCluster, remoteSession }
+  return new TextEncoder().encode(toStoredJson(record))
 }
 
 /**
@@ -76,7 +77,8 @@ export function toStoredJson(value: object): string {
 }
 
 /** Whether a record may be stored only once {@link BRIDGE_STATE_GATE} is open. */
-export function needsBridgeStateGate({ definition }: ConnectorRecord): boolean {
+export function needsBridgeStateGate({ definition, originCluster }: ConnectorRecord): boolean {
+  if (originCluster !== undefined) return true
   return definition.type === 'mqtt' && definition.out.some((rule) => rule.resendRetained)
 }
 
@@ -89,10 +91,10 @@ export function decodeRecord(value: Uint8Array): ConnectorRecord | null {
     return null
   }
   if (!isMapping(record)) return null
-  const { id, name, version, paused, applied, declaredBy } = record
+  const { id, name, version, paused, applied, declaredBy, originCluster, remoteSession } = record
   const definition = restoreDefinition(record.definition)
   if (typeof id !== 'string' || typeof name !== 'string' || typeof version !== 'number') return null
   if (definition === null || !Array.isArray(declaredBy)) return null
   const former = Array.isArray(record.formerRules) && { formerRules: record.formerRules }
-  return { id, name, version, paused: paused === true, applied: applied === true, declaredBy, definition, ...former }
+  return { id, name, version, paused: paused === true, applied: applied === true, declaredBy, definition, ...former, ...(typeof originCluster === 'string' && { originCluster }), ...(typeof remoteSession === 'string' && { remoteSession }) }
 }

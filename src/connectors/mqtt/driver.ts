@@ -5,12 +5,14 @@
  * Only partition 0 subscribes, so that the remote broker sends each message once. It uses a persistent session, so that
  * the remote broker keeps messages during a failover. Partition 0 also reports the bridge's connection state.
  */
-import { createHash, randomBytes } from 'node:crypto'
+import { randomBytes } from 'node:crypto'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import { NO_BYTES, NO_EXPIRY } from '../../base/message.ts'
+import type { Connack } from '../../mqtt/codec/packet.ts'
 import { REASON } from '../../mqtt/codec/reason.ts'
 import { describeReasonCode, type MqttClient, PACKET_BYTES_MAX } from '../../mqtt-client/client.ts'
 import type { Connector, ConnectorDriver, DriverContext, OpenContext, RemoteConnection } from '../contract.ts'
+import { clientIdOf } from './client-id.ts'
 import { abortable, connectTo, connectToAny, type SessionFields } from './connect.ts'
 import type { MqttDefinition } from './definition.ts'
 import { RECEIVE_MAXIMUM, Receiver } from './receiver.ts'
@@ -38,8 +40,10 @@ export const mqttDriver: ConnectorDriver<MqttDefinition> = { open, test }
 async function open(context: Context): Promise<RemoteConnection> {
   let client: MqttClient | undefined
   try {
-    client = await connectToAny(context, sessionOf(context), (control) => new Receiver(context, control))
+    const session = sessionOf(context)
+    client = await connectToAny(context, session, (control) => new Receiver(context, control))
     if (context.partition === 0) {
+      reportSession(context, session, client.connack!)
       await abortable(client, context.signal, 'SUBACK', synchronizeSubscriptions(client, context.connector))
       await abortable(
         client,
@@ -109,7 +113,7 @@ function sessionOf(context: Context): SessionFields {
   const persistent = context.partition === 0 && definition.in.length > 0
   const topic = stateTopicOf(context)
   return {
-    clientId: clientIdOf(context),
+    clientId: clientIdOf(context.connector, context.clusterId, context.partition),
     cleanStart: !persistent,
     will:
       topic === null
@@ -123,15 +127,18 @@ function sessionOf(context: Context): SessionFields {
   }
 }
 
-/**
- * A bridge opens several connections to the remote broker, numbered by `partition`. This returns the client id of one
- * of them. The default id has at most 23 letters and digits, a form that every broker must accept [MQTT-3.1.3-5].
- */
-function clientIdOf({ clusterId, connector, partition }: Context): string {
-  const { clientId } = connector.definition
-  if (clientId !== null) return partition === 0 ? clientId : `${clientId}-${partition}`
-  const hash = createHash('sha256').update(JSON.stringify([clusterId, connector.tenant, connector.name]))
-  return `flockmq${hash.digest('hex').slice(0, 13)}p${partition}`
+/** Reports what CONNACK says about the session in which the remote broker queues inbound messages. */
+function reportSession(context: Context, { clientId, cleanStart }: SessionFields, connack: Connack): void {
+  const { protocol, sessionExpirySeconds: requested } = context.connector.definition
+  const granted = connack.properties.sessionExpiryInterval ?? requested
+  if (!cleanStart && granted < requested) {
+    context.warn(
+      'Remote broker shortened the session expiry',
+      `The remote broker keeps inbound messages for only ${granted} s while the bridge is disconnected, but sessionExpirySeconds is ${requested}`,
+    )
+  }
+  const isKept = !cleanStart && (protocol !== 5 || requested > 0)
+  context.sessionOpened(isKept ? clientId : null, connack.sessionPresent)
 }
 
 function stateTopicOf({ connector, partition }: Context): string | null {

@@ -128,8 +128,9 @@ export class RetryState {
 
   /** Called for each message of a batch that has its results. */
   finished({ id, message }: OutboundMessage, result: SendResult): void {
-    if (this.#results.size > 0) this.#results.delete(id)
-    if (this.#suspect?.id === id) this.#suspect = null
+    const wasKnown = this.#results.size > 0 && this.#results.delete(id)
+    // The messages ahead of the suspect have known results. Any other result shows that it is gone, as by expiry.
+    if (!wasKnown || this.#suspect?.id === id) this.#suspect = null
     if (result !== null) return
     this.#acceptedBytesMax = Math.max(this.#acceptedBytesMax, message.payload.length)
     this.#unwitnessedMs = UNWITNESSED_MS

@@ -4,6 +4,7 @@ import type { HttpEnvironment } from '../../base/io/http-environment.ts'
 import type { Logger } from '../../base/logging.ts'
 import {
   type Connector,
+  type ConnectorControl,
   type ConnectorDriver,
   type ConnectorQueues,
   type ConnectorTypeName,
@@ -15,6 +16,7 @@ import {
   RetryAfterError,
 } from '../contract.ts'
 import { retryDelayMs } from './backoff.ts'
+import { RemoteSession } from './remote-session.ts'
 import { Sender } from './sender.ts'
 import { StatusRecorder } from './status.ts'
 
@@ -25,6 +27,7 @@ export interface RunnerOptions {
   queues: Pick<ConnectorQueues, 'open' | 'publish'>
   loadDriver(type: ConnectorTypeName): Promise<ConnectorDriver>
   clusterId: string
+  setRemoteSession?: ConnectorControl['setRemoteSession']
   /** The cluster clock, on which message timestamps are based. */
   clock: Clock
   random: Random
@@ -64,6 +67,7 @@ class Runner implements PartitionRunner {
   readonly #connector: Connector
   readonly #partition: number
   readonly #status: StatusRecorder
+  readonly #session: RemoteSession
   #ownership: Ownership | null = null
   #attempt: Attempt | null = null
   /**
@@ -86,6 +90,7 @@ class Runner implements PartitionRunner {
     this.#connector = connector
     this.#partition = partition
     this.#status = new StatusRecorder(connector, partition, options.clock, options.logger)
+    this.#session = new RemoteSession(connector, this.#status, options.setRemoteSession)
     void this.#openQueue()
   }
 
@@ -168,6 +173,8 @@ class Runner implements PartitionRunner {
           if (!(await sender.rejectInbound(message, reason))) throw new BrokerError('CLOSED', 'The connector has stopped')
         },
         lost,
+        sessionOpened: (clientId, isResumed) => this.#session.opened(clientId, isResumed),
+        warn: (message, problem) => this.#status.warn(message, problem),
       })
       if (this.#attempt !== attempt) return connection.close()
       this.#cancelTimer()

@@ -35,6 +35,7 @@ export class StatusRecorder {
       received: 0,
       deadLetters: 0,
       retries: 0,
+      sessionsLost: 0,
     }
   }
 

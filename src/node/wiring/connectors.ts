@@ -3,6 +3,7 @@ import type { ApiRoute } from '../../api/index.ts'
 import { systemRandom } from '../../base/clock.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { MetricSource } from '../../base/metrics.ts'
+import type { ConnectorControl } from '../../connectors/contract.ts'
 import { loadDriver } from '../../connectors/drivers.ts'
 import { type ConnectorManager, createConnectors } from '../../connectors/manager/index.ts'
 import { probe } from '../../connectors/probe.ts'
@@ -49,6 +50,8 @@ export function openConnectors(parts: Omit<NodeParts, 'mqtt'>): NodeConnectors {
   const unwatch = cluster.watchAlive('mqtt', (nodes) => {
     alive = nodes.filter((node) => !cluster.isWorker(node))
   })
+  const setRemoteSession: ConnectorControl['setRemoteSession'] = (connector, clientId) =>
+    control.setRemoteSession(connector, clientId)
   const { manager, control } = createConnectors({
     self: cluster.underlay.self.id,
     definitions: config.connectors,
@@ -61,7 +64,7 @@ export function openConnectors(parts: Omit<NodeParts, 'mqtt'>): NodeConnectors {
     nodes: () => withoutDraining(alive, cluster),
     nodeName: (node) => cluster.names.of(node),
     startRunner: (connector, partition) =>
-      startRunner({ ...driverContext(), queues, loadDriver, random }, connector, partition),
+      startRunner({ ...driverContext(), queues, loadDriver, random, setRemoteSession }, connector, partition),
     test: async (connector) => probe(await loadDriver(connector.definition.type), { ...driverContext(), connector }),
   })
   manager.follow()

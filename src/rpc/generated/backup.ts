@@ -67,6 +67,11 @@ export interface Connector {
   definition: string
   /** True if the secrets in the definition were replaced by a placeholder. */
   redacted: boolean
+  /**
+   * For an MQTT bridge with a session at the remote broker: the id of the cluster that its default client id is derived
+   * from.
+   */
+  originCluster: string | null
 }
 
 /** A persistent session. Its Subscription records follow it, and then its Queued records. */

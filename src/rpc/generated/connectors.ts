@@ -55,6 +55,8 @@ export interface ConnectorPartition {
   deadLetters: number
   /** The number of failures that were followed by a retry. */
   retries: number
+  /** The number of times that the remote broker no longer had a bridge's persistent session. */
+  sessionsLost: number
 }
 
 /** A failure of a connector partition. */

@@ -61,6 +61,7 @@ export function problemOf(record: BackupRecord): string | null {
     case 'row':
       return isName(record.table) && isName(record.name) ? null : 'an invalid table or name'
     case 'connector':
+      if ((record.originCluster?.length ?? 0) > 128) return 'an invalid cluster id'
       return isName(record.name) ? null : 'an invalid name'
     case 'session':
       return sessionProblem(record)

@@ -12,18 +12,19 @@ import {
   restoreDefinition,
 } from '../../../connectors/definition.ts'
 import { CONNECTORS_SECTION, decodeRecord, recordKey } from '../../../connectors/manager/records.ts'
+import { hasDerivedSession } from '../../../connectors/mqtt/client-id.ts'
 import type { InboxRestorer, RestorePart } from '../../../inbox/index.ts'
 import type { ConnectorRecord } from '../format/index.ts'
 import { type MetadataRestoreParts, readSetting } from './metadata.ts'
 import { describe, type RestoreOptions, type RestoreReport } from './report.ts'
 
-export interface ConnectorRestoreParts extends Pick<MetadataRestoreParts, 'metaRanges'> {
-  connectors: Pick<ConnectorControl, 'get' | 'create' | 'update' | 'setPaused' | 'backlogs'>
+export interface ConnectorRestoreParts extends Pick<MetadataRestoreParts, 'meta' | 'metaRanges'> {
+  connectors: Pick<ConnectorControl, 'get' | 'create' | 'update' | 'setPaused' | 'setOriginCluster' | 'backlogs'>
   inbox: InboxRestorer
 }
 
 /** A connector with its secrets, as far as a restore needs it. */
-type StoredConnector = Pick<Connector, 'id' | 'name' | 'definition'>
+type StoredConnector = Pick<Connector, 'id' | 'name' | 'definition' | 'originCluster'>
 
 /**
  * Restores a connector's definition from a backup. Unless the connector is skipped, this also prepares its queues to
@@ -49,8 +50,9 @@ export async function restoreConnector(
   if (stored === null) {
     if (isMasked) return report.leaveOut(record, `the backup lacks its secrets; create it and ${redirectAdvice}`)
     checkStorable(record, definition)
+    const origin = originToAdopt(parts, record, { definition }, report)
     if (!options.dryRun) {
-      const { id } = await connectors.create(tenant, name, definition, paused)
+      const { id } = await connectors.create(tenant, name, definition, paused, origin)
       await admitBacklog(parts, { id, name, definition }, options)
     }
     return report.add(record, 'restored')
@@ -59,6 +61,12 @@ export async function restoreConnector(
   const hasSameQueues =
     stored.definition.type === definition.type && stored.definition.partitions === definition.partitions
   if (isSame || (hasSameQueues && options.redirectBacklog?.includes(key))) {
+    const origin = originToAdopt(parts, record, stored, report)
+    // An existing bridge may be running, and would take the session away from an original that still runs too.
+    if (origin !== undefined && !options.replace && !options.startConnectors) {
+      const advice = 'if the original cluster is stopped, restore again with --start-connectors'
+      report.warn(`The existing ${describe(record)} does not get the messages queued for the original at the remote broker; ${advice}`)
+    } else if (origin !== undefined && !options.dryRun) await connectors.setOriginCluster(tenant, name, origin)
     if (!options.dryRun) await admitBacklog(parts, stored, options)
     return report.add(record, 'present')
   }
@@ -80,13 +88,31 @@ export async function restoreConnector(
   if (queued > 0) {
     report.warn(`Replacing ${describe(record)} sends the ${queued} messages in its queues to the backup's destination`)
   }
+  const origin = originToAdopt(parts, record, { ...stored, definition }, report)
   if (!options.dryRun) {
     await connectors.setPaused(tenant, name, true)
+    if (origin !== undefined) await connectors.setOriginCluster(tenant, name, origin)
     await connectors.update(tenant, name, definition)
     await connectors.setPaused(tenant, name, paused)
     await admitBacklog(parts, stored, options)
   }
   report.add(record, 'replaced', difference)
+}
+
+/** Returns the cluster id that gives a bridge the client id of the original, or undefined if nothing must change. */
+function originToAdopt(
+  { meta }: ConnectorRestoreParts,
+  record: ConnectorRecord,
+  { definition, originCluster }: Pick<Connector, 'definition' | 'originCluster'>,
+  report: RestoreReport,
+): string | undefined {
+  if (!hasDerivedSession(definition)) return undefined
+  const origin = record.originCluster ?? undefined
+  if (origin === undefined) {
+    const advice = "in another cluster, set its clientId to the one in the remote broker's log to get the messages queued there"
+    report.warn(`The backup lacks the client id of ${describe(record)}; ${advice}`)
+  }
+  return origin === (originCluster ?? meta.state.cluster?.id) ? undefined : origin
 }
 
 /** Reads a connector from the leader, because this node's copy may predate a change of its secret. */
