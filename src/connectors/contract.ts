@@ -289,7 +289,13 @@ export interface ConnectorControl {
   /** Lists the connectors of one tenant, or of all tenants if it is null. */
   list(tenant: TenantId | null): Promise<ConnectorView[]>
   get(tenant: TenantId, name: string): Promise<ConnectorView>
-  create(tenant: TenantId, name: string, input: unknown, paused?: boolean, originCluster?: string): Promise<ConnectorView>
+  create(
+    tenant: TenantId,
+    name: string,
+    input: unknown,
+    paused?: boolean,
+    originCluster?: string,
+  ): Promise<ConnectorView>
   /**
    * Replaces a connector's definition. A secret that is omitted or masked in `input` keeps its stored value. A secret
    * that is set to null is removed. `warnings` says how the change affects queued messages.

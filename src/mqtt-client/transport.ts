@@ -57,7 +57,11 @@ export function hostAndPort(url: URL): { host: string; port: number } {
 }
 
 /** Connects to the broker. Throws UNAVAILABLE with a one-line reason on failure. */
-export async function openSocket(url: URL, { tls, caSetting, webSocketBytesMax }: TransportOptions, abort?: AbortSignal): Promise<Duplex> {
+export async function openSocket(
+  url: URL,
+  { tls, caSetting, webSocketBytesMax }: TransportOptions,
+  abort?: AbortSignal,
+): Promise<Duplex> {
   const { socket, opened } = await startConnecting(url, tls, undefined, webSocketBytesMax)
   const timeout = AbortSignal.timeout(CONNECT_MS_MAX)
   const signal = abort === undefined ? timeout : AbortSignal.any([timeout, abort])

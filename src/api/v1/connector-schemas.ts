@@ -57,7 +57,10 @@ const PROGRESS = {
   received: field('integer', 'Messages received from the external system since the partition started on its node.'),
   deadLetters: field('integer', 'Messages rejected permanently since the partition started on its node.'),
   retries: field('integer', 'Failures retried since the partition started on its node.'),
-  sessionsLost: field('integer', "Times that the remote broker had lost a bridge's session, since the partition started on its node."),
+  sessionsLost: field(
+    'integer',
+    "Times that the remote broker had lost a bridge's session, since the partition started on its node.",
+  ),
 }
 
 const PARTITION = object({

@@ -99,7 +99,17 @@ export class ConnectorCatalog {
   connectorOf(record: ConnectorRecord): Connector {
     const { id, name, version, paused, definition, originCluster, remoteSession } = record
     const source = this.declarers(record).length > 0 ? 'config' : 'api'
-    return { tenant: definition.tenant as TenantId, name, id, version, source, paused, definition, originCluster, remoteSession }
+    return {
+      tenant: definition.tenant as TenantId,
+      name,
+      id,
+      version,
+      source,
+      paused,
+      definition,
+      originCluster,
+      remoteSession,
+    }
   }
 
   /** Returns the connector with everything that a runner needs. */
@@ -190,7 +200,10 @@ export class ConnectorCatalog {
       const next = edit(record)
       if (next === record) return next
       if (next !== null && needsBridgeStateGate(next))
-        await this.#requireGate(BRIDGE_STATE_GATE, `Cannot store bridge "${next.name}" with resendRetained or a restored client id yet`)
+        await this.#requireGate(
+          BRIDGE_STATE_GATE,
+          `Cannot store bridge "${next.name}" with resendRetained or a restored client id yet`,
+        )
       const changes: SettingChange[] = [
         { section: CONNECTORS_SECTION, name: key, value: next && encodeRecord(next), expected: version },
       ]

@@ -57,7 +57,13 @@ export class ConnectorOperations implements ConnectorControl {
     return this.#catalog.backlogs(await this.#find(tenant, name))
   }
 
-  async create(tenant: TenantId, name: string, input: unknown, paused = false, originCluster?: string): Promise<ConnectorView> {
+  async create(
+    tenant: TenantId,
+    name: string,
+    input: unknown,
+    paused = false,
+    originCluster?: string,
+  ): Promise<ConnectorView> {
     const key = checkedKey(tenant, name)
     const definition = parseFor(tenant, input)
     const record = await this.#catalog.change(key, (stored) => {

@@ -96,5 +96,16 @@ export function decodeRecord(value: Uint8Array): ConnectorRecord | null {
   if (typeof id !== 'string' || typeof name !== 'string' || typeof version !== 'number') return null
   if (definition === null || !Array.isArray(declaredBy)) return null
   const former = Array.isArray(record.formerRules) && { formerRules: record.formerRules }
-  return { id, name, version, paused: paused === true, applied: applied === true, declaredBy, definition, ...former, ...(typeof originCluster === 'string' && { originCluster }), ...(typeof remoteSession === 'string' && { remoteSession }) }
+  return {
+    id,
+    name,
+    version,
+    paused: paused === true,
+    applied: applied === true,
+    declaredBy,
+    definition,
+    ...former,
+    ...(typeof originCluster === 'string' && { originCluster }),
+    ...(typeof remoteSession === 'string' && { remoteSession }),
+  }
 }

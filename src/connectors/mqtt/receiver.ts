@@ -47,7 +47,8 @@ export class Receiver {
 
   /** Without an acknowledgement, the remote broker would send the same message again after every reconnect. */
   readonly onUnreadable: OnUnreadable = (packet, acknowledge) => {
-    if (!this.#failed) this.#reject(packet, `Cannot read a message from the remote broker: ${packet.problem}`, acknowledge)
+    if (!this.#failed)
+      this.#reject(packet, `Cannot read a message from the remote broker: ${packet.problem}`, acknowledge)
   }
 
   #reject({ topic, payload }: Pick<Publish, 'topic' | 'payload'>, reason: string, acknowledge: () => void): void {

@@ -203,7 +203,8 @@ export class RetryState {
   failedTogether(id: string, inFlight: number, { reasonCode, isTimeout }: Failure): void {
     const isRepeated = this.#lastFailedId === id
     this.#lastFailedId = id
-    if (PERMANENT.has(reasonCode) || BAD_PACKET.has(reasonCode) || this.#attemptsMax !== null) this.#aloneLeft = inFlight
+    if (PERMANENT.has(reasonCode) || BAD_PACKET.has(reasonCode) || this.#attemptsMax !== null)
+      this.#aloneLeft = inFlight
     else if (UNSPECIFIC.has(reasonCode)) this.#aloneLeft = isTimeout ? 1 : isRepeated ? inFlight : 0
   }
 
@@ -232,7 +233,10 @@ export class RetryState {
     } else return
     const trait = this.#newTraitOf(message)
     const cause = trait === undefined ? '' : `, which has ${trait}`
-    this.#reject(message.id, `The remote broker is reachable, but does not accept this message${cause}. ${failure.message}`)
+    this.#reject(
+      message.id,
+      `The remote broker is reachable, but does not accept this message${cause}. ${failure.message}`,
+    )
   }
 
   #strikesNeeded(message: Outgoing, { isWitnessed, failedWitnesses }: Suspect, reasonCode: unknown): number {

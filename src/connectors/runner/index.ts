@@ -170,7 +170,8 @@ class Runner implements PartitionRunner {
         signal: attempt.abort.signal,
         receive: (message) => this.#receive(attempt, message, lost),
         reject: async (message, reason) => {
-          if (!(await sender.rejectInbound(message, reason))) throw new BrokerError('CLOSED', 'The connector has stopped')
+          if (!(await sender.rejectInbound(message, reason)))
+            throw new BrokerError('CLOSED', 'The connector has stopped')
         },
         lost,
         sessionOpened: (clientId, isResumed) => this.#session.opened(clientId, isResumed),

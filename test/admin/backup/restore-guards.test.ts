@@ -86,6 +86,7 @@ describe('a connector with secret A in the backup and secret B in the cluster', 
     return [
       {
         type: 'connector',
+        originCluster: null,
         tenant,
         name,
         paused: false,

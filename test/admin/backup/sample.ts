@@ -69,6 +69,7 @@ export const RECORDS: readonly BackupRecord[] = [
   { type: 'row', table: 'roles', tenant, name: 'nothing', value: Buffer.from('{"rules":[]}') },
   {
     type: 'connector',
+    originCluster: null,
     tenant,
     name: 'hook',
     paused: true,

@@ -31,7 +31,7 @@ const VIEW: ConnectorView = {
 }
 
 function running(partition: number, changes: Partial<PartitionStatus> = {}): PartitionStatus {
-  const counters = { sent: 5, received: 0, deadLetters: 0, retries: 0 }
+  const counters = { sent: 5, received: 0, deadLetters: 0, retries: 0, sessionsLost: 0 }
   return { tenant, name: 'hook', partition, state: 'connected', sinceMs: 0, lastError: null, ...counters, ...changes }
 }
 

@@ -115,14 +115,17 @@ function bridge(input: object, id = `id${connectors++}`) {
   const received: { message: InboundMessage; acknowledge(): void }[] = []
   const receive = (message: InboundMessage) =>
     new Promise<void>((acknowledge) => received.push({ message, acknowledge }))
+  const warnings: string[] = []
   const open = async (partition = 0) => {
-    const connection = await mqttDriver.open({ ...context, partition, receive, lost() {} })
+    const warn = (_: string, problem: string) => void warnings.push(problem)
+    const reports = { reject: receive, lost() {}, sessionOpened() {}, warn }
+    const connection = await mqttDriver.open({ ...context, partition, receive, ...reports })
     onTestFinished(() => connection.close())
     return connection
   }
   /** Retries a batch on new connections, as the runner does. */
   const deliver = async (batch: OutboundMessage[]) => {
-    for (let attempt = 1; attempt <= 6; attempt++) {
+    for (let attempt = 1; attempt <= 10; attempt++) {
       const connection = await open()
       const results = await connection.send(batch).catch(() => null)
       connection.close()
@@ -130,7 +133,7 @@ function bridge(input: object, id = `id${connectors++}`) {
     }
     return 'still retrying'
   }
-  return { id, received, open, deliver, test: () => mqttDriver.test(context) }
+  return { id, received, warnings, open, deliver, test: () => mqttDriver.test(context) }
 }
 
 function outbound(topic: string, more: Partial<Message> = {}): OutboundMessage {
@@ -236,7 +239,8 @@ describe('outbound', () => {
       {},
       [null, rejected('topic name invalid'), null],
     ],
-    ['no reason', 'close', {}, 'still retrying'],
+    ['no reason', 'close', {}, [null, rejected('does not accept this message'), null]],
+    ['a reason about its own state', { type: 'disconnect', reasonCode: 0x89, properties: {} }, {}, 'still retrying'],
     ['no reason, with attemptsMax', 'close', { attemptsMax: 2 }, [null, rejected('closed the connection'), null]],
   ] as const)('a broker that disconnects at one message, giving %s', async (_, response, options, expected) => {
     // The first message stays unacknowledged on the first connection, so it could be blamed by mistake.
@@ -305,6 +309,21 @@ describe('inbound', () => {
     expect([zero!.cleanStart, one!.cleanStart, again!.clientId]).toEqual([false, true, zero!.clientId])
     expect(one!.clientId).not.toBe(zero!.clientId)
     expect(zero!.clientId).toMatch(/^[0-9a-z]{1,23}$/)
+  })
+
+  test('a Session Expiry Interval below the requested one is reported', async () => {
+    const peer = await scriptedBroker((packet) =>
+      packet.type === 'connect' ? connack({ sessionExpiryInterval: 60 }) : undefined,
+    )
+    const { open, warnings } = bridge({ url: peer.url, in: [{ filter: 'a' }] })
+    await open()
+    expect(warnings).toEqual([expect.stringMatching(/only 60 s .* 604800/)])
+  })
+
+  test('the default client id is the one of earlier releases', async () => {
+    const peer = await scriptedBroker()
+    await bridge({ url: peer.url }).open()
+    expect(peer.seen('connect')[0]!.clientId).toBe('flockmq41b2e69b04cdap0')
   })
 
   test('a refused subscription is an error that names the filter', async () => {

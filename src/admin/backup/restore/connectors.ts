@@ -65,7 +65,9 @@ export async function restoreConnector(
     // An existing bridge may be running, and would take the session away from an original that still runs too.
     if (origin !== undefined && !options.replace && !options.startConnectors) {
       const advice = 'if the original cluster is stopped, restore again with --start-connectors'
-      report.warn(`The existing ${describe(record)} does not get the messages queued for the original at the remote broker; ${advice}`)
+      report.warn(
+        `The existing ${describe(record)} does not get the messages queued for the original at the remote broker; ${advice}`,
+      )
     } else if (origin !== undefined && !options.dryRun) await connectors.setOriginCluster(tenant, name, origin)
     if (!options.dryRun) await admitBacklog(parts, stored, options)
     return report.add(record, 'present')
@@ -109,7 +111,8 @@ function originToAdopt(
   if (!hasDerivedSession(definition)) return undefined
   const origin = record.originCluster ?? undefined
   if (origin === undefined) {
-    const advice = "in another cluster, set its clientId to the one in the remote broker's log to get the messages queued there"
+    const advice =
+      "in another cluster, set its clientId to the one in the remote broker's log to get the messages queued there"
     report.warn(`The backup lacks the client id of ${describe(record)}; ${advice}`)
   }
   return origin === (originCluster ?? meta.state.cluster?.id) ? undefined : origin
