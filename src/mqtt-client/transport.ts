@@ -12,6 +12,8 @@ const WEBSOCKET_BYTES_MAX = 32 * 1024 * 1024
 const PORTS: Readonly<Record<string, number>> = { 'mqtt:': 1883, 'mqtts:': 8883, 'ws:': 8083, 'wss:': 8084 }
 /** The ports that the URL standard omits from a parsed URL, even if the text has them. */
 const OMITTED_PORTS: Readonly<Record<string, number>> = { 'ws:': 80, 'wss:': 443 }
+/** The WebSocket URLs that were written without a port. They are shown as they were written. */
+const withDefaultPort = new WeakSet<URL>()
 
 export interface TransportOptions {
   /**
@@ -37,7 +39,10 @@ export function parseAddress(text: string): URL {
   if (url !== null && url.protocol in OMITTED_PORTS && url.port === '') {
     // The other WebSocket scheme omits a different port, so it reveals whether the text has one.
     const other = new URL(text.replace(/^[^:]*/, url.protocol === 'ws:' ? 'wss' : 'ws'))
-    if (other.port === '') url.port = String(PORTS[url.protocol])
+    if (other.port === '') {
+      url.port = String(PORTS[url.protocol])
+      withDefaultPort.add(url)
+    }
   }
   if (url !== null && (url.protocol in PORTS || url.protocol === 'mqtt+unix:')) return url
   const known = [...Object.keys(PORTS), 'mqtt+unix:'].map((scheme) => `${scheme}//`).join(', ')
@@ -47,6 +52,7 @@ export function parseAddress(text: string): URL {
 
 /** Formats a URL without its user name, password and query, which may hold secrets. */
 export function formatAddress(url: URL): string {
+  if (withDefaultPort.has(url)) return `${url.protocol}//${url.hostname}${url.pathname}`
   const host = url.protocol in OMITTED_PORTS ? `${url.hostname}:${hostAndPort(url).port}` : url.host
   return `${url.protocol}//${host}${url.pathname}`
 }

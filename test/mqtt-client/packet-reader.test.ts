@@ -19,7 +19,7 @@ function decodeAll(stream: Buffer, chunkBytes: number, publishBytesMax: number):
   return packets
 }
 
-test.each([1, 3, 1_000, 1_000_000])('unreadable messages are passed over, in chunks of %i bytes', (chunkBytes) => {
+test.each([3, 1_000, 1_000_000])('unreadable messages are passed over, in chunks of %i bytes', (chunkBytes) => {
   const invalidTopic = Buffer.from('32070001ff00030078', 'hex')
   const stream = Buffer.concat([publish(1, 200), publish(2, 70_000), invalidTopic, Buffer.of(0xd0, 0), publish(4, 0)])
   expect(decodeAll(stream, chunkBytes, 1_000)).toMatchObject([

@@ -71,6 +71,8 @@ export interface Failure {
   /** The remote broker's reason code, or null if it gave none. */
   reasonCode: unknown
   isTimeout: boolean
+  /** True if the broker answered with a PUBACK, and kept the connection open. */
+  isAcknowledged: boolean
   /** The time from sending the message to the failure. */
   elapsedMs: number
 }
@@ -223,6 +225,7 @@ export class RetryState {
       if (suspect.failures >= this.#attemptsMax) this.#reject(message.id, failure.message)
       return
     }
+    if (failure.isAcknowledged && suspect.failures === 1 && !wasChecked) return
     if (wasChecked) suspect.strikes++
     // The check grows with each strike, so that a link that breaks after a fixed time cannot keep passing it.
     suspect.checkMs = Math.min(suspect.strikes + 1, 4) * Math.max(CHECK_MS_MIN, isTimeout ? 0 : 2 * elapsedMs)

@@ -249,8 +249,7 @@ export class Sender {
     const failure = this.#isReported ? null : this.#describe(error, this.#clock.monotonic() - startMs)
     if (failure === null) throw error
     // A PUBACK names its message. After a broken connection, any message in flight may be the cause.
-    const isNamed = (error as BrokerError).code === 'OVERLOADED'
-    if (isNamed && this.#builder.build(batch[failed]!) === undefined) {
+    if (failure.isAcknowledged && this.#builder.build(batch[failed]!) === undefined) {
       retry.failedAlone({ ...this.#builder.outgoing }, failure, false, this.#clock.monotonic())
     } else {
       const pending = [...this.#batches].reduce((sum, { length }) => sum + length, 0)
@@ -264,6 +263,7 @@ export class Sender {
     if (this.#isCancelled && elapsedMs < this.#timeoutMs / 2) return null
     const isTimeout = this.#isCancelled || (this.#failure as BrokerError).code === 'TIMEOUT'
     const message = this.#isCancelled ? 'The remote broker did not acknowledge the message in time' : error.message
-    return { message, reasonCode: (error as BrokerError).hint ?? null, isTimeout, elapsedMs }
+    const { code, hint } = error as BrokerError
+    return { message, reasonCode: hint ?? null, isTimeout, isAcknowledged: code === 'OVERLOADED', elapsedMs }
   }
 }
