@@ -273,7 +273,8 @@ export type StartRunner = (connector: Connector, partition: number) => Partition
 // The following types describe the connector manager. It assigns connectors to nodes and serves the admin operations.
 
 /** A connector as users see it. */
-export interface ConnectorView extends Omit<Connector, 'definition' | 'formerDefinitions' | 'originCluster' | 'remoteSession'> {
+export interface ConnectorView
+  extends Omit<Connector, 'definition' | 'formerDefinitions' | 'originCluster' | 'remoteSession'> {
   type: ConnectorTypeName
   /** The definition with its secrets masked. */
   definition: Record<string, unknown>

@@ -136,7 +136,15 @@ class Converter {
       const record: QueuedRecord = { type: 'queued', sequence: sequence + 1, message, subscriptionIds: [], ...delivery }
       if (!this.#isValid(record)) continue
       if (sequence++ === 0) {
-        yield { type: 'connector', tenant, name, paused: false, definition: toStoredJson(definition), redacted: false }
+        yield {
+          type: 'connector',
+          tenant,
+          name,
+          paused: false,
+          definition: toStoredJson(definition),
+          redacted: false,
+          originCluster: null,
+        }
         yield { type: 'connectorQueue', tenant, name, partition: 0, partitions: 1 }
       }
       yield record

@@ -64,7 +64,18 @@ export function encodeRecord({
   originCluster,
   remoteSession,
 }: ConnectorRecord): Uint8Array {
-  const record = { id, name, version, paused, applied, declaredBy, definition, formerRules, originCluster, remoteSession }
+  const record = {
+    id,
+    name,
+    version,
+    paused,
+    applied,
+    declaredBy,
+    definition,
+    formerRules,
+    originCluster,
+    remoteSession,
+  }
   return new TextEncoder().encode(toStoredJson(record))
 }
 
