@@ -3,8 +3,8 @@ import type { Socket } from 'node:net'
 import { FairPool, type Holder, type Share } from '../base/fair-pool.ts'
 import { UnauthenticatedConnections } from '../rpc/grpc/unauthenticated-connections.ts'
 
+/** Maximum authenticated connections. Half as many again may be unauthenticated. */
 const CONNECTIONS_MAX = 8_192
-const UNAUTHENTICATED_MAX = 4_096
 /** Maximum pipelined requests that wait on one connection. One more closes the connection. */
 const PIPELINED_MAX = 128
 
@@ -16,16 +16,20 @@ interface Connection {
 
 /** Limits the HTTP server's connections. Each is charged to the holder of its latest authenticated request. */
 export class Connections {
-  readonly #unauthenticated = new UnauthenticatedConnections(UNAUTHENTICATED_MAX)
-  readonly #pool = new FairPool({
-    capacity: CONNECTIONS_MAX,
-    reserve: CONNECTIONS_MAX / 8,
-    preemptible: true,
-    refusal: 'Too many API connections are open on this node: reuse or close some',
-  })
+  readonly #unauthenticated: UnauthenticatedConnections
+  readonly #pool: FairPool
   readonly #open = new WeakMap<Socket, Connection>()
 
-  constructor(server: Server) {
+  /** @param filesMax the process's open file limit, most of which MQTT clients and the store need */
+  constructor(server: Server, filesMax: number) {
+    const capacity = Math.min(CONNECTIONS_MAX, Math.floor(filesMax / 4))
+    this.#unauthenticated = new UnauthenticatedConnections(capacity / 2)
+    this.#pool = new FairPool({
+      capacity,
+      reserve: Math.ceil(capacity / 8),
+      preemptible: true,
+      refusal: 'Too many API connections are open on this node: reuse or close some',
+    })
     server.on('connection', (socket: Socket) => {
       const peer = peerOf(socket)
       socket.once('close', () => this.#unauthenticated.remove(peer))

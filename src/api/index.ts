@@ -42,6 +42,8 @@ export interface ApiOptions {
   tls: { cert: string | null; key: string | null }
   /** If true, the HTTP server serves only the health probes and metrics, and rejects everything under /api. */
   probesOnly?: boolean
+  /** The process's open file limit, which bounds the server's connections. Default: unlimited. */
+  filesMax?: number
   clock: Clock
   log: Logger
   /** A rate-limited logger for failed TLS handshakes. Default: `log`. */
@@ -85,7 +87,7 @@ export async function startApi(options: ApiOptions): Promise<Api> {
   const tls = await openTls(options)
   const authenticator = new ApiAuthenticator(tokens, clock, log, options.storedTokens)
   let configured = tokens
-  const server = createServer(authenticator, tls?.credentials ?? null, clock, log)
+  const server = createServer(authenticator, tls?.credentials ?? null, options)
   addProbes(server, options, new Exposition(new MetricReader([delay, streams, ...options.metrics], log)))
   if (options.probesOnly)
     for (const path of ['/api/*', '/', '/console', '/console/*']) server.all(path, guarded('anybody'), refuseApi)

@@ -48,8 +48,7 @@ export interface TlsFiles {
 export function createServer(
   callers: ApiAuthenticator,
   tls: TlsFiles | null,
-  clock: Clock,
-  log: Logger,
+  { clock, log, filesMax = Infinity }: { clock: Clock; log: Logger; filesMax?: number },
 ): FastifyInstance {
   const http = { maxHeaderSize: HEADER_BYTES_MAX, headersTimeout: HEADERS_MS_MAX, connectionsCheckingInterval: 1_000 }
   const server = Fastify({
@@ -66,7 +65,7 @@ export function createServer(
   }) as FastifyInstance
   server.decorateRequest('caller', null)
   server.decorateRequest('admitted', null)
-  const connections = new Connections(server.server)
+  const connections = new Connections(server.server, filesMax)
   const admission = new Admission(clock)
   server.addHook('onRequest', async (request, reply) => {
     if (reply.raw.socket === null) await connections.waitForEarlier(request.raw, reply.raw)

@@ -29,6 +29,7 @@ import { recordAddresses } from './data-dir/address-book.ts'
 import { ClockFile } from './data-dir/clock-file.ts'
 import { StoredIncarnations } from './data-dir/incarnations.ts'
 import { exitOnDiskFailure, type OpenedEngine } from './engine.ts'
+import { openFilesMax } from './fd-limit.ts'
 import { hasStoredData } from './has-data.ts'
 import { apiTokens, mqttOptions } from './options.ts'
 import type { startPlugins } from './plugins.ts'
@@ -352,6 +353,7 @@ async function startHttp(
   metrics.push(nodeMetrics)
   const api = await startApi({
     ...apiOptions(config),
+    filesMax: openFilesMax(),
     storedTokens: new Tokens(parts.ranges.records, clock),
     clock: clock.system,
     log,

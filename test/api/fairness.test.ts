@@ -156,6 +156,19 @@ test.each<[string, number, ApiRoute]>([
   expect(held.map(({ status }) => status)).toEqual(Array(count + 2).fill(200))
 })
 
+test('idle connections, with or without a token, do not keep another tenant or the operator out', async () => {
+  const { head, open, call } = await start([echo({ path: '/tenants/:tenant/x' })], { filesMax: 32 })
+  const clients: Awaited<ReturnType<typeof open>>[] = []
+  for (let count = 0; count < 20; count++) {
+    const client = await open(head(acme, 'GET'))
+    await vi.waitUntil(() => / (200|503) /.test(client.received), { ...WAIT, interval: 1 })
+    clients.push(client)
+  }
+  expect(clients.filter(({ received }) => received.includes(' 200 '))).toHaveLength(7)
+  await vi.waitFor(() => expect(clients.filter(({ socket }) => !socket.destroyed)).toHaveLength(7 + 4), WAIT)
+  for (const as of [other, ops]) expect((await call(as)).status).toBe(200)
+})
+
 test('pipelined requests run in order, and hold nothing while they wait', async () => {
   let streams = 0
   const stream = () => {
