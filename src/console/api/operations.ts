@@ -144,6 +144,7 @@ export interface Operations {
         received: number
         deadLetters: number
         retries: number
+        sessionsLost: number
         partitions: {
           partition: number
           node: string | null
@@ -155,6 +156,7 @@ export interface Operations {
           received: number
           deadLetters: number
           retries: number
+          sessionsLost: number
         }[]
         definition: {
           type: unknown
@@ -927,6 +929,7 @@ export interface Operations {
         received: number
         deadLetters: number
         retries: number
+        sessionsLost: number
         partitions: {
           partition: number
           node: string | null
@@ -938,6 +941,7 @@ export interface Operations {
           received: number
           deadLetters: number
           retries: number
+          sessionsLost: number
         }[]
         definition: {
           type: unknown
@@ -986,6 +990,7 @@ export interface Operations {
       received: number
       deadLetters: number
       retries: number
+      sessionsLost: number
       partitions: {
         partition: number
         node: string | null
@@ -997,6 +1002,7 @@ export interface Operations {
         received: number
         deadLetters: number
         retries: number
+        sessionsLost: number
       }[]
       definition: {
         type: unknown
@@ -1028,6 +1034,7 @@ export interface Operations {
       received: number
       deadLetters: number
       retries: number
+      sessionsLost: number
       partitions: {
         partition: number
         node: string | null
@@ -1039,6 +1046,7 @@ export interface Operations {
         received: number
         deadLetters: number
         retries: number
+        sessionsLost: number
       }[]
       definition: {
         type: unknown
@@ -1085,6 +1093,7 @@ export interface Operations {
       received: number
       deadLetters: number
       retries: number
+      sessionsLost: number
       partitions: {
         partition: number
         node: string | null
@@ -1096,6 +1105,7 @@ export interface Operations {
         received: number
         deadLetters: number
         retries: number
+        sessionsLost: number
       }[]
       definition: {
         type: unknown
@@ -1132,6 +1142,7 @@ export interface Operations {
       received: number
       deadLetters: number
       retries: number
+      sessionsLost: number
       partitions: {
         partition: number
         node: string | null
@@ -1143,6 +1154,7 @@ export interface Operations {
         received: number
         deadLetters: number
         retries: number
+        sessionsLost: number
       }[]
       definition: {
         type: unknown
@@ -1174,6 +1186,7 @@ export interface Operations {
       received: number
       deadLetters: number
       retries: number
+      sessionsLost: number
       partitions: {
         partition: number
         node: string | null
@@ -1185,6 +1198,7 @@ export interface Operations {
         received: number
         deadLetters: number
         retries: number
+        sessionsLost: number
       }[]
       definition: {
         type: unknown
