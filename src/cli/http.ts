@@ -43,7 +43,7 @@ function rawPath(url: string): string {
 }
 
 function trustIn(path: string | null): ConnectionOptions {
-  if (path === null) return { ca: systemCas() }
+  if (path === null) return { ca: systemCas(process.env) }
   const ca = readBoundedFileSync(path, PEM_BYTES_MAX)
   const { raw } = new X509Certificate(ca)
   return {

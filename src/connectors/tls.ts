@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto'
 import { createSecureContext, type SecureContext } from 'node:tls'
 import { BrokerError, errorMessage } from '../base/errors.ts'
 import { PEM_BYTES_MAX, readBoundedFile } from '../base/io/bounded-read.ts'
+import type { HttpEnvironment } from '../base/io/http-environment.ts'
 import { systemCas } from '../base/io/system-cas.ts'
 import type { OptionValues } from '../base/option.ts'
 import type { TLS_OPTIONS } from './options.ts'
@@ -21,12 +22,15 @@ const CONTEXTS_MAX = 32
 const contexts = new Map<string, SecureContext>()
 
 /** Reads and checks a connector's TLS files. Drivers call it for every connection, which picks up renewed certificates. */
-export async function loadTls(options: OptionValues<typeof TLS_OPTIONS>): Promise<ClientTls> {
+export async function loadTls(
+  options: OptionValues<typeof TLS_OPTIONS>,
+  environment?: HttpEnvironment,
+): Promise<ClientTls> {
   const pems: Pems = {}
   for (const name of ['ca', 'cert', 'key'] as const) {
     if (options[name] !== null) pems[name] = await readPem(name, options[name])
   }
-  if (options.verify) pems.ca ??= systemCas()
+  if (options.verify) pems.ca ??= systemCas(environment?.variables ?? {})
   const tls: ClientTls = { secureContext: contextOf(pems), rejectUnauthorized: options.verify }
   if (options.serverName !== null) tls.servername = options.serverName
   return tls

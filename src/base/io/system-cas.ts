@@ -1,6 +1,7 @@
 import { existsSync, statSync } from 'node:fs'
 import { rootCertificates } from 'node:tls'
 import { PEM_BYTES_MAX } from './bounded-read.ts'
+import type { HttpEnvironment } from './http-environment.ts'
 import { readTextFileSync } from './text-file.ts'
 
 /** The CA bundles of Debian and Alpine, Red Hat, SUSE, and macOS and the BSDs. */
@@ -19,8 +20,8 @@ let cached = { versions: '', pem: '' }
  * Returns the CA certificates that a TLS client trusts by default, as PEM: those of the system, those bundled with
  * Node.js, and `NODE_EXTRA_CA_CERTS`. Node.js itself ignores the system's. An unreadable file is skipped.
  */
-export function systemCas(): string {
-  const { SSL_CERT_FILE = '', NODE_EXTRA_CA_CERTS = '' } = process.env
+export function systemCas(variables: HttpEnvironment['variables']): string {
+  const { SSL_CERT_FILE = '', NODE_EXTRA_CA_CERTS = '' } = variables
   const bundle = [SSL_CERT_FILE, ...BUNDLES].find((path) => existsSync(path)) ?? ''
   const files = [bundle, NODE_EXTRA_CA_CERTS].filter((path) => existsSync(path))
   const versions = JSON.stringify(files.map((path) => [path, statSync(path).mtimeMs]))

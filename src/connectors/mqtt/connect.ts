@@ -51,7 +51,7 @@ export async function connectTo(
 ): Promise<MqttClient> {
   const { definition, tenant, name } = context.connector
   const url = parseAddress(address)
-  const transport = await transportOf(definition)
+  const transport = await transportOf(context)
   const timeout = new AbortController()
   const cancel = context.clock.after((definition.timeoutMs * 0.9) / definition.url.length, () => timeout.abort())
   const signal = AbortSignal.any([context.signal, timeout.signal])
@@ -134,9 +134,10 @@ function adviceOf(error: unknown, { version }: Connect): string {
   return refused && version === 5 ? '; set protocol to 3.1.1' : ''
 }
 
-async function transportOf({ tls, protocol }: MqttDefinition): Promise<TransportOptions> {
+async function transportOf({ connector, httpEnvironment }: DriverContext<MqttDefinition>): Promise<TransportOptions> {
+  const { tls, protocol } = connector.definition
   const alpn = tls.alpn === null ? {} : { ALPNProtocols: [tls.alpn] }
   // An MQTT 3.1.1 broker does not know the bridge's size limit, and a WebSocket message cannot be skipped unread.
   const limit = protocol === 5 ? {} : { webSocketBytesMax: PROTOCOL_PACKET_BYTES_MAX }
-  return { tls: { ...(await loadTls(tls)), ...alpn }, caSetting: 'tls.ca', ...limit }
+  return { tls: { ...(await loadTls(tls, httpEnvironment)), ...alpn }, caSetting: 'tls.ca', ...limit }
 }

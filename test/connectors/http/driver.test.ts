@@ -1,5 +1,8 @@
 import { createHmac } from 'node:crypto'
+import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { systemRandom } from '../../../src/base/clock.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
@@ -34,8 +37,9 @@ function run(options: object, ...messages: Message[]) {
   }
 }
 
-async function testConnection(options: object): Promise<void> {
+async function testConnection(options: object, variables = {}): Promise<void> {
   const context = {
+    httpEnvironment: { userAgent: 'test', variables },
     clusterId: 'c',
     clock: new ManualClock(),
     logger: silentLogger,
@@ -115,6 +119,16 @@ test.each([307, 401, 404, 500])('status %i is retried, is not followed and shows
   expect(queues).toMatchObject({ acknowledged: 0, published: [] })
   expect(runner.status().lastError?.message).toContain(`status ${status}`)
   expect(JSON.stringify([runner.status(), logger.lines])).not.toContain('s3cret')
+})
+
+test('a response body without an end is cut off, and the batch counts as delivered', async () => {
+  const server = createServer((_request, response) => response.write(Buffer.alloc(65 * 1024)))
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  onTestFinished(() => server.close().closeAllConnections())
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+  const { runner, drained } = run({ url, batch: { messagesMax: 1 } }, messageOf('t', '1'), messageOf('t', '2'))
+  await drained()
+  expect(runner.status()).toMatchObject({ sent: 2, retries: 0 })
 })
 
 test('an endpoint that hangs times out, and gets the batch again', async () => {
@@ -197,18 +211,17 @@ test('TLS verifies the server, and presents the client certificate', async () =>
 
 test("without tls.ca, the system's CAs are trusted", async () => {
   const authority = new Authority()
-  onTestFinished(() => {
-    authority.remove()
-    vi.unstubAllEnvs()
-  })
+  onTestFinished(() => authority.remove())
   const pem = authority.issue('server', '/CN=server')
   const { url } = await startEndpoint(undefined, { cert: readFileSync(pem.cert), key: readFileSync(pem.key) })
   await expect(testConnection({ url })).rejects.toThrow(/SELF_SIGNED|UNABLE_TO_VERIFY/)
-  vi.stubEnv('SSL_CERT_FILE', authority.ca.cert)
-  await testConnection({ url })
+  const variables = { SSL_CERT_FILE: authority.ca.cert }
+  await testConnection({ url }, variables)
   const other = new Authority()
   onTestFinished(() => other.remove())
-  await expect(testConnection({ url, tls: { ca: other.ca.cert } })).rejects.toThrow(/SELF_SIGNED|UNABLE_TO_VERIFY/)
+  await expect(testConnection({ url, tls: { ca: other.ca.cert } }, variables)).rejects.toThrow(
+    /SELF_SIGNED|UNABLE_TO_VERIFY/,
+  )
 })
 
 test('the connection test checks the credentials without posting', async () => {
