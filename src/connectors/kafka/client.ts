@@ -1,5 +1,5 @@
 /**
- * A client for a Kafka cluster, which is discarded after its first failure.
+ * A client for a Kafka cluster. Once closed, it cannot be used again.
  *
  * The library @platformatic/kafka provides the sockets, SASL, version negotiation and wire format. The library's
  * Producer and message stream are not used, because they fail a whole request for one bad topic or record. The stream
@@ -21,12 +21,28 @@ import {
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { type BrokerAddress, type KafkaDefinition, parseBrokerAddress } from './definition.ts'
+import { ResponseGuard } from './responses.ts'
 
 /**
  * Maximum time in ms for which Kafka may deliberately delay a response, as in a long poll. The Kafka library's request
  * timeout is set higher than this.
  */
 export const HOLD_MS_MAX = 15_000
+
+/** Maximum topics in one metadata request, which keeps the response within the limits on its size. */
+const METADATA_TOPICS_MAX = 32
+
+/** The errors with which a Kafka broker refuses a request for a partition that it does not lead, or not yet. */
+export const STALE_METADATA_ERRORS = [
+  'NOT_LEADER_OR_FOLLOWER',
+  'LEADER_NOT_AVAILABLE',
+  'REPLICA_NOT_AVAILABLE',
+  'FENCED_LEADER_EPOCH',
+  'UNKNOWN_LEADER_EPOCH',
+  'UNKNOWN_TOPIC_OR_PARTITION',
+  'UNKNOWN_TOPIC_ID',
+  'INCONSISTENT_TOPIC_ID',
+]
 
 export interface ClientSettings {
   definition: KafkaDefinition
@@ -55,6 +71,8 @@ interface Api {
 
 export class KafkaClient<Library extends Base = Base> {
   readonly library: Library
+  /** The Kafka brokers of the latest metadata response. */
+  brokers: readonly BrokerAddress[] = []
   readonly #settings: ClientSettings
   readonly #bootstrap: BrokerAddress
   readonly #connections = new Set<Connection>()
@@ -116,9 +134,17 @@ export class KafkaClient<Library extends Base = Base> {
   }
 
   /** Returns the metadata of the topics. With `create`, Kafka starts to create those that are missing. */
-  async topics(names: readonly string[], create: boolean): Promise<TopicMetadata[]> {
-    const response = await this.request<typeof metadataV12>('Metadata', this.#bootstrap, [[...names], create, false])
+  async topics(names: readonly string[], create: boolean, broker = this.#bootstrap): Promise<TopicMetadata[]> {
+    if (names.length > METADATA_TOPICS_MAX) {
+      const parts: Promise<TopicMetadata[]>[] = []
+      for (let at = 0; at < names.length; at += METADATA_TOPICS_MAX) {
+        parts.push(this.topics(names.slice(at, at + METADATA_TOPICS_MAX), create, broker))
+      }
+      return (await Promise.all(parts)).flat()
+    }
+    const response = await this.request<typeof metadataV12>('Metadata', broker, [[...names], create, false])
     const brokers = new Map(response.brokers.map(({ nodeId, host, port }) => [nodeId, { host, port }]))
+    this.brokers = [...brokers.values()]
     return response.topics.map(({ name, topicId, errorCode, partitions }) => ({
       name: name ?? '',
       id: topicId,
@@ -199,9 +225,10 @@ export class KafkaClient<Library extends Base = Base> {
     }
   }
 
-  /** Keeps the failures of a connection from becoming uncaught exceptions, which would stop the node. */
+  /** Limits a connection's responses, and keeps its failures from becoming uncaught exceptions. */
   #watch(connection: Connection): void {
     this.#connections.add(connection)
+    const guard = new ResponseGuard(connection)
     // Ignore the connection's error events: the Kafka library also fails the affected requests with the same errors.
     connection.on('error', () => {})
     // The Kafka library has not created the connection's socket yet, so attach the socket listeners in a microtask.
@@ -209,12 +236,13 @@ export class KafkaClient<Library extends Base = Base> {
       const { socket } = connection
       socket?.once('close', () => this.#connections.delete(connection)).on('error', () => {})
       if (!socket) return
-      // The data listener of @platformatic/kafka throws when a response is shorter than a header. Catch that, so that a
-      // faulty server cannot crash the process.
+      // The Kafka library's data listener gets only complete responses. It throws on some invalid ones, as does the guard.
       const emit = socket.emit.bind(socket)
       socket.emit = (event: string, ...args: unknown[]): boolean => {
         try {
-          return emit(event, ...args)
+          if (event !== 'data') return emit(event, ...args)
+          if (!this.#failure) guard.push(args[0] as Buffer, (response) => emit('data', response))
+          return true
         } catch (error) {
           const peer = `${connection.host}:${connection.port}`
           this.close(new BrokerError('UNAVAILABLE', `Invalid Kafka response from ${peer}: ${describeError(error)}`))

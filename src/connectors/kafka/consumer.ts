@@ -9,19 +9,25 @@ import {
   type Connection,
   Consumer,
   type fetchV17,
-  IS_CONTROL,
-  IS_TRANSACTIONAL,
   kGetConnection,
+  type listOffsetsV9,
   NetworkError,
   type offsetCommitV9,
 } from '@platformatic/kafka'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
-import { describeError, errorName, HOLD_MS_MAX, type KafkaClient, type TopicMetadata } from './client.ts'
+import { type LogEntry, readLog } from './batches.ts'
+import {
+  describeError,
+  errorName,
+  HOLD_MS_MAX,
+  type KafkaClient,
+  STALE_METADATA_ERRORS,
+  type TopicMetadata,
+} from './client.ts'
 import type { BrokerAddress } from './definition.ts'
-import type { ConsumedRecord } from './placeholders.ts'
-import { acceptFramedSnappy } from './snappy.ts'
+import type { FetchResponse } from './responses.ts'
 
 /**
  * The session timeout in the Kafka consumer group. If a FlockMQ node dies, Kafka gives its partitions to other
@@ -43,11 +49,19 @@ const FETCH_BYTES_MAX = 1 << 20
 const PARTITION_BYTES_MAX = 256 << 10
 /** Maximum number of records from one Kafka broker that may wait for FlockMQ's acknowledgement. */
 const DELIVERIES_MAX = 1000
+/** Once the records that wait for FlockMQ's acknowledgement have this many bytes, no further one is added. */
+const DELIVERY_BYTES_MAX = 4 << 20
+/** How long after a partition has failed the leaders are looked up again. The other partitions are read meanwhile. */
+const LEADER_LOOKUP_MS = 500
+const WARNING_INTERVAL_MS = 60_000
+const CONSUMER_REPLICA_ID = -1
 const READ_COMMITTED = 1
 const NO_EPOCH = -1
 const START_TIMESTAMPS = { earliest: -2n, latest: -1n }
 /** The Kafka errors with which an offset commit fails when the consumer group has rebalanced or is rebalancing. */
 const REBALANCE_ERRORS = ['REBALANCE_IN_PROGRESS', 'ILLEGAL_GENERATION', 'UNKNOWN_MEMBER_ID']
+/** The Kafka errors that suspend the reading of one partition, and leave the connection open. */
+const PARTITION_ERRORS = [...STALE_METADATA_ERRORS, 'OFFSET_NOT_AVAILABLE', 'KAFKA_STORAGE_ERROR', 'CORRUPT_MESSAGE']
 
 export interface ConsumerSettings {
   groupId: string
@@ -55,8 +69,8 @@ export interface ConsumerSettings {
   startFrom: 'earliest' | 'latest'
   clock: Clock
   logger: Logger
-  /** Resolves once FlockMQ has acknowledged the records. */
-  deliver(records: readonly ConsumedRecord[]): Promise<unknown>
+  /** Resolves once FlockMQ has acknowledged the entries. */
+  deliver(entries: readonly LogEntry[]): Promise<unknown>
   /** Called once, with the error that stopped the consumer. */
   lost(error: Error): void
 }
@@ -65,7 +79,19 @@ export interface ConsumerSettings {
 interface Position {
   topic: TopicMetadata
   partition: number
+  /** Negative while the partition has no valid offset, so that `startFrom` applies. */
   offset: bigint
+  /** When a failure of the partition was last logged. */
+  warnedMs: number
+}
+
+/** A period in which the partitions are read from the same leaders. */
+interface Round {
+  membership: Membership
+  /** Infinite until a partition fails. */
+  endMs: number
+  /** The partitions that have failed. They are read again in the next round. */
+  suspended: Set<Position>
 }
 
 /** This consumer's id and assigned partitions in a Kafka consumer group, valid until the next rebalance. */
@@ -73,6 +99,12 @@ interface Membership {
   generationId: number
   memberId: string
   assignments: { topic: string; partitions: number[] }[]
+}
+
+/** The fetch request is the library's, and its response is parsed in responses.ts. */
+interface FetchApi {
+  createRequest: typeof fetchV17.createRequest
+  parseResponse(): FetchResponse
 }
 
 /** The Kafka library's consumer. It is used only to take part in the consumer group, not to fetch records. */
@@ -99,7 +131,6 @@ export class KafkaConsumer {
 
   /** Starts joining the Kafka consumer group in the background. */
   constructor(client: KafkaClient, settings: ConsumerSettings) {
-    acceptFramedSnappy()
     this.#settings = settings
     this.#fetcher = client.sibling((options) => new Base(options))
     this.#group = client.sibling((options) => {
@@ -182,39 +213,109 @@ export class KafkaConsumer {
   async #read(membership: Membership): Promise<void> {
     const { assignments } = membership
     if (this.#membership !== membership || assignments.length === 0) return
-    const topics = await this.#loadTopics()
     const loadOffsets = () => this.#group.library.listCommittedOffsets({ topics: assignments })
     const committed = await this.#group.run('offset fetch', loadOffsets, HOLD_MS_MAX)
-    const byLeader = new Map<BrokerAddress, Position[]>()
-    for (const topic of topics) {
-      for (const partition of assignments.find((assigned) => assigned.topic === topic.name)?.partitions ?? []) {
-        const leader = topic.leaders[partition]
-        if (!leader) throw readError(topic.name, partition, topic.error ?? 'LEADER_NOT_AVAILABLE')
+    const positions = this.#settings.topics.flatMap((topic) =>
+      (assignments.find((assigned) => assigned.topic === topic.name)?.partitions ?? []).map((partition): Position => {
         const offset = committed.get(topic.name)?.[partition] ?? -1n
-        byLeader.set(leader, [...(byLeader.get(leader) ?? []), { topic, partition, offset }])
+        return { topic, partition, offset, warnedMs: Number.NEGATIVE_INFINITY }
+      }),
+    )
+    while (positions.length > 0 && this.#membership === membership) {
+      const round: Round = { membership, endMs: Number.POSITIVE_INFINITY, suspended: new Set() }
+      const byLeader = this.#groupByLeader(round, positions, await this.#loadTopics())
+      await Promise.all(Array.from(byLeader, ([leader, led]) => this.#readLeader(round, leader, led)))
+      const remainingMs = round.endMs - this.#settings.clock.monotonic()
+      if (this.#membership === membership && remainingMs > 0) await this.#fetcher.delay(remainingMs)
+    }
+  }
+
+  #groupByLeader(round: Round, positions: readonly Position[], topics: readonly TopicMetadata[]) {
+    const byLeader = new Map<BrokerAddress, Position[]>()
+    for (const position of positions) {
+      const { name, id } = position.topic
+      const topic = topics.find((loaded) => loaded.name === name)
+      const problem = topic?.error ?? (topic?.id === id ? null : 'the topic was deleted and created again')
+      if (problem !== null && problem !== 'LEADER_NOT_AVAILABLE') throw readError(position, problem)
+      const leader = topic?.leaders[position.partition]
+      if (!leader) this.#suspend(round, position, 'LEADER_NOT_AVAILABLE')
+      else {
+        const same = [...byLeader.keys()].find(({ host, port }) => host === leader.host && port === leader.port)
+        if (same) byLeader.get(same)!.push(position)
+        else byLeader.set(leader, [position])
       }
     }
-    await Promise.all(Array.from(byLeader, ([leader, positions]) => this.#readLeader(membership, leader, positions)))
+    return byLeader
   }
 
-  async #readLeader(membership: Membership, leader: BrokerAddress, positions: Position[]): Promise<void> {
-    // A Kafka partition without a committed offset starts at the position set by `startFrom`. Commit that offset right
-    // away. Otherwise, with `startFrom: latest`, a restarted consumer would skip the records that arrived while it was
-    // down.
-    let moved = positions.filter(({ offset }) => offset < 0n)
-    for (const position of moved) await this.#seek(position, this.#settings.startFrom)
-    for (;;) {
-      if (moved.length > 0 && !(await this.#commit(membership, moved))) return
-      if (this.#membership !== membership) return
-      moved = await this.#fetchAndDeliver(membership, leader, positions)
+  /** Stops reading a partition until the next round. Throws if the error is not one of {@link PARTITION_ERRORS}. */
+  #suspend(round: Round, position: Position, error: string): void {
+    if (!PARTITION_ERRORS.includes(error)) throw readError(position, error)
+    const { clock, logger } = this.#settings
+    const nowMs = clock.monotonic()
+    round.suspended.add(position)
+    round.endMs = Math.min(round.endMs, nowMs + LEADER_LOOKUP_MS)
+    if (nowMs - position.warnedMs < WARNING_INTERVAL_MS) return
+    position.warnedMs = nowMs
+    const fields = { topic: position.topic.name, partition: position.partition, problem: error }
+    logger.warn(fields, 'Cannot read Kafka partition: retrying')
+  }
+
+  async #readLeader(round: Round, leader: BrokerAddress, led: Position[]): Promise<void> {
+    const readable = (): Position[] => led.filter((position) => !round.suspended.has(position))
+    do {
+      const unplaced = readable().filter(({ offset }) => offset < 0n)
+      if (unplaced.length > 0) await this.#seek(round, leader, unplaced)
+      const positions = readable()
+      if (this.#membership !== round.membership || positions.length === 0) return
+      await this.#fetchAndDeliver(round, leader, positions)
       // Kafka fills a fetch response with partitions in the order requested. Rotate the order, so that one busy
       // partition cannot starve the others.
-      positions.push(positions.shift()!)
+      led.push(led.shift()!)
+    } while (this.#settings.clock.monotonic() < round.endMs)
+  }
+
+  /** Fetches records from one Kafka broker, delivers them and commits their offsets. */
+  async #fetchAndDeliver(round: Round, leader: BrokerAddress, positions: readonly Position[]): Promise<void> {
+    const { partitions, isTruncated } = await this.#fetch(leader, positions)
+    const moved = new Set<Position>()
+    let entries: LogEntry[] = []
+    let bytes = 0
+    // Each part of a large response is committed, so that a failure does not repeat the whole response every time.
+    const deliver = async (): Promise<void> => {
+      if (this.#membership !== round.membership) return
+      await this.#settings.deliver(entries)
+      await this.#commit(round.membership, [...moved])
+      moved.clear()
+      entries = []
+      bytes = 0
+    }
+    let hasAdvanced = false
+    for (const fetched of partitions) {
+      const position = positions.find((at) => at.topic.id === fetched.topicId && at.partition === fetched.partition)
+      if (position === undefined) continue
+      const error = errorName(fetched.errorCode)
+      if (error === 'OFFSET_OUT_OF_RANGE') this.#resetOffset(position)
+      else if (error !== null) this.#suspend(round, position, error)
+      else {
+        for (const entry of readLog(position.topic.name, fetched, position.offset)) {
+          if (entry.record || entry.unreadable) entries.push(entry)
+          bytes += entry.bytes
+          position.offset = entry.nextOffset
+          moved.add(position)
+          hasAdvanced = true
+          if (entries.length >= DELIVERIES_MAX || bytes >= DELIVERY_BYTES_MAX) await deliver()
+          if (this.#membership !== round.membership) return
+        }
+      }
+    }
+    if (moved.size > 0) await deliver()
+    if (isTruncated && !hasAdvanced) {
+      throw new BrokerError('UNAVAILABLE', "Kafka's fetch response is incomplete or exceeds the size limit")
     }
   }
 
-  /** Fetches records from one Kafka broker and delivers them. Returns the partitions whose offset has advanced. */
-  async #fetchAndDeliver(membership: Membership, leader: BrokerAddress, positions: Position[]): Promise<Position[]> {
+  async #fetch(leader: BrokerAddress, positions: readonly Position[]): Promise<FetchResponse> {
     const topics = positions.map(({ topic, partition, offset: fetchOffset }) => {
       const epochs = { currentLeaderEpoch: NO_EPOCH, lastFetchedEpoch: NO_EPOCH }
       return {
@@ -224,54 +325,59 @@ export class KafkaConsumer {
     })
     // Request a full fetch by passing session id 0 and epoch -1. This consumer does not use Kafka's incremental fetch
     // sessions.
-    const { errorCode, responses } = await this.#fetcher.request<typeof fetchV17>(
+    const response = await this.#fetcher.request<FetchApi>(
       'Fetch',
       leader,
       [FETCH_WAIT_MS, 1, FETCH_BYTES_MAX, READ_COMMITTED, 0, NO_EPOCH, topics, [], ''],
       FETCH_WAIT_MS,
     )
-    if (errorCode !== 0) throw new BrokerError('UNAVAILABLE', `Kafka refused a fetch: ${errorName(errorCode)}`)
-    if (this.#membership !== membership) return []
-
-    const moved: Position[] = []
-    const records: ConsumedRecord[] = []
-    for (const { topicId, partitions } of responses) {
-      for (const response of partitions) {
-        const position = positions.find((at) => at.topic.id === topicId && at.partition === response.partitionIndex)
-        if (position === undefined) continue
-        const { topic, partition, offset } = position
-        const error = errorName(response.errorCode)
-        if (error === 'OFFSET_OUT_OF_RANGE') {
-          await this.#seek(position, 'earliest')
-          const fields = { topic: topic.name, partition, offset: String(offset), earliest: String(position.offset) }
-          this.#settings.logger.warn(fields, 'Kafka offset out of range: reading from the earliest record')
-        } else if (error !== null) throw readError(topic.name, partition, error)
-        else position.offset = collectRecords(topic.name, response, offset, records)
-        if (position.offset !== offset) moved.push(position)
-      }
-    }
-    for (let at = 0; at < records.length; at += DELIVERIES_MAX) {
-      if (this.#membership !== membership) return []
-      await this.#settings.deliver(records.slice(at, at + DELIVERIES_MAX))
-    }
-    return moved
+    const error = errorName(response.errorCode)
+    if (error !== null) throw new BrokerError('UNAVAILABLE', `Kafka refused a fetch: ${error}`)
+    return response
   }
 
-  async #seek(position: Position, to: 'earliest' | 'latest'): Promise<void> {
-    const { name } = position.topic
-    const query = { topics: [name], partitions: { [name]: [position.partition] }, timestamp: START_TIMESTAMPS[to] }
-    const offsets = await this.#group.run('offset lookup', () => this.#group.library.listOffsets(query), HOLD_MS_MAX)
-    const offset = offsets.get(name)?.[position.partition]
-    if (offset === undefined) throw readError(name, position.partition, 'Kafka returned no offset for it')
-    position.offset = offset
+  #resetOffset(position: Position): void {
+    const { logger, startFrom } = this.#settings
+    const { topic, partition, offset } = position
+    const fields = { topic: topic.name, partition, offset: String(offset), startFrom }
+    logger.warn(fields, 'Kafka offset out of range: continuing at startFrom')
+    position.offset = -1n
   }
 
   /**
-   * Commits offsets to Kafka. Returns false if the consumer group has rebalanced (its generation has ended). The next
+   * Moves the partitions to the position set by `startFrom`, and commits it right away. Otherwise, with `latest`, a
+   * restarted consumer would skip the records that arrived while it was down.
+   */
+  async #seek(round: Round, leader: BrokerAddress, positions: readonly Position[]): Promise<void> {
+    const timestamp = START_TIMESTAMPS[this.#settings.startFrom]
+    const query = [...new Set(positions.map(({ topic }) => topic.name))].map((name) => ({
+      name,
+      partitions: positions
+        .filter(({ topic }) => topic.name === name)
+        .map(({ partition }) => ({ partitionIndex: partition, currentLeaderEpoch: NO_EPOCH, timestamp })),
+    }))
+    const { topics } = await this.#fetcher.request<typeof listOffsetsV9>('ListOffsets', leader, [
+      CONSUMER_REPLICA_ID,
+      READ_COMMITTED,
+      query,
+    ])
+    for (const position of positions) {
+      const ofTopic = topics.find(({ name }) => name === position.topic.name)
+      const found = ofTopic?.partitions.find(({ partitionIndex }) => partitionIndex === position.partition)
+      if (found && found.errorCode === 0 && found.offset >= 0n) position.offset = found.offset
+      else this.#suspend(round, position, errorName(found?.errorCode ?? 0) ?? 'OFFSET_NOT_AVAILABLE')
+    }
+    const placed = positions.filter(({ offset }) => offset >= 0n)
+    if (placed.length > 0) await this.#commit(round.membership, placed)
+  }
+
+  /**
+   * Commits offsets to Kafka. Ends the membership if the consumer group has rebalanced. The next
    * owner of the partitions then reads the records again. The Kafka library's `commit` is not used: it would rejoin the
    * group and overwrite the offsets of partitions that this consumer no longer owns.
    */
-  async #commit({ generationId, memberId }: Membership, positions: readonly Position[]): Promise<boolean> {
+  async #commit(membership: Membership, positions: readonly Position[]): Promise<void> {
+    const { generationId, memberId } = membership
     const { groupId } = this.#settings
     const group = this.#group.library
     const { brokers } = await this.#group.run('metadata request', () => group.metadata({ topics: [] }), HOLD_MS_MAX)
@@ -291,43 +397,10 @@ export class KafkaConsumer {
     const failure = errors.find((error) => !REBALANCE_ERRORS.includes(error))
     if (failure)
       throw new BrokerError('UNAVAILABLE', `Kafka refused the offset commit of consumer group ${groupId}: ${failure}`)
-    return errors.length === 0
+    if (errors.length > 0 && this.#membership === membership) this.#membership = null
   }
 }
 
-/**
- * Appends a partition's records from `offset` on, without transaction markers and the records of aborted transactions.
- * Returns the next offset to fetch.
- */
-function collectRecords(
-  topic: string,
-  { partitionIndex: partition, records: batches = [], abortedTransactions }: fetchV17.FetchResponsePartition,
-  offset: bigint,
-  records: ConsumedRecord[],
-): bigint {
-  const aborted = abortedTransactions.toSorted((a, b) => Number(a.firstOffset - b.firstOffset))
-  /**
-   * The Kafka producers whose current transaction was aborted, so that its records must be skipped. A producer is
-   * removed at its next control batch, which ends the transaction.
-   */
-  const aborting = new Set<bigint>()
-  let next = offset
-  for (const batch of batches) {
-    const lastOffset = batch.firstOffset + BigInt(batch.lastOffsetDelta)
-    if (lastOffset >= next) next = lastOffset + 1n
-    while (aborted.length > 0 && aborted[0]!.firstOffset <= lastOffset) aborting.add(aborted.shift()!.producerId)
-    if (batch.attributes & IS_CONTROL) aborting.delete(batch.producerId)
-    else if (!(batch.attributes & IS_TRANSACTIONAL && aborting.has(batch.producerId))) {
-      // Skip records before the requested offset. Kafka returns whole batches, so the first batch may contain some.
-      const firstDelta = Number(offset - batch.firstOffset)
-      for (const { offsetDelta, key, value, headers } of batch.records) {
-        if (offsetDelta >= firstDelta) records.push({ topic, partition, key, value, headers })
-      }
-    }
-  }
-  return next
-}
-
-function readError(topic: string, partition: number, cause: string): BrokerError {
-  return new BrokerError('UNAVAILABLE', `Cannot read partition ${partition} of Kafka topic ${topic}: ${cause}`)
+function readError({ topic, partition }: Position, cause: string): BrokerError {
+  return new BrokerError('UNAVAILABLE', `Cannot read partition ${partition} of Kafka topic ${topic.name}: ${cause}`)
 }

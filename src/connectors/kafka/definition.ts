@@ -98,7 +98,7 @@ export const KAFKA_OPTIONS = {
     default: 'earliest',
     choices: ['earliest', 'latest'],
     sentence:
-      "Where to start reading a Kafka partition for which the consumer group has no committed offset, like Kafka's auto.offset.reset.",
+      "Where to start reading a Kafka partition for which the consumer group has no valid offset, like Kafka's auto.offset.reset.",
   },
   createTopics: {
     type: 'boolean',

@@ -6,8 +6,10 @@ import { loadTls } from '../tls.ts'
 import { KafkaClient, type TopicMetadata } from './client.ts'
 import { KafkaConsumer } from './consumer.ts'
 import type { KafkaDefinition } from './definition.ts'
-import { inboundMapping, outboundMapping } from './mapping.ts'
-import { KafkaProducer, mayAppear } from './producer.ts'
+import { inboundMapping, outboundMapping, unreadableMessage } from './mapping.ts'
+import { sendMessages } from './outbound.ts'
+import { KafkaProducer } from './producer.ts'
+import { mayAppear } from './topics.ts'
 
 /**
  * Only one batch at a time is sent to Kafka, to keep the messages in order. Batches are large so that throughput is
@@ -32,15 +34,7 @@ export const kafkaDriver: ConnectorDriver<KafkaDefinition> = {
     const producer = new KafkaProducer(client, definition, context.clock)
     return {
       limits: LIMITS,
-      async send(messages) {
-        const records = messages.map(recordsOf)
-        const rejections = await producer.produce(records.flat())
-        return records.map((ofMessage) => {
-          if (ofMessage.length === 0) return { rejected: 'No rule of the connector matches the message any more' }
-          const rejected = ofMessage.find((record) => rejections.has(record))
-          return rejected === undefined ? null : { rejected: rejections.get(rejected)! }
-        })
-      },
+      send: (messages) => sendMessages(producer, recordsOf, messages),
       close() {
         consumer?.close()
         client.close()
@@ -111,7 +105,14 @@ async function startConsumer(
     startFrom: definition.startFrom,
     clock,
     logger,
-    deliver: (records) => Promise.all(records.flatMap(messagesOf).map((message) => context.receive(message))),
+    deliver(entries) {
+      const pending: Promise<void>[] = []
+      for (const { record, unreadable } of entries) {
+        if (record) for (const message of messagesOf(record)) pending.push(context.receive(message))
+        if (unreadable) pending.push(context.reject(unreadableMessage(unreadable), unreadable.reason))
+      }
+      return Promise.all(pending)
+    },
     lost: (error) => context.lost(error),
   })
 }

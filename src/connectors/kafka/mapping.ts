@@ -1,18 +1,27 @@
 /** Converts outbound messages and client events to Kafka records, and Kafka records to inbound messages. */
 import { isUtf8 } from 'node:buffer'
+import { asBuffer } from '../../base/binary.ts'
+import { BrokerError } from '../../base/errors.ts'
 import { hlcToMs } from '../../base/hlc.ts'
-import { NO_BYTES, NO_EXPIRY } from '../../base/message.ts'
+import { type Message, NO_BYTES, NO_EXPIRY } from '../../base/message.ts'
 import { topicMatches } from '../../base/topic.ts'
 import { decodeForwarded, encodeForwarded, hasControlCharacters } from '../../mqtt/codec/index.ts'
 import type { Connector, InboundMessage, OutboundMessage } from '../contract.ts'
 import { eventEnvelope, messageEnvelope } from '../envelope.ts'
 import { HOPS_MAX, ORIGIN_PROPERTY, originMark, originMarks } from '../mqtt/origin.ts'
 import { compileTemplate, hasPlaceholders, messagePlaceholders, type Placeholders } from '../template.ts'
+import { RECORD_HEADERS_MAX, type Unreadable } from './batches.ts'
 import { type KafkaDefinition, NO_KEY, parseHeader, type RecordTemplates } from './definition.ts'
 import { type ConsumedRecord, eventPlaceholders, recordPlaceholders } from './placeholders.ts'
 
 /** Maximum length of an MQTT string in bytes. */
 const STRING_BYTES_MAX = 65_535
+
+/** JSON writes a control character as `\u0000`. */
+const ESCAPE_BYTES_MAX = 6
+const SHORT_ESCAPES = new Set(Buffer.from('\b\t\n\f\r'))
+
+type Header = [name: Buffer, value: Buffer]
 
 export interface OutboundRecord {
   topic: string
@@ -31,16 +40,19 @@ export interface OutboundRecord {
    */
   headers: Map<Buffer, Buffer> | undefined
   timeMs: number
+  /** Set by the producer: null once Kafka has acknowledged the record, or why Kafka will never accept it. */
+  outcome: null | { rejected: string } | undefined
 }
 
 /**
  * Returns a function that converts a queued MQTT message to Kafka records. It creates one record for each Kafka topic
- * that the matching outbound rules name.
+ * that the matching outbound rules name. The function throws if the message exceeds a limit.
  */
 export function outboundMapping({
   tenant,
   out,
   events,
+  recordBytesMax,
 }: KafkaDefinition): (entry: OutboundMessage) => OutboundRecord[] {
   const rules = out.map((rule) => ({ rule, build: recordBuilder(rule, messagePlaceholders(tenant)) }))
   const buildEvent = events.topic && recordBuilder({ ...events, topic: events.topic }, eventPlaceholders(tenant))
@@ -51,16 +63,18 @@ export function outboundMapping({
       return [buildEvent(event, event.clientId ?? '', Buffer.from(JSON.stringify(event)), event.timeMs)]
     }
     const records: OutboundRecord[] = []
-    const { payload } = message
+    let json: Buffer | undefined
+    let forwarded: Header[] | undefined
     for (const { rule, build } of rules) {
       if (!topicMatches(rule.filter, message.topic)) continue
-      const value =
-        rule.format === 'json'
-          ? Buffer.from(JSON.stringify(messageEnvelope(id, tenant, message)))
-          : Buffer.from(payload.buffer, payload.byteOffset, payload.length)
+      if (rule.format === 'json') json ??= jsonOf(id, tenant, message, recordBytesMax)
+      const value = rule.format === 'json' ? json! : asBuffer(message.payload)
       const record = build(message, message.topic, value, hlcToMs(message.timestamp))
       if (records.some(({ topic }) => topic === record.topic)) continue
-      if (message.properties.length > 0) prependUserProperties(record, message.properties)
+      if (message.properties.length > 0) {
+        forwarded ??= forwardedHeaders(message.properties)
+        prependHeaders(record, forwarded)
+      }
       records.push(record)
     }
     return records
@@ -98,6 +112,11 @@ export function inboundMapping({
   }
 }
 
+/** Returns the message that stands for something unreadable in a dead letter. Its topic is the Kafka topic. */
+export function unreadableMessage({ topic, payload }: Unreadable): InboundMessage {
+  return { topic, payload, qos: 1, retain: false, properties: NO_BYTES, expirySeconds: NO_EXPIRY }
+}
+
 function recordBuilder<Input>(
   templates: RecordTemplates,
   placeholders: Placeholders<Input>,
@@ -122,20 +141,44 @@ function recordBuilder<Input>(
           ? undefined
           : new Map(headers.map(({ name, render }) => [name, Buffer.from(render(input))])),
       timeMs,
+      outcome: undefined,
     }
   }
+}
+
+/** Returns the JSON envelope. The size of a large one is checked first, because building it takes heap. */
+function jsonOf(id: string, tenant: string, message: Message, bytesMax: number): Buffer {
+  const { payload } = message
+  let bytes = payload.length
+  if (bytes <= bytesMax && bytes * ESCAPE_BYTES_MAX > bytesMax && isUtf8(payload)) {
+    for (let at = 0; at < payload.length; at++) {
+      if (payload[at]! < 0x20) bytes += SHORT_ESCAPES.has(payload[at]!) ? 1 : ESCAPE_BYTES_MAX - 1
+    }
+  }
+  if (bytes > bytesMax) {
+    const problem = `The Kafka record has at least ${bytes} bytes, which exceeds recordBytesMax (${bytesMax})`
+    throw new BrokerError('INVALID_ARGUMENT', problem)
+  }
+  return Buffer.from(JSON.stringify(messageEnvelope(id, tenant, message)))
+}
+
+function forwardedHeaders(properties: Uint8Array): Header[] {
+  const { userProperties = [] } = decodeForwarded(properties)
+  if (userProperties.length > RECORD_HEADERS_MAX) {
+    const problem = `The message has ${userProperties.length} user properties, and the limit is ${RECORD_HEADERS_MAX}`
+    throw new BrokerError('INVALID_ARGUMENT', problem)
+  }
+  return userProperties.map(([name, value]) => [Buffer.from(name), Buffer.from(value)])
 }
 
 /**
  * Adds a message's MQTT user properties to the Kafka record as headers. A property is dropped if the connector's
  * forwarding rule sets a header of the same name, so that a publisher cannot forge that header.
  */
-function prependUserProperties(record: OutboundRecord, properties: Uint8Array): void {
+function prependHeaders(record: OutboundRecord, forwarded: readonly Header[]): void {
   const configured = [...(record.headers ?? [])]
-  const forwarded = (decodeForwarded(properties).userProperties ?? [])
-    .map(([name, value]): [Buffer, Buffer] => [Buffer.from(name), Buffer.from(value)])
-    .filter(([name]) => !configured.some(([taken]) => taken.equals(name)))
-  record.headers = new Map([...forwarded, ...configured])
+  const allowed = forwarded.filter(([name]) => !configured.some(([taken]) => taken.equals(name)))
+  record.headers = new Map([...allowed, ...configured])
 }
 
 /** Returns the headers as user properties, except those that an MQTT string cannot hold. */

@@ -4,6 +4,9 @@
  */
 import type { Placeholders } from '../template.ts'
 
+/** A key or header is cut to this many bytes, which is still too long for a valid MQTT topic. */
+const TEXT_BYTES_MAX = 65_536
+
 /** A record that was read from Kafka. */
 export interface ConsumedRecord {
   topic: string
@@ -17,11 +20,14 @@ export function recordPlaceholders(tenant: string): Placeholders<ConsumedRecord>
   return {
     topic: (record) => record.topic,
     partition: (record) => String(record.partition),
-    key: (record) => record.key?.toString() ?? '',
-    'header[NAME]': (record, wanted) =>
-      record.headers.findLast(([name]) => name?.toString() === wanted)?.[1]?.toString() ?? '',
+    key: (record) => textOf(record.key),
+    'header[NAME]': (record, wanted) => textOf(record.headers.findLast(([name]) => textOf(name) === wanted)?.[1]),
     tenant: () => tenant,
   }
+}
+
+function textOf(bytes: Buffer | null | undefined): string {
+  return bytes?.toString('utf8', 0, TEXT_BYTES_MAX) ?? ''
 }
 
 export function eventPlaceholders(tenant: string): Placeholders<{ type: string; clientId?: string | null }> {

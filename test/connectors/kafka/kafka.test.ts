@@ -1,7 +1,9 @@
 /** The Kafka connector against a real Kafka. All these tests share one Kafka process, because its start is expensive. */
 import { once } from 'node:events'
-import { readFileSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { type AddressInfo, createServer, type Socket } from 'node:net'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { Admin, Producer } from '@platformatic/kafka'
 import { connectAsync } from 'mqtt'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
@@ -33,6 +35,7 @@ function contextOf(options: object, name?: string) {
 async function open(options: object, name?: string, acknowledge = async (_message: InboundMessage) => {}) {
   const received: InboundMessage[] = []
   const failures: string[] = []
+  const rejected: string[] = []
   const connection = await kafkaDriver.open({
     ...contextOf(options, name),
     partition: 0,
@@ -40,11 +43,12 @@ async function open(options: object, name?: string, acknowledge = async (_messag
       received.push(message)
       return acknowledge(message)
     },
+    reject: async (_message, reason) => void rejected.push(reason),
     lost: (error) => failures.push(error.message),
   })
   onTestFinished(() => connection.close())
   const payloads = (): string[] => received.map(({ payload }) => Buffer.from(payload).toString())
-  return { connection, received, failures, payloads }
+  return { connection, received, failures, rejected, payloads }
 }
 
 async function createTopic(topic: string, partitions: number, configs: Record<string, string> = {}): Promise<void> {
@@ -287,16 +291,47 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
       expect(members.flatMap(({ failures }) => failures)).toEqual([])
     })
 
-    test('continues at the earliest record when Kafka has deleted the next one', async () => {
-      await createTopic('trimmed', 1)
-      await produce('trimmed', ['k:0'])
-      const first = await open({ in: [{ topic: 'trimmed' }] }, 'trimmed')
-      await expect.poll(() => committedOffsets('flockmq.default.trimmed'), WAIT).toBe(1)
+    test.each([
+      ['earliest', ['3', '4']],
+      ['latest', ['4']],
+    ])('continues at the %s record when Kafka has deleted the next one', async (startFrom, expected) => {
+      const topic = `trimmed-${startFrom}`
+      const committed = () => committedOffsets(`flockmq.default.${topic}`)
+      await createTopic(topic, 1)
+      await produce(topic, ['k:0'])
+      const first = await open({ in: [{ topic }] }, topic)
+      await expect.poll(committed, WAIT).toBe(1)
       first.connection.close()
-      await produce('trimmed', ['k:1', 'k:2', 'k:3'])
-      await admin.deleteRecords({ topics: [{ name: 'trimmed', partitions: [{ partition: 0, offset: 3n }] }] })
-      const second = await open({ in: [{ topic: 'trimmed' }] }, 'trimmed')
-      await expect.poll(second.payloads, WAIT).toEqual(['3'])
+      await produce(topic, ['k:1', 'k:2', 'k:3'])
+      await admin.deleteRecords({ topics: [{ name: topic, partitions: [{ partition: 0, offset: 3n }] }] })
+      const second = await open({ startFrom, in: [{ topic }] }, topic)
+      await expect.poll(committed, WAIT).toBe(4)
+      await produce(topic, ['k:4'])
+      await expect.poll(committed, WAIT).toBe(5)
+      expect(second.payloads()).toEqual(expected)
+    })
+
+    test('reads a batch above the fetch size, and passes those above the limit', async () => {
+      await createTopic('huge', 1, { 'max.message.bytes': '80000000' })
+      const directory = mkdtempSync(join(tmpdir(), 'flockmq-huge-'))
+      onTestFinished(() => rmSync(directory, { recursive: true }))
+      const file = join(directory, 'value')
+      const write = (bytes: number, ...flags: string[]) => {
+        writeFileSync(file, Buffer.alloc(bytes, 'x'))
+        return kcat(kafka.address, ['-P', '-t', 'huge', '-X', 'message.max.bytes=80000000', ...flags, file])
+      }
+      await write(3_000_000)
+      await write(70_000_000)
+      await write(70_000_000, '-z', 'gzip')
+      await write(1)
+      const { received, rejected, failures } = await open({ in: [{ topic: 'huge' }] }, 'huge')
+      await expect.poll(() => committedOffsets('flockmq.default.huge'), WAIT).toBe(4)
+      expect(received.map(({ payload }) => payload.length)).toEqual([3_000_000, 1])
+      expect(rejected).toEqual([
+        expect.stringMatching(/offsets 1 to 1 in partition 0 of Kafka topic huge: it has 700\d+ bytes, and the limit/),
+        expect.stringMatching(/offsets 2 to 2 .* more than 67108864 bytes after decompression/),
+      ])
+      expect(failures).toEqual([])
     })
   })
 

@@ -1,7 +1,7 @@
-/** Runs a real single-node Kafka from the jars in the directory that KAFKA_JARS names. */
+/** Runs a real Kafka broker from the jars in the directory that KAFKA_JARS names. */
 import { type ChildProcess, execFile, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
@@ -12,6 +12,8 @@ import { freePorts } from '../free-ports.js'
 const JARS = process.env.KAFKA_JARS ?? ''
 /** Flags for a cheap start. They cost peak throughput, so a benchmark passes its own. */
 const FAST_START = ['-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', '-XX:-UsePerfData', '-Xms256m', '-Xmx512m']
+const SMALL_HEAP = ['-Xms64m', '-Xmx192m']
+const CLUSTER_ID = 'MkU3OEVBNTcwNTJENDM2Qk'
 const START_TIMEOUT_MS = 120_000
 const LOG_CHARACTERS_MAX = 8000
 const POLL_MS = 100
@@ -52,6 +54,8 @@ export class KafkaServer {
   readonly tlsAddress: string
   readonly saslAddress: string
   readonly #controller: string
+  /** Node 1 is also the controller. */
+  readonly #nodeId: number
   readonly #directory = mkdtempSync(join(tmpdir(), 'flockmq-kafka-'))
   readonly #java: readonly string[]
   readonly #killOnExit = (): void => void this.#process?.kill('SIGKILL')
@@ -72,7 +76,27 @@ export class KafkaServer {
     return server
   }
 
-  private constructor(ports: readonly number[], { host = '127.0.0.1', javaFlags = FAST_START }: KafkaOptions) {
+  /** Starts brokers with the node ids 1 to `size`. Only the first is a controller, so it must keep running. */
+  static async startCluster(size: number, properties: KafkaOptions['properties'] = {}): Promise<KafkaServer[]> {
+    const options = { properties, javaFlags: [...FAST_START, ...SMALL_HEAP] }
+    const ports = await freePorts(size + 1)
+    const servers = Array.from(
+      { length: size },
+      (_, index) => new KafkaServer([ports[index]!, 0, 0, ports[size]!], options, index + 1),
+    )
+    try {
+      for (const server of servers) await server.#format(options)
+      await Promise.all(servers.map((server) => server.restart()))
+    } catch (error) {
+      await Promise.all(servers.map((server) => server.close()))
+      throw error
+    }
+    return servers
+  }
+
+  private constructor(ports: readonly number[], options: KafkaOptions, nodeId = 1) {
+    const { host = '127.0.0.1', javaFlags = FAST_START } = options
+    this.#nodeId = nodeId
     this.address = `${host}:${ports[0]}`
     this.tlsAddress = `127.0.0.1:${ports[1]}`
     this.saslAddress = `127.0.0.1:${ports[2]}`
@@ -128,6 +152,7 @@ export class KafkaServer {
 
   async #format({ tls, properties }: KafkaOptions): Promise<void> {
     const { username, password } = KAFKA_USER
+    const isController = this.#nodeId === 1
     const secured = tls ? [`SSL://${this.tlsAddress}`, `SASL_SSL://${this.saslAddress}`] : []
     const listeners = [`PLAINTEXT://${this.address}`, ...secured].join(',')
     const login = (mechanism: string, module: string): Record<string, string> => ({
@@ -145,9 +170,9 @@ export class KafkaServer {
       ...login('scram-sha-512', 'scram.ScramLoginModule required'),
     }
     const settings = {
-      'process.roles': 'broker,controller',
-      'node.id': 1,
-      listeners: `${listeners},CONTROLLER://${this.#controller}`,
+      'process.roles': isController ? 'broker,controller' : 'broker',
+      'node.id': this.#nodeId,
+      listeners: isController ? `${listeners},CONTROLLER://${this.#controller}` : listeners,
       'advertised.listeners': listeners,
       'controller.listener.names': 'CONTROLLER',
       'listener.security.protocol.map': 'CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_SSL:SASL_SSL',
@@ -174,10 +199,15 @@ export class KafkaServer {
       write('server.pem', `${tls.key}\n${tls.cert}`)
       write('ca.pem', tls.ca)
     }
+    if (!isController) {
+      // This file is all that formatting gives a broker, so writing it saves the start of a JVM.
+      mkdirSync(join(this.#directory, 'data'))
+      return write('data/meta.properties', `version=1\ncluster.id=${CLUSTER_ID}\nnode.id=${this.#nodeId}\n`)
+    }
     const users = (tls ? [256, 512] : []).map(
       (bits) => `--add-scram=SCRAM-SHA-${bits}=[name=${username},password=${password}]`,
     )
-    const format = ['format', '--standalone', '--cluster-id=MkU3OEVBNTcwNTJENDM2Qk', '--config=server.properties']
+    const format = ['format', '--standalone', `--cluster-id=${CLUSTER_ID}`, '--config=server.properties']
     await promisify(execFile)('java', [...this.#java, 'kafka.tools.StorageTool', ...format, ...users], {
       cwd: this.#directory,
     })
