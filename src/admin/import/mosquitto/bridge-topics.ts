@@ -25,6 +25,12 @@ export function convertTopics(section: Section, conversion: Conversion): Record<
   // mosquitto renames a topic by the first matching line that has a prefix, even if an earlier line has none.
   const routes = [...lines.filter(hasPrefix), ...lines.filter((route) => !hasPrefix(route))]
   const of = (side: Side) => routes.filter((route) => route.side === side)
+  for (const route of routes.filter(({ qos }) => qos === 0)) {
+    const higher = routes.find((each) => each.side === route.side && each.qos > 0 && overlap(each, route))
+    if (higher === undefined) continue
+    const text = `its messages may cross at QoS 1, because it overlaps the topic at ${higher.directive.where}`
+    conversion.note('changed', route.directive, `direction ${route.side}: ${text}`)
+  }
   const outbound = convertOutbound(of('out'), conversion)
   const inbound = convertInbound(of('in'), conversion)
   for (const route of outbound) {
