@@ -22,12 +22,14 @@ type Level = readonly (string | { readonly name: Name })[]
  */
 export class TopicTemplate {
   readonly usesClientId: boolean
+  readonly placeholders: number
   readonly #levels: readonly Level[]
   readonly #fixed: string | null
 
   private constructor(levels: readonly Level[]) {
     const names = levels.flat().filter((part) => typeof part !== 'string')
     this.#levels = levels
+    this.placeholders = names.length
     this.usesClientId = names.some((part) => part.name === 'clientId')
     this.#fixed = names.length === 0 ? levels.map((level) => level.join('')).join('/') : null
   }

@@ -58,6 +58,11 @@ export interface AclEntry {
   filter: string
 }
 
+/** Maximum characters that placeholders expand to in one client's ACL. A long client id could otherwise fill the heap. */
+const SUBSTITUTED_CHARS_MAX = 16 * 1024 * 1024
+/** Replaces the names beyond that limit. With empty names, an allow pattern matches nothing and a deny pattern any name. */
+const NO_NAMES: AclSubject = { tenant: '', user: '', clientId: '' }
+
 /** Indexes ACL rules by user name, so that an ACL with thousands of per-user rules stays cheap to evaluate. */
 export class AclIndex {
   readonly #mode: AclMode
@@ -92,6 +97,8 @@ export class AclIndex {
   compile(subject: AclSubject): { acl: ClientAcl; shared: boolean } {
     const publish: AclEntry[] = []
     const subscribe: AclEntry[] = []
+    const longestName = Math.max(subject.clientId.length, subject.user.length, subject.tenant.length)
+    let substituted = 0
     let shared = true
     for (const order of this.#candidates(subject.user)) {
       const rule = this.#rules[order]!
@@ -99,7 +106,9 @@ export class AclIndex {
       if (rule.clients !== null || rule.topics.some((topic) => topic.usesClientId)) shared = false
       if (!matchesAny(rule.clients, subject.clientId)) continue
       for (const topic of rule.topics) {
-        const filter = topic.fill(subject, rule.effect)
+        substituted += topic.placeholders * longestName
+        if (substituted > SUBSTITUTED_CHARS_MAX) shared = false
+        const filter = topic.fill(substituted > SUBSTITUTED_CHARS_MAX ? NO_NAMES : subject, rule.effect)
         if (filter === null) continue
         const entry = { order, allow: rule.effect === 'allow', filter }
         if (rule.action !== 'subscribe') publish.push(entry)

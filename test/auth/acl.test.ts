@@ -18,6 +18,22 @@ function compile(rules: readonly string[], subject: Partial<AclSubject> = {}, by
   }).acl
 }
 
+test('placeholders grant nothing and deny any name once they expand to more than 16 Mi characters', () => {
+  const rules = [
+    'allow: publish, topics: "first/%c"',
+    `allow: publish, topics: "${'%c'.repeat(30_000)}"`,
+    'allow: publish, topics: "last/%c"',
+    'deny: publish, topics: "open/%c"',
+    'allow: publish, topics: "open/#"',
+  ]
+  const verdicts = (clientId: string) => {
+    const acl = compile(rules, { clientId })
+    return [`first/${clientId}`, `last/${clientId}`, 'open/other'].map((topic) => acl.publish(topic))
+  }
+  expect(verdicts('c1')).toEqual([true, true, true])
+  expect(verdicts('c'.repeat(60_000))).toEqual([true, false, false])
+})
+
 describe('publishing', () => {
   test('the first matching rule wins, whether it is a literal or a pattern', () => {
     const rules = [

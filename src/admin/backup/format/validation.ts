@@ -35,6 +35,8 @@ const VALUE_BYTES_MAX = 2 ** 20
 /** Maximum size of a message's payload and properties: the largest packet, with a margin. */
 const MESSAGE_BYTES_MAX = 17 * 2 ** 20
 const SUBSCRIPTION_IDS_MAX = 2 ** 20
+/** The highest value of the tenant setting `filtersPerSessionMax`. A node reads a session's subscriptions all at once. */
+const SESSION_SUBSCRIPTIONS_MAX = 1_000_000
 const PACKET_ID_MAX = 65_535
 const SUBSCRIPTION_ID_MAX = 268_435_455
 /**
@@ -162,6 +164,7 @@ export class RecordSequence {
    * is 0 before the first one.
    */
   #sequence = 0
+  #subscriptions = 0
 
   constructor({ id, createdAtMs, tenant }: BackupHeader) {
     if (!isName(id) || !isTime(createdAtMs) || (tenant !== null && !isTenantName(tenant))) {
@@ -180,11 +183,14 @@ export class RecordSequence {
       const owner = this.#owner
       const follows = owner?.type === 'session' && owner.tenant === record.tenant && owner.clientId === record.clientId
       if (!follows || this.#sequence > 0) throw damaged('a subscription does not follow its session')
+      if (++this.#subscriptions > SESSION_SUBSCRIPTIONS_MAX) {
+        throw damaged(`a session has more than ${SESSION_SUBSCRIPTIONS_MAX} subscriptions`)
+      }
       return
     }
     const isOwner = record.type === 'session' || record.type === 'group' || record.type === 'connectorQueue'
     this.#owner = isOwner ? record : null
-    this.#sequence = 0
+    this.#sequence = this.#subscriptions = 0
   }
 
   #addQueued({ sequence, packetId, member }: QueuedRecord): void {

@@ -22,6 +22,9 @@ import type { BackupRecord, QueueOwner, SessionRecord } from '../format/index.ts
 import { admission, type ConnectorRestoreParts, findConnector } from './connectors.ts'
 import { describe, type Outcome, predicted, type RestoreOptions, type RestoreReport } from './report.ts'
 
+/** A session's routes are all added with its last part, so the size of a batch does not limit their number. */
+const ROUTES_IN_FLIGHT_MAX = 2_000
+
 export interface QueueRestoreParts extends ConnectorRestoreParts {
   routes: Pick<SessionRoutes, 'add'>
   settings: Pick<SettingsSource, 'of'>
@@ -105,9 +108,13 @@ function restoreSessions(
       const { owner: _, ...part } = queue
       const key = keyOf(queue)
       let isRouted = false
-      const outcome = await inbox.restore(key, part, (incarnation, all) => {
+      const outcome = await inbox.restore(key, part, async (incarnation, all) => {
         isRouted = true
-        return Promise.all(all.map((each) => addRoute(key, incarnation, each)))
+        for (let from = 0; from < all.length; from += ROUTES_IN_FLIGHT_MAX) {
+          await Promise.all(
+            all.slice(from, from + ROUTES_IN_FLIGHT_MAX).map((each) => addRoute(key, incarnation, each)),
+          )
+        }
       })
       // Make the queues of the session's shared subscriptions accept the backup's messages. Restoring the subscriptions
       // normally does this. That step is skipped if an earlier restore was interrupted and the client has connected
