@@ -26,5 +26,5 @@ export async function verify(file: string, flags: { json?: boolean; quiet?: bool
   const contents = collector.result()
   const format = () =>
     `The backup is complete and intact.\n${formatSummary(summary)}\n${formatContents(summary.header, contents)}`
-  return show(flags, { ...summary, contents }, format)
+  return show(flags, summary, format)
 }

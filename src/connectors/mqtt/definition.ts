@@ -95,7 +95,7 @@ export const MQTT_OPTIONS = {
     min: 1,
     max: 1_000_000,
     unit: 'count',
-    absent: 'a message is given up only if it keeps failing on a link that works',
+    absent: 'a message becomes a dead letter only if it keeps failing on a link that works',
     sentence:
       'Maximum attempts to send a message that the remote broker answers with a temporary error or a disconnect. The message then goes to the dead-letter topic.',
   },
