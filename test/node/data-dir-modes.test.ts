@@ -1,20 +1,11 @@
 /** Other users must not be able to read the store, whatever mode the data directory was created with. */
-import * as fs from 'node:fs'
+import fs from 'node:fs'
+import { syncBuiltinESMExports } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterAll, expect, test, vi } from 'vitest'
+import { afterAll, expect, onTestFinished, test } from 'vitest'
 import { makePrivate } from '../../src/base/io/private-files.ts'
 import { startBroker } from '../../src/index.ts'
-
-vi.mock('node:fs', async (original) => {
-  const actual = await original<typeof fs>()
-  // A path that ends in "foreign" stands for one that belongs to another user.
-  const chmodSync: typeof fs.chmodSync = (path, mode) => {
-    if (String(path).endsWith('foreign')) throw Object.assign(new Error('not permitted'), { code: 'EPERM' })
-    actual.chmodSync(path, mode)
-  }
-  return { ...actual, chmodSync }
-})
 
 const root = fs.mkdtempSync(join(tmpdir(), 'flockmq-modes-'))
 const umask = process.umask(0o022)
@@ -53,6 +44,17 @@ test.each(['rocksdb', 'lmdb'] as const)(
 )
 
 test("the entries of another user's directory are made private instead, and a failure is reported", () => {
+  const { chmodSync } = fs
+  // A path that ends in "foreign" stands for one that belongs to another user.
+  fs.chmodSync = (path, mode) => {
+    if (String(path).endsWith('foreign')) throw Object.assign(new Error('not permitted'), { code: 'EPERM' })
+    chmodSync(path, mode)
+  }
+  syncBuiltinESMExports()
+  onTestFinished(() => {
+    fs.chmodSync = chmodSync
+    syncBuiltinESMExports()
+  })
   const volume = join(root, 'foreign')
   fs.mkdirSync(join(volume, 'rocksdb'), { recursive: true })
   fs.writeFileSync(join(volume, 'rocksdb/000001.log'), '')

@@ -171,8 +171,11 @@ class Verifier {
       return report.count(tenant, 'connectorQueued', records.entries)
     }
     if (records.group !== null) report.count(tenant, 'groups')
-    if (records.session !== null) report.count(tenant, 'sessions')
-    if (records.session?.attached) report.count(tenant, 'attached')
+    // A session that ends with its connection is stored only for its will, and is not a persistent session.
+    if (records.session !== null && records.session.expirySeconds > 0) {
+      report.count(tenant, 'sessions')
+      if (records.session.attached) report.count(tenant, 'attached')
+    }
     if (records.will !== null) report.count(tenant, 'wills')
     report.count(tenant, 'subscriptions', records.subscriptions.length)
     report.count(tenant, 'queued', records.entries)
