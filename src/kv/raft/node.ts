@@ -62,6 +62,11 @@ export class RaftNode {
     this.#reportedLeadership = { role: 'follower', term: options.hardState.term, leader: null }
   }
 
+  /** The last log index that {@link ready} has returned as committed. The storage must keep all later entries. */
+  get applied(): number {
+    return this.#replica.log.applied
+  }
+
   /** Whether the group is quiesced, so that it needs no ticks until the next input. Read it after {@link ready}. */
   get quiescent(): boolean {
     return this.#replica.quiescent

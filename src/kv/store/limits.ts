@@ -14,6 +14,11 @@ export interface StoreLimits {
   /** Maximum number of time-triggered commands, such as session expiries, in one log entry. Default 256. */
   dueMax: number
   /**
+   * Once a store's replicas have together applied entries for this long, each applies at most one more, and continues in
+   * the next turn of the event loop. Otherwise a node that catches up would miss its probes and lease renewals. Default 50.
+   */
+  applyMsMax: number
+  /**
    * Bytes of applied log entries kept so that a replica that was briefly offline can catch up without a snapshot.
    * Entries that all replicas are known to have are not kept. Default 16 MiB.
    */
@@ -38,6 +43,7 @@ export const STORE_LIMITS: StoreLimits = {
   entryCommandsMax: 4_096,
   entryBytesMax: 1024 * 1024,
   dueMax: 256,
+  applyMsMax: 50,
   logBytesGroup: 16 << 20,
   logBytesMax: 64 << 20,
   deferredMsMax: 1_000,

@@ -88,7 +88,8 @@ export class StoreWorld {
       coprocessor: () => new Logic(),
       makeObserver: (store) => this.#makeObserver(store),
       store: {
-        limits: { logBytesGroup: logBytes, logBytesMax: logBytes * 4 },
+        // Applying takes no simulated time, so only a budget of zero leaves committed entries for a later turn.
+        limits: { logBytesGroup: logBytes, logBytesMax: logBytes * 4, ...(seed % 3 === 0 ? { applyMsMax: 0 } : {}) },
         raftLimits: {
           appendBytesMax: plan.appendBytesMax,
           ...(electionTicks === null ? {} : { electionTicks, quiesceTicks: electionTicks * 1.5 }),

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { Store } from '../../../src/kv/store/store.ts'
+import { SimulatedCluster } from '../../sim/cluster.ts'
 import { World } from '../../sim/world.ts'
 import { bytes, Toy, type ToyCommand, ToyObserver } from '../toy.ts'
 
@@ -82,4 +83,31 @@ test('a follower that catches up on slow entries of several ranges yields to the
   await world.run(10_000)
   expect(busyMs.total).toBe(ENTRIES * APPLY_MS)
   expect(busyMs.longest).toBeLessThanOrEqual(200)
+})
+
+test('a sole replica keeps the entries that it has applied ahead until Raft has reported them as committed', async () => {
+  const world = new World({ seed: 1, network: { lossPercent: 0, delayMsMin: 0.2, delayMsMax: 2 } })
+  const cluster = new SimulatedCluster({
+    world,
+    stores: ['s1'],
+    voters: 1,
+    splits: [],
+    coprocessor: () => new Toy(),
+    makeObserver: () => new ToyObserver(),
+    // Every batch is full, so two entries are in flight, and only one is reported as committed in each turn.
+    store: { limits: { applyMsMax: 0, entryCommandsMax: 1, deferredMsMax: 0 } },
+  })
+  const clients = Array.from({ length: 8 }, () => cluster.client())
+  let acknowledged = 0
+  for (const [i, client] of clients.entries()) {
+    const append = async () => {
+      for (let n = 0; n < 20; n++) {
+        await client.mutate(bytes(`k${i}`), { type: 'append', key: `${i}`, word: 'x' })
+        acknowledged++
+      }
+    }
+    void append()
+  }
+  await world.run(30_000)
+  expect(acknowledged).toBe(160)
 })

@@ -40,7 +40,7 @@ export function setup({ seed = 1, splits = ['km'], stores = STORES, voters, logB
     sending: (...what) => {
       for (const watch of watchers) watch(...what)
     },
-    store: { decodeAlways: true, limits },
+    store: { decodeAlways: true, limits: { ...limits, ...(seed % 3 === 0 ? { applyMsMax: 0 } : {}) } },
   })
   const client = cluster.client()
   const append = (key: string, word: string, which = client) => {

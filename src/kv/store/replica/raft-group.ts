@@ -277,15 +277,17 @@ export class RaftGroup {
   }
 
   /**
-   * Returns the writes that compact the Raft log, or none if too few entries can be deleted. `persistedIndex` is the
+   * Returns the writes that compact the Raft log, or none if too few entries can be deleted. `storedIndex` is the
    * last entry whose results are in the storage engine.
    *
    * An entry is deleted soon after all replicas have it. The storage engine has then usually not yet flushed it from
    * memory to a data file. Otherwise such flushes would make up a third of all bytes written (benchmark: `cluster
    * offline-acks`).
    */
-  compact(persistedIndex: number, limits: StoreLimits): Write[] {
+  compact(storedIndex: number, limits: StoreLimits): Write[] {
     const { log } = this
+    // A sole voter stores an entry's results before Raft reads the entry back to report it as committed.
+    const persistedIndex = Math.min(storedIndex, this.#raft.applied)
     const { logBytesGroup, logBytesMax } = limits
     log.resultsPersisted(persistedIndex)
     // Do not compact the Raft log while it is small, so that entries are deleted in bulk rather than one at a time.

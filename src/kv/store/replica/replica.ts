@@ -32,11 +32,6 @@ const ENTRIES_IN_FLIGHT_MAX = 4
  * otherwise wait for the slow disks twice: for the entry before its own, and then for its own.
  */
 const SLOW_COMMIT_MS = 500
-/**
- * Once a store's replicas have together applied entries for this long, each applies at most one more, and continues in
- * the next turn of the event loop. Otherwise a node that catches up would miss its probes and lease renewals.
- */
-const APPLY_MS_MAX = 50
 const SLOW_ENTRIES_IN_FLIGHT_MAX = 48
 
 /**
@@ -308,15 +303,15 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   }
 
   #drainReady(nowMs: number, writeBatch: WriteBatch, deferCommitBroadcast: boolean): void {
-    const { clock, runQueue } = this.#context
+    const { clock, runQueue, limits } = this.#context
     do {
       const startMs = clock.monotonic()
-      const countMax = runQueue.busyMs < APPLY_MS_MAX ? undefined : 1
+      const countMax = runQueue.busyMs < limits.applyMsMax ? undefined : 1
       const ready = this.group.take(writeBatch.raft, deferCommitBroadcast, countMax)
       this.#handleReady(ready, nowMs, writeBatch)
       runQueue.busyMs += clock.monotonic() - startMs
       if (!ready.more) return
-    } while (runQueue.busyMs < APPLY_MS_MAX)
+    } while (runQueue.busyMs < limits.applyMsMax)
     runQueue.wake(this)
   }
 
