@@ -26,11 +26,12 @@ export class SimGossipTransport implements GossipTransport {
   }
 
   /** Simulates a TCP request and response. A failed connection is treated like a missing response. */
-  exchange({ exchange, to, bytes, answered, timeoutMs }: Exchange): void {
+  exchange({ exchange, to, bytes, answered, timeoutMs, graceMs }: Exchange): void {
     const { process, gossipAddress: from } = this.#machine
     const { clock } = this.#it.world
     const reaches = () => this.#it.reach(from, to)
     let over = false
+    let isConnected = false
     // A response that arrives after a restart must not reach the new process.
     const exchanged = process.guard((response: Uint8Array | null) => this.#handlers.exchanged(exchange, response))
     const finish: Respond = (response) => {
@@ -38,11 +39,14 @@ export class SimGossipTransport implements GossipTransport {
       over = true
       exchanged(response)
     }
-    process.clock().after(timeoutMs, () => finish(null))
+    process.clock().after(timeoutMs, () => isConnected || finish(null))
+    process.clock().after(timeoutMs + graceMs, () => finish(null))
     clock.after(this.#delayMs() + this.#delayMs() + this.#delayMs(), () => {
       if (over || !reaches()) return
       const target = this.#it.nodeAt(to)?.gossipTransport
       if (target === undefined) return finish(null)
+      isConnected = true
+      if (graceMs > 0) process.guard(() => this.#handlers.connected?.(exchange))()
       target.#serve(from, bytes, (response) => clock.after(this.#delayMs(), () => void (reaches() && finish(response))))
     })
   }

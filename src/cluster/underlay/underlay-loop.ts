@@ -124,6 +124,7 @@ export class UnderlayLoop implements UnderlayPort {
     const transport = run.connect({
       datagram: (from, bytes) => this.#receive({ type: 'datagram', from, bytes }, from),
       request: (request, bytes, from) => this.#receive({ type: 'request', request, bytes }, from),
+      connected: (exchange) => this.step({ type: 'connected', exchange }),
       exchanged: (exchange, bytes) => this.step({ type: 'exchanged', exchange, bytes }),
       // Log why a gossip packet was refused. Do not log packets refused as replays, because it is normal for a network
       // to duplicate packets.

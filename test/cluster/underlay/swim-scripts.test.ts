@@ -143,6 +143,8 @@ function interpreter(): (command: string) => string[] {
       }
       case 'request':
         return step({ type: 'request', request: 7, bytes: packet(words[0]!, generation, messages) })
+      case 'connected':
+        return step({ type: 'connected', exchange: Number(words[0]) })
       case 'exchanged': {
         const exchange = Number(words[0])
         const failed = words[1] === 'failed'

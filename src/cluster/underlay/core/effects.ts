@@ -11,6 +11,8 @@ export type Command =
    * `deadlineMs()`.
    */
   | { type: 'tick' }
+  /** The peer's kernel has accepted the connection of an {@link Exchange}. */
+  | { type: 'connected'; exchange: number }
   /**
    * Reports event loop lag that the driver has measured, so that the failure detector allows for this node's own
    * stalls. The detector may already have noticed the same stall from a late tick, and then counts it only once.
@@ -49,6 +51,8 @@ export interface Exchange {
   bytes: Uint8Array
   answered: boolean
   timeoutMs: number
+  /** If not 0, the driver reports the established connection as a `connected` input, and waits this much longer. */
+  graceMs: number
 }
 
 /**

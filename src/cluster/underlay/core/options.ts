@@ -16,6 +16,11 @@ export interface SwimOptions {
    * while this node itself seems slow (the local health multiplier).
    */
   probeTimeoutMs: number
+  /**
+   * Additional time for a probe whose target has accepted the TCP connection. Its machine is then up and its process
+   * exists, so it is most likely in a long turn of its event loop.
+   */
+  probeGraceMs: number
   /** Number of members that are asked to ping a node that missed a direct probe (SWIM's indirect probes). */
   indirectProbes: number
   /**
@@ -79,6 +84,7 @@ export interface SwimOptions {
 export const LAN: Readonly<SwimOptions> = {
   probeIntervalMs: 1_000,
   probeTimeoutMs: 500,
+  probeGraceMs: 2_000,
   indirectProbes: 3,
   suspicionMultiplier: 3,
   suspicionMaxMultiplier: 6,

@@ -63,12 +63,18 @@ export class Outbox {
   }
 
   /** Starts a SWIM message exchange over TCP, such as a push/pull, and returns its id. */
-  exchange(to: Address, timeoutMs: number, messages: readonly (Message | Uint8Array)[], answered = true): number {
+  exchange(
+    to: Address,
+    timeoutMs: number,
+    messages: readonly (Message | Uint8Array)[],
+    answered = true,
+    graceMs = 0,
+  ): number {
     // Each TCP request to another member gets a unique id. When the node joins another cluster, its SWIM state machine
     // is replaced, so take the id from a counter that survives the replacement.
     const exchange = ++this.#counters.exchangesOpened
     const bytes = this.#frame(messages)
-    this.exchanges.push({ exchange, to, bytes, answered, timeoutMs })
+    this.exchanges.push({ exchange, to, bytes, answered, timeoutMs, graceMs })
     this.#counters.exchangeBytesSent += bytes.length
     return exchange
   }

@@ -18,6 +18,8 @@ interface Probe {
   /** When to start indirect probes if no ack has arrived. */
   directUntilMs: number
   deadlineMs: number
+  /** Extends the deadline while the TCP fallback ping's connection is established. */
+  graceMs: number
   indirect: boolean
   nacksExpected: number
   nacks: number
@@ -71,7 +73,8 @@ export class Prober {
 
   deadlineMs(): number {
     let deadline = this.#nextMs
-    if (this.#probe !== null) deadline = this.#probe.indirect ? this.#probe.deadlineMs : this.#probe.directUntilMs
+    const probe = this.#probe
+    if (probe !== null) deadline = probe.indirect ? probe.deadlineMs + probe.graceMs : probe.directUntilMs
     for (const relay of this.#relays.values())
       deadline = Math.min(deadline, relay.nacked ? relay.endMs : relay.nackAtMs)
     return deadline
@@ -111,6 +114,13 @@ export class Prober {
     if (this.#probe !== null && this.#probe.seq === seq && this.#probe.indirect) this.#probe.nacks++
   }
 
+  /** Gives the target more time, because it is slow rather than dead. A suspect has had that time already. */
+  onConnected(exchange: number): void {
+    const probe = this.#probe
+    if (probe?.exchange === exchange && probe.target.state === 'alive')
+      probe.graceMs = this.#context.options.probeGraceMs
+  }
+
   /**
    * A SWIM probe falls back to a ping over TCP. This handles the response to a TCP request, and returns false if that
    * request was not the current probe's ping.
@@ -118,6 +128,7 @@ export class Prober {
   onExchanged(exchange: number, ack: { seq: number; id: NodeId } | null, now: number): boolean {
     const probe = this.#probe
     if (probe === null || probe.exchange !== exchange) return false
+    probe.graceMs = 0
     if (ack !== null && ack.seq === probe.seq && ack.id === probe.target.id) {
       this.#context.counters.probesByTcp++
       this.#succeed(probe, now)
@@ -163,7 +174,7 @@ export class Prober {
     // it is alive by raising its incarnation number.
     if (!isAliveOrSuspect(probe.target) || probe.target.incarnation > probe.incarnation) this.#probe = null
     else if (!probe.indirect && now >= probe.directUntilMs) this.#probeIndirectly(probe, now)
-    else if (probe.indirect && now >= probe.deadlineMs) this.#fail(probe, now)
+    else if (probe.indirect && now >= probe.deadlineMs + probe.graceMs) this.#fail(probe, now)
   }
 
   #begin(now: number): void {
@@ -183,6 +194,7 @@ export class Prober {
       startMs: now,
       directUntilMs: now + options.probeTimeoutMs * multiplier,
       deadlineMs: this.#nextMs,
+      graceMs: 0,
       indirect: false,
       nacksExpected: 0,
       nacks: 0,
@@ -207,7 +219,8 @@ export class Prober {
     const request = { type: 'ping-req', seq: probe.seq, target: id, address: record.address } as const
     for (const helper of helpers) outbox.send(helper.record.address, request)
     const ping = { type: 'ping', seq: probe.seq, target: id } as const
-    probe.exchange = outbox.exchange(record.address, Math.max(1, Math.ceil(probe.deadlineMs - now)), [ping])
+    const timeoutMs = Math.max(1, Math.ceil(probe.deadlineMs - now))
+    probe.exchange = outbox.exchange(record.address, timeoutMs, [ping], true, options.probeGraceMs)
   }
 
   #succeed(probe: Probe, now: number): void {

@@ -151,6 +151,9 @@ export class Swim {
       case 'exchanged':
         this.#exchanged(input.exchange, input.packet, now)
         break
+      case 'connected':
+        this.#prober.onConnected(input.exchange)
+        break
       case 'contacts':
         this.#seeds = input.seeds.slice(0, CONTACTS_MAX)
         this.#peers = input.peers.slice(0, CONTACTS_MAX)

@@ -9,6 +9,9 @@ export interface OutgoingExchange {
   bytes: Uint8Array
   answered: boolean
   timeoutMs: number
+  /** Extends the timeout if the connection has been established by then. */
+  graceMs?: number
+  onConnect?(): void
 }
 
 export interface ExchangeClientOptions {
@@ -37,16 +40,21 @@ export class ExchangeClient {
   begin(exchange: OutgoingExchange, ended: (bytes: Buffer | null | 'oversized') => void): boolean {
     if (this.#sockets.size >= EXCHANGES_MAX) return false
     const { clock, frameBytesMax, localAddress } = this.#options
-    const { to, bytes, answered, timeoutMs } = exchange
+    const { to, bytes, answered, timeoutMs, graceMs = 0, onConnect } = exchange
     const socket = connect({ ...to, ...(localAddress !== undefined && { localAddress }), noDelay: true })
     this.#sockets.add(socket)
     const reader = new FrameReader(frameBytesMax)
     let result: Buffer | null | 'oversized' = null
-    const cancel = clock.after(timeoutMs, () => socket.destroy())
+    const destroy = () => void socket.destroy()
+    let cancel = clock.after(timeoutMs, () => {
+      if (socket.connecting || graceMs === 0) destroy()
+      else cancel = clock.after(graceMs, destroy)
+    })
     socket.on('error', () => {})
     socket.on('connect', () => {
       if (answered) socket.write(frameOf(bytes))
       else socket.end(frameOf(bytes))
+      if (graceMs > 0) onConnect?.()
     })
     socket.on('data', (chunk) => {
       if (!answered || result !== null) return

@@ -16,6 +16,7 @@ const SEALED_FRAME_BYTES_MAX = FRAME_BYTES_MAX + SEAL_BYTES
 export interface TransportHandlers {
   datagram(from: Address, bytes: Uint8Array): void
   request(request: number, bytes: Uint8Array, from: string): void
+  connected?(exchange: number): void
   /** Called with the response to a gossip request sent over TCP, or with null if the request failed. */
   exchanged(exchange: number, bytes: Uint8Array | null): void
   refused(fault: DecryptFault, from: string): void
@@ -67,7 +68,7 @@ export class Transport {
     else sendDatagram(this.#sockets, endpoint, this.keyring.seal(bytes, 'datagram'), failed)
   }
 
-  exchange({ exchange, to, bytes, answered, timeoutMs }: Exchange): void {
+  exchange({ exchange, to, bytes, answered, timeoutMs, graceMs }: Exchange): void {
     const ended = (answer: Buffer | null | 'oversized') => {
       if (!answered || this.#closed) return
       if (answer === 'oversized') this.#counters.oversized++
@@ -76,7 +77,8 @@ export class Transport {
     }
     const endpoint = endpointOf(to)
     const sealed = this.keyring.seal(bytes, 'request')
-    const outgoing = { to: endpoint, bytes: sealed, answered, timeoutMs }
+    const onConnect = () => this.#handlers.connected?.(exchange)
+    const outgoing = { to: endpoint, bytes: sealed, answered, timeoutMs, graceMs, onConnect }
     if (isIP(endpoint.host) !== 0 && this.#client.begin(outgoing, ended)) return
     this.#counters.exchangesRefused++
     // Report the failure of the gossip request asynchronously. The caller is still performing the SWIM state machine's

@@ -1,5 +1,5 @@
 import { once } from 'node:events'
-import { connect } from 'node:net'
+import { connect, createServer } from 'node:net'
 import { afterEach, expect, test } from 'vitest'
 import { systemClock } from '../../../../src/base/clock.ts'
 import type { Address } from '../../../../src/cluster/underlay/core/index.ts'
@@ -40,6 +40,7 @@ async function startTransport(ip = '127.0.0.1', secrets: string[] = []): Promise
         received.push(`request ${text(bytes)} from ${from}`)
         transport.answer({ request, bytes: Buffer.from(bytes).reverse() })
       },
+      connected: (exchange) => received.push(`connected ${exchange}`),
       exchanged: (exchange, bytes) => received.push(`exchanged ${exchange} ${text(bytes)}`),
       refused: (fault, from) => received.push(`refused ${fault} from ${from}`),
     },
@@ -63,6 +64,19 @@ test('datagrams and exchanges are sent from the listen address', async () => {
     `request abc from ${ip}`,
   ])
   expect(a.received).toEqual(['exchanged 7 cba'])
+})
+
+test('an exchange with a grace period reports its connection, and outlasts one without', async () => {
+  const { transport, received } = await startTransport()
+  const silent = createServer((socket) => socket.resume().on('error', () => {})).listen(0, '127.0.0.1')
+  await once(silent, 'listening')
+  const to = addressOf('127.0.0.1', silent.address().port)
+  transport.exchange({ exchange: 7, to, bytes, answered: true, timeoutMs: 500, graceMs: 60_000 })
+  await until(() => received.length === 1, 'the connection is reported')
+  transport.exchange({ exchange: 8, to, bytes, answered: true, timeoutMs: 600, graceMs: 0 })
+  await until(() => received.length === 2, 'an exchange ends')
+  expect(received).toEqual(['connected 7', 'exchanged 8 nothing'])
+  silent.close()
 })
 
 test('an invalid IP address is never resolved as a name', async () => {
