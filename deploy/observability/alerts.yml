@@ -141,7 +141,7 @@ groups:
           do: Check disk latency (flockmq_store_sync_seconds) and range load (flockmq_range_queued_commands).
       - alert: FlockmqMessagesDropped
         # Expected drops are excluded, such as expired messages and QoS 0 messages for offline clients.
-        expr: sum by (tenant, reason) (rate(flockmq_messages_dropped_total{reason!~"offline|expired|session-ended|not-authorized"}[5m])) > 1
+        expr: sum by (tenant, reason) (rate(flockmq_messages_dropped_total{reason!~"offline|expired|session-ended|not-authorized|loop"}[5m])) > 1
         for: 10m
         labels: { severity: warning }
         annotations:

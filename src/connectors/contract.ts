@@ -25,6 +25,9 @@ import type { MqttDefinition } from './mqtt/definition.ts'
 export type ConnectorDefinition = MqttDefinition | KafkaDefinition | HttpDefinition
 export type ConnectorTypeName = ConnectorDefinition['type']
 
+/** The options that one update has removed from a definition: `out` rules, and Kafka's `events`. */
+export type FormerRules = { out: ConnectorDefinition['out']; events?: object }
+
 /** A connector as the cluster stores it. */
 export interface Connector<Definition extends ConnectorDefinition = ConnectorDefinition> {
   tenant: TenantId
@@ -88,11 +91,19 @@ export type InboundMessage = Omit<Message, 'timestamp' | 'publisher'>
  */
 export class RetryAfterError extends BrokerError {
   readonly retryAfterMs: number
+  /** True if the remote system blames its own state, as with HTTP status 503, and not the request. */
+  readonly reportsOutage: boolean
 
-  constructor(message: string, retryAfterMs: number) {
+  constructor(message: string, retryAfterMs: number, reportsOutage = true) {
     super('UNAVAILABLE', message)
     this.retryAfterMs = retryAfterMs
+    this.reportsOutage = reportsOutage
   }
+}
+
+/** How long a message for which the remote system reports an outage is only retried, before later ones are tried. */
+export function outageGraceMs({ retry }: ConnectorDefinition): number {
+  return 12 * retry.delayMsMax
 }
 
 export interface DriverContext<Definition extends ConnectorDefinition = ConnectorDefinition> {
@@ -121,6 +132,8 @@ export interface OpenContext<Definition extends ConnectorDefinition = ConnectorD
   receive(message: InboundMessage): Promise<void>
   /** Like `receive`, for a message that can never be published. It becomes a dead letter with this reason. */
   reject(message: InboundMessage, reason: string): Promise<void>
+  /** Counts a message from the remote system that is dropped on purpose, without a dead letter. */
+  discard(message: Pick<Message, 'topic' | 'qos'>, reason: DropReason): void
   /**
    * A connector's driver calls this when its connection to the remote system fails outside of a `send` call. The
    * connection is then closed and opened again.
@@ -203,8 +216,8 @@ export interface PartitionQueue {
   reportExpired(message: Message): void
   /** Called each time the partition has connected to the remote system. */
   connected?(): void
-  /** Counts an inbound or outbound message as dropped because its dead letter cannot be published. */
-  reportDropped(message: Message, reason: DropReason): void
+  /** Counts an inbound or outbound message as dropped without a dead letter. */
+  reportDropped(message: Pick<Message, 'topic' | 'qos'>, reason: DropReason): void
   /** Tries to persist which messages were acknowledged, then gives up ownership of the queue. Never rejects. */
   close(): Promise<void>
 }
@@ -305,6 +318,11 @@ export interface ConnectorControl {
   setPaused(tenant: TenantId, name: string, paused: boolean): Promise<ConnectorView>
   /** Makes a bridge use the default client id that it had in another cluster, and reconnects it. */
   setOriginCluster(tenant: TenantId, name: string, clusterId: string): Promise<void>
+  /**
+   * Adds rules for a restored backlog behind the connector's own removed rules. Returns false if not all of them can be
+   * stored.
+   */
+  addFormerRules(tenant: TenantId, name: string, rules: readonly FormerRules[]): Promise<boolean>
   /** Stores {@link Connector.remoteSession}, so that a lost session is also detected after a restart or failover. */
   setRemoteSession(connector: Connector, clientId: string | null): Promise<void>
   /** Deletes the connector and its backlog. */

@@ -41,6 +41,8 @@ export const DROP_REASONS = [
   'quota', // A quota of the tenant is exhausted
   'overload', // The node or a sub-broker is overloaded and sheds load
   'undeliverable', // A connector can neither deliver the message nor publish it as a dead letter
+  'loop', // Loop prevention discarded a message that came back to a connector
+  'no-rule', // A bridge received a message that matches none of its inbound rules
 ] as const
 export type DropReason = (typeof DROP_REASONS)[number]
 

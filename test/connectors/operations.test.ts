@@ -1,6 +1,9 @@
 /** A bridge between two real brokers, with the messages and commands that must neither block it nor lose data. */
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { connectAsync, type MqttClient } from 'mqtt'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { builtMain } from '../build.ts'
 import { runCli } from '../cli/run-cli.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
@@ -70,4 +73,22 @@ test('an inbound message that is too large is counted, and one over the retained
   await vi.waitFor(() => expect(received.toSorted()).toEqual(expected), WAIT)
   expect(await call('/metrics')).toMatch(/^flockmq_messages_dropped_total\{.*reason="too-large".*\} 1$/m)
   expect(JSON.parse(await call(`${CONNECTORS}/in`))).toMatchObject({ deadLetters: 1, retries: 0 })
+})
+
+test('a restored backlog is delivered by the rule that an update had removed', async () => {
+  received.length = 0
+  await create('moved', { out: [{ filter: 'before/#', remotePrefix: 'site/' }] })
+  await call(`${CONNECTORS}/moved/pause`, 'POST')
+  await here.publishAsync('before/t', 'queued', { qos: 1 })
+  const env = { FLOCKMQ_API_TOKEN: TOKEN }
+  const cli = async (args: string[], input = '') =>
+    expect(await runCli([...args, '--api', local.api], { input, env })).toMatchObject({ code: 0 })
+  const directory = mkdtempSync(join(tmpdir(), 'flockmq-connector-backup-'))
+  onTestFinished(() => rmSync(directory, { recursive: true }))
+  await cli(['connectors', 'update', 'moved'], JSON.stringify(bridge({ out: [{ filter: 'after/#' }] })))
+  await cli(['backup', join(directory, 'backup')])
+  await cli(['connectors', 'delete', 'moved', '--yes'])
+  await cli(['restore', join(directory, 'backup'), '--on-conflict', 'skip'])
+  await call(`${CONNECTORS}/moved/resume`, 'POST')
+  await vi.waitFor(() => expect(received).toEqual(['site/before/t queued']), WAIT)
 })

@@ -4,6 +4,7 @@ import { connectorInboxPrefix, parseConnectorInbox } from '../../base/connector-
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { redactDefinition } from '../../connectors/definition.ts'
+import { redactRules } from '../../connectors/manager/former-rules.ts'
 import { CONNECTORS_SECTION, decodeRecord, recordKey, toStoredJson } from '../../connectors/manager/records.ts'
 import { hasDerivedSession } from '../../connectors/mqtt/client-id.ts'
 import { BACKUP_GATE, type ExportedInbox, type ExportPosition, type InboxExporter } from '../../inbox/index.ts'
@@ -179,7 +180,9 @@ export class BackupExport {
       const clusterId = record.originCluster ?? this.#parts.meta.state.cluster?.id ?? null
       const originCluster = hasDerivedSession(record.definition) ? clusterId : null
       const redacted = definition !== complete
-      encoder.add({ type: 'connector', tenant, name, paused, definition, redacted, originCluster })
+      const rules = record.formerRules?.map((each) => (scope.withSecrets ? each : redactRules(each, record.definition)))
+      const formerRules = rules === undefined ? null : toStoredJson(rules)
+      encoder.add({ type: 'connector', tenant, name, paused, definition, redacted, originCluster, formerRules })
     })
   }
 

@@ -144,6 +144,7 @@ class Converter {
           definition: toStoredJson(definition),
           redacted: false,
           originCluster: null,
+          formerRules: null,
         }
         yield { type: 'connectorQueue', tenant, name, partition: 0, partitions: 1 }
       }

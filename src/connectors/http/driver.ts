@@ -26,11 +26,8 @@ const RESPONSE_BYTES_MAX = 64 * 1024
  */
 const PAYLOAD_BYTES_MAX = 32 * 1024 * 1024
 
-/** The statuses with which an endpoint or its gateway reports its own state, whatever the request contains. */
+/** The statuses with which an endpoint or its gateway reports its own state. One message can still cause them. */
 const OUTAGE_STATUSES = [408, 429, 502, 503, 504]
-
-/** A response that may be specific to the messages of the request, such as status 500 or 404. */
-class RequestFailed extends RetryAfterError {}
 
 export const httpDriver: ConnectorDriver<HttpDefinition> = {
   async open(context) {
@@ -126,14 +123,14 @@ class HttpConnection implements RemoteConnection {
       this.#requestMessagesMax = Math.min(this.limits.messagesMax, this.#requestMessagesMax * 2)
     } else if (!this.#context.connector.definition.rejectStatuses.includes(String(status))) {
       const isOutage = retryAfterMs > 0 || OUTAGE_STATUSES.includes(status)
-      throw new (isOutage ? RetryAfterError : RequestFailed)(describeResponse(status), retryAfterMs)
+      throw new RetryAfterError(describeResponse(status), retryAfterMs, isOutage)
     } else if (items.length === 1) results[items[0]!.index] = { rejected: describeResponse(status) }
     else this.#requestMessagesMax = Math.ceil(items.length / 2)
     return results
   }
 
   mayBeCausedByMessage(error: unknown): boolean {
-    if (error instanceof RequestFailed) return true
+    if (error instanceof RetryAfterError) return true
     // An endpoint may also hang or crash on a message, or close the connection because the body is too large.
     return error instanceof BrokerError && (error.code === 'TIMEOUT' || /: (ECONNRESET|EPIPE)$/.test(error.message))
   }

@@ -108,7 +108,12 @@ async function startConsumer(
     deliver(entries) {
       const pending: Promise<void>[] = []
       for (const { record, unreadable } of entries) {
-        if (record) for (const message of messagesOf(record)) pending.push(context.receive(message))
+        if (record) {
+          const messages = messagesOf(record)
+          // Every consumed topic has a rule, so only loop prevention leaves a record without a message.
+          if (messages.length === 0) context.discard({ topic: record.topic, qos: 1 }, 'loop')
+          for (const message of messages) pending.push(context.receive(message))
+        }
         if (unreadable) pending.push(context.reject(unreadableMessage(unreadable), unreadable.reason))
       }
       return Promise.all(pending)

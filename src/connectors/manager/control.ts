@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util'
 import { validateTenant } from '../../auth/identity.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
@@ -8,10 +9,12 @@ import type {
   ConnectorControl,
   ConnectorDefinition,
   ConnectorView,
+  FormerRules,
   PartitionStatus,
 } from '../contract.ts'
 import { invalidDefinition, isConnectorName, NAME_RULE, parseDefinition, redactDefinition } from '../definition.ts'
 import type { ConnectorCatalog } from './catalog.ts'
+import { withinLimits } from './former-rules.ts'
 import type { ConnectorManager } from './manager.ts'
 import { type ConnectorRecord, keyOf, recordKey } from './records.ts'
 
@@ -94,6 +97,19 @@ export class ConnectorOperations implements ConnectorControl {
       const current = stored ?? notFound(tenant, name)
       return { ...current, originCluster, version: current.version + 1 }
     })
+  }
+
+  async addFormerRules(tenant: TenantId, name: string, rules: readonly FormerRules[]): Promise<boolean> {
+    if (!this.#catalog.storesBridgeState) return false
+    const missingFrom = ({ formerRules = [] }: ConnectorRecord) =>
+      rules.filter((each) => !formerRules.some((known) => isDeepStrictEqual(known, each)))
+    const record = await this.#catalog.change(checkedKey(tenant, name), (stored) => {
+      const current = stored ?? notFound(tenant, name)
+      const known = current.formerRules ?? []
+      const formerRules = withinLimits([...known, ...missingFrom(current)], current.definition)
+      return formerRules.length <= known.length ? current : { ...current, formerRules, version: current.version + 1 }
+    })
+    return missingFrom(record).length === 0
   }
 
   async setRemoteSession({ tenant, name, id }: Connector, clientId: string | null): Promise<void> {

@@ -2,11 +2,10 @@
  * Keeps the rules that an update removes. A queued message does not record which rule selected it, and the MQTT and Kafka
  * drivers need a rule to find its destination.
  */
-import type { ConnectorDefinition } from '../contract.ts'
+import { isMapping } from '../../base/mapping.ts'
+import type { ConnectorDefinition, FormerRules } from '../contract.ts'
+import { redactDefinition, restoreDefinition } from '../definition.ts'
 import { localFilter } from '../options.ts'
-
-/** The options that one update has removed from a definition: `out` rules, and Kafka's `events`. */
-export type FormerRules = { out: ConnectorDefinition['out']; events?: object }
 
 /**
  * Maximum size as JSON of a definition together with its former rules. The rest of the connector's record must fit into
@@ -30,4 +29,32 @@ export function withinLimits(rules: readonly FormerRules[], definition: Connecto
   const kept = rules.slice(0, UPDATES_MAX)
   while (kept.length > 0 && Buffer.byteLength(JSON.stringify([definition, kept])) > BYTES_MAX) kept.pop()
   return kept
+}
+
+/** Masks the secrets in former rules, such as Kafka headers. */
+export function redactRules(rules: FormerRules, definition: ConnectorDefinition): FormerRules {
+  return rulesOf(redactDefinition({ ...definition, ...rules } as ConnectorDefinition), 'events' in rules)
+}
+
+/** Reads the former rules in a backup. Returns null if they are not valid for `definition`. */
+export function parseFormerRules(json: string, definition: ConnectorDefinition): FormerRules[] | null {
+  let list: unknown
+  try {
+    list = JSON.parse(json)
+  } catch {
+    return null
+  }
+  if (!Array.isArray(list) || list.length > UPDATES_MAX) return null
+  const parsed: FormerRules[] = []
+  for (const item of list) {
+    if (!isMapping(item)) return null
+    const former = restoreDefinition({ ...definition, ...rulesOf(item, 'events' in item) })
+    if (former === null) return null
+    parsed.push(rulesOf(former, 'events' in item))
+  }
+  return parsed
+}
+
+function rulesOf({ out, events }: { out?: unknown; events?: unknown }, hasEvents: boolean): FormerRules {
+  return (hasEvents ? { out, events } : { out }) as FormerRules
 }

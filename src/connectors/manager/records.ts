@@ -7,9 +7,8 @@
 
 import type { NodeId, TenantId } from '../../base/ids.ts'
 import { isMapping } from '../../base/mapping.ts'
-import type { Connector, ConnectorDefinition } from '../contract.ts'
+import type { Connector, ConnectorDefinition, FormerRules } from '../contract.ts'
 import { restoreDefinition } from '../definition.ts'
-import type { FormerRules } from './former-rules.ts'
 
 /**
  * The feature gate for connectors. Once it is open, connector definitions and their message queues are allowed to be

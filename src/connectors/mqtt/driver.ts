@@ -11,7 +11,14 @@ import { NO_BYTES, NO_EXPIRY } from '../../base/message.ts'
 import type { Connack } from '../../mqtt/codec/packet.ts'
 import { REASON } from '../../mqtt/codec/reason.ts'
 import { describeReasonCode, type MqttClient, PACKET_BYTES_MAX } from '../../mqtt-client/client.ts'
-import type { Connector, ConnectorDriver, DriverContext, OpenContext, RemoteConnection } from '../contract.ts'
+import {
+  type Connector,
+  type ConnectorDriver,
+  type DriverContext,
+  type OpenContext,
+  outageGraceMs,
+  type RemoteConnection,
+} from '../contract.ts'
 import { clientIdOf } from './client-id.ts'
 import { abortable, connectTo, connectToAny, type SessionFields } from './connect.ts'
 import type { MqttDefinition } from './definition.ts'
@@ -188,6 +195,10 @@ function publishLocalState(context: Context, state: State): void {
 function memoryOf({ connector, partition }: Context): PartitionMemory {
   const partitions = memories.get(connector) ?? []
   memories.set(connector, partitions)
-  partitions[partition] ??= { retry: new RetryState(connector.definition.attemptsMax), localState: null }
+  const { definition } = connector
+  partitions[partition] ??= {
+    retry: new RetryState(definition.attemptsMax, outageGraceMs(definition)),
+    localState: null,
+  }
   return partitions[partition]
 }

@@ -91,7 +91,10 @@ export class Receiver {
     } = packet.properties
     const mark = originMark(id, packet.topic)
     const marks = originMarks(userProperties)
-    if (marks.includes(mark)) return null
+    if (marks.includes(mark)) {
+      this.#context.discard(packet, 'loop')
+      return null
+    }
     if (marks.length >= HOPS_MAX) return `The message has crossed ${HOPS_MAX} bridges: check for a loop`
     return {
       topic: mapped.topic,
@@ -104,7 +107,8 @@ export class Receiver {
   }
 
   /** Discards a message of an obsolete subscription. This is logged only once per connection. */
-  #discard({ topic }: Publish): null {
+  #discard({ topic, qos }: Publish): null {
+    this.#context.discard({ topic, qos }, 'no-rule')
     const { connector, logger } = this.#context
     const cause = 'Discarding inbound messages that match no "in" rule of the connector'
     if (!this.#warned) logger.warn({ tenant: connector.tenant, connector: connector.name, topic }, cause)

@@ -10,6 +10,9 @@
  *    suspect is rejected.
  *
  * A message with a trait that brokers are known to refuse needs no witness, until this broker has accepted that trait.
+ *
+ * A reason code about the broker's state, such as quota exceeded, makes a message a suspect only after a grace period.
+ * Then each strike needs its own witness, and a failed witness clears the strikes.
  */
 import { REASON } from '../../mqtt/codec/reason.ts'
 import type { OutboundMessage, SendResult } from '../contract.ts'
@@ -25,7 +28,7 @@ export const PERMANENT: ReadonlySet<unknown> = new Set([
 ])
 /** The reason codes that blame a packet without saying which. */
 const BAD_PACKET: ReadonlySet<unknown> = new Set([REASON.MALFORMED_PACKET, REASON.PROTOCOL_ERROR])
-/** The reason codes that name no cause. All remaining codes describe the broker's state, and never blame a message. */
+/** The reason codes that name no cause. All remaining codes describe the broker's state. */
 const UNSPECIFIC: ReadonlySet<unknown> = new Set([
   null,
   REASON.SUCCESS,
@@ -35,6 +38,8 @@ const UNSPECIFIC: ReadonlySet<unknown> = new Set([
 
 /** The strikes that reject a suspect: in general, with a trait, and with the trait of an earlier rejected message. */
 const STRIKES = { plain: 3, trait: 2, repeatedTrait: 1 }
+/** Attempts of a busy suspect for each witness, so that witnesses cannot use up a quota that the suspect waits for. */
+const FAILURES_PER_WITNESS = 3
 const EXTRA_STRIKES_MAX = 8
 /** How long extra strikes are required after a suspect was delivered after all, which shows an unreliable link. */
 const CAUTION_MS = 600_000
@@ -85,6 +90,8 @@ interface Suspect {
   /** How long the link must answer pings before the next attempt, or null for an attempt without a check. */
   checkMs: number | null
   isWitnessed: boolean
+  /** True if the broker blames its own state for the failures. */
+  isBusy: boolean
   readonly failedWitnesses: Set<string>
 }
 
@@ -101,18 +108,29 @@ export class RetryState {
   #refusedBytesMin = Infinity
   #suspect: Suspect | null = null
   #lastFailedId = ''
+  readonly #busyGraceMs: number
+  /** The message for which the broker last blamed its own state, and when it first did. */
+  #busy: { id: string; sinceMs: number } | null = null
   /** How many more messages are sent one at a time. */
   #aloneLeft = 0
   #caution = { strikes: 0, untilMs: 0 }
   #unwitnessedMs = UNWITNESSED_MS
 
-  /** @param attemptsMax if not null, a suspect is rejected after this many failures, without any check of the link */
-  constructor(attemptsMax: number | null) {
+  /**
+   * @param attemptsMax if not null, a suspect is rejected after this many failures, without any check of the link
+   * @param busyGraceMs how long a message is only retried while the broker blames its own state
+   */
+  constructor(attemptsMax: number | null, busyGraceMs: number) {
+    this.#busyGraceMs = busyGraceMs
     this.#attemptsMax = attemptsMax
   }
 
   get hasSuspect(): boolean {
     return this.#suspect !== null
+  }
+
+  get hasBusySuspect(): boolean {
+    return this.#suspect?.isBusy === true
   }
 
   get needsWitness(): boolean {
@@ -133,6 +151,7 @@ export class RetryState {
     const wasKnown = this.#results.size > 0 && this.#results.delete(id)
     // The messages ahead of the suspect have known results. Any other result shows that it is gone, as by expiry.
     if (!wasKnown || this.#suspect?.id === id) this.#suspect = null
+    if (this.#busy?.id === id) this.#busy = null
     if (result !== null) return
     this.#acceptedBytesMax = Math.max(this.#acceptedBytesMax, message.payload.length)
     this.#unwitnessedMs = UNWITNESSED_MS
@@ -164,8 +183,8 @@ export class RetryState {
     if (suspect === null)
       return this.#resemblesRejected(message) ? { pingMs: CHECK_MS_MIN, excludedWitnesses: null } : null
     if (suspect.checkMs === null) return null
-    const { isWitnessed, failedWitnesses, checkMs } = suspect
-    const skipsWitness = !this.isPlain(message) || (isWitnessed && failedWitnesses.size > 0)
+    const { isWitnessed, isBusy, failedWitnesses, checkMs } = suspect
+    const skipsWitness = !isBusy && (!this.isPlain(message) || (isWitnessed && failedWitnesses.size > 0))
     return { pingMs: checkMs, excludedWitnesses: skipsWitness ? null : failedWitnesses }
   }
 
@@ -176,11 +195,18 @@ export class RetryState {
   witnessFailed(id: string): void {
     if (this.#suspect === null) return
     this.#suspect.checkMs = null
+    if (this.#suspect.isBusy) this.#suspect.strikes = 0
     if (this.#suspect.failedWitnesses.size < ENTRIES_MAX) this.#suspect.failedWitnesses.add(id)
   }
 
+  /** Called when no witness is left. Those that failed while the broker was busy may be accepted by now. */
+  witnessesExhausted(): void {
+    if (this.#suspect?.isBusy) this.#suspect.failedWitnesses.clear()
+  }
+
   witnessAccepted(): void {
-    if (this.#suspect === null || this.#suspect.isWitnessed) return
+    if (this.#suspect?.isBusy) this.#suspect.strikes++
+    if (this.#suspect === null || this.#suspect.isBusy || this.#suspect.isWitnessed) return
     // Earlier strikes may date from a time when the broker refused every message.
     this.#suspect.strikes = 0
     this.#suspect.isWitnessed = true
@@ -202,20 +228,23 @@ export class RetryState {
   }
 
   /** Called when a connection has failed with `inFlight` unacknowledged messages, of which `id` is the oldest. */
-  failedTogether(id: string, inFlight: number, { reasonCode, isTimeout }: Failure): void {
+  failedTogether(id: string, inFlight: number, { reasonCode, isTimeout }: Failure, nowMs: number): void {
     const isRepeated = this.#lastFailedId === id
     this.#lastFailedId = id
     if (PERMANENT.has(reasonCode) || BAD_PACKET.has(reasonCode) || this.#attemptsMax !== null)
       this.#aloneLeft = inFlight
     else if (UNSPECIFIC.has(reasonCode)) this.#aloneLeft = isTimeout ? 1 : isRepeated ? inFlight : 0
+    else if (this.#isBusyTooLong(id, nowMs)) this.#aloneLeft = inFlight
   }
 
   /** Called when a failure can only concern this message or the link. `wasChecked`: the link passed a check before. */
   failedAlone(message: Outgoing, failure: Failure, wasChecked: boolean, nowMs: number): void {
     const { reasonCode, isTimeout, elapsedMs } = failure
     if (PERMANENT.has(reasonCode)) return this.#reject(message.id, failure.message)
+    if (this.#suspect?.id === message.id && this.#suspect.isBusy) return this.#failedBusy(this.#suspect, failure)
     if (this.#attemptsMax === null && !UNSPECIFIC.has(reasonCode) && !BAD_PACKET.has(reasonCode)) {
-      this.#suspect = null
+      const isSuspect = this.#isBusyTooLong(message.id, nowMs)
+      this.#suspect = isSuspect ? { ...newSuspect(message.id, nowMs), isBusy: true } : null
       return
     }
     if (this.#suspect?.id !== message.id) this.#suspect = newSuspect(message.id, nowMs)
@@ -240,6 +269,20 @@ export class RetryState {
       message.id,
       `The remote broker is reachable, but does not accept this message${cause}. ${failure.message}`,
     )
+  }
+
+  /** Records that the broker has blamed its own state for a message, and returns whether the grace period is over. */
+  #isBusyTooLong(id: string, nowMs: number): boolean {
+    if (this.#busy?.id !== id) this.#busy = { id, sinceMs: nowMs }
+    return nowMs - this.#busy.sinceMs >= this.#busyGraceMs
+  }
+
+  #failedBusy(suspect: Suspect, failure: Failure): void {
+    const isWitnessDue = ++suspect.failures % FAILURES_PER_WITNESS === 0
+    suspect.checkMs = isWitnessDue ? CHECK_MS_MIN : null
+    if (isWitnessDue && suspect.strikes >= STRIKES.plain) {
+      this.#reject(suspect.id, `The message keeps failing while the remote broker accepts others. ${failure.message}`)
+    }
   }
 
   #strikesNeeded(message: Outgoing, { isWitnessed, failedWitnesses }: Suspect, reasonCode: unknown): number {
@@ -282,7 +325,16 @@ export class RetryState {
 }
 
 function newSuspect(id: string, nowMs: number): Suspect {
-  return { id, sinceMs: nowMs, failures: 0, strikes: 0, checkMs: null, isWitnessed: false, failedWitnesses: new Set() }
+  return {
+    id,
+    sinceMs: nowMs,
+    failures: 0,
+    strikes: 0,
+    checkMs: null,
+    isWitnessed: false,
+    isBusy: false,
+    failedWitnesses: new Set(),
+  }
 }
 
 function setBounded(map: Map<string, SendResult>, id: string, result: SendResult): void {

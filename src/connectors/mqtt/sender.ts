@@ -164,9 +164,12 @@ export class Sender {
     const { packet, outgoing } = this.#builder
     if (excluded === null || this.#prepare(suspect) !== undefined) return null
     const { qos } = packet
-    for (const { outbound, keepsOrder } of this.#witnessesFor(suspect)) {
+    const isBusy = this.#retry.hasBusySuspect
+    for (const { outbound, keepsOrder } of this.#witnessesFor(suspect, isBusy && excluded.size > 0)) {
       if (excluded.has(outbound.id) || this.#prepare(outbound) !== undefined) continue
-      if (packet.qos < qos || !this.#retry.isPlain(outgoing)) continue
+      // A busy suspect is never rejected without a witness, so any message must be able to serve as one.
+      if (isBusy && packet.qos < qos) packet.qos = qos
+      if (!isBusy && (packet.qos < qos || !this.#retry.isPlain(outgoing))) continue
       const outcome = await this.#exchange(true)
       if (outcome instanceof Error) {
         this.#retry.witnessFailed(outbound.id)
@@ -174,14 +177,19 @@ export class Sender {
       }
       if (outcome === null) this.#retry.witnessAccepted()
       // A witness that overtook a message of its own topic is sent again in its turn, so that it still arrives last.
-      if (keepsOrder || outcome !== null) this.#retry.record(outbound.id, outcome)
+      // The witness of a busy suspect is needed again for the next strike.
+      if ((keepsOrder && !isBusy) || outcome !== null) this.#retry.record(outbound.id, outcome)
       return null
     }
+    this.#retry.witnessesExhausted()
     return null
   }
 
   /** Returns the unsent messages behind the suspect: first those that are next in their topic, and small ones first. */
-  #witnessesFor(suspect: OutboundMessage): { outbound: OutboundMessage; keepsOrder: boolean }[] {
+  #witnessesFor(
+    suspect: OutboundMessage,
+    prefersNewest: boolean,
+  ): { outbound: OutboundMessage; keepsOrder: boolean }[] {
     const pending = [...this.#batches].flat()
     const topics = new Set([suspect.message.topic])
     const witnesses = pending
@@ -193,6 +201,7 @@ export class Sender {
         return { outbound, keepsOrder, bytes: outbound.message.payload.length }
       })
       .filter(({ keepsOrder }) => keepsOrder || this.#retry.needsWitness)
+    if (prefersNewest) witnesses.reverse()
     return witnesses.sort((a, b) => Number(b.keepsOrder) - Number(a.keepsOrder) || a.bytes - b.bytes)
   }
 
@@ -253,7 +262,7 @@ export class Sender {
       retry.failedAlone({ ...this.#builder.outgoing }, failure, false, this.#clock.monotonic())
     } else {
       const pending = [...this.#batches].reduce((sum, { length }) => sum + length, 0)
-      retry.failedTogether(batch[failed]!.id, pending - failed, failure)
+      retry.failedTogether(batch[failed]!.id, pending - failed, failure, this.#clock.monotonic())
     }
     throw error
   }

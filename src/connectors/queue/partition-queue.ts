@@ -103,7 +103,7 @@ export class InboxPartitionQueue implements PartitionQueue {
     this.reportDropped(message, 'expired')
   }
 
-  reportDropped({ topic, qos }: Message, reason: DropReason): void {
+  reportDropped({ topic, qos }: Pick<Message, 'topic' | 'qos'>, reason: DropReason): void {
     const { tenant, inbox } = this.#attached!.owner
     this.#parts.events.drop(reason, tenant, ownerNameOf(inbox), topic, qos)
   }

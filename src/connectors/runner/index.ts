@@ -173,6 +173,7 @@ class Runner implements PartitionRunner {
           if (!(await sender.rejectInbound(message, reason)))
             throw new BrokerError('CLOSED', 'The connector has stopped')
         },
+        discard: (message, reason) => this.#ownership?.opened?.queue.reportDropped(message, reason),
         lost,
         sessionOpened: (clientId, isResumed) => this.#session.opened(clientId, isResumed),
         warn: (message, problem) => this.#status.warn(message, problem),
@@ -208,15 +209,14 @@ class Runner implements PartitionRunner {
     }
     sender.recordFailure(error)
     this.#disconnect()
-    if (sender.hasProbe) void this.#connect(sender)
+    if (sender.hasProbe && requestedDelayMs(error) === 0) void this.#connect(sender)
     else this.#retry('Connector failed: retrying', error, () => this.#connect(sender))
   }
 
   #retry(logMessage: string, error: unknown, action: () => Promise<void>): void {
     const { clock, random } = this.#options
     const backoffMs = retryDelayMs(this.#connector.definition.retry, ++this.#failures, random)
-    const requestedMs = error instanceof RetryAfterError ? Math.min(error.retryAfterMs, RETRY_AFTER_MS_MAX) : 0
-    const delayMs = Math.max(backoffMs, requestedMs)
+    const delayMs = Math.max(backoffMs, requestedDelayMs(error))
     this.#status.current.retries++
     this.#status.enter('retrying')
     this.#status.warn(logMessage, errorMessage(error), { failures: this.#failures, delayMs })
@@ -241,4 +241,8 @@ class Runner implements PartitionRunner {
       throw error
     }
   }
+}
+
+function requestedDelayMs(error: unknown): number {
+  return error instanceof RetryAfterError ? Math.min(error.retryAfterMs, RETRY_AFTER_MS_MAX) : 0
 }

@@ -6,7 +6,15 @@ import { connectorClientId } from '../../base/connector-inbox.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import { Fifo } from '../../base/fifo.ts'
 import { remainingExpirySeconds } from '../../base/message.ts'
-import type { InboundMessage, OutboundMessage, PartitionQueue, RemoteConnection, SendResult } from '../contract.ts'
+import {
+  type InboundMessage,
+  type OutboundMessage,
+  outageGraceMs,
+  type PartitionQueue,
+  type RemoteConnection,
+  RetryAfterError,
+  type SendResult,
+} from '../contract.ts'
 import { BatchSize } from './batch-size.ts'
 import { type DeadLetterOptions, DeadLetters } from './dead-letters.ts'
 import { RateLimit } from './rate-limit.ts'
@@ -105,7 +113,7 @@ export class Sender {
     return this.#unsent.length + this.#inFlight.length > 0
   }
 
-  /** Whether a probe is waiting, which must follow the last failure without a retry delay. */
+  /** Whether a probe is waiting, which should follow the last failure without a retry delay. */
   get hasProbe(): boolean {
     return this.#probe !== null
   }
@@ -124,11 +132,11 @@ export class Sender {
     const batch = this.#inFlight[0]
     if (batch === undefined) return
     const { entries, isProbe } = batch
-    if (isProbe) return this.#suspect?.probed(entries[0]!.outbound, false)
+    if (isProbe) return this.#suspect?.probed(entries[0]!.outbound, false, this.#options.clock.monotonic())
     const isTimeout = error instanceof BrokerError && error.code === 'TIMEOUT'
     this.#batchSize.failed(entries.length, isTimeout)
     if (entries.length === 1 && this.#connection?.mayBeCausedByMessage?.(error)) {
-      this.#examine(entries[0]!, errorMessage(error), isTimeout)
+      this.#examine(entries[0]!, error, isTimeout)
     } else this.#suspect = null
   }
 
@@ -165,23 +173,26 @@ export class Sender {
   }
 
   /** Handles the failure of the only message in flight, which the message itself may have caused. */
-  #examine(entry: Entry, problem: string, isTimeout: boolean): void {
+  #examine(entry: Entry, error: unknown, isTimeout: boolean): void {
     const { clock, connector } = this.#options
     const nowMs = clock.monotonic()
-    if (this.#suspect?.outbound !== entry.outbound) {
-      this.#suspect = new Suspect(entry.outbound, nowMs, GRACE_DELAYS * connector.definition.retry.delayMsMax)
-    }
-    const step = this.#suspect.failed(nowMs)
+    const { definition } = connector
+    const response = error instanceof RetryAfterError ? error : null
+    const graceMs = response?.reportsOutage ? outageGraceMs(definition) : GRACE_DELAYS * definition.retry.delayMsMax
+    if (this.#suspect?.outbound !== entry.outbound) this.#suspect = new Suspect(entry.outbound, nowMs)
+    const step = this.#suspect.failed(nowMs, graceMs)
     if (step === 'reject') {
       this.#inFlight = []
       this.#suspect = null
-      this.#reject(entry, `The message keeps failing while the external system accepts others: ${problem}`)
+      this.#reject(entry, `The message keeps failing while the external system accepts others: ${errorMessage(error)}`)
       return
     }
     if (step === 'probe') {
-      const later = this.#unsent.flat().filter((each) => !this.#sentAhead.has(each) && !isExpired(each, clock.now()))
-      const messages = later.map(({ outbound }) => outbound)
-      const chosen = this.#suspect.chooseProbe(messages, nowMs, isTimeout)
+      const later = this.#unsent.flat().filter((each) => !isExpired(each, clock.now()))
+      const undelivered = later.filter((each) => !this.#sentAhead.has(each)).map(({ outbound }) => outbound)
+      const delivered = later.findLast((each) => this.#sentAhead.has(each))?.outbound
+      const isDelayed = isTimeout || (response?.retryAfterMs ?? 0) > 0
+      const chosen = this.#suspect.chooseProbe(undelivered, delivered, nowMs, isDelayed)
       this.#probe = later.find(({ outbound }) => outbound === chosen) ?? null
     }
     // Read ahead, so that there are probes to choose from.
@@ -322,7 +333,7 @@ export class Sender {
   }
 
   #applyProbe(probe: Entry, isAccepted: boolean): void {
-    this.#suspect?.probed(probe.outbound, isAccepted)
+    this.#suspect?.probed(probe.outbound, isAccepted, this.#options.clock.monotonic())
     if (!isAccepted) return
     // A probe that overtook this one is no longer the last of the topic to arrive.
     const unsent = this.#unsent.flat()

@@ -72,6 +72,8 @@ export interface Connector {
    * from.
    */
   originCluster: string | null
+  /** The outbound rules that updates have removed, which queued messages may still need: a JSON list, newest first. */
+  formerRules: string | null
 }
 
 /** A persistent session. Its Subscription records follow it, and then its Queued records. */

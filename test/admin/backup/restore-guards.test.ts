@@ -87,6 +87,7 @@ describe('a connector with secret A in the backup and secret B in the cluster', 
       {
         type: 'connector',
         originCluster: null,
+        formerRules: null,
         tenant,
         name,
         paused: false,

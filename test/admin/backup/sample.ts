@@ -70,6 +70,7 @@ export const RECORDS: readonly BackupRecord[] = [
   {
     type: 'connector',
     originCluster: null,
+    formerRules: null,
     tenant,
     name: 'hook',
     paused: true,

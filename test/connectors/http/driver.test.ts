@@ -95,19 +95,18 @@ test('a message that cannot be encoded becomes a dead letter, and the rest is de
   expect([reasons(), accepted]).toMatchObject([['Cannot encode the message: URI malformed'], [{ payload: '2' }]])
 })
 
-test.each([
-  [500, ['The message keeps failing while the external system accepts others: The endpoint returned status 500']],
-  [503, []],
-])('status %i for one message makes the dead letters %j', async (status, expected) => {
+test.each([500, 429, 502, 503, 504])('status %i for one message makes only that a dead letter', async (status) => {
   const { url, accepted } = await startEndpoint(({ body }) => [body.includes('"bad"') ? status : 200])
   const payloads = ['bad', ...'12345678']
   const { clock, runner, queues, reasons } = run({ url }, ...payloads.map((payload) => messageOf('t', payload)))
-  for (let retries = 0; retries < 40 && queues.acknowledged < payloads.length; retries = runner.status().retries) {
+  for (let retries = 0; retries < 60 && queues.acknowledged < payloads.length; retries = runner.status().retries) {
     clock.advance(10_000)
     await until(() => expect(runner.status().retries > retries || queues.acknowledged === payloads.length).toBe(true))
   }
-  expect(reasons()).toEqual(expected)
-  expect(accepted.map(({ payload }) => payload)).toEqual(status === 500 ? payloads.slice(1) : [])
+  expect(reasons()).toEqual([
+    `The message keeps failing while the external system accepts others: The endpoint returned status ${status}`,
+  ])
+  expect(accepted.map(({ payload }) => payload)).toEqual(payloads.slice(1))
 })
 
 test.each([307, 401, 404, 500])('status %i is retried, is not followed and shows no secret', async (status) => {

@@ -39,6 +39,7 @@ async function open(options: object, name?: string, acknowledge = async (_messag
   const connection = await kafkaDriver.open({
     ...contextOf(options, name),
     partition: 0,
+    discard: () => {},
     receive: (message) => {
       received.push(message)
       return acknowledge(message)

@@ -27,6 +27,7 @@ async function sendWith(apiKey: number, respond: (socket: Socket, correlationId:
     partition: 0,
     receive: async () => {},
     reject: async () => {},
+    discard: () => {},
     lost: () => {},
     sessionOpened: () => {},
     warn: () => {},

@@ -1,5 +1,8 @@
 import { expect, test } from 'vitest'
 import { DEFAULT_TENANT as TENANT } from '../../../src/base/ids.ts'
+import { MASK } from '../../../src/base/redaction.ts'
+import { parseDefinition } from '../../../src/connectors/definition.ts'
+import { parseFormerRules, redactRules } from '../../../src/connectors/manager/former-rules.ts'
 import { FakeCluster } from './cluster.ts'
 
 const HOOK = { type: 'http', url: 'http://127.0.0.1:1/a', out: [{ filter: 'a/#' }] }
@@ -71,4 +74,14 @@ test('a configuration file that redirects a backlog logs a warning', async () =>
   cluster.start('n2', { c: { ...HOOK, url: 'http://127.0.0.1:1/b' } })
   await cluster.run()
   expect(cluster.warnings).toEqual(['Connector update affects queued messages'])
+})
+
+test('removed rules in a backup are masked on request, and can change nothing but the rules', () => {
+  const definition = parseDefinition(LAKE)
+  const masked = JSON.stringify(redactRules({ out: definition.out }, definition))
+  expect([masked.includes('hush'), masked.includes(MASK)]).toEqual([false, true])
+  expect(JSON.stringify(parseFormerRules(`[${masked}]`, definition))).toBe(`[${masked}]`)
+  const json = JSON.stringify([{ out: definition.out, brokers: ['127.0.0.1:2'] }])
+  expect(parseFormerRules(json, definition)).toEqual([{ out: definition.out }])
+  for (const invalid of ['{', '{}', '[1]', '[{"out":7}]']) expect(parseFormerRules(invalid, definition)).toBeNull()
 })

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs'
 import { type AddressInfo, createServer, type Socket } from 'node:net'
 import { createServer as createTlsServer } from 'node:tls'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { systemClock } from '../../../src/base/clock.ts'
+import { seededRandom, systemClock } from '../../../src/base/clock.ts'
 import { lastTimestamp } from '../../../src/base/hlc.ts'
 import { DEFAULT_TENANT } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
@@ -116,16 +116,18 @@ function bridge(input: object, id = `id${connectors++}`) {
   const receive = (message: InboundMessage) =>
     new Promise<void>((acknowledge) => received.push({ message, acknowledge }))
   const warnings: string[] = []
+  const discarded: string[] = []
+  const discard = ({ topic }: { topic: string }, reason: string) => void discarded.push(`${topic} ${reason}`)
   const open = async (partition = 0) => {
     const warn = (_: string, problem: string) => void warnings.push(problem)
-    const reports = { reject: receive, lost() {}, sessionOpened() {}, warn }
+    const reports = { reject: receive, discard, lost() {}, sessionOpened() {}, warn }
     const connection = await mqttDriver.open({ ...context, partition, receive, ...reports })
     onTestFinished(() => connection.close())
     return connection
   }
   /** Retries a batch on new connections, as the runner does. */
-  const deliver = async (batch: OutboundMessage[]) => {
-    for (let attempt = 1; attempt <= 10; attempt++) {
+  const deliver = async (batch: OutboundMessage[], attempts = 10) => {
+    for (let attempt = 1; attempt <= attempts; attempt++) {
       const connection = await open()
       const results = await connection.send(batch).catch(() => null)
       connection.close()
@@ -133,7 +135,7 @@ function bridge(input: object, id = `id${connectors++}`) {
     }
     return 'still retrying'
   }
-  return { id, received, warnings, open, deliver, test: () => mqttDriver.test(context) }
+  return { id, received, warnings, discarded, open, deliver, test: () => mqttDriver.test(context) }
 }
 
 function outbound(topic: string, more: Partial<Message> = {}): OutboundMessage {
@@ -253,6 +255,43 @@ describe('outbound', () => {
     expect(await bridge({ url: peer.url, ...options }).deliver(batch)).toEqual(expected)
   })
 
+  describe.each([
+    ['PUBACK with quota exceeded', (packet: Publish) => puback(packet, 0x97)],
+    ['DISCONNECT with server busy', (): Packet => ({ type: 'disconnect', reasonCode: 0x89, properties: {} })],
+  ])('%s', (_, refuse) => {
+    const retry = { delayMsMin: 10, delayMsMax: 10 }
+    const batchOf = (payloads: string[], qos: 0 | 1 = 1) =>
+      payloads.map((id, at) => ({ ...outbound('t', { payload: Buffer.from(id), qos: at === 0 ? 1 : qos }), id }))
+    const refusing = (isRefused: (payload: string) => boolean) =>
+      scriptedBroker((packet) =>
+        packet.type === 'publish' && isRefused(`${packet.payload}`) ? refuse(packet) : undefined,
+      )
+
+    test.each([
+      [['bad', '1'], 0],
+      [['1', 'bad', 'bad too', '2', '3'], 1],
+    ] as const)('for one message of a topic lets the others pass: %j', async (payloads, qos) => {
+      const peer = await refusing((payload) => payload.startsWith('bad'))
+      expect(await bridge({ url: peer.url, retry }).deliver(batchOf([...payloads], qos), 2_000)).toEqual(
+        payloads.map((payload) => (payload.startsWith('bad') ? rejected('accepts others') : null)),
+      )
+      expect(`${peer.seen('publish').at(-1)!.payload}`).toBe(payloads.at(-1))
+    })
+
+    test.each([1, 2, 3])('for all but an occasional message rejects none: seed %i', async (seed) => {
+      const random = seededRandom(seed)
+      // The quota admits one message at a time, and only after a few later messages were tried.
+      let refusalsLeft = Infinity
+      const peer = await refusing(() => {
+        if (refusalsLeft === Infinity && peer.seen('pingreq').length > 0) refusalsLeft = 8
+        if (refusalsLeft-- > 0) return true
+        refusalsLeft = 3 + random.below(5)
+        return false
+      })
+      expect(await bridge({ url: peer.url, retry }).deliver(batchOf(['1', '2']), 2_000)).toEqual([null, null])
+    })
+  })
+
   test('a message crosses a bridge once per topic, and at most 8 bridges', async () => {
     const peer = await scriptedBroker()
     const { deliver } = bridge({ url: peer.url })
@@ -274,7 +313,10 @@ describe('outbound', () => {
 describe('inbound', () => {
   test('acknowledges in order after the cluster has, and discards what no rule matches', async () => {
     const peer = await scriptedBroker()
-    const { open, received } = bridge({ url: peer.url, in: [{ filter: 'a/#', remotePrefix: 'r/', localPrefix: 'l/' }] })
+    const { open, received, discarded } = bridge({
+      url: peer.url,
+      in: [{ filter: 'a/#', remotePrefix: 'r/', localPrefix: 'l/' }],
+    })
     const connection = await open()
     const properties = { contentType: 'text/plain', messageExpiryInterval: 9 }
     for (const packet of [
@@ -289,11 +331,24 @@ describe('inbound', () => {
       { topic: 'l/a/3' },
     ])
     expect(decodeForwarded(received[0]!.message.properties).contentType).toBe('text/plain')
+    expect(discarded).toEqual(['obsolete no-rule'])
     received[1]!.acknowledge()
     await connection.send([outbound('barrier')])
     expect(peer.seen('puback')).toEqual([])
     received[0]!.acknowledge()
     await vi.waitFor(() => expect(peer.seen('puback').map(({ packetId }) => packetId)).toEqual([1, 2, 3]))
+  })
+
+  test('a message that returns with the mark of the bridge is acknowledged and counted', async () => {
+    const peer = await scriptedBroker()
+    const { open, received, discarded } = bridge({ url: peer.url, in: [{ filter: 'a' }] })
+    await open()
+    peer.write(inbound(1, 'a'))
+    await vi.waitFor(() => expect(received).toHaveLength(1))
+    received[0]!.acknowledge()
+    peer.write(inbound(2, 'a', { properties: decodeForwarded(received[0]!.message.properties) }))
+    await vi.waitFor(() => expect(peer.seen('puback')).toHaveLength(2))
+    expect([received.length, discarded]).toEqual([1, ['a loop']])
   })
 
   test('only partition 0 subscribes, in small packets, and it removes obsolete subscriptions', async () => {

@@ -1,13 +1,14 @@
 /** Runs a connector in simulated time against external systems that are slow, flaky or cannot process a message. */
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
+import { RetryAfterError } from '../../../src/connectors/contract.ts'
 import { startRunner } from '../../../src/connectors/runner/index.ts'
 import { ManualClock } from '../../plugin/helpers.ts'
 import { connectorOf, FakeDriver, FakeQueues, messageOf, settle } from './rig.ts'
 
-/** Returns how many ms the external system needs to accept a batch, or `fail`. */
-type Target = (ids: number[], nowMs: number) => number | 'fail'
+/** Returns how many ms the external system needs to accept a batch, or how it fails. */
+type Target = (ids: number[], nowMs: number) => number | 'fail' | RetryAfterError
 
 const STEP_MS = 250
 
@@ -20,13 +21,16 @@ async function simulate(count: number, topics: number, target: Target, seed = 1)
   const parts = { queues, loadDriver: async () => driver, clusterId: 'c', clock, logger: silentLogger }
   const runner = startRunner({ ...parts, random: seededRandom(seed) }, connectorOf({ timeoutMs: 3_000 }), 0)
   const batches: number[][] = []
+  let retryAtMs = 0
   for (let nowMs = 0; nowMs < 3_600_000 && queues.acknowledged < count; ) {
     await settle()
     const batch = driver.pending.shift()
     const ids = batch?.messages.map(({ id }) => Number(id)) ?? []
     const outcome = batch === undefined ? STEP_MS : target(ids, nowMs)
-    if (outcome === 'fail') {
-      batch!.reject(new Error('failed'))
+    if (batch !== undefined) expect(nowMs).toBeGreaterThanOrEqual(retryAtMs)
+    if (typeof outcome !== 'number') {
+      if (outcome !== 'fail') retryAtMs = nowMs + outcome.retryAfterMs
+      batch!.reject(outcome === 'fail' ? new Error('failed') : outcome)
       continue
     }
     clock.advance(Math.min(outcome, 3_000))
@@ -84,4 +88,46 @@ test.each([1, 2, 3, 4, 5])('a target that fails 3 of 4 requests causes no dead l
   const random = seededRandom(seed)
   const { arrived, deadLetters } = await simulate(100, 5, () => (random.below(4) === 0 ? 1 : 'fail'), seed)
   expect([new Set(arrived).size, deadLetters]).toEqual([100, []])
+})
+
+const FAILURES: [string, ReturnType<Target>][] = [
+  ['fails', 'fail'],
+  ['hangs', 3_000],
+  ['reports an outage', new RetryAfterError('busy', 0)],
+  ['sends Retry-After', new RetryAfterError('busy', 15_000)],
+]
+
+describe.each(FAILURES)('a target that %s', (_, failure) => {
+  test.each([1, 2, 3, 4, 5, 6])('at some messages still gets all others: seed %i', async (seed) => {
+    const random = seededRandom(seed)
+    const count = seed % 2 === 0 ? 2 + random.below(3) : 10 + random.below(50)
+    const topics = seed <= 4 ? 1 : 3
+    // The last message is good, because a message with none behind it is retried without end.
+    const first = 1 + random.below(count - 1)
+    const bad = upTo(count - 1).slice(first - 1, first + random.below(3))
+    const target: Target = (ids) => (ids.some((id) => bad.includes(id)) ? failure : 1)
+    const { arrived, deadLetters } = await simulate(count, topics, target, seed)
+    expect(deadLetters).toEqual(bad)
+    for (let topic = 0; topic < topics; topic++) {
+      const good = upTo(count).filter((id) => id % topics === topic && !bad.includes(id))
+      const ofTopic = arrived.filter((id) => id % topics === topic)
+      expect([new Set(ofTopic), ofTopic.at(-1)]).toEqual([new Set(good), good.at(-1)])
+    }
+  })
+
+  test.each([1, 2, 3, 4])('at every message for up to 45 minutes causes no dead letter: seed %i', async (seed) => {
+    const endMs = 300_000 + seededRandom(seed).below(2_400_000)
+    const { arrived, deadLetters } = await simulate(30, seed, (_ids, nowMs) => (nowMs < endMs ? failure : 1), seed)
+    expect([new Set(arrived).size, arrived.at(-1), deadLetters]).toEqual([30, 30, []])
+  })
+})
+
+test('a target that admits one request every 5 minutes causes no dead letter', async () => {
+  let nextMs = 300_000
+  const { arrived, deadLetters } = await simulate(5, 5, (_ids, nowMs) => {
+    if (nowMs < nextMs) return new RetryAfterError('busy', 0)
+    nextMs = nowMs + 300_000
+    return 1
+  })
+  expect([new Set(arrived).size, deadLetters]).toEqual([5, []])
 })

@@ -64,6 +64,7 @@ export function problemOf(record: BackupRecord): string | null {
       return isName(record.table) && isName(record.name) ? null : 'an invalid table or name'
     case 'connector':
       if ((record.originCluster?.length ?? 0) > 128) return 'an invalid cluster id'
+      if ((record.formerRules?.length ?? 0) > VALUE_BYTES_MAX) return `rules of more than ${VALUE_BYTES_MAX} bytes`
       return isName(record.name) ? null : 'an invalid name'
     case 'session':
       return sessionProblem(record)

@@ -3,7 +3,13 @@ import { connectorInbox } from '../../../base/connector-inbox.ts'
 import { BrokerError, errorMessage } from '../../../base/errors.ts'
 import type { TenantId } from '../../../base/ids.ts'
 import { MASK } from '../../../base/redaction.ts'
-import type { Connector, ConnectorControl, ConnectorDefinition, ConnectorView } from '../../../connectors/contract.ts'
+import type {
+  Connector,
+  ConnectorControl,
+  ConnectorDefinition,
+  ConnectorView,
+  FormerRules,
+} from '../../../connectors/contract.ts'
 import {
   checkDefinition,
   invalidDefinition,
@@ -11,6 +17,7 @@ import {
   redactDefinition,
   restoreDefinition,
 } from '../../../connectors/definition.ts'
+import { parseFormerRules } from '../../../connectors/manager/former-rules.ts'
 import { CONNECTORS_SECTION, decodeRecord, recordKey } from '../../../connectors/manager/records.ts'
 import { hasDerivedSession } from '../../../connectors/mqtt/client-id.ts'
 import type { InboxRestorer, RestorePart } from '../../../inbox/index.ts'
@@ -19,7 +26,10 @@ import { type MetadataRestoreParts, readSetting } from './metadata.ts'
 import { describe, type RestoreOptions, type RestoreReport } from './report.ts'
 
 export interface ConnectorRestoreParts extends Pick<MetadataRestoreParts, 'meta' | 'metaRanges'> {
-  connectors: Pick<ConnectorControl, 'get' | 'create' | 'update' | 'setPaused' | 'setOriginCluster' | 'backlogs'>
+  connectors: Pick<
+    ConnectorControl,
+    'get' | 'create' | 'update' | 'setPaused' | 'setOriginCluster' | 'addFormerRules' | 'backlogs'
+  >
   inbox: InboxRestorer
 }
 
@@ -46,6 +56,11 @@ export async function restoreConnector(
   const isMasked = record.redacted || JSON.stringify(definition).includes(MASK)
   const paused = record.paused || !options.startConnectors
   const redirectAdvice = `restore again with --redirect-backlog ${key}`
+  const formerRules = formerRulesOf(record, definition)
+  const prepareQueues = async (connector: StoredConnector): Promise<void> => {
+    await restoreFormerRules(parts, record, formerRules, report)
+    await admitBacklog(parts, connector, options)
+  }
   const stored = await readStored(parts, key)
   if (stored === null) {
     if (isMasked) return report.leaveOut(record, `the backup lacks its secrets; create it and ${redirectAdvice}`)
@@ -53,7 +68,7 @@ export async function restoreConnector(
     const origin = originToAdopt(parts, record, { definition }, report)
     if (!options.dryRun) {
       const { id } = await connectors.create(tenant, name, definition, paused, origin)
-      await admitBacklog(parts, { id, name, definition }, options)
+      await prepareQueues({ id, name, definition })
     }
     return report.add(record, 'restored')
   }
@@ -69,7 +84,7 @@ export async function restoreConnector(
         `The existing ${describe(record)} does not get the messages queued for the original at the remote broker; ${advice}`,
       )
     } else if (origin !== undefined && !options.dryRun) await connectors.setOriginCluster(tenant, name, origin)
-    if (!options.dryRun) await admitBacklog(parts, stored, options)
+    if (!options.dryRun) await prepareQueues(stored)
     return report.add(record, 'present')
   }
   const difference = describeDifference(stored.definition, definition, isMasked)
@@ -96,9 +111,33 @@ export async function restoreConnector(
     if (origin !== undefined) await connectors.setOriginCluster(tenant, name, origin)
     await connectors.update(tenant, name, definition)
     await connectors.setPaused(tenant, name, paused)
-    await admitBacklog(parts, stored, options)
+    await prepareQueues(stored)
   }
   report.add(record, 'replaced', difference)
+}
+
+/** Gives a connector the rules that updates had removed from the original, because its backlog may need them. */
+async function restoreFormerRules(
+  { connectors }: ConnectorRestoreParts,
+  record: ConnectorRecord,
+  rules: readonly FormerRules[],
+  report: RestoreReport,
+): Promise<void> {
+  const usable = rules.filter((each) => !JSON.stringify(each).includes(MASK))
+  const isStored = usable.length === 0 || (await connectors.addFormerRules(record.tenant, record.name, usable))
+  if (isStored && usable.length === rules.length) return
+  const cause = isStored
+    ? 'the backup lacks their secrets'
+    : 'they exceed the limit, or the feature gate bridge-state is closed'
+  report.warn(
+    `Some rules that updates had removed from ${describe(record)} are not restored: ${cause}. Queued messages that match no rule become dead letters`,
+  )
+}
+
+function formerRulesOf(record: ConnectorRecord, definition: ConnectorDefinition): FormerRules[] {
+  const rules = parseFormerRules(record.formerRules ?? '[]', definition)
+  if (rules !== null) return rules
+  throw new BrokerError('INVALID_ARGUMENT', `Cannot restore ${describe(record)}: its removed rules are not valid`)
 }
 
 /** Returns the cluster id that gives a bridge the client id of the original, or undefined if nothing must change. */
