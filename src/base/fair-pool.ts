@@ -34,6 +34,8 @@ export interface FairPoolOptions {
   reserve: number
   /** Set if every share can be evicted. One tenant may then use all that is free, because others can reclaim it. */
   preemptible?: boolean
+  /** Applies rule 2 to operators too. Set it if shares are never evicted, because one operator could then take all. */
+  limitsOperators?: boolean
   /** Evicts a holder's oldest share instead of its newest. */
   evictsOldest?: boolean
   /** The message of the OVERLOADED error for a refused or evicted holder. */
@@ -122,8 +124,8 @@ export class FairPool {
   }
 
   #admits({ isOperator, held }: Account, amount: number): boolean {
-    const { capacity, reserve, preemptible = false } = this.#options
-    if (isOperator) return this.used + amount <= capacity
+    const { capacity, reserve, preemptible = false, limitsOperators = false } = this.#options
+    if (isOperator) return this.used + amount <= capacity && (!limitsOperators || held < capacity - this.used)
     const free = capacity - Math.max(reserve, this.#used.operators) - this.#used.tenants
     return amount <= free && (preemptible || held < free)
   }

@@ -120,13 +120,13 @@ export class MqttServiceClient {
     return this.#client.all(sample, { deadlineMs: SAMPLE_MS + 2_000 })
   }
 
-  async publish(tenant: TenantId, message: MessageInput): Promise<PublishResponse> {
-    return await this.#publisher().publish({ tenant, message: fromMessageJson(message) })
+  async publish(tenant: TenantId, message: MessageInput, byTenantToken = false): Promise<PublishResponse> {
+    return await this.#publisher().publish({ tenant, message: fromMessageJson(message), byTenantToken })
   }
 
   /** Publishes messages in order. A failed message does not stop the others. */
-  publishAll(tenant: TenantId, given: readonly MessageInput[]): Promise<BatchPublishResult[]> {
-    return publishJsonBatch(given, (messages) => this.#publisher().publishBatch({ tenant, messages }))
+  publishAll(tenant: TenantId, given: readonly MessageInput[], byTenantToken = false): Promise<BatchPublishResult[]> {
+    return publishJsonBatch(given, (messages) => this.#publisher().publishBatch({ tenant, messages, byTenantToken }))
   }
 
   #publisher(): Stub<MqttRpc> {

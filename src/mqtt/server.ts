@@ -3,7 +3,7 @@ import type { TenantId } from '../base/ids.ts'
 import { compareUtf8 } from '../base/top-k.ts'
 import type { Message } from '../rpc/generated/message.ts'
 import type * as rpc from '../rpc/generated/mqtt.ts'
-import type { UnreachableNode } from '../rpc/index.ts'
+import type { CallContext, UnreachableNode } from '../rpc/index.ts'
 import { invalidField } from '../rpc/services/validate.ts'
 import { type MqttServiceClient, noResponseSuffix } from './client.ts'
 import { toClient, toSample } from './conversions.ts'
@@ -37,7 +37,7 @@ export interface MqttServiceParts {
   cluster: MqttServiceClient
   subscriptions: ClusterSubscriptions
   /** Publishes on this node, under the tenant's settings and quotas. */
-  publisher: { publish(tenant: TenantId, message: Message): Promise<rpc.PublishResponse> }
+  publisher: { publish(tenant: TenantId, message: Message, byTenantToken: boolean): Promise<rpc.PublishResponse> }
 }
 
 /**
@@ -97,16 +97,24 @@ export class MqttServiceServer implements rpc.MqttRpc {
     return {}
   }
 
-  async publish({ tenant, message }: rpc.PublishRequest): Promise<rpc.PublishResponse> {
-    return await this.#parts.publisher.publish(checkTenant(tenant), checkMessage(message))
+  async publish(request: rpc.PublishRequest, call: CallContext): Promise<rpc.PublishResponse> {
+    const { tenant, message } = request
+    return await this.#parts.publisher.publish(
+      checkTenant(tenant),
+      checkMessage(message),
+      isByTenantToken(request, call),
+    )
   }
 
-  async publishBatch({ tenant, messages }: rpc.PublishBatchRequest): Promise<rpc.PublishBatchResponse> {
+  async publishBatch(request: rpc.PublishBatchRequest, call: CallContext): Promise<rpc.PublishBatchResponse> {
+    const { tenant, messages } = request
+    const byTenantToken = isByTenantToken(request, call)
     const owner = checkTenant(tenant)
     if (messages.length === 0 || messages.length > BATCH_MAX)
       throw invalidField('messages', `1 to ${BATCH_MAX} messages`)
     const succeeded = (response: rpc.PublishResponse) => ({ ...response, error: null, code: null })
-    const publish = (message: Message) => this.#parts.publisher.publish(owner, message).then(succeeded, failedOutcome)
+    const publish = (message: Message) =>
+      this.#parts.publisher.publish(owner, message, byTenantToken).then(succeeded, failedOutcome)
     return { outcomes: await Promise.all(messages.map(checkMessage).map(publish)) }
   }
 
@@ -180,4 +188,9 @@ function pageOfClients(all: readonly rpc.Client[], limit: number, until: string 
 
 function notConnected(clientId: string, silent: readonly UnreachableNode[]): BrokerError {
   return new BrokerError('NOT_FOUND', `Client "${clientId}" is not connected${noResponseSuffix(silent)}`)
+}
+
+/** Only a node may report whose request it forwards. For any other caller, its own token decides. */
+function isByTenantToken(request: { byTenantToken: boolean }, { caller }: CallContext): boolean {
+  return caller === null ? request.byTenantToken : caller.tenant !== null
 }

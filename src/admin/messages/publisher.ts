@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { FairPool, tenantHolder } from '../../base/fair-pool.ts'
+import { FairPool, remoteHolder } from '../../base/fair-pool.ts'
 import type { HybridClock } from '../../base/hlc.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
@@ -13,7 +13,7 @@ import type { PublishResponse } from '../../rpc/generated/mqtt.ts'
 import type { QuotaIndex, RateName, SettingsSource } from '../../tenant/index.ts'
 import { quote, toMessage } from './dto.ts'
 
-/** Maximum total size of pending API publishes. One tenant can use half. */
+/** Maximum total size of pending API publishes. A quarter is reserved for operators. */
 const WAITING_BYTES_MAX = 128 * 1024 * 1024
 /** Estimated memory overhead per pending message. */
 const MESSAGE_BYTES = 256
@@ -45,7 +45,8 @@ export class ApiPublisher {
   readonly #parts: PublisherParts
   readonly #waiting = new FairPool({
     capacity: WAITING_BYTES_MAX,
-    reserve: 0,
+    reserve: WAITING_BYTES_MAX / 4,
+    limitsOperators: true,
     refusal: 'Cannot publish: too many messages are waiting to be persisted on this node; retry later',
   })
 
@@ -53,10 +54,11 @@ export class ApiPublisher {
     this.#parts = parts
   }
 
-  async publish(tenant: TenantId, given: PublishedMessage): Promise<PublishResponse> {
+  /** @param byTenantToken whether the caller's token is restricted to the tenant, which excludes it from the reserve */
+  async publish(tenant: TenantId, given: PublishedMessage, byTenantToken = false): Promise<PublishResponse> {
     const message = this.accept(tenant, given)
     const bytes = message.payload.length + message.properties.length + MESSAGE_BYTES
-    const share = this.#waiting.take(tenantHolder(tenant), bytes)
+    const share = this.#waiting.take(remoteHolder(tenant, byTenantToken), bytes)
     try {
       const matched = await this.#parts.router.publishMessage(tenant, message)
       return matched === 0 ? NO_SUBSCRIBERS : SUCCESS

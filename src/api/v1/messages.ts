@@ -36,7 +36,8 @@ export function publishRoutes(
       summary: 'Publish a message. At QoS 1 and 2, the response is sent once the message is persisted.',
       body: MESSAGE,
       result: { type: 'object', required: ['reasonCode', 'reason'], properties: PUBLISHED },
-      handle: (request) => publisher.publish(tenantOf(request), request.body as MessageInput),
+      handle: (request) =>
+        publisher.publish(tenantOf(request), request.body as MessageInput, !request.holder.isOperator),
     },
     {
       ...place,
@@ -61,7 +62,7 @@ export function publishRoutes(
       },
       handle: async (request) => {
         const { messages } = request.body as { messages: MessageInput[] }
-        const outcomes = await publisher.publishAll(tenantOf(request), messages)
+        const outcomes = await publisher.publishAll(tenantOf(request), messages, !request.holder.isOperator)
         return { failed: outcomes.filter(({ error }) => error !== undefined).length, outcomes }
       },
     },

@@ -209,6 +209,8 @@ export interface PublishRequest {
    * receive it.
    */
   message: Message
+  /** Set by a node that forwards the request of a token that is restricted to the tenant. Ignored from other callers. */
+  byTenantToken: boolean
 }
 
 export interface PublishResponse {
@@ -222,6 +224,8 @@ export interface PublishBatchRequest {
   tenant: string
   /** From 1 to 1,000 messages. */
   messages: readonly Message[]
+  /** Set by a node that forwards the request of a token that is restricted to the tenant. Ignored from other callers. */
+  byTenantToken: boolean
 }
 
 export interface PublishBatchResponse {

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest'
 import { ApiPublisher } from '../../../src/admin/messages/publisher.ts'
 import type { ApiRequest, ApiRoute, EventSink } from '../../../src/api/index.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
+import { holderOf } from '../../../src/base/fair-pool.ts'
 import { HybridClock } from '../../../src/base/hlc.ts'
 import type { InboxId } from '../../../src/base/ids.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
@@ -82,7 +83,7 @@ class TestNode {
 
   #request({ body = null, query = {}, role }: { body?: unknown; query?: Record<string, unknown>; role?: 'read' }) {
     const caller = { name: 'test', role: role ?? 'publish', tenant: null }
-    return { params: { tenant: 'default' }, query, body, caller } as ApiRequest
+    return { params: { tenant: 'default' }, query, body, caller, holder: holderOf(caller) } as ApiRequest
   }
 }
 

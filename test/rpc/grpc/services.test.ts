@@ -484,6 +484,28 @@ describe('calls by operators', () => {
     await until(() => closed === 128, 'the stalled calls end', 30_000)
   })
 
+  test("a tenant's idle connections keep neither another tenant nor the operator out", async () => {
+    const tokenOf = (name: string): ApiToken => ({ name, token: name, role: 'publish', tenant: name as TenantId })
+    const b = await start('b', {}, { tokens: [tokenOf('acme'), tokenOf('other')] })
+    const open = async (token: string) => {
+      const session = connect(`http://127.0.0.1:${b.rpc.port}`).on('error', () => {})
+      onTestFinished(() => session.destroy())
+      // A connection is charged by its first call, even if the method does not exist.
+      const headers = { ':method': 'POST', ':path': `${MATCH}Other`, 'content-type': 'application/grpc' }
+      const stream = session.request({ ...headers, ...bearer(token) }).on('error', () => {})
+      const [response] = await once(stream.end().resume(), 'response')
+      return { session, code: Number(response['grpc-status']) }
+    }
+    const held: Awaited<ReturnType<typeof open>>[] = []
+    while (held.length < 512) held.push(...(await Promise.all(Array.from({ length: 32 }, () => open('acme')))))
+    expect(new Set(held.map(({ code }) => code))).toEqual(new Set([status.UNIMPLEMENTED]))
+    expect((await open('acme')).code).toBe(status.RESOURCE_EXHAUSTED)
+    for (const token of ['secret', 'other']) {
+      expect((await rawCall(b.rpc.port, MATCH, { tenant: 'other' }, bearer(token))).code).toBe(status.OK)
+    }
+    await until(() => held.filter(({ session }) => session.destroyed).length === 1, 'one is evicted', 30_000)
+  })
+
   test('a stored token is checked again when the request has arrived', async () => {
     const match = vi.fn(async () => matched('b'))
     const b = await start('b', { match })
