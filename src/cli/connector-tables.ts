@@ -5,6 +5,7 @@ import { formatAge, formatBytes, formatLine, formatTable } from './table.ts'
 
 /** Maximum characters of an error in a table cell. `connectors show` prints the whole text. */
 const ERROR_CELL_MAX = 60
+const SESSIONS_LOST = '(the remote broker discarded the session, with any messages in it)'
 const NUMBERS = new Set(['PARTITION', 'BACKLOG', 'OLDEST', 'SENT', 'RECEIVED', 'DEAD LETTERS', 'DROPPED', 'RETRIES'])
 
 /** @param nowMs the current Unix time in ms */
@@ -17,7 +18,12 @@ export function formatConnectors({ connectors, silent }: ConnectorList, nowMs: n
     const cell = error.length > ERROR_CELL_MAX ? `${error.slice(0, ERROR_CELL_MAX - 3)}...` : error
     return [tenant, name, type, state, nodes, ...backlogCells(backlog), String(sent), String(received), cell]
   })
-  return formatTable([header, ...rows], NUMBERS) + formatUnreachableNodes(silent)
+  const losses = connectors
+    .filter(({ sessionsLost }) => sessionsLost > 0)
+    .map(({ tenant, name, sessionsLost }) =>
+      formatLine(`warning: ${tenant}/${name}: sessions lost: ${sessionsLost} ${SESSIONS_LOST}`),
+    )
+  return formatTable([header, ...rows], NUMBERS) + losses.join('') + formatUnreachableNodes(silent)
 }
 
 /** @param nowMs the current Unix time in ms */
@@ -33,6 +39,7 @@ export function formatConnector(connector: ConnectorDetail, nowMs: number): stri
       backlog === null ? 'cannot be read; check `flockmq ranges`' : `${messages} (${formatBytes(backlog.bytes)})`,
     ],
     ['oldest', oldest],
+    ...(connector.sessionsLost > 0 ? [['sessions lost', `${connector.sessionsLost} ${SESSIONS_LOST}`]] : []),
     ['last error', formatError(lastError, nowMs)],
   ])
   const header = [

@@ -123,6 +123,14 @@ describe('the status', () => {
     expect(await shown).toMatchObject({ state: 'connected', backlog: null })
   })
 
+  test('prints lost remote sessions, if there are any', async () => {
+    const nodes = { n1: [running(0, { sessionsLost: 2 })], n2: [running(1, { sessionsLost: 1 })] }
+    const shown = await rig({ nodes }).admin.show(REQUEST)
+    expect(formatConnector(shown, 0)).toMatch(/^sessions lost +3 /m)
+    expect(formatConnectors({ connectors: [shown], silent: [] }, 0)).toContain('sessions lost: 3 ')
+    expect(formatConnectors({ connectors: [{ ...shown, sessionsLost: 0 }], silent: [] }, 0)).not.toContain('lost')
+  })
+
   test('prints the newest error, and text from the external system stays on its line', async () => {
     const failed = (partition: number, message: string) => [
       running(partition, { lastError: { message, timeMs: partition } }),

@@ -133,6 +133,14 @@ function Status({ connector }: { connector: Connector }): VNode {
           hint="Backlog was full"
           tone={backlog?.dropped ? 'bad' : undefined}
         />
+        {connector.type === 'mqtt' && (
+          <Stat
+            label="Sessions lost"
+            value={formatCount(connector.sessionsLost)}
+            hint="At the remote broker"
+            tone={connector.sessionsLost > 0 ? 'bad' : undefined}
+          />
+        )}
       </div>
       <Card flush title="Partitions" description="Counters restart when a partition starts on a node.">
         <Table
