@@ -7,7 +7,7 @@ const WARNINGS_MAX = 20
 /** Filling a topic pattern with these values gives its text again. */
 const PLACEHOLDERS = { tenant: '%t', user: '%u', clientId: '%c' }
 
-/** Returns the first warnings about stray characters in a users file or an ACL. Its text applies as it is. */
+/** Returns the first warnings about a users file or an ACL, such as stray characters. Its text applies as it is. */
 export function fileWarnings(content: UsersFile | Acl | MosquittoAcl): string[] {
   const warnings: string[] = []
   for (const warning of allWarnings(content)) {
@@ -19,6 +19,7 @@ export function fileWarnings(content: UsersFile | Acl | MosquittoAcl): string[] 
 function* allWarnings(content: UsersFile | Acl | MosquittoAcl): Generator<string> {
   if (content instanceof MosquittoAcl) yield* content.warnings()
   else if ('users' in content) {
+    if (content.isBlank) yield 'the file is empty, so no user can log in with a password: add one with "flockmq passwd"'
     for (const { name } of content.users.values()) yield* strayWarnings('user name', name)
     if (content.acl !== null) yield* allWarnings(content.acl)
   } else {

@@ -261,8 +261,7 @@ export class FileAuth implements AuthPlugin, MetricSource {
   }
 
   #warn(path: string, warnings: string[]): void {
-    if (warnings.length > 0)
-      this.#options.logger.warn({ path, warnings }, 'A users or ACL file has probable typing errors')
+    if (warnings.length > 0) this.#options.logger.warn({ path, warnings }, 'A users or ACL file has probable mistakes')
   }
 
   async #fingerprint(): Promise<string> {

@@ -16,6 +16,8 @@ export interface UsersFile {
   anonymous: boolean
   /** The ACL, or null if there is none. Every accepted client may then do everything within its tenant. */
   acl: Acl | null
+  /** Set if the file has nothing but white space, as after an interrupted copy. */
+  isBlank?: true
 }
 
 export interface FileUser {
@@ -105,7 +107,7 @@ function parseLines(text: string, file: string, readName: UserNameReader): Users
     const { tenant, user } = readName(line.slice(0, colon).trim())
     addUser(users, { tenant, name: user, hash: line.slice(colon + 1).trim(), superuser: false }, fail)
   }
-  return { users, anonymous: false, acl: null }
+  return { users, anonymous: false, acl: null, ...(text.trim() === '' && { isBlank: true }) }
 }
 
 function readUsers(reader: Reader, readName: UserNameReader): Map<string, FileUser> {

@@ -211,6 +211,7 @@ function addPasswd(program: Command, finish: (exitCode: number) => void): void {
     .argument('<user>', 'login name: NAME or TENANT/NAME')
     .option('--tenant <tenant>', 'tenant of the user; with this option, the user name may contain /')
     .option('--delete', 'delete the user')
+    .option('-c, --config <file>', 'configuration file, for plugins.tenantFromUser (also FLOCKMQ_CONFIG)')
     .option(...EXACT)
     .option('--stdin', 'read the password from the first line of standard input')
     .addHelpText(

@@ -37,7 +37,7 @@ export function checkRules(config: Config): string[] {
     problems.push("plugins.authHttp.url: is required with plugins.auth: 'http'")
   }
   problems.push(
-    ...checkFirstUser(config.plugins.authBuiltin.firstUser).map(
+    ...checkFirstUser({ ...config.plugins.authBuiltin.firstUser, tenantFromUser: config.plugins.tenantFromUser }).map(
       (problem) => `plugins.authBuiltin.firstUser: ${problem}`,
     ),
   )

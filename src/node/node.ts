@@ -276,7 +276,8 @@ function connectPlugins(plugins: Assembly['plugins'], ranges: RangeNode, log: Lo
 /** Creates the initial user account that the configuration defines. This happens only once in the life of a cluster. */
 async function createFirstUser({ config, context, ranges, clock }: NodeCore, stops: Assembly['stops']): Promise<void> {
   if (!usesAuth(config, 'builtin')) return
-  const firstUser = new FirstUser(config.plugins.authBuiltin.firstUser, ranges.records, clock, context.log)
+  const { authBuiltin, tenantFromUser } = config.plugins
+  const firstUser = new FirstUser({ ...authBuiltin.firstUser, tenantFromUser }, ranges.records, clock, context.log)
   stops.push(async () => firstUser.stop())
   await firstUser.start(CONFIGURED_MS_MAX)
 }

@@ -2,7 +2,7 @@ import { lstatSync, mkdirSync, readdirSync, readFileSync, statSync, symlinkSync,
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { deleteUser, listUsers, setPassword } from '../../src/auth/index.ts'
+import { deleteUser, listUsers, setPassword, userNameReader } from '../../src/auth/index.ts'
 import { parseStoredPassword, verifyPassword } from '../../src/auth/password.ts'
 import { parseUsersFile, userKey } from '../../src/auth/users-file.ts'
 import { temporaryFolder } from '../plugin/helpers.ts'
@@ -144,4 +144,16 @@ test('writes nothing if the file or the name is invalid', async () => {
   expect(readFileSync(file, 'utf8')).toBe('users: []\n')
   expect(readdirSync(folder)).toEqual(['users.yml'])
   await expect(setPassword(join(folder, 'no', 'users.yml'), { user: 'a', password: 'a' })).rejects.toThrow('ENOENT')
+})
+
+test('with tenantFromUser off, a password file keeps names whole, and cannot name a tenant', async () => {
+  const file = join(temporaryFolder(), 'passwd')
+  const whole = userNameReader(false)
+  writeFileSync(file, '')
+  for (const user of ['/a', 'default/b', 'b'])
+    expect(await setPassword(file, { user, password: 'x' }, whole)).toBe('added')
+  expect(await setPassword(file, { user: '/a', password: 'y' }, whole)).toBe('changed')
+  expect(await deleteUser(file, { user: 'b' }, whole)).toBe(true)
+  await expect(setPassword(file, { tenant: 'acme', user: 'c', password: 'x' }, whole)).rejects.toThrow('only a YAML')
+  expect(readFileSync(file, 'utf8').match(/^[^:\n]+/gm)).toEqual(['/a', 'default/b'])
 })

@@ -207,3 +207,10 @@ test('stray characters in users and ACL files are kept and reported', () => {
   ])
   expect(() => parseAclFile('topic\u00a0deny door\n', 'acl')).toThrow('U+00A0')
 })
+
+test.each(['', ' \r\n\t\n'])('an empty password file has no users, and is reported: %j', (text) => {
+  const file = parseUsersFile(text, 'users.passwd')
+  expect(file.users.size).toBe(0)
+  expect(fileWarnings(file)).toEqual([expect.stringContaining('the file is empty')])
+  expect(fileWarnings(parseUsersFile('users: []', 'users.yml'))).toEqual([])
+})

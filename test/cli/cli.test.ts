@@ -444,6 +444,15 @@ describe('passwd', () => {
   const login = (file: string) =>
     runCli(['config', 'check', '--set', `plugins.auth=file`, '--set', `plugins.authFile.path=${file}`])
 
+  test('keeps a name with a / whole if the configuration has tenantFromUser off', async () => {
+    const [file, config] = [newPath(), newPath()]
+    writeFileSync(config, 'plugins: { tenantFromUser: false }')
+    const run = (...words: string[]) => runCli(['passwd', file, ...words, '-c', config], { input: 'x' })
+    expect((await run('acme/bob', '--stdin')).stdout).toBe('added default/acme/bob\n')
+    expect(parse(readFileSync(file, 'utf8')).users).toEqual([{ name: 'acme/bob', password: expect.any(String) }])
+    expect((await run('acme/bob', '--delete')).stdout).toBe('deleted default/acme/bob\n')
+  })
+
   test('adds, changes and deletes one user and leaves the rest of the file alone', async () => {
     const file = newPath()
     expect((await runCli(['passwd', file, 'alice', '--stdin'], { input: 'secret one\nnot read\n' })).stdout).toBe(

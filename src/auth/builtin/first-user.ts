@@ -7,13 +7,15 @@ import { errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import type { RecordKey, RecordWrite, StoredRecord } from '../../kv/records/index.ts'
-import { splitUserName } from '../identity.ts'
+import { userNameReader } from '../identity.ts'
 import { encodeUser } from './records.ts'
 
 export interface FirstUserOptions {
   /** The name of the user to create in a new cluster, as `NAME` or `TENANT/NAME`. If null, no user is created. */
   name: string | null
   passwordHash: string | null
+  /** `plugins.tenantFromUser`. Default true. */
+  tenantFromUser?: boolean
 }
 
 const MARKER: RecordKey = { table: 'markers', tenant: '', name: 'first-user' }
@@ -25,10 +27,11 @@ const RETRY_MS = 100
 const WARN_MS = 30_000
 
 /** Validates the configured name and password hash of a new cluster's initial user. Returns one line per problem. */
-export function checkFirstUser({ name, passwordHash }: FirstUserOptions): string[] {
+export function checkFirstUser(options: FirstUserOptions): string[] {
+  const { name, passwordHash } = options
   if ((name === null) !== (passwordHash === null)) return ['set both name and passwordHash, or neither']
   try {
-    if (name !== null) userWrite(name, passwordHash, 0)
+    if (name !== null) userWrite(name, options, 0)
     return []
   } catch (error) {
     return [errorMessage(error)]
@@ -110,7 +113,7 @@ export class FirstUser {
 
   async #create(name: string): Promise<void> {
     const marker: RecordWrite = { ...MARKER, value: Buffer.from('{}'), expected: 0 }
-    const user = userWrite(name, this.#options.passwordHash, Math.floor(this.#clock.now()))
+    const user = userWrite(name, this.#options, Math.floor(this.#clock.now()))
     const { conflicts } = await this.#records.write([marker, { ...user, expected: 0 }])
     if (conflicts.length === 0) this.#log.info({ user: user.name, tenant: user.tenant }, 'Created the first user')
     // The configured initial user already exists, so leave it unchanged. Store only the marker that records its
@@ -119,7 +122,7 @@ export class FirstUser {
   }
 }
 
-function userWrite(login: string, passwordHash: string | null, createdMs: number): RecordWrite {
-  const { tenant, user: name } = splitUserName(login)
+function userWrite(login: string, { passwordHash, tenantFromUser }: FirstUserOptions, createdMs: number): RecordWrite {
+  const { tenant, user: name } = userNameReader(tenantFromUser)(login)
   return encodeUser({ tenant, name, passwordHash, roles: [], disabled: false, clientId: null, createdMs })
 }

@@ -1,7 +1,9 @@
 import { CommandError, EXIT } from '../exit.ts'
+import { type ConfigFlags, loadFlags } from '../load-config.ts'
 import { readNewPassword } from '../prompt.ts'
+import { printFailure } from '../report-error.ts'
 
-export interface PasswdFlags {
+export interface PasswdFlags extends Pick<ConfigFlags, 'config'> {
   file: string
   user: string
   tenant?: string
@@ -11,8 +13,9 @@ export interface PasswdFlags {
 
 /** Adds, updates or deletes a user in the users file of `plugins.auth: file`. */
 export async function passwd(flags: PasswdFlags): Promise<number> {
-  const { isTenantName, deleteUser, setPassword, splitUserName } = await import('../../auth/index.ts')
-  const name = flags.tenant === undefined ? splitUserName(flags.user) : { tenant: flags.tenant, user: flags.user }
+  const { isTenantName, deleteUser, setPassword, userNameReader } = await import('../../auth/index.ts')
+  const readName = userNameReader(configuredTenantFromUser(flags))
+  const name = flags.tenant === undefined ? readName(flags.user) : { tenant: flags.tenant, user: flags.user }
   const shown = `${name.tenant}/${name.user}`
   if (!isTenantName(name.tenant)) {
     throw new CommandError(
@@ -21,15 +24,29 @@ export async function passwd(flags: PasswdFlags): Promise<number> {
     )
   }
   if (flags.delete) {
-    const found = await withFileErrors(flags.file, deleteUser(flags.file, name))
+    const found = await withFileErrors(flags.file, deleteUser(flags.file, name, readName))
     if (!found) throw new CommandError(EXIT.failed, `There is no user "${shown}" in "${flags.file}"`)
     process.stdout.write(`deleted ${shown}\n`)
     return EXIT.ok
   }
   const password = await readNewPassword(flags.stdin === true)
-  const done = await withFileErrors(flags.file, setPassword(flags.file, { ...name, password }))
+  const done = await withFileErrors(flags.file, setPassword(flags.file, { ...name, password }, readName))
   process.stdout.write(`${done} ${shown}\n`)
   return EXIT.ok
+}
+
+/**
+ * Returns `plugins.tenantFromUser`. A configuration that only the environment names may be unreadable, because a users
+ * file is often written before it.
+ */
+function configuredTenantFromUser(flags: ConfigFlags): boolean {
+  try {
+    return loadFlags(flags, ['plugins.tenantFromUser']).config.plugins.tenantFromUser
+  } catch (error) {
+    if (!(error instanceof CommandError) || flags.config !== undefined) throw error
+    printFailure(`warning: assuming plugins.tenantFromUser: true. ${error.message}`)
+    return true
+  }
 }
 
 /** Converts a file system error into a one-line {@link CommandError}. */

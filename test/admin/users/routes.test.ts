@@ -7,7 +7,9 @@ import { connectAsync } from 'mqtt'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import type { Schema } from '../../../src/api/index.ts'
 import { closed } from '../../../src/api/validation.ts'
+import { hashPassword } from '../../../src/auth/index.ts'
 import { createProgram } from '../../../src/cli/program.ts'
+import { runCli } from '../../cli/run-cli.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
 
 type Described = { responses: { 200: { content: { 'application/json': { schema: Schema } } } } }
@@ -220,7 +222,10 @@ test('an ambiguous or empty quantity is refused wherever it is typed', async () 
 })
 
 test('with plugins.tenantFromUser off, an imported name with a / logs in', async () => {
-  const whole = await startBroker({ set: ['plugins.auth=builtin', 'plugins.tenantFromUser=false'] })
+  const first = ['name=a/first', `passwordHash=${await hashPassword('pw')}`].map(
+    (each) => `plugins.authBuiltin.firstUser.${each}`,
+  )
+  const whole = await startBroker({ set: ['plugins.auth=builtin', 'plugins.tenantFromUser=false', ...first] })
   onTestFinished(() => whole.stop())
   const url = `${whole.api}/api/v1/tenants/default`
   await vi.waitFor(async () => {
@@ -234,4 +239,13 @@ test('with plugins.tenantFromUser off, an imported name with a / logs in', async
   })
   expect(client.connected).toBe(true)
   await client.endAsync()
+  const shown = await runCli(['users', 'show', 'acme/anna', '--api', whole.api, '--json'])
+  expect(JSON.parse(shown.stdout)).toMatchObject({ tenant: 'default', name: 'acme/anna' })
+  await vi.waitFor(async () => expect((await fetch(`${url}/users/a%2Ffirst`)).status).toBe(200), 20_000)
+})
+
+test("a tenant's token can name its own user as TENANT/NAME", async () => {
+  const { token } = (await call('POST /tenants/own/tokens', { name: 'own', role: 'admin' })).json
+  const words = ['users', 'add', 'own/u', '--no-password', '--api', broker.api]
+  expect((await runCli(words, { env: { FLOCKMQ_API_TOKEN: String(token) } })).stdout).toBe('created own/u\n')
 })
