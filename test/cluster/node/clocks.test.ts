@@ -49,6 +49,7 @@ function connect({ node }: SkewedNode, clientId: string, options: IClientOptions
   mqtt.on('message', (_topic, _payload, packet) => messages.push(packet))
   return new Promise((fulfil, reject) => {
     mqtt.on('error', reject)
+    mqtt.once('close', () => reject(new Error(`The connection closed before its CONNACK: ${node.allOutput}`)))
     mqtt.once('connect', ({ sessionPresent }) => fulfil({ mqtt, sessionPresent, messages }))
   })
 }
