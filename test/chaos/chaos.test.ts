@@ -1,17 +1,21 @@
 import { beforeAll, expect, test } from 'vitest'
 import { builtMain } from '../build.ts'
 import { hasMosquittoBroker } from '../clients/programs.ts'
+import type { History } from '../durability/checker.ts'
+import { untilReal } from '../durability/process-node.ts'
+import type { Cluster } from './cluster.ts'
 import type { TargetType } from './connectors/target.ts'
 import type { Round } from './plan.ts'
-import { type ChaosReport, chaos } from './run.ts'
+import { type ChaosOptions, type ChaosReport, chaos } from './run.ts'
 
 const SEED = Number(process.env.SEED ?? 1)
 const RUN_MS_MAX = 240_000
+/** A node acknowledges alone only until its match lease ends, so a longer pause of the others would not help. */
+const PAUSE_MS_MAX = 1_500
+const PAUSES_MAX = 10
+const ACK_MS_MAX = 60_000
 
-/**
- * For each node: pause the other two, then kill the node as they resume, so that they never receive what it
- * acknowledged meanwhile.
- */
+/** For each node: pause the other two, then kill the node as they resume. */
 const ALONE: Round = [0, 1, 2].flatMap((node): Round => {
   const atMs = 1_000 + node * 5_500
   const others = [0, 1, 2].filter((other) => other !== node)
@@ -21,13 +25,49 @@ const ALONE: Round = [0, 1, 2].flatMap((node): Round => {
   ]
 })
 
+/**
+ * Pauses two nodes until the third has acknowledged a publish, and then destroys every copy of that message. The paused
+ * nodes are killed too, because they would read it from their sockets when they resume. They restart first, so that the
+ * third node's log cannot win an election.
+ */
+async function loseMinorityWrite(cluster: Cluster, history: History): Promise<void> {
+  for (let pauses = 0; pauses < PAUSES_MAX; pauses++) {
+    const node = await nextAcknowledger(cluster, history, ACK_MS_MAX)
+    if (node === null) break
+    const others = [0, 1, 2].filter((other) => other !== node)
+    const resume = cluster.inject({ kind: 'stop', nodes: others })
+    // A signal takes effect asynchronously, so the first of the messages may still have reached the others.
+    const acknowledgesAlone = async () => (await nextAcknowledger(cluster, history, PAUSE_MS_MAX)) === node
+    if ((await acknowledgesAlone()) && (await acknowledgesAlone())) {
+      const restartNode = cluster.inject({ kind: 'kill', nodes: [node] })
+      const restartOthers = cluster.inject({ kind: 'kill', nodes: others })
+      await resume()
+      await restartOthers()
+      await cluster.ready(others)
+      return await restartNode()
+    }
+    await resume()
+  }
+  throw new Error('No node acknowledged a publish while the other two were paused')
+}
+
+/** Waits until a publish that starts after this call is acknowledged. Returns the node that did so, or null. */
+async function nextAcknowledger(cluster: Cluster, { publishes }: History, msMax: number): Promise<number | null> {
+  const from = publishes.length
+  // A will has no `ways`.
+  const first = () => publishes.slice(from).find(({ outcome, ways }) => outcome === 'ok' && ways)
+  if (!(await untilReal(() => first() !== undefined, msMax))) return null
+  const { node } = first()!.ways!.at(-1)!
+  return cluster.nodes.findIndex(({ name }) => name === node)
+}
+
 beforeAll(async () => {
   await builtMain()
 }, 60_000)
 
-function run(set: readonly string[], connectors: readonly TargetType[] = []): Promise<ChaosReport> {
-  const options = { seed: SEED, ms: 1, roundMs: 5_000, rate: 100, nodes: 3, network: false, set, silenceMs: 12_000 }
-  return chaos({ ...options, without: [], connectors, plan: [ALONE] }, () => {})
+function run(scenario: Pick<ChaosOptions, 'set' | 'connectors' | 'plan' | 'script'>): Promise<ChaosReport> {
+  const options = { seed: SEED, ms: 1, roundMs: 5_000, rate: 100, nodes: 3, network: false, silenceMs: 12_000 }
+  return chaos({ ...options, without: [], ...scenario }, () => {})
 }
 
 test(`a node that is isolated and then killed loses no acknowledged message, seed ${SEED}`, {
@@ -35,7 +75,7 @@ test(`a node that is isolated and then killed loses no acknowledged message, see
 }, async () => {
   // Kafka takes too long to start and restart for this test, and is left to `npm run chaos`.
   const connectors: TargetType[] = hasMosquittoBroker ? ['http', 'mqtt'] : ['http']
-  const { findings, counts, rounds, faults } = await run([], connectors)
+  const { findings, counts, rounds, faults } = await run({ set: [], connectors, plan: [ALONE] })
   expect(findings).toEqual([])
   expect(rounds).toHaveLength(1)
   expect(counts.acknowledged).toBeGreaterThan(20)
@@ -44,6 +84,6 @@ test(`a node that is isolated and then killed loses no acknowledged message, see
 })
 
 test('a broker that acknowledges before a majority has the message is caught', { timeout: RUN_MS_MAX }, async () => {
-  const { findings } = await run(['tenants.default.durability=none'])
+  const { findings } = await run({ set: ['tenants.default.durability=none'], plan: [[]], script: loseMinorityWrite })
   expect(findings.map(({ kind }) => kind)).toContain('lost')
 })

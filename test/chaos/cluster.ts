@@ -12,7 +12,7 @@ import { FaultLog } from './fault-log.ts'
 import {
   type DirectedLink,
   describeFault,
-  type Fault,
+  type FaultAction,
   isOverload,
   type NetworkCapabilities,
   type Overload,
@@ -34,6 +34,10 @@ const WHOLE_MS_MAX = 90_000
  * involves all three.
  */
 const CUTS = { clientIds: ['flapper4', 'sleeper3'], topics: ['p/5', 't/b'] }
+
+interface ActiveFault {
+  deed: FaultAction
+}
 
 export interface ClusterOptions {
   nodes: number
@@ -64,7 +68,7 @@ export class Cluster {
   /** By node, the number of active faults that keep it down, and of those that keep it paused. */
   readonly #downs: number[]
   readonly #stills: number[]
-  readonly #faults = new Set<Fault>()
+  readonly #faults = new Set<ActiveFault>()
   readonly faultLog = new FaultLog()
   /** Serializes the operations on each node. */
   readonly #chains: Promise<void>[]
@@ -74,7 +78,7 @@ export class Cluster {
   #expected = new WeakSet<object>()
   #workers = 1
   /** The `kill` faults that hit only one worker, and the `stop` faults that hit only the main process. */
-  readonly #partial = new WeakSet<Fault['deed']>()
+  readonly #partial = new WeakSet<FaultAction>()
 
   static async start({ nodes, workers = 1, set, network, slowDisks }: ClusterOptions): Promise<Cluster> {
     const reason = network ? Network.unavailableReason() : 'disabled with --no-network'
@@ -146,16 +150,25 @@ export class Cluster {
       round.map(async (fault) => {
         await delay(fault.atMs)
         log(describeFault(fault))
-        this.counts.set(fault.deed.kind, (this.counts.get(fault.deed.kind) ?? 0) + 1)
-        this.#faults.add(fault)
-        this.faultLog.begin(fault.deed, performance.now())
-        this.#begins(fault)
+        const repair = this.inject(fault.deed)
         await delay(fault.forMs)
-        this.#faults.delete(fault)
-        await this.#ends(fault)
-        this.faultLog.end(fault.deed, performance.now())
+        await repair()
       }),
     )
+  }
+
+  /** Starts a fault, and returns the function that repairs it. */
+  inject(deed: FaultAction): () => Promise<void> {
+    const fault = { deed }
+    this.counts.set(deed.kind, (this.counts.get(deed.kind) ?? 0) + 1)
+    this.#faults.add(fault)
+    this.faultLog.begin(deed, performance.now())
+    this.#begins(fault)
+    return async () => {
+      this.#faults.delete(fault)
+      await this.#ends(fault)
+      this.faultLog.end(deed, performance.now())
+    }
   }
 
   /**
@@ -164,15 +177,17 @@ export class Cluster {
   async whole(): Promise<number> {
     const beganMs = performance.now()
     await this.#fleet.waitUntilFormed()
+    await this.ready([...this.nodes.keys()])
+    return performance.now() - beganMs
+  }
+
+  /** Waits until the given nodes report that they are ready. */
+  async ready(nodes: readonly number[]): Promise<void> {
     await eventually(
-      async () => {
-        const ready = await Promise.all(this.nodes.map((node) => isReady(node)))
-        return ready.every(Boolean)
-      },
-      'all nodes are ready',
+      async () => (await Promise.all(nodes.map((node) => isReady(this.nodes[node]!)))).every(Boolean),
+      'the nodes are ready',
       WHOLE_MS_MAX,
     )
-    return performance.now() - beganMs
   }
 
   rssMib(): (number | null)[] {
@@ -237,7 +252,7 @@ export class Cluster {
     })
   }
 
-  #begins({ deed }: Fault): void {
+  #begins({ deed }: ActiveFault): void {
     if (isOverload(deed)) return this.#delayDisks()
     for (const node of touchedBy(deed)) this.#touches[node]!++
     if ('ways' in deed) return this.#route(deed.ways)
@@ -254,7 +269,7 @@ export class Cluster {
     }
   }
 
-  async #ends({ deed }: Fault): Promise<void> {
+  async #ends({ deed }: ActiveFault): Promise<void> {
     if (isOverload(deed)) return this.#delayDisks()
     if ('ways' in deed) this.#route(deed.ways)
     else if (deed.kind !== 'kill' || !this.#partial.has(deed)) {
@@ -280,7 +295,7 @@ export class Cluster {
       if (down && node.up) await this.#kill(index, node, signal)
       if (!down && !node.up) await this.#start(node)
       if (node.up) node.signal(this.#stills[index]! > 0 ? 'SIGSTOP' : 'SIGCONT')
-      const stopsAll = ({ deed }: Fault) =>
+      const stopsAll = ({ deed }: ActiveFault) =>
         deed.kind === 'stop' && deed.nodes.includes(index) && !this.#partial.has(deed)
       this.#signalWorkers(index, [...this.#faults].some(stopsAll) ? 'SIGSTOP' : 'SIGCONT')
     }).catch((error: unknown) => void this.crashes.push(String(error)))
@@ -330,11 +345,11 @@ export class Cluster {
   }
 }
 
-function goes(deed: Fault['deed'], from: number, to: number): boolean {
+function goes(deed: FaultAction, from: number, to: number): boolean {
   return 'ways' in deed && deed.ways.some((way) => way.from === from && way.to === to)
 }
 
-function touchedBy(deed: Exclude<Fault['deed'], Overload>): Set<number> {
+function touchedBy(deed: Exclude<FaultAction, Overload>): Set<number> {
   return new Set('ways' in deed ? deed.ways.flatMap(({ from, to }) => [from, to]) : deed.nodes)
 }
 

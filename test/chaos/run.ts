@@ -27,6 +27,8 @@ export interface ChaosOptions extends ClusterOptions {
   silenceMs?: number
   /** A fixed list of rounds to run. By default the seed decides the faults. */
   plan?: readonly Round[]
+  /** Runs in each round beside its plan, to inject and repair faults that depend on what the clients have seen. */
+  script?: (cluster: Cluster, history: History) => Promise<void>
 }
 
 export interface RoundReport {
@@ -139,7 +141,7 @@ async function playRound(
   crowd.begin()
   crowd.scheduleStorms(plan)
   probes.begin()
-  await Promise.all([cluster.perform(plan, log), connectors.perform(outages)])
+  await Promise.all([cluster.perform(plan, log), connectors.perform(outages), options.script?.(cluster, crowd.history)])
   crowd.calm()
   const endedMs = performance.now()
   const healMs = await cluster.whole().catch((error: unknown) => {
