@@ -1,7 +1,7 @@
 import { pbkdf2Sync } from 'node:crypto'
 import { parse } from 'csv-parse/sync'
 import fc from 'fast-check'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import type { UserFormat } from '../../../src/admin/users/files/formats.ts'
 import { type ReadOptions, readUsers } from '../../../src/admin/users/files/read.ts'
 import type { ReviewOptions } from '../../../src/admin/users/files/review.ts'
@@ -135,6 +135,44 @@ test("converts EMQX's PBKDF2 hashes, and says when it reads a hash as SHA-2", as
   expect((await upload(file('ab'.repeat(32)), { saltPosition: 'suffix' })).warnings).toEqual([
     expect.stringContaining('--pbkdf2'),
   ])
+})
+
+describe('a file that describes its hexadecimal hashes', () => {
+  const hash = pbkdf2Sync('pw', 'salt', 10, 32, 'sha256').toString('hex')
+  const csv = (titles: string, cells: string) => `user_id,password_hash,salt,${titles}\nanna,${hash},salt,${cells}\n`
+  const asSha = { saltPosition: 'suffix', ignoreUnknown: true } as const
+  const config = { name: 'pbkdf2', mac_fun: 'sha256', iterations: 10 }
+
+  test.each([
+    ["the user's algorithm says so", csv('algorithm', 'PBKDF2-HMAC-SHA256')],
+    ['the user has "iterations"', csv('hash_type,iterations', 'sha256,10')],
+    ['the user has "mac_fun" or "dk_length"', csv('mac_fun', 'sha256')],
+    ['the user has "mac_fun" or "dk_length"', csv('dk_length', '32')],
+    [
+      "the user's algorithm says so",
+      JSON.stringify([{ user_id: 'anna', password_hash: hash, salt: 'salt', password_hash_algorithm: config }]),
+    ],
+    ['line 1 says so', `# password_hash_algorithm { name = pbkdf2 }\n${csv('is_superuser', 'false')}`],
+    ['line 2 says so', `Devices\nAlgorithm: PBKDF2\n${csv('is_superuser', 'false')}`],
+  ])('is not read as salted SHA if %s (%#)', async (cause, file) => {
+    await expect(read(file, asSha)).rejects.toThrow(`the hash is PBKDF2, not salted SHA, because ${cause}`)
+    const [user] = await read(file, { pbkdf2: 'sha256:10' })
+    expect(user!.passwordHash).toMatch(/^\$pbkdf2-sha256\$i=10\$/)
+  })
+
+  test('is refused if it contradicts the hash or the options', async () => {
+    await expect(read(csv('algorithm', 'sha512'), asSha)).rejects.toThrow('is sha512, but the hash has the 32 bytes')
+    await expect(read(csv('algorithm', 'sha256'), { pbkdf2: 'sha256:10' })).rejects.toThrow('is not pbkdf2')
+    for (const pbkdf2 of ['sha256:4096', 'sha512:10']) {
+      await expect(read(csv('mac_fun,iterations', 'sha256,10'), { pbkdf2 })).rejects.toThrow('differ from --pbkdf2')
+    }
+  })
+
+  test('is read as salted SHA without a warning if it names that algorithm', async () => {
+    const file = csv('algorithm,iterations', 'SHA-256,1')
+    expect((await read(file, asSha))[0]!.passwordHash).toMatch(/^\$salted-sha256\$suffix\$/)
+    expect((await upload(file, asSha)).warnings ?? []).toEqual([])
+  })
 })
 
 async function upload(file: string, options: ReviewOptions = {}, tenant = 'default') {

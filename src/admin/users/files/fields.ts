@@ -1,4 +1,4 @@
-import { saltedDigestHash, unpaddedBase64 } from '../../../auth/password-formats.ts'
+import { DIGEST_BYTES, saltedDigestHash, unpaddedBase64 } from '../../../auth/password-formats.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import type { UserInput } from '../user-input.ts'
 import { PBKDF2_FORM, PBKDF2_PATTERN, type SaltPosition } from './formats.ts'
@@ -16,6 +16,11 @@ export interface HashOptions {
   pbkdf2?: string | undefined
 }
 
+export interface HashContext extends HashOptions {
+  /** The number of a comment or title line above the users that names PBKDF2 as their algorithm. */
+  pbkdf2Line?: number | undefined
+}
+
 /** The accepted names of each CSV column or JSON field, in lower case and without punctuation. */
 const NAMES = {
   name: ['name', 'user', 'username', 'userid', 'login'],
@@ -23,6 +28,11 @@ const NAMES = {
   password: ['password'],
   passwordHash: ['passwordhash', 'hash'],
   salt: ['salt'],
+  // These four describe a hexadecimal hash. They are checked against the options, so that the hash is not misread.
+  algorithm: ['algorithm', 'hashalgorithm', 'passwordhashalgorithm', 'hashtype'],
+  macFun: ['macfun'],
+  iterations: ['iterations'],
+  dkLength: ['dklength'],
   roles: ['roles', 'role'],
   disabled: ['disabled'],
   clientId: ['clientid'],
@@ -36,6 +46,8 @@ export type Field = keyof typeof NAMES
 export type Fields = Partial<Record<Field, unknown>>
 
 const FIELDS = new Map(Object.entries(NAMES).flatMap(([field, names]) => names.map((name) => [name, field as Field])))
+/** The names of algorithms other than PBKDF2. */
+const OTHER_ALGORITHM = /^(?:md5|sha\d{0,3}|plain|bcrypt)$/
 const BOOLEANS = new Map([
   ...['true', 'yes', 'y', '1'].map((word) => [word, true] as const),
   ...['false', 'no', 'n', '0', ''].map((word) => [word, false] as const),
@@ -63,13 +75,13 @@ export function fieldsOf(titles: readonly string[], what: 'column' | 'field', ig
 }
 
 /** Converts a CSV row or JSON object from a user file to a user. The caller validates the result. */
-export function toUser(fields: Fields, options: HashOptions): FileUser {
-  const { name, tenant, password, passwordHash, salt, roles, disabled, clientId } = fields
+export function toUser(fields: Fields, options: HashContext): FileUser {
+  const { name, tenant, password, passwordHash, roles, disabled, clientId } = fields
   if (name === undefined || name === '') refuse('the user has no name')
   const user: FileUser = { name: textOf('name', name) }
   if (isGiven(tenant)) user.tenant = textOf('tenant', tenant)
   if (isGiven(password)) user.password = textOf('password', password)
-  if (isGiven(passwordHash)) user.passwordHash = hashOf(textOf('password_hash', passwordHash), salt, options)
+  if (isGiven(passwordHash)) user.passwordHash = hashOf(textOf('password_hash', passwordHash), fields, options)
   else if (passwordHash === null) user.passwordHash = null
   if (roles !== undefined) user.roles = typeof roles === 'string' ? parseRoles(roles) : ((roles ?? []) as string[])
   if (disabled !== undefined) user.disabled = booleanOf(disabled ?? false)
@@ -97,8 +109,12 @@ function parseRoles(text: string): string[] {
 /** Returns what the author of a valid row may not expect. */
 export function warningsOf(fields: Fields, { password, passwordHash }: FileUser): string[] {
   if (passwordHash?.startsWith('$salted-') && passwordHash !== fields.passwordHash) {
+    if (OTHER_ALGORITHM.test(describeHash(fields).name)) return []
+    const algorithm = passwordHash.startsWith('$salted-sha256') ? 'SHA-256' : 'SHA-512'
+    if (!isGiven(fields.salt))
+      return [`the hash is read as ${algorithm} without a salt: if it has one, add the column "salt"`]
     return [
-      "the hash is read as SHA-256 or SHA-512. EMQX's PBKDF2 hashes look the same: if its algorithm is pbkdf2, import with --pbkdf2 and --on-conflict update instead",
+      `the hash is read as salted ${algorithm}, but a PBKDF2 hash looks the same: if EMQX's password_hash_algorithm is pbkdf2, these users cannot log in until you import with --pbkdf2 and --on-conflict update`,
     ]
   }
   if (password !== undefined) {
@@ -115,27 +131,82 @@ export function warningsOf(fields: Fields, { password, passwordHash }: FileUser)
  * Converts an imported password hash to the stored form. A bare hexadecimal hash is taken to come from EMQX, which
  * keeps the algorithm in its configuration. Any other hash already names its algorithm, and is returned unchanged.
  */
-function hashOf(hash: string, salt: unknown, { saltPosition, pbkdf2 }: HashOptions): string {
+function hashOf(hash: string, fields: Fields, { saltPosition, pbkdf2, pbkdf2Line }: HashContext): string {
   if (!/^(?:[0-9a-f]{2}){16,}$/i.test(hash)) return hash
-  const saltText = isGiven(salt) ? textOf('salt', salt) : ''
+  const saltText = isGiven(fields.salt) ? textOf('salt', fields.salt) : ''
+  const stated = describeHash(fields)
   if (pbkdf2 !== undefined) {
     const [, digest, iterations] = new RegExp(PBKDF2_PATTERN).exec(pbkdf2) ?? refuse(`--pbkdf2 must be ${PBKDF2_FORM}`)
     if (saltPosition !== undefined) refuse('PBKDF2 has no salt position: give --pbkdf2 or --salt-position, not both')
     if (saltText === '') refuse('a PBKDF2 hash needs its salt, in the column "salt"')
+    if (OTHER_ALGORITHM.test(stated.name) && pbkdf2Evidence(stated, undefined) === null) {
+      refuse("the user's algorithm is not pbkdf2: import such users from a separate file, without --pbkdf2")
+    }
+    const isOtherMac =
+      stated.macFun !== '' && stated.macFun.replace(/^sha1$/, 'sha') !== digest!.replace(/^sha1$/, 'sha')
+    if (isOtherMac || (stated.iterations > 0 && stated.iterations !== Number(iterations))) {
+      refuse(`the user's mac_fun or iterations differ from --pbkdf2 ${pbkdf2}`)
+    }
     const [saltPart, hashPart] = [Buffer.from(saltText), Buffer.from(hash, 'hex')].map(unpaddedBase64)
     return `$pbkdf2-${digest === 'sha' ? 'sha1' : digest}$i=${iterations}$${saltPart}$${hashPart}`
   }
   const ifPbkdf2 = "for pbkdf2, give EMQX's mac_fun and iterations, as in --pbkdf2 sha256:4096"
-  if (hash.length !== 64 && hash.length !== 128) {
-    refuse(`the hash is not SHA-256 or SHA-512, and MD5 and SHA-1 are not supported; ${ifPbkdf2}`)
+  const evidence = pbkdf2Evidence(stated, pbkdf2Line)
+  if (evidence !== null) refuse(`the hash is PBKDF2, not salted SHA, because ${evidence}; ${ifPbkdf2}`)
+  const bytes = hash.length / 2
+  const algorithm = bytes === DIGEST_BYTES.sha256 ? 'sha256' : 'sha512'
+  if (bytes !== DIGEST_BYTES[algorithm]) {
+    refuse(
+      `the hash has ${bytes} bytes, so it is not SHA-256 or SHA-512, and MD5 and SHA-1 are not supported; ${ifPbkdf2}`,
+    )
+  }
+  if (OTHER_ALGORITHM.test(stated.name) && stated.name !== algorithm) {
+    refuse(`the user's algorithm is ${stated.name}, but the hash has the ${bytes} bytes of ${algorithm}; ${ifPbkdf2}`)
   }
   if (saltText !== '' && saltPosition === undefined) {
     const ifSha = 'for sha256 or sha512, give its salt_position with --salt-position prefix or suffix'
     refuse(`the hash does not name its algorithm: see EMQX's password_hash_algorithm; ${ifSha}; ${ifPbkdf2}`)
   }
-  const algorithm = hash.length === 64 ? 'sha256' : 'sha512'
   const digest = { algorithm, hexDigest: hash, salt: saltText, saltPosition: saltPosition ?? 'suffix' } as const
   return saltedDigestHash(digest) ?? refuse('the salt is too long')
+}
+
+/** What a row states about its hash. A missing value is empty or 0. */
+interface HashDescription {
+  name: string
+  macFun: string
+  iterations: number
+  dkLength: number
+}
+
+/** Reads the fields that describe a hash. In JSON, `algorithm` may be EMQX's `password_hash_algorithm` object. */
+function describeHash({ algorithm, macFun, iterations, dkLength }: Fields): HashDescription {
+  const nested = (typeof algorithm === 'object' ? (algorithm ?? {}) : { name: algorithm }) as Record<string, unknown>
+  const word = (value: unknown) =>
+    typeof value === 'string' || typeof value === 'number'
+      ? String(value)
+          .toLowerCase()
+          .replace(/hmac|[\s_-]/g, '')
+          .replace(/^null$/, '')
+      : ''
+  return {
+    name: word(nested.name),
+    macFun: word(nested.mac_fun ?? macFun),
+    iterations: Number(word(nested.iterations ?? iterations)) || 0,
+    dkLength: Number(word(nested.dk_length ?? dkLength)) || 0,
+  }
+}
+
+/** Returns what shows that a hash is PBKDF2, or null. The hash itself does not: its salt and length can be those of SHA-2. */
+function pbkdf2Evidence(
+  { name, macFun, iterations, dkLength }: HashDescription,
+  line: number | undefined,
+): string | null {
+  if (name.includes('pbkdf2')) return "the user's algorithm says so"
+  if (iterations > 1) return 'the user has "iterations"'
+  if (OTHER_ALGORITHM.test(name)) return null
+  if (macFun !== '' || dkLength > 0) return 'the user has "mac_fun" or "dk_length"'
+  return line === undefined ? null : `line ${line} says so`
 }
 
 function booleanOf(value: unknown): boolean {

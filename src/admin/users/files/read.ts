@@ -5,7 +5,16 @@ import { EMQX_ACL, isEmqxAcl } from '../../../base/io/emqx-acl.ts'
 import { jsonSizeProblem } from '../../../base/io/heap-limits.ts'
 import { validateUserInput } from '../user-input.ts'
 import { CsvTable } from './csv.ts'
-import { type Fields, type FileUser, fieldsOf, type HashOptions, refuse, toUser, warningsOf } from './fields.ts'
+import {
+  type Fields,
+  type FileUser,
+  fieldsOf,
+  type HashContext,
+  type HashOptions,
+  refuse,
+  toUser,
+  warningsOf,
+} from './fields.ts'
 import type { UserFormat } from './formats.ts'
 import { type Chunks, invalidLine, LINE_CHARS_MAX, type Line, readLines } from './lines.ts'
 
@@ -49,7 +58,8 @@ const JSON_MISTAKES: readonly [RegExp, string][] = [
  * Reads a file of users as a stream, in batches. Throws INVALID_ARGUMENT at the first problem, with its line number and
  * without any password or hash. Only a JSON array is held in memory as a whole.
  */
-export async function* readUsers(chunks: Chunks, options: ReadOptions = {}): AsyncGenerator<UserRow[]> {
+export async function* readUsers(chunks: Chunks, given: ReadOptions = {}): AsyncGenerator<UserRow[]> {
+  const options: ReadOptions & HashContext = { ...given }
   let format: UserFormat | 'array' | null = null
   let table: CsvTable | null = null
   /** The first lines of a CSV file, until there are enough to choose the header. */
@@ -59,6 +69,7 @@ export async function* readUsers(chunks: Chunks, options: ReadOptions = {}): Asy
     if (format === null) {
       // Detect the file's format from its first line that is not a comment.
       const first = lines.findIndex(({ text }) => !isComment(text))
+      options.pbkdf2Line ??= findPbkdf2Setting(first < 0 ? lines : lines.slice(0, first))
       if (first < 0) continue
       lines = lines.slice(first)
       if (isEmqxAcl(lines[0]!.text)) throw invalidLine(lines[0]!.number, EMQX_ACL)
@@ -93,9 +104,10 @@ export async function* readUsers(chunks: Chunks, options: ReadOptions = {}): Asy
 
 /**
  * Finds the header of a CSV file, and returns the lines that follow it. It is the first line with a name column. A line
- * with only that one cell, such as `User`, is a title if a header with more columns follows.
+ * with only that one cell, such as `User`, is a title if a header with more columns follows. Sets `options.pbkdf2Line`
+ * if a title names that algorithm.
  */
-function findHeader(lines: Line[], { ignoreUnknown }: ReadOptions): [CsvTable, Line[]] {
+function findHeader(lines: Line[], options: ReadOptions & HashContext): [CsvTable, Line[]] {
   const head = lines.slice(0, TITLE_LINES_MAX + 1)
   const counts = head.map(({ text }) => CsvTable.countTitles(text))
   const first = counts.findIndex(({ known }) => known > 0)
@@ -103,7 +115,13 @@ function findHeader(lines: Line[], { ignoreUnknown }: ReadOptions): [CsvTable, L
   const wider = counts[first]!.all === 1 ? counts.findIndex(({ known }) => known > 1) : -1
   const index = Math.max(first, wider)
   const { number, text } = head[index]!
-  return [at(`Line ${number}`, () => CsvTable.fromHeader(text, ignoreUnknown)), lines.slice(index + 1)]
+  options.pbkdf2Line ??= findPbkdf2Setting(head.slice(0, index))
+  return [at(`Line ${number}`, () => CsvTable.fromHeader(text, options.ignoreUnknown)), lines.slice(index + 1)]
+}
+
+/** Returns the number of the first line with a setting such as `name = pbkdf2` or `algorithm: pbkdf2`. */
+function findPbkdf2Setting(lines: readonly Line[]): number | undefined {
+  return lines.find(({ text }) => /(?:algorithm|name|hash)["\s]{0,8}[:=,;]["\s]{0,8}pbkdf2/i.test(text))?.number
 }
 
 function csvRows(table: CsvTable, lines: Line[], options: ReadOptions): UserRow[] {
