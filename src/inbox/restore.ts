@@ -9,6 +9,8 @@ import { inboxStart } from './store/schema.ts'
  */
 export type RestorePart = Omit<RestoreCommand, 'type' | 'key'>
 
+type AddRoutes = (incarnation: number, subscriptions: readonly InboxSubscription[]) => Promise<unknown>
+
 /** Maximum sessions in one query, which blocks the event loop. */
 const PREVIEW_KEYS_MAX = 500
 
@@ -18,6 +20,11 @@ const PREVIEW_KEYS_MAX = 500
  */
 export class InboxRestorer {
   readonly #ranges: InboxRanges
+  /**
+   * The last parts of multi-part sessions that are in flight. Adding the routes of a large session can outlast the
+   * request. Its retry joins the first attempt, because each attempt holds all of the subscriptions in memory.
+   */
+  readonly #finishing = new Map<string, Promise<RestoreOutcome>>()
 
   constructor(ranges: InboxRanges) {
     this.#ranges = ranges
@@ -29,11 +36,16 @@ export class InboxRestorer {
    * @param addRoutes adds the session's subscriptions to the routing table. It is called after the last part, before
    * the client may connect.
    */
-  async restore(
-    { tenant, inbox }: InboxKey,
-    part: RestorePart,
-    addRoutes?: (incarnation: number, subscriptions: readonly InboxSubscription[]) => Promise<unknown>,
-  ): Promise<RestoreOutcome> {
+  restore(key: InboxKey, part: RestorePart, addRoutes?: AddRoutes): Promise<RestoreOutcome> {
+    if (part.isFirst || !part.isLast || addRoutes === undefined) return this.#restore(key, part, addRoutes)
+    const id = JSON.stringify([part.backup, part.replace, key.tenant, key.inbox])
+    const pending =
+      this.#finishing.get(id) ?? this.#restore(key, part, addRoutes).finally(() => this.#finishing.delete(id))
+    this.#finishing.set(id, pending)
+    return pending
+  }
+
+  async #restore({ tenant, inbox }: InboxKey, part: RestorePart, addRoutes?: AddRoutes): Promise<RestoreOutcome> {
     const key = inboxStart(tenant, inbox)
     const response = await this.#ranges.mutate(key, { type: 'restore', key, ...part })
     const { outcome, incarnation, unrouted } = response as RestoreResponse
