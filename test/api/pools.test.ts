@@ -1,9 +1,10 @@
 /** The pools that single routes charge. Each test holds work in progress behind a barrier, and then counts refusals. */
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { ApiPublisher } from '../../src/admin/messages/publisher.ts'
 import type { ApiRequest, ApiRoute } from '../../src/api/index.ts'
 import { publishRoutes } from '../../src/api/v1/messages.ts'
 import type { LiveMessages } from '../../src/api/v1/subscribe-sse.ts'
+import { userRoutes } from '../../src/api/v1/users.ts'
 import type { BrokerError } from '../../src/base/errors.ts'
 import { holderOf } from '../../src/base/fair-pool.ts'
 import type { Message } from '../../src/base/message.ts'
@@ -82,4 +83,27 @@ test("over gRPC, the caller's token decides whether a publish may use the reserv
   const results = Promise.allSettled([1, 2, 3, 4].map(() => server.publish(request, context)))
   storage.open()
   expect((await results).map(({ status }) => status)).toEqual(['fulfilled', 'fulfilled', 'fulfilled', 'rejected'])
+})
+
+test("a tenant's imports leave room for another tenant, and a reserve for the operator", async () => {
+  const writes = barrier()
+  const write = vi.fn(() => writes.passed.then(() => ({})))
+  const routes = userRoutes({ users: { import: write } } as never)
+  const body = Buffer.alloc(4 * MIB, `${' '.repeat(4_000)}\n`)
+  body.write('{"name":"anna","password":"secret"}\n')
+  const rest = { body, checkpoint: async () => {} }
+  const upload = (tenant: string, by: 'tenant' | 'operator') => call(routes, 'user-import', tenant, by, rest)
+  const pending: Promise<string>[] = []
+  const admit = async (tenant: string, by: 'tenant' | 'operator') => {
+    pending.push(upload(tenant, by))
+    await vi.waitFor(() => expect(write).toHaveBeenCalledTimes(pending.length), 20_000)
+  }
+  await admit('a', 'tenant')
+  expect(await upload('a', 'tenant')).toBe('OVERLOADED')
+  await admit('b', 'tenant')
+  expect(await upload('c', 'tenant')).toBe('OVERLOADED')
+  await admit('a', 'operator')
+  writes.open()
+  expect(await Promise.all(pending)).toEqual(['ok', 'ok', 'ok'])
+  expect(await upload('c', 'tenant')).toBe('ok')
 })
