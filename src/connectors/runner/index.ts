@@ -182,11 +182,11 @@ class Runner implements PartitionRunner {
       this.#cancelTimer()
       attempt.connection = connection
       attempt.connectedAtMs = clock.monotonic()
-      // If a failed batch of messages still waits to be resent, do not report `connected` yet. Only its delivery proves
-      // that the remote system works again.
-      if (!sender.isBusy) this.#status.enter('connected')
       this.#ownership?.opened?.queue.connected?.()
       sender.attach(connection)
+      // If a failed batch of messages still waits to be resent, do not report `connected` yet. Only its delivery proves
+      // that the remote system works again.
+      if (this.#attempt === attempt && !sender.isBusy) this.#status.enter('connected')
     } catch (error) {
       lost(error)
     }
