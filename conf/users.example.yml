@@ -6,7 +6,7 @@
 #
 # Change passwords with `flockmq passwd`. Changes to this file take effect within two seconds. If it has an error, that is
 # logged and the previous users and ACL stay in effect. Removed users are disconnected; a new password applies from the next login.
-# See docs/security.md for the details.
+# See docs/authentication.md and docs/acls.md for the details.
 
 # A client logs in as "tenant/name", or as "name" in the tenant "default". Tenants never see each other's topics.
 users:

@@ -33,7 +33,8 @@ test('no setting needs a restart, as the reference says', () => {
 })
 
 test('the comparison with other brokers names only settings that exist', () => {
-  const section = readFileSync(PAGE, 'utf8').split('\n## Equivalents in other brokers\n')[1]!.split('no equivalent')[0]!
+  const page = readFileSync('docs/migration.md', 'utf8')
+  const section = page.split('\n### Tenant settings\n')[1]!.split('no equivalent')[0]!
   const names = [...section.matchAll(/^\| `(\w+)` \|/gm)].map(([, name]) => name)
   expect(names.length).toBeGreaterThan(50)
   expect(Object.keys(SETTINGS)).toEqual(expect.arrayContaining(names))
