@@ -1,6 +1,6 @@
 /** Generates the command reference in docs/cli.md. Run this file with `-u` to update the page. */
 import { readFileSync } from 'node:fs'
-import { Command, type Option } from 'commander'
+import { Command, Option } from 'commander'
 import { expect, test } from 'vitest'
 import { withNode } from '../../src/cli/common-options.ts'
 import { createProgram } from '../../src/cli/program.ts'
@@ -9,7 +9,13 @@ import { markdownTable, markdownText } from '../config/markdown.ts'
 const MARKER = '<!-- The rest of this page is generated.'
 const program = createProgram(() => {})
 const help = program.createHelp()
-const commonOptions = withNode(new Command()).options
+/** The options that select a node. Most commands have all of them. */
+const nodeOptions = withNode(new Command()).options
+const commonOptions = [
+  ...nodeOptions,
+  new Option('--json', 'print JSON'),
+  new Option('--watch', 'refresh the output every second until Ctrl-C'),
+]
 
 function groups(): Map<string, Command[]> {
   const byHeading = new Map<string, Command[]>()
@@ -33,6 +39,13 @@ function optionRow(option: Option): string[] {
   return [`\`${option.flags}\``, markdownText(help.optionDescription(option)) + (option.mandatory ? ' (required)' : '')]
 }
 
+function commonOptionNames(command: Command): string[] {
+  const names = command.options.filter(isCommon).map(({ long }) => long)
+  const hasAll = nodeOptions.every(({ long }) => names.includes(long))
+  const listed = hasAll ? names.filter((name) => !nodeOptions.some(({ long }) => long === name)) : names
+  return [...listed.map((name) => `\`${name}\``), ...(hasAll ? ['node options'] : [])]
+}
+
 function commandSections(command: Command, path: string): string[] {
   const rows = [
     ...command.registeredArguments
@@ -40,7 +53,7 @@ function commandSections(command: Command, path: string): string[] {
       .map((argument) => [`\`${argument.name()}\``, markdownText(help.argumentDescription(argument))]),
     ...command.options.filter((option) => !isCommon(option)).map(optionRow),
   ]
-  const common = command.options.filter(isCommon).map(({ long }) => `\`${long}\``)
+  const common = commonOptionNames(command)
   const examples = [...helpText(command).matchAll(/^ {2}\$ (.*)$/gm)].map(([, line]) => line)
   return [
     `### ${path}`,
@@ -61,6 +74,7 @@ function reference(): string {
     '## Commands',
     markdownTable(['group', 'commands'], index),
     '## Common options',
+    `"Node options" stands for the first ${nodeOptions.length}, which [select a node](#selecting-a-node).`,
     markdownTable(['option', 'description'], commonOptions.map(optionRow)),
     ...grouped.flatMap(({ title, commands }) => [
       `## ${title}`,

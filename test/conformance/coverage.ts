@@ -66,11 +66,13 @@ export function render(tests: readonly NamedTest[]): string {
         ),
       ),
     ),
-    '\n## Other tests\n',
-    ...table(
-      head,
-      tests.filter(({ title }) => tagsOf(title).length === 0).map((test) => row([describe(test), test.result])),
-    ),
+    '\n## Tests',
+    ...[...new Set(tests.map(({ file }) => file))].flatMap((file) => [
+      `\n### ${groupOf(file)}\n`,
+      ...testsIn(tests, file).map(({ title, result }, index) => {
+        return `${index + 1}. ${plainTitle(title)}${result === 'passed' ? '' : ` (**${result}**)`}`
+      }),
+    ]),
     '',
   ].join('\n')
 }
@@ -106,7 +108,7 @@ bugs is planted in a copy of the broker, and each must make a named test fail.
 
 ## Coverage
 
-A statement that a broker test cannot check has the reason in *italics* instead of a test.
+Tests are numbered as in the [list](#tests) below. A statement that a broker test cannot check has the reason in *italics* instead of a test.
 `
 
 function summary(tests: readonly NamedTest[]): string {
@@ -120,11 +122,19 @@ function cellsOf(tests: readonly NamedTest[], tag: string): [string, string] {
   const found = tests.filter(({ title }) => tagsOf(title).includes(tag))
   if (found.length === 0) return [`*${REASONS[tag] ?? 'nothing'}*`, '']
   const bad = found.find(({ result }) => result !== 'passed')
-  return [found.map(describe).join('<br>'), bad?.result ?? 'passed']
+  const links = found.map((test) => {
+    const group = groupOf(test.file)
+    return `[${group}-${testsIn(tests, test.file).indexOf(test) + 1}](#${group})`
+  })
+  return [links.join(', '), bad?.result ?? 'passed']
 }
 
-function describe({ file, title }: NamedTest): string {
-  return `\`${file.replace('.test.ts', '')}\` ${plainTitle(title)}`
+function testsIn(tests: readonly NamedTest[], file: string): NamedTest[] {
+  return tests.filter((test) => test.file === file)
+}
+
+function groupOf(file: string): string {
+  return file.replace('.test.ts', '')
 }
 
 function table(head: readonly string[], rows: readonly string[]): string[] {
