@@ -169,11 +169,13 @@ export class EventLog implements EventPlugin {
       if (count > 0) risen.push({ tenant, reason, count })
     })
     risen.sort((a, b) => b.count - a.count)
+    // MQTT does not queue QoS 0 messages for offline sessions, so those drops need no attention.
+    const levelOf = (drops: typeof risen) => (drops.every(({ reason }) => reason === 'offline') ? 'info' : 'warn')
     for (const each of risen.slice(0, linesMax))
-      logger.warn({ event: 'message.dropped', ...each }, 'Messages were dropped')
+      logger[levelOf([each])]({ event: 'message.dropped', ...each }, 'Messages were dropped')
     const rest = risen.slice(linesMax).reduce((sum, { count }) => sum + count, 0)
     if (rest === 0) return
-    logger.warn(
+    logger[levelOf(risen.slice(linesMax))](
       { event: 'message.dropped', count: rest },
       'More messages were dropped: see /metrics for counts by tenant and reason',
     )

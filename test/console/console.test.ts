@@ -6,6 +6,7 @@ import { clientsTests } from './screens/clients.ts'
 import { clusterTests } from './screens/cluster.ts'
 import { connectorsTests } from './screens/connectors.ts'
 import { eventsTests } from './screens/events.ts'
+import { formsTests } from './screens/forms.ts'
 import { overviewTests } from './screens/overview.ts'
 import { shellTests } from './screens/shell.ts'
 import { tenantsTests } from './screens/tenants.ts'
@@ -25,6 +26,7 @@ describe('topics', () => topicsTests(harness))
 describe('tenants', () => tenantsTests(harness))
 describe('users', () => usersTests(harness))
 describe('connectors', () => connectorsTests(harness))
+describe('forms', () => formsTests(harness))
 describe('events', () => eventsTests(harness))
 describe('backup', () => backupTests(harness))
 // These tests come last, because they kill a node.

@@ -8,6 +8,12 @@ import { DemoCluster, TOKEN } from './demo-cluster.ts'
 /** Text that would run a script if a page treated it as markup. It is valid as a client id and as a topic level. */
 export const MARKUP = '<img src=x onerror=alert(1)>'
 
+/** Returns the error that is shown beside the first field with this label, or an empty string. */
+export async function errorOf(page: Page, label: string): Promise<string> {
+  const field = page.locator('.field', { has: page.getByLabel(label, { exact: true }) }).first()
+  return (await field.getByRole('alert').allTextContents()).join('')
+}
+
 interface OpenOptions {
   /** Default: the admin token. With null, the tab is not signed in. */
   token?: string | null

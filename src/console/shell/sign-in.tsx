@@ -1,7 +1,7 @@
 import type { VNode } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import { rejection, setToken } from '../api/client.ts'
-import { Button, Form, Notice, Text, TextField } from '../ui/index.ts'
+import { Button, Form, TextField } from '../ui/index.ts'
 
 /** The console's sign-in screen, which asks for an API token. `reason` says why the previous token was rejected. */
 export function SignIn({ reason }: { reason: string | null }): VNode {
@@ -22,12 +22,16 @@ export function SignIn({ reason }: { reason: string | null }): VNode {
         <img src="icon.svg" alt="" width="40" height="40" />
         <h1>Sign in to FlockMQ</h1>
         <Form onSubmit={submit}>
-          <TextField label="API token" type="password" required mono value={text} onChange={setText} />
-          {reason !== null && (
-            <Notice tone="bad">
-              <Text value={reason} />
-            </Notice>
-          )}
+          <TextField
+            label="API token"
+            errors={/token/}
+            error={text === '' ? reason : null}
+            type="password"
+            required
+            mono
+            value={text}
+            onChange={setText}
+          />
           <Button submit variant="primary">
             Sign in
           </Button>

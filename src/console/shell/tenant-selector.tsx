@@ -1,6 +1,7 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import { can, usePoll, useTenant } from '../api/index.ts'
+import { tenantProblem } from '../name-problems.ts'
 import { navigate, route } from '../router.ts'
 import { FormDialog, Select, Text, TextField } from '../ui/index.ts'
 
@@ -38,8 +39,14 @@ export function TenantSelector(): VNode {
         onChange={(name) => (name === OTHER ? setTyped('') : choose(name))}
       />
       {typed !== null && (
-        <FormDialog title="Open a tenant" action="Open" onSubmit={() => choose(typed)} onClose={() => setTyped(null)}>
-          <TextField label="Name" required value={typed} onChange={setTyped} />
+        <FormDialog
+          title="Open a tenant"
+          action="Open"
+          disabled={tenantProblem(typed) !== null}
+          onSubmit={() => choose(typed)}
+          onClose={() => setTyped(null)}
+        >
+          <TextField label="Name" error={tenantProblem(typed)} required value={typed} onChange={setTyped} />
         </FormDialog>
       )}
     </div>

@@ -1,11 +1,15 @@
-import type { ComponentChildren, VNode } from 'preact'
-import { useEffect, useId, useLayoutEffect, useRef, useState } from 'preact/hooks'
+import { type ComponentChildren, createContext, type VNode } from 'preact'
+import { useContext, useEffect, useId, useLayoutEffect, useRef, useState } from 'preact/hooks'
+import { ApiError } from '../api/index.ts'
 import { findStray, findStrayInPattern } from '../stray-characters.ts'
 import { Icon } from './icon.tsx'
 import { Notice } from './states.tsx'
 import { Text, visible } from './text.tsx'
 
 const SEARCH_DELAY_MS = 250
+/** The HTTP statuses with which the API rejects what a user has entered. */
+const INPUT_STATUSES = [400, 404, 409, 413]
+const NO_FIELD = ''
 
 interface FieldProps<Value> {
   label: string
@@ -15,6 +19,54 @@ interface FieldProps<Value> {
   value: Value
   onChange(value: Value): void
   disabled?: boolean
+  /**
+   * Matches the errors of the enclosing form that are about this field, which then shows them. See also {@link naming}.
+   */
+  errors?: RegExp
+  /** An error to show beside the field, whether or not it is in a form. */
+  error?: string | null | undefined
+}
+
+/** The pattern of the errors that name a field of an API request: `"qos" must be`, or `tls.key: must be`. */
+export function naming(key: string): RegExp {
+  const name = key.replaceAll(/[^\w]/g, '\\$&')
+  return new RegExp(`"${name}(\\.\\d+)?"|(^|: )${name}(\\.\\d+)?: `)
+}
+
+interface FormErrors {
+  /** The error pattern of each mounted field, by its id. */
+  patterns: Map<string, RegExp>
+  byField: ReadonlyMap<string, string>
+  dismiss(id: string): void
+}
+
+const FormContext = createContext<FormErrors | null>(null)
+
+/** Registers a field with its form. Returns the field's error, and the attributes and change handler of its input. */
+function useField<Value>(props: FieldProps<Value>) {
+  const id = useId()
+  const form = useContext(FormContext)
+  useLayoutEffect(() => {
+    if (props.errors !== undefined) form?.patterns.set(id, props.errors)
+    return () => void form?.patterns.delete(id)
+  })
+  const error = props.error ?? form?.byField.get(id) ?? null
+  const described = [error !== null && `${id}-error`, props.hint && `${id}-hint`].filter(Boolean).join(' ')
+  const attributes = { id, 'aria-invalid': error !== null || undefined, 'aria-describedby': described || undefined }
+  const onChange = (value: Value) => {
+    form?.dismiss(id)
+    props.onChange(value)
+  }
+  return { id, error, attributes, onChange }
+}
+
+export function FieldError({ id, error }: { id: string; error: string | null }): VNode | null {
+  if (error === null) return null
+  return (
+    <small id={`${id}-error`} class="field-error" role="alert">
+      <Text multiline value={error} max={1000} />
+    </small>
+  )
 }
 
 interface InputProps extends FieldProps<string> {
@@ -37,7 +89,12 @@ interface InputProps extends FieldProps<string> {
   doubt?: string | false
 }
 
-function Field(props: { id: string; of: Omit<FieldProps<unknown>, 'onChange'>; children: ComponentChildren }): VNode {
+function Field(props: {
+  id: string
+  error: string | null
+  of: Omit<FieldProps<unknown>, 'onChange'>
+  children: ComponentChildren
+}): VNode {
   const { label, hideLabel, hint } = props.of
   return (
     <div class="field">
@@ -45,14 +102,15 @@ function Field(props: { id: string; of: Omit<FieldProps<unknown>, 'onChange'>; c
         {label}
       </label>
       {props.children}
+      <FieldError id={props.id} error={props.error} />
       {hint && <small id={`${props.id}-hint`}>{hint}</small>}
     </div>
   )
 }
 
 export function TextField(props: InputProps): VNode {
-  const { value, onChange, type = 'text', placeholder, required, disabled, min, max, rows, suggestions } = props
-  const id = useId()
+  const { value, type = 'text', placeholder, required, disabled, min, max, rows, suggestions } = props
+  const { id, error, attributes, onChange } = useField(props)
   const [confirmed, setConfirmed] = useState<string | null>(null)
   const warning = warningOf(props)
   useLayoutEffect(() => {
@@ -62,7 +120,7 @@ export function TextField(props: InputProps): VNode {
     )
   }, [id, warning, confirmed])
   const shared = {
-    id,
+    ...attributes,
     value,
     placeholder,
     required,
@@ -71,12 +129,11 @@ export function TextField(props: InputProps): VNode {
     spellcheck: false,
     autocomplete: type === 'password' ? 'new-password' : 'off',
     autocapitalize: 'off',
-    'aria-describedby': props.hint ? `${id}-hint` : undefined,
     onInput: (event: Event) => onChange((event.target as HTMLInputElement).value),
   } as const
   const kind = { type, min, max, list: suggestions && `${id}-list` } as object
   return (
-    <Field id={id} of={props}>
+    <Field id={id} error={error} of={props}>
       {rows === undefined ? <input {...shared} {...kind} /> : <textarea {...shared} rows={rows} />}
       {warning !== null && (
         <Notice tone="warn">
@@ -116,15 +173,14 @@ interface SelectProps<Value extends string> extends FieldProps<Value> {
 }
 
 export function Select<Value extends string>(props: SelectProps<Value>): VNode {
-  const id = useId()
+  const { id, error, attributes, onChange } = useField(props)
   return (
-    <Field id={id} of={props}>
+    <Field id={id} error={error} of={props}>
       <select
-        id={id}
+        {...attributes}
         value={props.value}
         disabled={props.disabled}
-        aria-describedby={props.hint ? `${id}-hint` : undefined}
-        onChange={(event) => props.onChange(event.currentTarget.value as Value)}
+        onChange={(event) => onChange(event.currentTarget.value as Value)}
       >
         {props.options.map((option) => {
           const [value, label] = typeof option === 'string' ? [option, option] : option
@@ -139,12 +195,22 @@ export function Select<Value extends string>(props: SelectProps<Value>): VNode {
   )
 }
 
-export function Checkbox({ label, hint, value, onChange, disabled }: FieldProps<boolean>): VNode {
+export function Checkbox(props: FieldProps<boolean>): VNode {
+  const { label, hint, value, disabled } = props
+  const { id, error, onChange } = useField(props)
   return (
     <label class="checkbox">
-      <input type="checkbox" checked={value} disabled={disabled} onChange={(e) => onChange(e.currentTarget.checked)} />
+      <input
+        id={id}
+        type="checkbox"
+        aria-invalid={error !== null || undefined}
+        checked={value}
+        disabled={disabled}
+        onChange={(e) => onChange(e.currentTarget.checked)}
+      />
       <span>
         {label}
+        <FieldError id={id} error={error} />
         {hint && <small>{hint}</small>}
       </span>
     </label>
@@ -198,36 +264,65 @@ export function SearchField({ label, value, onChange, placeholder = label }: Inp
 interface FormProps {
   /** Called when the form is submitted. If it fails, the form shows the error and keeps what the user has entered. */
   onSubmit(): unknown
+  /** The error of an action that the form's owner runs itself. It is shown like that of a submit. */
+  error?: Error | null
   /** The buttons that are shown below the form's fields. */
   footer?: ComponentChildren
   children?: ComponentChildren
 }
 
-/** A form that ignores further submits while one is pending. */
-export function Form({ onSubmit, footer, children }: FormProps): VNode {
+/**
+ * A form that ignores further submits while one is pending. Each line of an error is shown beside the first field
+ * that claims it, until that field changes. Other lines are shown above the buttons.
+ */
+export function Form({ onSubmit, error = null, footer, children }: FormProps): VNode {
   const [isBusy, setBusy] = useState(false)
-  const [error, setError] = useState<string | null>(null)
+  const patterns = useRef(new Map<string, RegExp>()).current
+  const [byField, setByField] = useState<ReadonlyMap<string, string>>(new Map())
+  const show = (cause: Error | null) => {
+    const placed = placeError(cause, patterns)
+    setByField(placed)
+    const input = document.getElementById([...placed.keys()].find((id) => id !== NO_FIELD) ?? NO_FIELD)
+    input?.closest('details')?.setAttribute('open', '')
+    input?.focus()
+  }
+  useLayoutEffect(() => show(error), [error])
   const submit = async (event: Event) => {
     event.preventDefault()
     if (isBusy) return
     setBusy(true)
-    setError(null)
+    show(null)
     try {
       await onSubmit()
     } catch (cause) {
-      setError((cause as Error).message)
+      show(cause as Error)
     }
     setBusy(false)
   }
+  const dismiss = (id: string) => {
+    if (byField.has(id)) setByField(new Map([...byField].filter(([each]) => each !== id)))
+  }
+  const general = byField.get(NO_FIELD)
   return (
     <form class="stack" aria-busy={isBusy} onSubmit={submit}>
-      {children}
-      {error !== null && (
+      <FormContext.Provider value={{ patterns, byField, dismiss }}>{children}</FormContext.Provider>
+      {general !== undefined && (
         <Notice tone="bad">
-          <Text value={error} max={1000} />
+          <Text multiline value={general} max={4000} />
         </Notice>
       )}
       {footer && <div class="row form-footer">{footer}</div>}
     </form>
   )
+}
+
+/** Returns the lines of an error by the id of their field. A failure of the node or the network is about no field. */
+function placeError(error: Error | null, patterns: ReadonlyMap<string, RegExp>): Map<string, string> {
+  const placed = new Map<string, string>()
+  const fields = error instanceof ApiError && !INPUT_STATUSES.includes(error.status) ? [] : [...patterns]
+  for (const line of error?.message.split('\n') ?? []) {
+    const id = fields.find(([, pattern]) => pattern.test(line))?.[0] ?? NO_FIELD
+    placed.set(id, placed.has(id) ? `${placed.get(id)}\n${line}` : line)
+  }
+  return placed
 }

@@ -11,6 +11,17 @@ export function overviewTests(harness: Harness): void {
       cluster.connect('publisher', { tenant, node: 1 }),
       cluster.connect('small', { tenant, node: 2, properties: { maximumPacketSize: 200 } }),
     ])
+    const sleeper = await cluster.connect('sleeper', {
+      tenant,
+      clean: false,
+      properties: { sessionExpiryInterval: 600 },
+    })
+    await sleeper.subscribeAsync('news', { qos: 1 })
+    await sleeper.endAsync()
+    await expect
+      .poll(() => cluster.api('GET', `/tenants/${tenant}/sessions/sleeper`), { timeout: 30_000 })
+      .toMatchObject({ state: 'offline' })
+    await publisher.publishAsync('news', 'not queued')
     await subscriber.subscribeAsync('big', { qos: 1 })
     await publisher.publishAsync('big', Buffer.alloc(1_000), { qos: 1 })
 
@@ -27,6 +38,7 @@ export function overviewTests(harness: Harness): void {
     await own.getByText('Traffic of the tenant overview').waitFor()
     await own.locator('.chart-legend', { hasText: 'too-large' }).waitFor()
     await own.locator('.chart-legend', { hasText: 'Connected 2' }).waitFor()
+    await own.getByText('Not counted: 1 QoS 0 message for offline sessions').waitFor()
     await own.getByText('1 in this span').waitFor()
     expect(await own.getByRole('region', { name: 'Cluster health' }).count()).toBe(0)
     await harness.checkAccessibility(own)

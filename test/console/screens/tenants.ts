@@ -26,8 +26,8 @@ export function tenantsTests(harness: Harness): void {
     await dialog.getByText(`${MARKUP}\\u202E`).waitFor()
     harness.allowFailedRequest(/(400|409).*quota-test\/settings/)
     await dialog.getByRole('button', { name: 'Save' }).click()
-    await dialog.getByText('"connectionsMax" must be an integer').waitFor()
-    await dialog.getByRole('button', { name: 'Cancel' }).click()
+    await page.locator('.field', { has: limit }).getByText('"connectionsMax" must be an integer').waitFor()
+    await dialog.waitFor({ state: 'detached' })
 
     await limit.fill('2k')
     await harness.checkAccessibility(page)

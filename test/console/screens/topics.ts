@@ -1,6 +1,6 @@
 import type { Page } from 'playwright-core'
 import { expect, test } from 'vitest'
-import { type Harness, MARKUP } from '../harness.ts'
+import { errorOf, type Harness, MARKUP } from '../harness.ts'
 
 const WAIT = { timeout: 30_000 }
 
@@ -62,8 +62,10 @@ export function topicsTests(harness: Harness): void {
     await offline.subscribeAsync('$share/workers/jobs/#', { qos: 1 })
     await offline.endAsync()
     await online.subscribeAsync(['jobs/#', '$share/auditors/jobs/+/done'])
-    const received: string[] = []
-    online.on('message', (_, payload) => received.push(payload.toString('hex')))
+    const received: unknown[] = []
+    online.on('message', (_, payload, { properties }) =>
+      received.push([payload.toString('hex'), properties?.userProperties?.trace]),
+    )
 
     const page = await harness.open(`/topics/subscribe?tenant=${tenant}`, { width: 390, colorScheme: 'dark' })
     await button(page, 'Subscribe').click()
@@ -76,11 +78,24 @@ export function topicsTests(harness: Harness): void {
     await page.getByLabel('Format').selectOption('hex')
     await page.getByLabel('Payload', { exact: true }).fill('0')
     await page.getByLabel('Topic', { exact: true }).press('Enter')
-    await page.getByText('The payload is not hexadecimal').waitFor()
+    await expect.poll(() => errorOf(page, 'Payload'), WAIT).toContain('The payload is not hexadecimal')
+    for (const [index, value] of [MARKUP, 'second'].entries()) {
+      await button(page, 'Add user property').click()
+      await page.getByLabel('Property name').nth(index).fill('trace')
+      await page.getByLabel('Property value').nth(index).fill(value)
+    }
+    await harness.checkAccessibility(page)
+    await page.getByLabel('Payload', { exact: true }).fill('01')
+    await page.getByLabel('Topic', { exact: true }).fill('jobs/+')
+    harness.allowFailedRequest(/400.*topics-live\/publish/)
+    await page.getByLabel('Topic', { exact: true }).press('Enter')
+    await expect.poll(() => errorOf(page, 'Topic'), WAIT).toContain('jobs/+')
+    expect(await page.getByRole('alert').count()).toBe(1)
+    await page.getByLabel('Topic', { exact: true }).fill('jobs/1')
     await page.getByLabel('Payload', { exact: true }).fill('01 ff')
     await page.getByLabel('Topic', { exact: true }).press('Enter')
     await page.getByText('0x 01 ff').waitFor()
-    await expect.poll(() => received, WAIT).toEqual(['01ff'])
+    await expect.poll(() => received, WAIT).toEqual([['01ff', [MARKUP, 'second']]])
     await harness.checkAccessibility(page)
 
     await page.getByRole('link', { name: 'Receivers' }).click()

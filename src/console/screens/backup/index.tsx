@@ -1,6 +1,7 @@
 import type { VNode } from 'preact'
 import { caller, can } from '../../api/index.ts'
 import { formatBytes, formatDuration } from '../../format.ts'
+import { tenantProblem } from '../../name-problems.ts'
 import { useQueryParam } from '../../router.ts'
 import { useStore } from '../../store.ts'
 import { Button, Card, Form, Notice, Page, Select, Text, TextField, useNow } from '../../ui/index.ts'
@@ -14,7 +15,12 @@ export function BackupScreen(): VNode {
   const current = useStore(transfer)
   const isRunning = current?.state === 'running'
   const footer = (
-    <Button submit variant="primary" icon="download" disabled={isRunning}>
+    <Button
+      submit
+      variant="primary"
+      icon="download"
+      disabled={isRunning || (!isCluster && tenantProblem(name) !== null)}
+    >
       Download backup
     </Button>
   )
@@ -37,7 +43,14 @@ export function BackupScreen(): VNode {
                   ]}
                 />
                 {!isCluster && (
-                  <TextField label="Tenant name" required disabled={isRunning} value={name} onChange={setName} />
+                  <TextField
+                    label="Tenant name"
+                    error={tenantProblem(name)}
+                    required
+                    disabled={isRunning}
+                    value={name}
+                    onChange={setName}
+                  />
                 )}
               </div>
             ) : (

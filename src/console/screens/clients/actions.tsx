@@ -101,6 +101,7 @@ function BanDialog({ of: { tenant, client }, session, onClose }: ActionProps & {
       <Select label="Duration" value={seconds} options={DURATIONS} onChange={setSeconds} />
       <TextField
         label="Reason"
+        errors={/: the reason|^"reason"/}
         hint="A note for operators. The client does not see it."
         value={reason}
         onChange={setReason}

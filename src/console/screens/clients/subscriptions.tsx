@@ -126,6 +126,7 @@ function SubscriptionDialog({
       {isNew ? (
         <TextField
           label="Topic filter"
+          errors={/"filter"|^Cannot subscribe/}
           holds="name"
           mono
           required

@@ -30,7 +30,15 @@ const COLUMNS: Column<Row>[] = [
     header: 'Event',
     cell: ({ type, detail }) => (
       <>
-        <Badge tone={/denied|failed|refused|dropped|slow|banned|lost/.test(type) ? 'warn' : 'neutral'}>{type}</Badge>
+        <Badge
+          tone={
+            /denied|failed|refused|dropped|slow|banned|lost/.test(type) && detail.reason !== 'offline'
+              ? 'warn'
+              : 'neutral'
+          }
+        >
+          {type}
+        </Badge>
         <div class="events-narrow">
           <EventDetails detail={detail} />
         </div>

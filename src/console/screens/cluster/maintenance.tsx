@@ -3,7 +3,19 @@ import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import { call, can, refreshAll, usePoll } from '../../api/index.ts'
 import { plural } from '../../format.ts'
-import { Button, Card, FormDialog, Loaded, Notice, Table, Text, TextField, toast, visible } from '../../ui/index.ts'
+import {
+  Button,
+  Card,
+  FormDialog,
+  Loaded,
+  Notice,
+  naming,
+  Table,
+  Text,
+  TextField,
+  toast,
+  visible,
+} from '../../ui/index.ts'
 import type { ClusterNode } from './health.tsx'
 import { RangeLink } from './range-map.tsx'
 
@@ -59,6 +71,7 @@ function DrainDialog({ node, onClose }: DialogProps): VNode {
       <QuorumRisk ranges={drain.data?.quorumAtRisk} />
       <TextField
         label="Clients to disconnect per second"
+        errors={naming('perSecond')}
         type="number"
         min={1}
         max={100_000}

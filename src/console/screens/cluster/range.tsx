@@ -132,7 +132,13 @@ function MoveDialog(props: { range: string; from: Replica; targets: ClusterNode[
       onClose={onClose}
     >
       <p>The data is copied first, so the range keeps its failure tolerance.</p>
-      <Select label="To" value={to} onChange={setTo} options={targets.map(({ id, name }) => [id, name] as const)} />
+      <Select
+        label="To"
+        errors={/\b(node|store)\b/i}
+        value={to}
+        onChange={setTo}
+        options={targets.map(({ id, name }) => [id, name] as const)}
+      />
     </FormDialog>
   )
 }

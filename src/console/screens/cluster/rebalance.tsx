@@ -2,7 +2,7 @@ import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import { call, can, refreshAll, usePoll } from '../../api/index.ts'
 import { formatCount, plural } from '../../format.ts'
-import { Button, FormDialog, Loaded, Notice, Table, Text, TextField, toast } from '../../ui/index.ts'
+import { Button, FormDialog, Loaded, Notice, naming, Table, Text, TextField, toast } from '../../ui/index.ts'
 
 const total = (values: readonly number[]) => values.reduce((sum, value) => sum + value, 0)
 const numberOf = (text: string) => (text === '' ? undefined : Number(text))
@@ -32,6 +32,7 @@ export function RebalanceDialog({ onClose }: { onClose(): void }): VNode {
       <div class="fields">
         <TextField
           label="Allowed excess, in %"
+          errors={naming('spreadPercent')}
           type="number"
           min={0}
           max={10_000}
@@ -41,6 +42,7 @@ export function RebalanceDialog({ onClose }: { onClose(): void }): VNode {
         />
         <TextField
           label="Clients per second"
+          errors={naming('perSecond')}
           type="number"
           min={1}
           max={100_000}

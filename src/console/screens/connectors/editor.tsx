@@ -56,7 +56,7 @@ function Editor({ types, stored, backHref }: { types: Types; stored: Connector |
    * shown.
    */
   const [json, setJson] = useState<string | null>(null)
-  const [problem, setProblem] = useState<string | null>(null)
+  const [problem, setProblem] = useState<Error | null>(null)
   const [test, setTest] = useState<{ of: string; result: Tested } | null>(null)
   const content = json ?? JSON.stringify(definition)
   const tested = test?.of === content ? test.result : null
@@ -64,13 +64,13 @@ function Editor({ types, stored, backHref }: { types: Types; stored: Connector |
   const setDefinition = (next: Definition) => setDrafts({ ...drafts, [next.type as string]: next })
   const read = () =>
     json === null ? withoutBlanks(definition) : parseDefinition(json, stored ? [type] : types.map((each) => each.type))
-  /** Runs an action of the editor. If it throws, the error message is shown above the buttons. */
+  /** Runs an action of the editor. If it throws, the form shows the error. */
   const attempt = async (step: () => unknown) => {
     setProblem(null)
     try {
       await step()
     } catch (error) {
-      setProblem((error as Error).message)
+      setProblem(error as Error)
     }
   }
   const showView = (view: string) => {
@@ -122,7 +122,7 @@ function Editor({ types, stored, backHref }: { types: Types; stored: Connector |
   )
   return (
     <div class="connectors-editor">
-      <Form onSubmit={() => attempt(save)} footer={footer}>
+      <Form onSubmit={() => attempt(save)} error={problem} footer={footer}>
         {stored?.source === 'config' && (
           <Notice tone="warn" title="A configuration file defined this connector.">
             While a node’s file lists it, change it there and run <code>flockmq config reload</code>.
@@ -132,6 +132,7 @@ function Editor({ types, stored, backHref }: { types: Types; stored: Connector |
           <div class="connectors-fields">
             <TextField
               label="Name"
+              errors={/^Enter a name|connector name|^"name"|already exists/}
               hint="1 to 64 letters, digits, _ and -."
               required
               mono
@@ -153,6 +154,7 @@ function Editor({ types, stored, backHref }: { types: Types; stored: Connector |
           {json !== null && (
             <TextField
               label="Definition"
+              errors={/definition|^[\w.]+: /}
               mono
               rows={22}
               value={json}
@@ -163,11 +165,6 @@ function Editor({ types, stored, backHref }: { types: Types; stored: Connector |
         </Card>
         {json === null && (
           <DefinitionFields key={type} options={options} definition={definition} onChange={setDefinition} />
-        )}
-        {problem !== null && (
-          <Notice tone="bad">
-            <Text multiline value={problem} max={4000} />
-          </Notice>
         )}
         {tested && <TestResult {...tested} />}
       </Form>

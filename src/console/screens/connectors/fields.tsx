@@ -1,7 +1,7 @@
 /** The form of each connector type. The API supplies the options, and this file only arranges and labels them. */
 import type { VNode } from 'preact'
 import { formatOption } from '../../options.ts'
-import { Button, Card, Checkbox, Select, TextField } from '../../ui/index.ts'
+import { Button, Card, Checkbox, naming, Select, TextField } from '../../ui/index.ts'
 import { type Definition, type Option, valueAt, withValue } from './definition.ts'
 import type { Connector } from './status.tsx'
 
@@ -178,7 +178,11 @@ function OptionField(props: FieldsProps & { option: Option; path: string; isBrie
   const set = (next: unknown) => onChange(withValue(definition, path, next))
   const isList = type === 'list'
   const notes = [option.sentence, isList && 'One per line.', option.absent && `Default: ${option.absent}.`]
-  const common = { label: labelOf(option), hint: !isBrief && notes.filter(Boolean).join(' ').replaceAll('`', '') }
+  const common = {
+    errors: naming(path),
+    label: labelOf(option),
+    hint: !isBrief && notes.filter(Boolean).join(' ').replaceAll('`', ''),
+  }
   if (type === 'boolean') return <Checkbox {...common} value={(value ?? option.default) === true} onChange={set} />
   if (type === 'choice') {
     const texts = choices!.map(String)

@@ -1,6 +1,6 @@
 import type { VNode } from 'preact'
 import { caller, usePoll } from '../../api/index.ts'
-import { formatBytes, formatCount, formatDuration, formatRate } from '../../format.ts'
+import { formatBytes, formatCount, formatDuration, formatRate, plural } from '../../format.ts'
 import { href, useQueryParam } from '../../router.ts'
 import { Chart } from '../../ui/chart.tsx'
 import { Card, Loaded, Page, Segmented, Select, SilentNodes, Stat, Text } from '../../ui/index.ts'
@@ -83,9 +83,13 @@ function LateStarts({ overview, history: { times } }: { overview: Overview; hist
 }
 
 function Traffic({ history, tenant }: { history: History; tenant: string | null }): VNode {
-  const { times, drops, intervalSeconds } = history
+  const { times, intervalSeconds } = history
+  // MQTT does not queue QoS 0 messages for offline sessions, so they are no fault and are counted separately.
+  const drops = history.drops.filter(({ reason }) => reason !== 'offline')
+  const sumOf = (series: History['drops']) =>
+    series.flatMap(({ rates }) => rates).reduce((sum, rate) => sum + rate * intervalSeconds, 0)
+  const notQueued = sumOf(history.drops.filter(({ reason }) => reason === 'offline'))
   const now = (column: readonly (number | null)[]) => column.at(-1)
-  const dropped = drops.flatMap(({ rates }) => rates).reduce((sum, rate) => sum + rate * intervalSeconds, 0)
   const dropRate = times.length === 0 ? null : drops.reduce((sum, { rates }) => sum + rates.at(-1)!, 0)
   const waiting = tenant === null ? 'The first sample arrives within 5 seconds' : 'No traffic yet. Connect a client.'
   const orWaiting = (text: string) => (times.length === 0 ? waiting : text)
@@ -124,7 +128,7 @@ function Traffic({ history, tenant }: { history: History; tenant: string | null 
           label="Dropped"
           value={formatRate(dropRate)}
           tone={dropRate ? 'warn' : 'neutral'}
-          hint={`${formatCount(dropped)} in this span`}
+          hint={`${formatCount(sumOf(drops))} in this span`}
         />
       </div>
       <div class="overview-charts">
@@ -178,6 +182,12 @@ function Traffic({ history, tenant }: { history: History; tenant: string | null 
             empty={orWaiting('No message was dropped in this span')}
             series={drops.map(({ reason, rates }) => ({ label: reason, values: rates }))}
           />
+          {notQueued > 0 && (
+            <small>
+              Not counted: {plural(Math.round(notQueued), 'QoS 0 message')} for offline sessions, which MQTT does not
+              queue.
+            </small>
+          )}
         </Card>
         <Card title="Network">
           <Chart

@@ -66,6 +66,7 @@ function AllTenants({ isDefaults }: { isDefaults: boolean }): VNode {
           <p>A tenant needs no creation. It is listed once it has a client, stored data or a setting of its own.</p>
           <TextField
             label="Name"
+            errors={/tenant/i}
             hint="1 to 64 letters, digits and _ . : @ -"
             required
             value={name}

@@ -58,10 +58,13 @@ export function Settings({ tenant }: { tenant: string | null }): VNode {
   const [show, setShow] = useQueryParam('show', 'all')
   const [draft, setDraft] = useState<Draft | null>(null)
   const [isReviewing, setReviewing] = useState(false)
+  /** Why the API rejected each unsaved value, by the name of its setting. */
+  const [rejected, setRejected] = useState<Readonly<Record<string, string | undefined>>>({})
   const ownSource = tenant === null ? 'set-for-all' : 'set'
 
   const edit = ({ name, ...setting }: Setting, value: string | null | undefined) => {
     const { [name]: _, ...values } = draft?.values ?? {}
+    setRejected({ ...rejected, [name]: undefined })
     if (value !== undefined && value !== formatOption(setting, setting.value)) values[name] = value
     setDraft(Object.keys(values).length === 0 ? null : { version: draft?.version ?? list.data!.version, values })
   }
@@ -74,6 +77,11 @@ export function Settings({ tenant }: { tenant: string | null }): VNode {
           : call('PUT /tenants/{tenant}/settings', { params: { tenant }, body })),
       )
     } catch (error) {
+      const errors = errorsBySetting(error, Object.keys(values))
+      setRejected(errors)
+      // The dialog then closes, and the page scrolls to the first rejected value.
+      if (Object.keys(errors).length > 0)
+        return void setTimeout(() => document.querySelector<HTMLElement>('[aria-invalid=true]')?.focus())
       if (!(error instanceof ApiError && error.code === 'CONFLICT')) throw error
       const current = await (tenant === null
         ? call('GET /settings')
@@ -85,8 +93,10 @@ export function Settings({ tenant }: { tenant: string | null }): VNode {
     setDraft(null)
     toast('Settings saved')
   }
+  const errorOf = (name: string) => (draft?.values[name] === undefined ? undefined : rejected[name])
   const isShown = ({ name, sentence, source }: Setting) =>
-    (show === 'all' || source !== 'default') && `${name} ${sentence}`.toLowerCase().includes(search.toLowerCase())
+    errorOf(name) !== undefined ||
+    ((show === 'all' || source !== 'default') && `${name} ${sentence}`.toLowerCase().includes(search.toLowerCase()))
 
   return (
     <Loaded resource={list}>
@@ -121,6 +131,7 @@ export function Settings({ tenant }: { tenant: string | null }): VNode {
                       setting={setting}
                       isOwn={setting.source === ownSource}
                       edited={draft?.values[setting.name]}
+                      error={errorOf(setting.name)}
                       onEdit={(value) => edit(setting, value)}
                     />
                   ))}
@@ -170,6 +181,15 @@ export function Settings({ tenant }: { tenant: string | null }): VNode {
   )
 }
 
+/** Splits the API's rejection of several settings into the error of each. */
+function errorsBySetting(error: unknown, names: readonly string[]): Record<string, string> {
+  if (!(error instanceof ApiError && error.status === 400)) return {}
+  const parts = error.message.replace(/^Cannot change settings: /, '').split(/; (?=")/)
+  return Object.fromEntries(
+    parts.flatMap((part) => names.filter((name) => part.includes(`"${name}"`)).map((name) => [name, part])),
+  )
+}
+
 function Changes({ settings, draft: { values } }: { settings: readonly Setting[]; draft: Draft }): VNode {
   return (
     <Table
@@ -205,14 +225,22 @@ interface RowProps {
    * edited.
    */
   edited: string | null | undefined
+  error: string | undefined
   onEdit(value: string | null | undefined): void
 }
 
-function SettingRow({ setting, isOwn, edited, onEdit }: RowProps): VNode {
+function SettingRow({ setting, isOwn, edited, error, onEdit }: RowProps): VNode {
   const { name, sentence, source, type, choices, unit } = setting
   const current = formatOption(setting, setting.value)
   const options = type === 'boolean' ? ['true', 'false'] : choices?.map(String)
-  const field = { label: name, hideLabel: true, value: edited ?? current, onChange: onEdit, disabled: edited === null }
+  const field = {
+    label: name,
+    hideLabel: true,
+    error,
+    value: edited ?? current,
+    onChange: onEdit,
+    disabled: edited === null,
+  }
   const input = options ? <Select {...field} options={options} /> : <TextField {...field} />
   const mayEdit = can('PUT /settings')
   return (

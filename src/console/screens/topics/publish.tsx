@@ -1,7 +1,7 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import { call, useTenant } from '../../api/index.ts'
-import { Checkbox, FormDialog, Select, TextField, toast } from '../../ui/index.ts'
+import { Button, Checkbox, FormDialog, naming, Select, TextField, toast } from '../../ui/index.ts'
 
 const FORMATS = [
   ['text', 'Text'],
@@ -9,6 +9,12 @@ const FORMATS = [
   ['hex', 'Hex'],
 ] as const
 const NO_MATCHING_SUBSCRIBERS = 16
+const PROPERTIES_MAX = 32
+
+interface Property {
+  name: string
+  value: string
+}
 
 export function PublishDialog(props: { topic: string; onClose(): void }): VNode {
   const tenant = useTenant()
@@ -18,6 +24,7 @@ export function PublishDialog(props: { topic: string; onClose(): void }): VNode 
   const [qos, setQos] = useState('1')
   const [expiry, setExpiry] = useState('')
   const [retain, setRetain] = useState(false)
+  const [properties, setProperties] = useState<readonly Property[]>([])
   const publish = async () => {
     const body = {
       topic,
@@ -26,6 +33,7 @@ export function PublishDialog(props: { topic: string; onClose(): void }): VNode 
       ...(format === 'hex' ? { payloadBase64: hexToBase64(text) } : { payload: text }),
       ...(format === 'json' && { payload: checkJson(text), contentType: 'application/json' }),
       ...(expiry !== '' && { expirySeconds: Number(expiry) }),
+      ...(properties.length > 0 && { userProperties: groupByName(properties) }),
     }
     const { reasonCode } = await call('POST /tenants/{tenant}/publish', { params: { tenant }, body })
     toast(reasonCode === NO_MATCHING_SUBSCRIBERS ? 'Published. No subscription matches the topic.' : 'Published')
@@ -41,6 +49,7 @@ export function PublishDialog(props: { topic: string; onClose(): void }): VNode 
     >
       <TextField
         label="Topic"
+        errors={/^Cannot publish to|^"topic"/}
         holds="name"
         mono
         required
@@ -48,12 +57,20 @@ export function PublishDialog(props: { topic: string; onClose(): void }): VNode 
         onChange={setTopic}
         placeholder="factory/line-1/command"
       />
-      <TextField label="Payload" mono rows={6} value={text} onChange={setText} />
+      <TextField
+        label="Payload"
+        errors={/^The payload|"payload|body is too large/}
+        mono
+        rows={6}
+        value={text}
+        onChange={setText}
+      />
       <div class="topics-options">
         <Select label="Format" value={format} onChange={setFormat} options={FORMATS} />
         <Select label="QoS" value={qos} onChange={setQos} options={['0', '1', '2']} />
         <TextField
           label="Expiry (seconds)"
+          errors={naming('expirySeconds')}
           type="number"
           min={0}
           placeholder="Never"
@@ -61,6 +78,7 @@ export function PublishDialog(props: { topic: string; onClose(): void }): VNode 
           onChange={setExpiry}
         />
       </div>
+      <UserProperties properties={properties} onChange={setProperties} />
       <Checkbox
         label="Retain"
         hint="Replaces the topic’s retained message. An empty payload deletes it."
@@ -69,6 +87,65 @@ export function PublishDialog(props: { topic: string; onClose(): void }): VNode 
       />
     </FormDialog>
   )
+}
+
+function UserProperties({
+  properties,
+  onChange,
+}: {
+  properties: readonly Property[]
+  onChange(next: readonly Property[]): void
+}): VNode {
+  const change = (index: number, fields: Partial<Property>) =>
+    onChange(properties.with(index, { ...properties[index]!, ...fields }))
+  return (
+    <>
+      {properties.map(({ name, value }, index) => (
+        <fieldset key={index} class="topics-property" aria-label={`User property ${index + 1}`}>
+          <TextField
+            label="Property name"
+            hideLabel={index > 0}
+            mono
+            required
+            errors={naming('userProperties')}
+            value={name}
+            onChange={(next) => change(index, { name: next })}
+          />
+          <TextField
+            label="Property value"
+            hideLabel={index > 0}
+            mono
+            value={value}
+            onChange={(next) => change(index, { value: next })}
+          />
+          <Button
+            small
+            variant="ghost"
+            icon="trash"
+            label="Remove property"
+            onClick={() => onChange(properties.toSpliced(index, 1))}
+          />
+        </fieldset>
+      ))}
+      <div>
+        <Button
+          small
+          icon="plus"
+          disabled={properties.length >= PROPERTIES_MAX}
+          onClick={() => onChange([...properties, { name: '', value: '' }])}
+        >
+          Add user property
+        </Button>
+      </div>
+    </>
+  )
+}
+
+/** MQTT allows a name more than once. The API takes its values as a list. */
+function groupByName(properties: readonly Property[]): Record<string, string[]> {
+  const values = new Map<string, string[]>()
+  for (const { name, value } of properties) values.set(name, [...(values.get(name) ?? []), value])
+  return Object.fromEntries(values)
 }
 
 function hexToBase64(text: string): string {

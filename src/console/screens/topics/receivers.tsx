@@ -2,6 +2,7 @@ import type { ComponentChildren, VNode } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import { type Result, usePoll, useTenant } from '../../api/index.ts'
 import { formatCount, plural } from '../../format.ts'
+import { topicProblem } from '../../name-problems.ts'
 import { href, useQueryParam } from '../../router.ts'
 import { Badge, Button, Card, Empty, Loaded, Notice, SilentNodes, Table, Text, TextField } from '../../ui/index.ts'
 
@@ -21,13 +22,14 @@ export function ReceiverSearch(): VNode {
   useEffect(() => setDraft(topic), [topic])
   const submit = (event: Event) => {
     event.preventDefault()
-    setTopic(draft)
+    if (topicProblem(draft) === null) setTopic(draft)
   }
   return (
     <Card flush>
       <form class="toolbar topics-form" onSubmit={submit}>
         <TextField
           label="Topic"
+          error={topicProblem(draft)}
           holds="name"
           hideLabel
           mono

@@ -1,6 +1,7 @@
 import type { VNode } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import { formatRate, plural } from '../../format.ts'
+import { filterProblem } from '../../name-problems.ts'
 import { useQueryParam } from '../../router.ts'
 import { Button, Card, Empty, Notice, TextField } from '../../ui/index.ts'
 import { MessageTable, StreamBadge, StreamProblems, useSamples } from './samples.tsx'
@@ -13,12 +14,21 @@ export function Subscribe(): VNode {
   useEffect(() => setDraft(filter || '#'), [filter])
   const submit = (event: Event) => {
     event.preventDefault()
-    setFilter(draft)
+    if (filterProblem(draft) === null) setFilter(draft)
   }
   return (
     <Card flush>
       <form class="toolbar topics-form" onSubmit={submit}>
-        <TextField label="Topic filter" holds="name" hideLabel mono required value={draft} onChange={setDraft} />
+        <TextField
+          label="Topic filter"
+          error={filterProblem(draft)}
+          holds="name"
+          hideLabel
+          mono
+          required
+          value={draft}
+          onChange={setDraft}
+        />
         <Button submit icon="play">
           Subscribe
         </Button>

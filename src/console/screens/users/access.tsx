@@ -1,6 +1,7 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import { type Result, usePoll, useTenant } from '../../api/index.ts'
+import { filterProblem, topicProblem } from '../../name-problems.ts'
 import { href, setQuery, useRoute } from '../../router.ts'
 import {
   Button,
@@ -79,7 +80,9 @@ function QuestionForm({ asked }: { asked: Question }): VNode {
     { params: { tenant: useTenant() }, query },
     { everyMs: null, keep: true },
   )
+  const problem = (question.action === 'publish' ? topicProblem : filterProblem)(question.topic)
   const submit = () => {
+    if (problem !== null) return
     setQuery({ ...question })
     setEdits({})
   }
@@ -115,6 +118,7 @@ function QuestionForm({ asked }: { asked: Question }): VNode {
           holds="name"
           required
           mono
+          error={problem}
           value={question.topic}
           onChange={(topic) => edit({ topic })}
         />

@@ -172,6 +172,7 @@ function BanDialog({ tenant, onClose }: { tenant: string | null; onClose(): void
       </div>
       <TextField
         label={KINDS[kind].label}
+        errors={/^Invalid ban: (?!the reason|a time)|"value"/}
         hint={KINDS[kind].hint}
         required
         mono
@@ -186,6 +187,7 @@ function BanDialog({ tenant, onClose }: { tenant: string | null; onClose(): void
       />
       <TextField
         label="Reason"
+        errors={/: the reason|^"reason"/}
         hint="A note for operators. Clients never see it."
         value={reason}
         onChange={setReason}

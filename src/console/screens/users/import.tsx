@@ -2,7 +2,7 @@ import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import { call, useLoad } from '../../api/index.ts'
 import { formatBytes, formatCount } from '../../format.ts'
-import { Checkbox, FormDialog, Loading, Notice, Select, Text, TextField, toast } from '../../ui/index.ts'
+import { Checkbox, FieldError, FormDialog, Loading, Notice, Select, Text, TextField, toast } from '../../ui/index.ts'
 
 /** Maximum size of a file of users that the HTTP API accepts for import. */
 const FILE_BYTES_MAX = 4 * 1024 * 1024
@@ -37,6 +37,8 @@ export function ImportDialog({ tenant, onClose }: { tenant: string; onClose(): v
     const { created, updated } = await run(false)
     toast(`Users imported: ${formatCount(created)} created, ${formatCount(updated)} updated`)
   }
+  const pbkdf2Error = preview.error?.message.includes('"pbkdf2"') && salt === 'pbkdf2' ? preview.error.message : null
+  const fileError = pbkdf2Error === null ? (preview.error?.message ?? null) : null
   const choose = (file: File | undefined) => setChosen(file === undefined ? null : { file, at: performance.now() })
   return (
     <FormDialog
@@ -48,7 +50,13 @@ export function ImportDialog({ tenant, onClose }: { tenant: string; onClose(): v
     >
       <div class="field">
         <label for="users-file">File</label>
-        <input id="users-file" type="file" onChange={(event) => choose(event.currentTarget.files?.[0])} />
+        <input
+          id="users-file"
+          type="file"
+          aria-invalid={fileError !== null}
+          onChange={(event) => choose(event.currentTarget.files?.[0])}
+        />
+        <FieldError id="users-file" error={fileError} />
         <small>
           CSV, JSON Lines, a Mosquitto password file or an EMQX export, up to {formatBytes(FILE_BYTES_MAX)}.
         </small>
@@ -78,6 +86,7 @@ export function ImportDialog({ tenant, onClose }: { tenant: string; onClose(): v
       {salt === 'pbkdf2' && (
         <TextField
           label="PBKDF2 parameters"
+          error={pbkdf2Error}
           hint="EMQX’s mac_fun and iterations."
           mono
           value={pbkdf2}
@@ -87,11 +96,6 @@ export function ImportDialog({ tenant, onClose }: { tenant: string; onClose(): v
       <Checkbox label="Import names as written (--exact)" value={exact} onChange={setExact} />
       <Checkbox label="Skip unknown columns" value={ignoreUnknown} onChange={setIgnoreUnknown} />
       {chosen && !preview.data && !preview.error && <Loading />}
-      {preview.error && (
-        <Notice tone="bad">
-          <Text multiline value={preview.error.message} max={1000} />
-        </Notice>
-      )}
       {preview.data && (
         <Notice title="The file is valid.">
           {formatCount(preview.data.created)} to create, {formatCount(preview.data.updated)} to update,{' '}

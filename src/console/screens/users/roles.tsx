@@ -203,7 +203,17 @@ function RoleDialog({ tenant, role, onClose }: { tenant: string; role: Role | nu
       onSubmit={save}
       onClose={onClose}
     >
-      {role === null && <TextField label="Name" required mono holds="name" value={name} onChange={setName} />}
+      {role === null && (
+        <TextField
+          label="Name"
+          errors={/role name|"name"|^The role .* exists/}
+          required
+          mono
+          holds="name"
+          value={name}
+          onChange={setName}
+        />
+      )}
       <p class="muted">
         The first matching rule wins, and a change also affects connected clients. In a topic filter, <code>%u</code> is
         the user, <code>%c</code> the client id and <code>%t</code> the tenant.
@@ -227,6 +237,7 @@ function RoleDialog({ tenant, role, onClose }: { tenant: string; role: Role | nu
           />
           <TextField
             label="Topic filters, one per line"
+            errors={new RegExp(`^Invalid rule ${index + 1} of |^"rules\\.${index}\\.`)}
             required
             mono
             holds="patterns"

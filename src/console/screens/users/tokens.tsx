@@ -167,6 +167,7 @@ function TokenDialog({
     <FormDialog title="New API token" action="Create token" onSubmit={create} onClose={onClose}>
       <TextField
         label="Name"
+        errors={/token name|"name"|exists/}
         hint="1 to 64 letters, digits and _ @ -. The audit log shows it."
         required
         mono
@@ -175,6 +176,7 @@ function TokenDialog({
       />
       <Select
         label="Role"
+        errors={/"role"|the role/}
         hint={ROLES[role]}
         value={role}
         onChange={(next) => setRole(next)}

@@ -229,6 +229,7 @@ function UserDialog({ tenant, user, tenantFromUser, onClose }: UserDialogProps):
       {user === null && (
         <TextField
           label="Name"
+          errors={/^Invalid user name|^"name"|already exists/}
           required
           mono
           holds="name"
@@ -250,6 +251,7 @@ function UserDialog({ tenant, user, tenantFromUser, onClose }: UserDialogProps):
       )}
       <TextField
         label="Password"
+        errors={/: (a|the) password|^"password"/}
         type="password"
         required={!user?.hasPassword}
         disabled={isCertificateOnly}
@@ -261,6 +263,7 @@ function UserDialog({ tenant, user, tenantFromUser, onClose }: UserDialogProps):
       <RolePicker tenant={tenant} roles={roles} onChange={setRoles} />
       <TextField
         label="Client id"
+        errors={/client id|^"clientId"/}
         mono
         holds="name"
         placeholder="Any"
