@@ -152,6 +152,7 @@ export class BatchReader {
  * topic, the matching filters and any shared subscription group. Returns null if it is malformed.
  */
 export function readTopicBlock(block: Buffer): TopicNames | null {
+  if (block.length === 0) return null
   const kind = block[0]
   if (kind !== KIND.nodes && kind !== KIND.group && kind !== KIND.ordered) return null
   let at = 1

@@ -16,8 +16,41 @@ function publicationOf(message: Message): Publication {
   return publication
 }
 
-/** Decodes a batch into one line per record. */
-function read(batch: Buffer): string[] {
+/**
+ * Wraps a buffer so that any access outside it throws. A plain buffer hides that: an index yields undefined, and
+ * `subarray` and `toString` clamp their range. The `read...` methods check their offset themselves.
+ */
+function guarded(bytes: Buffer): Buffer {
+  const check = (start = 0, end = bytes.length) => {
+    if (start >= 0 && start <= end && end <= bytes.length) return
+    throw new RangeError(`Out of bounds: bytes ${start} to ${end} of ${bytes.length}`)
+  }
+  const members: Record<string, unknown> = {
+    length: bytes.length,
+    readUInt16BE: (at: number) => bytes.readUInt16BE(at),
+    readDoubleBE: (at: number) => bytes.readDoubleBE(at),
+    subarray(start?: number, end?: number) {
+      check(start, end)
+      return guarded(bytes.subarray(start, end))
+    },
+    toString(encoding?: BufferEncoding, start?: number, end?: number) {
+      check(start, end)
+      return bytes.toString(encoding, start, end)
+    },
+  }
+  const get = (_target: object, key: string) => {
+    if (Object.hasOwn(members, key)) return members[key]
+    // Any other member is NaN here and fails the check, so no access goes unchecked.
+    const index = Number(key)
+    check(index, index + 1)
+    return bytes[index]
+  }
+  return new Proxy({}, { get }) as Buffer
+}
+
+/** Decodes a batch into one line per record. Throws if the reader reads or returns an offset outside the batch. */
+function read(bytes: Buffer): string[] {
+  const batch = guarded(bytes)
   const reader = new BatchReader()
   if (!reader.begin(batch)) return ['no batch']
   const lines: string[] = []
@@ -32,11 +65,11 @@ function read(batch: Buffer): string[] {
     }
     if (reader.newPublisher) publisher = batch.toString('utf8', reader.publisherStart, reader.publisherEnd)
     const common = `${found} ${reader.topic} ${publisher} @${reader.timestamp}`
-    if (found === 'packets') lines.push(`${common} v${reader.version} x${reader.count} ${part}`)
+    if (found === 'packets') lines.push(`${common} v${reader.version} x${reader.count} ${part.toString()}`)
     else {
       const properties = batch.toString('hex', reader.propertiesStart, reader.propertiesEnd)
       const flags = `q${reader.qos}${reader.retain ? ' retain' : ''}${reader.force ? ' force' : ''}`
-      lines.push(`${common} ${flags} e${reader.expirySeconds} [${properties}] ${part}`)
+      lines.push(`${common} ${flags} e${reader.expirySeconds} [${properties}] ${part.toString()}`)
     }
   }
 }
@@ -125,9 +158,18 @@ describe('arbitrary input', () => {
       publicationOf(messageOf({ payload: 'x'.repeat(i), qos: (i % 3) as QoS, properties, publisher: `p${i % 2}` })),
     )
   }
+  const packets = Buffer.from('packets')
+  writer.addPackets(topicOf(nameOf('raw')), 'p', 9, { version: 5, buffer: packets, start: 0, end: 7, count: 3 })
   const good = Buffer.from(writer.take())
 
-  test('truncated at any byte never throws', () => {
+  test('is guarded: a read outside the buffer throws', () => {
+    const bytes = guarded(Buffer.from('abc'))
+    expect([bytes[2], bytes.toString('utf8', 1, 3)]).toEqual([0x63, 'bc'])
+    const reads = [() => bytes[3], () => bytes[-1], () => bytes.subarray(1, 4), () => bytes.toString('utf8', 2, 4)]
+    for (const outside of [...reads, () => bytes.subarray(0, 2)[2]]) expect(outside).toThrow('Out of bounds')
+  })
+
+  test('truncated at any byte never throws or reads out of bounds', () => {
     const whole = read(good)
     for (let end = 0; end < good.length; end++) {
       const lines = read(Buffer.from(good.subarray(0, end)))
