@@ -97,6 +97,13 @@ export class CliProcess {
     }
   }
 
+  /** Says how the process exited and what it printed. Null while it runs. */
+  get exitReport(): string | null {
+    const { exitCode, signalCode } = this.child
+    if (exitCode === null && signalCode === null) return null
+    return `exited with ${signalCode ?? `code ${exitCode}`}. Its output:\n${this.stdout}${this.stderr}`
+  }
+
   kill(signal: NodeJS.Signals): void {
     this.child.kill(signal)
   }

@@ -35,17 +35,21 @@ export async function until<Value>(
   for (;;) {
     const value = await check()
     if (value !== false && value !== undefined) return value
-    if (performance.now() > deadline)
-      throw new Error(`Timed out waiting for ${typeof what === 'string' ? what : what()}`)
+    if (performance.now() > deadline) {
+      throw new Error([`Timed out waiting for ${typeof what === 'string' ? what : what()}`, ...nodeExits].join('\n'))
+    }
     await delay(20)
   }
 }
 
 const running = new Set<Process>()
+/** The exit code and output of each node that has exited without `stop`, since the last `killAll`. */
+const nodeExits: string[] = []
 
 /** Kills every process that this module started and that still runs. */
 export async function killAll(): Promise<void> {
   await Promise.all([...running].map((each) => each.stop('SIGKILL')))
+  nodeExits.length = 0
 }
 
 export class Process {
@@ -53,6 +57,7 @@ export class Process {
   readonly #child: ChildProcess
   stdout = ''
   stderr = ''
+  wasStopped = false
 
   constructor(args: readonly string[], { env, input = '', prefix = [] }: RunOptions) {
     const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('FLOCKMQ_'))
@@ -74,6 +79,7 @@ export class Process {
   }
 
   stop(signal: NodeJS.Signals): Promise<Result> {
+    this.wasStopped = true
     this.#child.kill(signal)
     return this.finished
   }
@@ -86,6 +92,9 @@ export class RunningNode {
 
   constructor(process: Process) {
     this.process = process
+    void process.finished.then(({ code, stdout, stderr }) => {
+      if (!process.wasStopped) nodeExits.push(`A node exited with code ${code}. Its output:\n${stdout}${stderr}`)
+    })
     this.mqttPort = Number(/^listening +tcp .*:(\d+)$/m.exec(process.stdout)![1])
     this.api = /^listening +api .* (http:\S+)$/m.exec(process.stdout)![1]!
   }

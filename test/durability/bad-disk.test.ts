@@ -19,7 +19,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from 'vite
 import { builtMain } from '../build.ts'
 import { endAll, runCli } from '../cli/run-cli.ts'
 import { smallDisk } from '../kv/engine/small-disk.ts'
-import { ProcessNode, untilReal } from './process-node.ts'
+import { ProcessNode } from './process-node.ts'
 import { TestClient } from './test-client.ts'
 
 // These tests run a real process on a disk that fails, hangs, fills up or has lost data.
@@ -54,7 +54,7 @@ function diskPreload(order: string): string {
 
 /** Connects a client with a persistent session. */
 async function talk(node: ProcessNode, clientId: string): Promise<{ talker: TestClient; present: boolean }> {
-  const talker = new TestClient(node.dial, untilReal)
+  const talker = new TestClient(node.dial, node.until)
   const { sessionPresent } = await talker.connect(clientId)
   return { talker, present: sessionPresent }
 }
@@ -89,7 +89,7 @@ async function takeAll(node: ProcessNode, last: string): Promise<string[]> {
     }
     return talker.payloads.includes(last)
   }
-  await untilReal(ack, 10_000)
+  await node.until(ack, 10_000)
   const { payloads } = talker
   talker.drop()
   return payloads

@@ -6,7 +6,7 @@ import { KIND_QUEUE_STATE, withKind } from '../../src/inbox/store/schema.ts'
 import { RocksEngine } from '../../src/kv/engine/rocksdb/engine.ts'
 import { builtMain } from '../build.ts'
 import { ANY_PORTS, endAll, runCli, spawnCli } from '../cli/run-cli.ts'
-import { ProcessNode, untilReal } from './process-node.ts'
+import { ProcessNode } from './process-node.ts'
 import { TestClient } from './test-client.ts'
 
 const root = mkdtempSync('/tmp/flockmq-check-')
@@ -17,7 +17,7 @@ beforeAll(async () => {
   await builtMain()
   const node = new ProcessNode(data)
   await node.start()
-  const talker = new TestClient(node.dial, untilReal)
+  const talker = new TestClient(node.dial, node.until)
   await talker.connect('c')
   await talker.subscribe('a', 1)
   for (const payload of ['1', '2']) await talker.publish('a', payload)
@@ -72,7 +72,7 @@ test('reports damage by key, and exits with an error code', async () => {
 test('refuses a database that has lost durable writes', async () => {
   const node = new ProcessNode(`${root}/lost`)
   await node.start()
-  const talker = new TestClient(node.dial, untilReal)
+  const talker = new TestClient(node.dial, node.until)
   await talker.connect('c')
   await node.stop()
   rmSync(`${root}/lost/store/rocksdb`, { recursive: true })

@@ -6,7 +6,7 @@ import { endAll, runCli } from '../cli/run-cli.ts'
 import { check } from './checker.ts'
 import { expiryScenario } from './expiry-scenario.ts'
 import { Fleet, skewed } from './fleet.ts'
-import { ProcessStage, untilReal } from './process-node.ts'
+import { ProcessStage } from './process-node.ts'
 import { retainScenario } from './retain-scenario.ts'
 import { WillScenario } from './will-scenario.ts'
 
@@ -39,7 +39,7 @@ test(
   async () => {
     const { node, surroundings } = new ProcessStage(newPath(), SEED, [`store.engine=${ENGINE}`])
     const { random, history } = surroundings
-    const fleet = new Fleet(surroundings, untilReal)
+    const fleet = new Fleet(surroundings, node.until)
     await node.start()
     await fleet.start()
     for (let round = 0; round < ROUNDS; round++) {

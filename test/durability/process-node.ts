@@ -15,6 +15,8 @@ export class ProcessNode {
   readonly #settings: readonly string[]
   readonly #preload: string | undefined
   #api = ''
+  /** True if the test has ended the current process. */
+  #stopped = false
 
   /** @param preload JavaScript that runs first, in the process and in its storage thread */
   constructor(data: string, settings: readonly string[] = [], preload?: string) {
@@ -31,6 +33,16 @@ export class ProcessNode {
     const sets = this.#settings.flatMap((setting) => ['--set', setting])
     const args = ['start', '--data', this.data, ...ANY_PORTS, ...sets, ...flags]
     this.#process = await spawnCli(args, this.#preload === undefined ? {} : { preload: this.#preload })
+    this.#stopped = false
+  }
+
+  /** Waits in real time. Throws, with the node's output, if the process exits without `kill` or `stop`. */
+  readonly until: Until = async (condition, msMax) => {
+    const hasExited = () => !this.#stopped && this.#process?.exitReport != null
+    const isMet = await untilReal(() => hasExited() || condition(), msMax)
+    if (!hasExited()) return isMet
+    await this.finished
+    throw new Error(`The node ${this.#process!.exitReport}`)
   }
 
   /** Resolves when the node accepts connections. */
@@ -70,6 +82,7 @@ export class ProcessNode {
   /** kill -9. */
   async kill(): Promise<void> {
     this.kills++
+    this.#stopped = true
     this.#process!.kill('SIGKILL')
     const { code, stdout, stderr } = await this.#process!.finished
     if (code !== null) throw new Error(`The node ended by itself with ${code}: ${stdout}${stderr}`)
@@ -83,6 +96,7 @@ export class ProcessNode {
   #errors = ''
 
   async stop(): Promise<void> {
+    this.#stopped = true
     this.#process!.kill('SIGTERM')
     const { code, stdout, stderr } = await this.#process!.finished
     if (code !== 0) throw new Error(`The node stopped with ${code}: ${stdout}${stderr}`)
@@ -101,10 +115,11 @@ export const untilReal: Until = async (condition, msMax = 30_000) => {
 export class ProcessStage implements Stage {
   readonly node: ProcessNode
   readonly surroundings: ClientEnvironment
-  readonly until = untilReal
+  readonly until: Until
 
   constructor(data: string, seed: number, settings: readonly string[] = []) {
     this.node = new ProcessNode(data, settings)
+    this.until = this.node.until
     this.surroundings = {
       dial: this.node.dial,
       history: newHistory(),

@@ -7,6 +7,9 @@ import { ANY_PORTS, type CliProcess, type Finished, runCli, spawnCli } from '../
 
 const POLL_MS = 50
 
+/** The nodes that were started and not killed since. */
+const started = new Set<NodeProcess>()
+
 /** A set of real FlockMQ processes, each with its own data directory. */
 export class Fleet {
   readonly nodes: NodeProcess[] = []
@@ -122,6 +125,11 @@ export class NodeProcess {
     return this.#cli!.finished
   }
 
+  /** Says how the current process exited and what it printed. Null unless it has exited without `kill`. */
+  get exitReport(): string | null {
+    return this.#cli?.exitReport ?? null
+  }
+
   /** The output of all processes that have run on this data directory. */
   get allOutput(): string {
     return this.#earlierOutput + this.output + (this.#cli?.stderr ?? '')
@@ -130,6 +138,7 @@ export class NodeProcess {
   /** @param program the path of another build to run */
   async start(program?: string): Promise<void> {
     this.#cli = await this.#spawn(program)
+    started.add(this)
     await this.#cli.waitFor(/^(ready|started) /m)
     this.api = this.listener('api')
     this.address = this.listener('cluster')
@@ -153,6 +162,7 @@ export class NodeProcess {
     const cli = this.#cli
     if (cli === null) return null
     this.#cli = null
+    started.delete(this)
     cli.kill(signal)
     cli.kill('SIGCONT')
     const finished = await cli.finished
@@ -210,12 +220,19 @@ function isAlive(members: readonly Member[], node: NodeProcess): boolean {
   return members.some(({ name, state }) => name === node.name && state === 'alive')
 }
 
-/** Polls until the condition holds, and returns how long that took in ms. */
+/** Polls until the condition holds, and returns how long that took in ms. A failure names the nodes that exited. */
 export async function eventually(condition: () => Promise<boolean>, what: string, maxMs = 40_000): Promise<number> {
   const begin = performance.now()
-  while (!(await condition())) {
-    if (performance.now() - begin > maxMs) throw new Error(`Not within ${maxMs} ms: ${what}`)
+  try {
+    while (!(await condition())) {
+      if (performance.now() - begin > maxMs) throw new Error(`Not within ${maxMs} ms: ${what}`)
+      await delay(POLL_MS)
+    }
+  } catch (cause) {
+    // A request to a node can fail just before its exit is reported.
     await delay(POLL_MS)
+    const exits = [...started].flatMap(({ name, exitReport }) => (exitReport ? [`Node ${name} ${exitReport}`] : []))
+    throw exits.length === 0 ? cause : new Error([String(cause), ...exits].join('\n'), { cause })
   }
   return performance.now() - begin
 }
