@@ -1,4 +1,5 @@
-import { createServer } from 'node:net'
+import { once } from 'node:events'
+import { connect, createServer } from 'node:net'
 import { afterEach, expect, test } from 'vitest'
 import type { Api, ApiOptions } from '../../src/api/index.ts'
 import type { Health } from '../../src/base/health.ts'
@@ -77,6 +78,7 @@ test('metrics are read at scrape time and written in the text format', async () 
 })
 
 test('process and event loop metrics are exported, also on a second scrape', async () => {
+  const startedMs = performance.now()
   await start()
   await new Promise((resolve) => setTimeout(resolve, 30))
   const blockedUntil = performance.now() + 90
@@ -90,7 +92,8 @@ test('process and event loop metrics are exported, also on a second scrape', asy
     return Number(new RegExp(`flockmq_event_loop_delay_seconds{quantile="${name}"} (\\S+)`).exec(body)?.[1])
   }
   expect(quantile('1')).toBeGreaterThan(0.06)
-  expect(quantile('1')).toBeLessThan(5)
+  // The unit is seconds: no delay is longer than the test itself, apart from the histogram's rounding.
+  expect(quantile('1')).toBeLessThan((2 * (performance.now() - startedMs)) / 1_000)
   expect(quantile('0.5')).toBeLessThanOrEqual(quantile('0.99'))
   expect((await get('/metrics')).status).toBe(200)
 })
@@ -122,10 +125,11 @@ test('a port in use gives a clear one-line error', async () => {
 
 test('stopping does not wait for idle connections', async () => {
   await start()
+  // This client sends nothing and never closes, so `stop` resolves only if it closes the connection itself.
+  const idle = connect(Number(new URL(api!.address).port), '127.0.0.1').resume()
+  await once(idle, 'connect')
   await get('/healthz')
-  const startedMs = performance.now()
-  await api!.stop()
-  expect(performance.now() - startedMs).toBeLessThan(1000)
+  await Promise.all([once(idle, 'close'), api!.stop()])
   await expect(get('/healthz')).rejects.toThrow()
   api = null
 })

@@ -1,7 +1,9 @@
+import { createHook } from 'node:async_hooks'
 import { appendFileSync, mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { FileAuth, type FileAuthOptions } from '../../src/auth/file.ts'
+import { FileRuleSet } from '../../src/auth/file-rules.ts'
 import { setPassword } from '../../src/auth/index.ts'
 import { hashPassword } from '../../src/auth/password.ts'
 import { type Clock, systemClock } from '../../src/base/clock.ts'
@@ -99,23 +101,31 @@ describe('logging in', () => {
     expect(codeOf(await login('a', 'guess 19'))).toBe(0x86)
   })
 
-  test('an unknown user takes as long as a known one, even if some hashes are cheaper', async () => {
+  test('an unknown user costs as much hashing as a known one, even if some hashes are cheaper', async () => {
     const cheap =
       '$7$101$3lB8uevCJKY5zaYh$wEtm2/H/Ve3/Jduf1vf7Yt1V1KKILCQxZAZlykz1Dr6YZJo/E2df2ERl3W7M3EOHzQLIcp+DfMSAhHQvyYA5EA=='
     const { login } = await scene(`users:
   - { name: cheap, password: "${cheap}" }
   - { name: dear, password: "${await hash('x', 13)}" }`)
-    const best: Record<string, number> = {}
-    for (let round = 0; round < 4; round++) {
-      for (const name of ['cheap', 'dear', 'nobody']) {
-        const before = performance.now()
-        expect(codeOf(await login(name, `guess ${round}`))).toBe(0x86)
-        best[name] = Math.min(best[name] ?? Number.POSITIVE_INFINITY, performance.now() - before)
-      }
+    const verify = vi.spyOn(FileRuleSet.prototype, 'verify')
+    const started = new Set<number>()
+    let finished = 0
+    const hook = createHook({
+      init: (id, type) => void (type === 'SCRYPTREQUEST' && started.add(id)),
+      before: (id) => void (started.has(id) && finished++),
+    }).enable()
+    onTestFinished(() => {
+      hook.disable()
+      verify.mockRestore()
+    })
+    // Each login waits for one scrypt hash: the user's own or the decoy, which has the same cost.
+    for (const name of ['cheap', 'dear', 'nobody']) {
+      finished = 0
+      expect(codeOf(await login(name, 'guess'))).toBe(0x86)
+      expect(finished, name).toBe(1)
     }
-    // Without the decoy hash, `cheap` and `nobody` would take a hundredth of the time.
-    expect(best.cheap! / best.dear!).toBeGreaterThan(0.4)
-    expect(best.nobody! / best.dear!).toBeGreaterThan(0.4)
+    const { decoy } = verify.mock.contexts[0] as FileRuleSet
+    expect(decoy).toMatchObject({ kind: 'scrypt', log2Cost: 13, blockSize: 8, parallel: 1 })
   })
 
   test('certificates and anonymous clients', async () => {

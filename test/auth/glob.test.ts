@@ -20,8 +20,14 @@ test('a star matches the empty name of anonymous clients, and names with line br
   expect(globMatches('', 'a')).toBe(false)
 })
 
-test('many stars against a long text that does not match are still fast', () => {
-  const before = performance.now()
-  expect(globMatches('*a*a*a*a*a*a*a*b', 'a'.repeat(65_535))).toBe(false)
-  expect(performance.now() - before).toBeLessThan(1_000)
+test('many stars against a long text that does not match take at most pattern length times text length steps', () => {
+  const [pattern, length] = ['*a*a*a*a*a*a*a*b', 65_535]
+  let reads = 0
+  const read = (_target: object, key: string | symbol) => {
+    if (key === 'length') return length
+    if (++reads > pattern.length * length) throw new Error('Too many characters were read')
+    return 'a'
+  }
+  expect(globMatches(pattern, new Proxy({}, { get: read }) as string)).toBe(false)
+  expect(reads).toBeGreaterThanOrEqual(length)
 })

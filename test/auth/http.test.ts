@@ -58,11 +58,13 @@ test('one request per CONNECT returns the identity and the permissions', async (
     body: { result: 'accepted', tenant: 'acme', permissions: { both: 'a/%u/#' }, expiresInSeconds: 60 },
   }))
   const { plugin } = auth({ url, headers: ['Authorization: Bearer secret'] })
+  const beforeMs = Date.now()
   const result = await plugin.authenticate(authRequest({ ...ALICE, clientId: 'c1' }))
   if (result.result !== 'accepted') throw new Error(result.reason)
   const { tenant, user, permissions, expiresAtMs } = result.identity
   expect([tenant, user]).toEqual(['acme', 'alice'])
-  expect(expiresAtMs! - Date.now()).toBeGreaterThan(50_000)
+  expect(expiresAtMs).toBeGreaterThanOrEqual(beforeMs + 60_000)
+  expect(expiresAtMs).toBeLessThanOrEqual(Date.now() + 60_000)
   expect([permissions.publish('a/alice/x', 0, false), permissions.publish('a/bob/x', 0, false)]).toEqual([true, false])
   expect(calls).toHaveLength(1)
   expect(calls[0]).toMatchObject({ path: '/connect', authorization: 'Bearer secret' })

@@ -34,7 +34,9 @@ function sessionOf(records: readonly BackupRecord[], clientId: string): BackupRe
 describe.runIf(canRunMosquitto)('a file that mosquitto has just written', () => {
   let path: string
   let records: BackupRecord[]
+  let startedMs: number
   beforeAll(async () => {
+    startedMs = Date.now()
     path = await writeSampleDb(directory)
     const converted = await convert(path)
     expect(converted.warnings).toEqual([])
@@ -64,7 +66,8 @@ describe.runIf(canRunMosquitto)('a file that mosquitto has just written', () => 
       user: '',
       protocol: 5,
       expirySeconds: 3600,
-      disconnectedAtMs: expect.closeTo(Date.now(), -5),
+      // mosquitto stores whole seconds.
+      disconnectedAtMs: expect.toSatisfy((ms: number) => ms > startedMs - 2_000 && ms <= Date.now()),
     })
     expect(rest.filter(({ type }) => type === 'subscription')).toEqual([
       expect.objectContaining({ filter: 'jobs/+', qos: 1, noLocal: true, retainAsPublished: true, subscriptionId: 7 }),
@@ -133,7 +136,7 @@ test('any packet ids in flight give a valid backup, which keeps the order and ev
     expect(kept).toMatchObject(ids.map((id) => ({ packetId: id <= 32_767 ? id : 0 })))
     expect(warnings).toHaveLength(ids.some((id) => id > 32_767) ? 1 : 0)
   })
-  await fc.assert(property, { seed: 1, numRuns: 50 })
+  await fc.assert(property, { numRuns: 50 })
 })
 
 test('a damaged file gives a valid backup or a clear error', async () => {

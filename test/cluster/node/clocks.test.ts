@@ -63,6 +63,7 @@ async function retained({ node }: SkewedNode, topic: string): Promise<{ payload:
 
 test('in a cluster, wrong and stepping wall clocks change no retained order and disconnect no client', async () => {
   await using(async (fleet) => {
+    const startedMs = Date.now()
     const correct = addNode(fleet, 0)
     await correct.node.start()
     const slow = addNode(fleet, -5_000, ['--seed', correct.node.address])
@@ -95,7 +96,9 @@ test('in a cluster, wrong and stepping wall clocks change no retained order and 
     }
     expect(clients.map(({ mqtt }) => mqtt.connected)).toEqual([true, true, true])
     const { time } = await retained(correct, 'lamp')
-    expect(Math.abs(Date.parse(time) - Date.now())).toBeLessThan(60_000)
+    // The timestamp follows the correct clock. The margin is for the offsets of 5 s, which the cluster tolerates.
+    expect(Date.parse(time)).toBeGreaterThan(startedMs)
+    expect(Date.parse(time)).toBeLessThan(Date.now() + 60_000)
     await Promise.all(clients.map(({ mqtt }) => mqtt.endAsync()))
   })
 })

@@ -54,8 +54,9 @@ test.skipIf(reason !== null)(
       60_000,
     )
     network.join()
-    const healedMs = performance.now()
-    await fleet.agreed()
-    expect(performance.now() - healedMs).toBeLessThan(40_000)
+    // The time to heal is checked in simulated time: see test/cluster/underlay/simulation.test.ts.
+    for (const { members } of await fleet.agreed()) {
+      expect(members.map(({ state }) => state)).toEqual(['alive', 'alive', 'alive'])
+    }
   },
 )

@@ -11,9 +11,6 @@ import { eventually, facts, type NodeProcess, using } from './fleet.ts'
 
 vi.setConfig({ testTimeout: 90_000 })
 
-/** Time limit for detecting a dead node. The p99 is 8 s on an idle machine, but tests run in parallel. */
-const DEAD_MS_MAX = 20_000
-
 beforeAll(async () => {
   await builtMain()
 }, 60_000)
@@ -135,17 +132,17 @@ test('the seed founds the cluster in any start order, and rejoins with its own o
   })
 })
 
-test('a killed node is declared dead in time, and rejoins as the same member', async () => {
+test('a killed node is declared dead, and rejoins as the same member', async () => {
   await using(async (fleet) => {
     const [first, second, killed] = (await fleet.star(3)) as [NodeProcess, NodeProcess, NodeProcess]
     await fleet.waitUntilFormed()
     const before = (await first.sees(killed))!
     await killed.kill('SIGKILL')
-    const deadMs = await eventually(async () => {
+    // The time to detection is checked in simulated time: see test/cluster/underlay/simulation.test.ts.
+    await eventually(async () => {
       const seen = await Promise.all([first.sees(killed), second.sees(killed)])
       return seen.every((member) => member!.state === 'dead')
     }, 'known dead')
-    expect(deadMs).toBeLessThan(DEAD_MS_MAX)
     expect(first.output).toContain(`Node n3 at ${before.address} is dead`)
 
     expect((await first.get(`/api/v1/members/${before.id}`)) as object).toMatchObject({ code: 'TIMEOUT' })

@@ -44,7 +44,7 @@ async function settled(fleet: Fleet): Promise<Nodes> {
   return fleet.nodes as Nodes
 }
 
-test('clients of a killed node return before its lease ends; without a quorum, a subscriber is closed and retries', async () => {
+test('clients of a killed node return at their first attempt; without a quorum, a subscriber is closed and retries', async () => {
   await using(async (fleet) => {
     await fleet.star(3)
     // The first node founded the cluster and leads its ranges.
@@ -55,16 +55,13 @@ test('clients of a killed node return before its lease ends; without a quorum, a
     for (const { id, clean } of devices) await connected(a, id, { clean, ...withWill(id) })
 
     await a.kill()
-    const killedMs = performance.now()
     const reconnect = async ({ id, clean }: (typeof devices)[number]) => {
       const { mqtt } = await connected(b, id, { clean, ...withWill(id) })
-      const waitedMs = performance.now() - killedMs
       await mqtt.publishAsync(`status/${id}`, `${id} online`, { qos: 1, retain: true })
       await mqtt.endAsync()
-      return waitedMs
     }
-    // The exact bounds are checked in simulated time: see test/world/takeover.test.ts.
-    expect(Math.max(...(await Promise.all(devices.map(reconnect))))).toBeLessThan(9_000)
+    // That they return before the lease ends is checked in simulated time: see test/world/takeover.test.ts.
+    await Promise.all(devices.map(reconnect))
     await eventually(async () => watcher.payloads.length >= 4, 'the wills and the new states arrive')
     for (const { id } of devices) {
       expect(watcher.payloads.filter((payload) => payload.startsWith(id))).toEqual([`${id} offline`, `${id} online`])

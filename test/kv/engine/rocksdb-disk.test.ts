@@ -235,8 +235,11 @@ describe('a large deleteRange', () => {
     const done = engine.write({ writes: [mark('first'), ...ranges, mark('last')], sync: true })
     await new Promise((resolve) => process.nextTick(resolve))
     // The worker writes the batch while this thread reads continuously.
-    const endMs = performance.now() + 10_000
-    while (engine.get('retain', bytes('first')) === undefined) expect(performance.now()).toBeLessThan(endMs)
+    // The test's timeout cannot interrupt a synchronous loop, so the loop has its own.
+    const endMs = performance.now() + 90_000
+    while (engine.get('retain', bytes('first')) === undefined) {
+      if (performance.now() > endMs) throw new Error('Timed out waiting for the batch to become visible')
+    }
     expect(engine.get('retain', bytes('last'))).toBeDefined()
     expect(count(engine, 'inbox')).toBe(0)
     await done

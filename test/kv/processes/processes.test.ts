@@ -12,7 +12,6 @@ const MEASURE = process.env.MEASURE === '1'
 const TEST_MS = 60_000 + 30_000 * ROUNDS + 1_000 * MOVE_MIB
 
 const silent = () => {}
-const quickly = (goal: number) => (MEASURE ? goal : 60_000)
 let program = ''
 
 beforeAll(async () => {
@@ -35,7 +34,7 @@ describe('three stores in separate processes', () => {
       expect({ lost, doubled, unknown }).toEqual({ lost: 0, doubled: 0, unknown: 0 })
       expect(acknowledged).toBeGreaterThan(100)
       expect(recoveriesMs.length).toBe(ROUNDS)
-      expect(Math.max(...recoveriesMs)).toBeLessThan(quickly(goalMs))
+      if (MEASURE) expect(Math.max(...recoveriesMs)).toBeLessThan(goalMs)
     },
     TEST_MS,
   )

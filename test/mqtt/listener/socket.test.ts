@@ -55,6 +55,7 @@ describe.each([
     'an idle connection is probed with TCP keep-alive after a minute',
     async () => {
       const { listener, seen } = await open({}, { bareHandles })
+      const dialedMs = performance.now()
       const client = dial(listener)
       await until(() => seen.length === 1 && client.socket.localPort)
       const hex = (port: number) => port.toString(16).toUpperCase().padStart(4, '0')
@@ -63,7 +64,7 @@ describe.each([
       // A read of the socket table may skip rows while other sockets open and close.
       const [, ticksLeft] = await vi.waitUntil(() => row.exec(readFileSync('/proc/net/tcp', 'utf8')), 20_000)
       const secondsLeft = Number.parseInt(ticksLeft!, 16) / 100
-      expect(secondsLeft).toBeGreaterThan(30)
+      expect(secondsLeft).toBeGreaterThan(59 - (performance.now() - dialedMs) / 1_000)
       expect(secondsLeft).toBeLessThan(70)
     },
   )

@@ -107,10 +107,13 @@ function nextMessage(client: MqttClient): Promise<IPublishPacket> {
 }
 
 test('one node gets, lists and disconnects the clients of all nodes', async () => {
+  const beforeMs = Date.now()
   const [, remote] = await Promise.all([connect(n1, 'c-1'), connect(n2, 'c-2', { keepalive: 17 }), connect(n1, 'c-3')])
   const found = await call('GetClient', { tenant, clientId: 'c-2' })
   expect(found).toMatchObject({ clientId: 'c-2', node: 'n2', protocol: 5, keepAliveSeconds: 17, persistent: false })
-  expect(Math.abs((found.connectedAtMs as number) - Date.now())).toBeLessThan(600_000)
+  // The margin is for a node that derives the time from its monotonic clock.
+  expect(found.connectedAtMs).toBeGreaterThan(beforeMs - 10_000)
+  expect(found.connectedAtMs).toBeLessThan(Date.now() + 10_000)
 
   const page = { tenant, prefix: 'c-', limit: 2 }
   expect(await call('ListClients', page)).toMatchObject({

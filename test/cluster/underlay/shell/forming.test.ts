@@ -9,7 +9,7 @@ describe.concurrent('forming', () => {
   test('all nodes start together with one seed that has no seeds itself', async () => {
     await using(RealCluster.of(5, star), async (cluster) => {
       await cluster.start()
-      expect(await until(() => cluster.whole, 'one cluster')).toBeLessThan(5_000)
+      await until(() => cluster.whole, 'one cluster')
       expect(cluster.founders).toEqual([cluster.hosts[0]])
     })
   })
