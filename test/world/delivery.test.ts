@@ -9,7 +9,7 @@ import type { BrokerWorld } from './world.ts'
 type Three = [Machine, Machine, Machine]
 
 /** Runs of each scenario. */
-const ROUNDS = Number(process.env.ROUNDS ?? 6)
+const ROUNDS = Number(process.env.ROUNDS ?? 12)
 
 /** Clients are much closer to their nodes than the nodes are to each other, which is when messages can overtake. */
 async function cluster(seed: number, spare = 0): Promise<BrokerWorld> {

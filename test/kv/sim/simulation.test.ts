@@ -2,11 +2,11 @@ import { execFileSync } from 'node:child_process'
 import { afterAll, expect, test } from 'vitest'
 import { type Counts, run } from './run.ts'
 
-const SEEDS = 50
+const SEEDS = 100
 /** The lowest commit-derived seed. Smaller seeds are left for manual runs. */
 const FROM = 100_000
 
-/** Returns 50 seeds derived from the current commit. SEEDS sets their number, and SEED selects a single one. */
+/** Returns 100 seeds derived from the current commit. SEEDS sets their number, and SEED selects a single one. */
 function seeds(): number[] {
   const { SEED, SEEDS: count } = process.env
   if (SEED !== undefined) return [Number(SEED)]
