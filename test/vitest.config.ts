@@ -1,24 +1,31 @@
-import { defineConfig } from 'vitest/config'
-import { BaseSequencer, type TestSpecification } from 'vitest/node'
+import { relative } from 'node:path'
+import { configDefaults, defineConfig } from 'vitest/config'
+import { BaseSequencer, parseCLI, type TestSpecification } from 'vitest/node'
 import { plainExports } from './plain-exports.ts'
+import { expectedSeconds, filesOf } from './suite/groups.ts'
 
-/**
- * Test files that are short but run for minutes. Vitest starts the largest files first, so these would start last and
- * leave the other workers idle.
- */
-const SLOW = ['test/console/console.test.ts', 'test/chaos/chaos.test.ts']
-
-class SlowFilesFirst extends BaseSequencer {
+/** Starts the longest files first, so that no worker is idle at the end of a run. */
+class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
-    const isSlow = ({ moduleId }: TestSpecification) => SLOW.some((path) => moduleId.endsWith(path))
-    const sorted = await super.sort(files)
-    return [...sorted.filter(isSlow), ...sorted.filter((file) => !isSlow(file))]
+    return files
+      .map((file) => ({ file, seconds: expectedSeconds(relative('.', file.moduleId).replaceAll('\\', '/')) }))
+      .sort((a, b) => b.seconds - a.seconds || a.file.moduleId.localeCompare(b.file.moduleId))
+      .map(({ file }) => file)
   }
 }
 
-export default defineConfig({
+/** `--mode=quick` and `--mode=slow` select a group, unless the command line names files. */
+function included(mode: string): string[] {
+  if (mode !== 'quick' && mode !== 'slow') return configDefaults.include
+  const { filter } = parseCLI(['vitest', ...process.argv.slice(2)])
+  return filter.length > 0 ? configDefaults.include : filesOf(mode)
+}
+
+export default defineConfig(({ mode }) => ({
   plugins: [plainExports],
   test: {
+    include: included(mode),
+    setupFiles: ['test/suite/property-seed.ts'],
     execArgv: [
       // The simulations allocate many short-lived objects, and run faster with a larger young generation.
       '--min-semi-space-size=64',
@@ -27,6 +34,6 @@ export default defineConfig({
       '--initial-old-space-size=512',
       '--no-flush-bytecode',
     ],
-    sequence: { sequencer: SlowFilesFirst },
+    sequence: { sequencer: LongestFirst },
   },
-})
+}))

@@ -67,5 +67,5 @@ test('any sequence of calls keeps the capacity and the reserve, and leaks nothin
       expect(sum(({ isOperator }) => !isOperator)).toBeLessThanOrEqual(24)
     }
   })
-  fc.assert(property, { seed: 1 })
+  fc.assert(property)
 })

@@ -97,7 +97,7 @@ describe('matching', () => {
       .filter((topic) => topic !== '')
     fc.assert(
       fc.property(filters, topics, (filter, topic) => topicMatches(filter, topic) === matchesByLevel(filter, topic)),
-      { numRuns: 3000, seed: 1 },
+      { numRuns: 3000 },
     )
   })
 })

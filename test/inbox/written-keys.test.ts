@@ -21,5 +21,5 @@ test('a scan finds exactly the written keys within its bounds', () => {
     const found = written.within(bounds).map((row) => nameOf(row.key))
     expect(found.sort()).toEqual([...expected].sort())
   })
-  fc.assert(property, { seed: 1, numRuns: 300 })
+  fc.assert(property, { numRuns: 300 })
 })

@@ -70,7 +70,7 @@ test('any valid records are read back unchanged, however the input is chunked', 
     )
     expect(await recordsOf(chunks)).toEqual(records)
   })
-  await fc.assert(property, { seed: 1, numRuns: 40 })
+  await fc.assert(property, { numRuns: 40 })
 })
 
 test('a mutated backup gives a result or a clear error', async () => {

@@ -299,6 +299,6 @@ describe('dynamic security', () => {
         }
       },
     )
-    fc.assert(property, { seed: 1, numRuns: 300 })
+    fc.assert(property, { numRuns: 300 })
   })
 })

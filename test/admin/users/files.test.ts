@@ -14,7 +14,6 @@ import { target } from '../../fuzz/targets/users-import.ts'
 
 const HASH = `$7$101$${'A'.repeat(16)}$${'B'.repeat(86)}==`
 const ARGON2 = `$argon2id$v=19$m=64,t=1,p=1$${'A'.repeat(16)}$+${'B'.repeat(42)}`
-const seed = Number(process.env.SEED ?? 1)
 
 async function read(file: string | Buffer, options: ReadOptions = {}, chunkBytes = 65_536) {
   const bytes = Buffer.from(file)
@@ -56,7 +55,7 @@ test.each(['csv', 'jsonl'] as const)('an export as %s is imported unchanged, in 
     const found = await read(await write(users, format), {}, chunkBytes)
     expect(found.map((user) => ({ passwordHash: null, ...user }))).toEqual(users)
   })
-  await fc.assert(property, { seed, numRuns: 200 })
+  await fc.assert(property, { numRuns: 200 })
 })
 
 test('a mosquitto export has each user either as an entry or as a comment', async () => {
@@ -66,7 +65,7 @@ test('a mosquitto export has each user either as an entry or as a comment', asyn
     for (const user of found) expect(users).toContainEqual(expect.objectContaining({ ...user, disabled: false }))
     expect(found.length + (String(file).match(/^# omitted /gm)?.length ?? 0)).toBe(users.length)
   })
-  await fc.assert(property, { seed })
+  await fc.assert(property)
 })
 
 test('no exported cell is a formula, whichever delimiter the spreadsheet assumes', async () => {
@@ -75,7 +74,7 @@ test('no exported cell is a formula, whichever delimiter the spreadsheet assumes
     const cells = [...parse(file, { bom: true }).flat(), ...String(file).split(/[;,\n]/)]
     for (const cell of cells) expect(cell).not.toMatch(/^[\s"]*[=+\-@＝]/)
   })
-  await fc.assert(property, { seed })
+  await fc.assert(property)
 })
 
 const CSV = 'name,password,roles,disabled\nzoë,"p,""w",a|b,TRUE\nbob,pw,,\n'

@@ -74,7 +74,7 @@ test('every connection leaves exactly once, and nothing is left behind', () => {
       for (const ticket of counted) queue.uncount(ticket)
       expect(['t0', 't1', 't2', '?', '?99'].every((name) => queue.isIdle(ticketOf(name).key))).toBe(true)
     }),
-    { seed: 1, numRuns: 30 },
+    { numRuns: 30 },
   )
 })
 

@@ -20,7 +20,7 @@ describe.each(SIDES)('MQTT level %i %s', (version, direction) => {
         const read = peerDecode(encodePacket(packet, version), version)
         deepEqual(read, withoutEmptyProperties(toPeer(packet, version)))
       }),
-      { numRuns: 500, seed: 7 },
+      { numRuns: 500 },
     )
   })
 
@@ -36,7 +36,7 @@ describe.each(SIDES)('MQTT level %i %s', (version, direction) => {
         }
         deepEqual(read, packet)
       }),
-      { numRuns: 500, seed: 8 },
+      { numRuns: 500 },
     )
   })
 })

@@ -3,9 +3,9 @@ import { runInNewContext } from 'node:vm'
 import { expect, test } from 'vitest'
 import { Fuzz } from './fuzz.ts'
 
-/** `FUZZ_RUNS=1000000 FUZZ_SEED=7 npx vitest run test/mqtt/codec/fuzz.test.ts` for more than the default. */
+/** `FUZZ_RUNS=1000000 SEED=7 npx vitest run test/mqtt/codec/fuzz.test.ts` for more than the default. */
 const RUNS = Number(process.env.FUZZ_RUNS ?? 50_000)
-const SEED = Number(process.env.FUZZ_SEED ?? 1)
+const SEED = Number(process.env.SEED ?? 1)
 /** Far above the expected run time. */
 const TIMEOUT_MS = 20_000 + RUNS
 const HEAP_GROWTH_BYTES_MAX = 8 * 1024 * 1024

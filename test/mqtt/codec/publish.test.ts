@@ -75,7 +75,7 @@ describe('parsePublish', () => {
           },
         )
       }),
-      { numRuns: 400, seed: 3 },
+      { numRuns: 400 },
     )
   })
 
@@ -155,7 +155,7 @@ describe('writePublish', () => {
         if (packet.qos === 0) expect(out.packetIdAt).toBe(-1)
         else expect(target.readUInt16BE(out.packetIdAt)).toBe(packet.packetId)
       }),
-      { numRuns: 400, seed: 4 },
+      { numRuns: 400 },
     )
   })
 
@@ -189,7 +189,7 @@ describe('acks and pings', () => {
         const end = writeAck(target, 3, view.type, view.packetId, view.reasonCode, version)
         deepEqual(target.subarray(3, end), frame)
       }),
-      { numRuns: 800, seed: 5 },
+      { numRuns: 800 },
     )
   })
 

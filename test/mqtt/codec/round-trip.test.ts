@@ -18,7 +18,7 @@ describe.each(SIDES)('MQTT level %i %s', (version, direction) => {
       fc.property(packets(version, direction), (packet) => {
         deepEqual(decodeFrame(encodePacket(packet, version), version, direction), packet)
       }),
-      { numRuns: 1500, seed: 1 },
+      { numRuns: 1500 },
     )
   })
 
@@ -32,7 +32,7 @@ describe.each(SIDES)('MQTT level %i %s', (version, direction) => {
         const wire = Buffer.concat(stream.map((packet) => encodePacket(packet, version)))
         deepEqual(readInChunks(wire, sizes, retain), stream)
       }),
-      { numRuns: 250, seed: 2 },
+      { numRuns: 250 },
     )
 
     /** Reads in one reused piece of memory, as a socket with a static read buffer does. */

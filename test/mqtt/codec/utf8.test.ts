@@ -49,7 +49,7 @@ describe('UTF-8', () => {
         const inside = Buffer.concat([Buffer.from([0xc3]), content, Buffer.from([0x80, 0x80])])
         expect(decodeUtf8(inside, 1, 1 + content.length)).toBe(reference(content) ? content.toString() : null)
       }),
-      { numRuns: 2000, seed: 6 },
+      { numRuns: 2000 },
     )
   })
 

@@ -90,5 +90,5 @@ test('DER is accepted, and a changed byte gives a clear error or an invalid sign
     const outcome = outcomeOf(Buffer.from(der).fill(byte, at, at + 1))
     expect(outcome).toMatch(/^(serials 2$|unsigned|CRL 1 is truncated|CRL 1 has an unsupported)/)
   })
-  fc.assert(changed, { seed: 1, numRuns: 500 })
+  fc.assert(changed, { numRuns: 500 })
 })
