@@ -16,7 +16,7 @@ export const NAME = field('string', 'Connector name, unique within the tenant: 1
 export const DEFINITION: Schema = {
   type: 'object',
   description:
-    'A connector definition, with the same keys as an entry under `connectors` in the configuration file. docs/connectors.md lists the keys of each type.',
+    'A connector definition, with the same keys as an entry under `connectors` in the configuration file. docs/configuration-reference.md lists the keys of each type.',
   required: ['type'],
   properties: {
     type: { description: `One of ${TYPE.enum.join(', ')}.` },
