@@ -97,7 +97,7 @@ export async function startApi(options: ApiOptions): Promise<Api> {
     addConsole(server)
   }
   try {
-    await server.listen({ host, port })
+    await server.listen({ host, port, exclusive: true })
   } catch (error) {
     await server.close()
     throw listenFailure(options, error)

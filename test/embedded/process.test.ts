@@ -83,6 +83,37 @@ test('a start that fails on a port in use leaves nothing running', async () => {
   })
 })
 
+test('a second worker of node:cluster is refused each port of the first', async () => {
+  const report = await run(`
+    const { default: cluster } = await import('node:cluster')
+    if (cluster.isPrimary) {
+      cluster.setupPrimary({ exec: 'unused' })
+      const start = async (config) => {
+        const worker = cluster.fork({ CONFIG: JSON.stringify(config) })
+        return (await once(worker, 'message'))[0]
+      }
+      const [addresses] = await start([{}])
+      const taken = (name) => ({ port: Number(addresses[name].split(':').at(-1)) })
+      const results = await start([{ mqtt: { listeners: { tcp: taken('tcp') } } }, { api: taken('api') }, { rpc: taken('rpc') }, {}])
+      const own = results.pop()
+      cluster.disconnect()
+      await report({ errors: results, shared: Object.keys(own).filter((name) => own[name] === addresses[name]) })
+    } else {
+      const brokers = []
+      const results = []
+      for (const config of JSON.parse(process.env.CONFIG)) {
+        results.push(await startBroker(config).then((broker) => brokers.push(broker) && broker.addresses, String))
+      }
+      process.send(results)
+      process.on('disconnect', () => brokers.forEach((broker) => broker.stop()))
+    }
+  `)
+  expect(report).toMatchObject({
+    errors: ['tcp.port', 'api.port', 'rpc.port'].map((key) => expect.stringContaining(key)),
+    shared: [],
+  })
+})
+
 test.runIf(process.platform === 'linux')('a failed disk write stops the broker, not the process', async () => {
   const program = `
     const broker = await startBroker({ store: { engine: 'rocksdb' } })

@@ -209,7 +209,9 @@ export class OpenListener implements Listener {
     server.on('connection', (socket) => this.#onConnection(socket))
     return new Promise((resolve, reject) => {
       server.once('error', (error: NodeJS.ErrnoException) => reject(this.#explain(error)))
-      server.listen(type === 'unix' ? { path: path!, backlog } : { host, port, backlog }, () => {
+      const address = type === 'unix' ? { path: path! } : { host, port }
+      // Without `exclusive`, the workers of node:cluster would share the port, and split the clients among their brokers.
+      server.listen({ ...address, backlog, exclusive: true }, () => {
         server.removeAllListeners('error')
         server.on('error', (error) => this.#onAcceptError(error))
         if (this.#context.bareHandles !== false) this.#acceptHandles()

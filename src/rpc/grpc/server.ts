@@ -139,7 +139,7 @@ export class GrpcServer {
         const text = `Cannot listen for other nodes on ${host}:${port}: ${cause.message}`
         reject(new BrokerError('UNAVAILABLE', text, { cause }))
       })
-      listener.listen(port, host, () => resolve(server))
+      listener.listen({ host, port, exclusive: true }, () => resolve(server))
     })
   }
 
