@@ -56,6 +56,15 @@ test.each<[string, (batch: Buffer) => Buffer]>([
   })
 })
 
+const { zstdCompressSync } = zlib as { zstdCompressSync?: typeof zlib.gzipSync }
+
+test.runIf(zstdCompressSync)('a zstd batch is read within the size limit, on Node.js 22.15 and later', () => {
+  const plain = batchOf(0, ['a', 'b'])
+  const batch = Buffer.concat([plain.subarray(0, 61), zstdCompressSync!(plain.subarray(61))])
+  expect(read([sealed(batch.fill(4, 22, 23))])).toEqual({ seen: ['a', 'b'], next: 2n })
+  expect(() => decompress(4, zstdCompressSync!(Buffer.alloc(100_001)), 100_000)).toThrow('more than 100000 bytes')
+})
+
 test('a damaged offset range does not skip the batches after it', () => {
   const damaged = batchOf(0, ['a']).fill(0x7f, 23, 24)
   expect(read([damaged, batchOf(1, ['b'])]).seen).toEqual([expect.stringContaining('offsets 0 to 0'), 'b'])
