@@ -1,5 +1,6 @@
 /**
- * Bundles the program into a few files in build/, because loading a thousand modules doubles the start-up time.
+ * Bundles FlockMQ's own modules into a few files in build/, because loading a thousand modules doubles the start-up time.
+ * Libraries stay in node_modules, where `npm audit` and `overrides` reach them, except for those in `BUNDLED`.
  * The output is not minified, so stack traces keep their names. `node --enable-source-maps` shows the lines of src/.
  * With `--package`, as in `npm run build`, it starts from an empty build/ and adds the public type declarations.
  * With `--console`, it builds only the web console.
@@ -22,12 +23,14 @@ const PROCESSES = {
   'mqtt/listener/tls-offload/main': 'src/mqtt/listener/tls-offload/main.ts',
   'node/workers/main': 'src/node/workers/main.ts',
 }
-/** Not bundled, because these packages load native binaries from their own directories. */
-const WITH_BINARIES = [/^rocksdb\b/, 'lmdb']
-/** Parts of Fastify that are loaded only by features that are not used here. */
-const UNUSED = ['@fastify/ajv-compiler', '@fastify/fast-json-stringify-compiler', 'light-my-request']
-/** The Kafka client's checksum and compression code. This entry point has its WebAssembly inline, not in a file. */
-const ALIASES = { '@platformatic/wasm-utils': '@platformatic/wasm-utils/bundled' }
+/** The only packages whose code may be copied into build/, each with its reason. */
+const BUNDLED = {
+  preact: 'Part of the web console, which runs in a browser.',
+  uplot: 'Part of the web console, which runs in a browser.',
+  '@sinclair/typebox': "Only builds FlockMQ's own schemas and reads no input. Its 250 modules would slow every start.",
+}
+const MANIFEST = JSON.parse(readFileSync('package.json', 'utf8'))
+const INSTALLED = Object.keys({ ...MANIFEST.dependencies, ...MANIFEST.optionalDependencies })
 
 const NODE = 'node --max-semi-space-size=32 --initial-heap-size=256'
 /** Debian's /bin/sh drops variables with `-` or `.` in their names. This passes them on to src/main.ts, from Linux's copy. */
@@ -41,6 +44,15 @@ const LAUNCHER =
   process.platform === 'win32'
     ? `#!/usr/bin/env -S ${NODE}`
     : `#!/bin/sh\n':' //; ${KEEP_VARIABLES} exec ${NODE} -- "$0" "$@"`
+
+/**
+ * build/index.cjs, the entry for `require('flockmq')`. It loads the ES module with Node.js's own loader, so both entries
+ * share one instance. Jest replaces `require`, `process` and `node:module` with versions that cannot load ES modules, so
+ * the loader is taken from the main context.
+ */
+const REQUIRE_ENTRY = `const { createRequire } = require('node:vm').runInThisContext('process').getBuiltinModule('node:module')
+module.exports = { ...createRequire(__filename)('./index.js') }
+`
 
 /** The declaration files that package.json exports. Only these and their imports are shipped. */
 const PUBLIC_TYPES = ['build/types/index.d.ts', 'build/types/plugin/contract.d.ts']
@@ -60,14 +72,12 @@ async function bundle() {
     input: {
       main: 'src/main.ts',
       index: 'src/index.ts',
+      'node/embedded/broker': 'src/node/embedded/broker.ts',
       ...PROCESSES,
       ...Object.fromEntries(THREADS.map((name) => [name, `src/${name}.ts`])),
     },
     platform: 'node',
-    // hdr-histogram-js has an eval() in its code for compressed histograms, which is not used here.
-    checks: { eval: false },
-    external: [...WITH_BINARIES, ...UNUSED],
-    resolve: { alias: ALIASES },
+    external: (id) => INSTALLED.some((name) => id === name || id.startsWith(`${name}/`)),
     output: {
       dir: 'build',
       postBanner: ({ fileName }) => (fileName === 'main.js' ? LAUNCHER : ''),
@@ -81,7 +91,10 @@ async function bundle() {
   })
   chmodSync('build/main.js', 0o755)
   writeFileSync('build/build-id', `${idOf(output)}\n`)
-  writeFileSync('build/THIRD-PARTY-NOTICES.txt', noticesOf([...output, ...browserOutput]))
+  writeFileSync('build/index.cjs', REQUIRE_ENTRY)
+  const packages = packagesIn([...output, ...browserOutput])
+  writeFileSync('build/THIRD-PARTY-NOTICES.txt', noticesOf(packages))
+  writeFileSync('build/sbom.cdx.json', `${JSON.stringify(sbomOf(packages), null, 2)}\n`)
 }
 
 /** Writes the web console to build/console. Each file also gets a gzipped copy, so that no node has to compress it. */
@@ -163,20 +176,42 @@ function emitPublicTypes() {
   }
 }
 
-/** The name, version and licence text of every package that has code in the bundle. */
-function noticesOf(files) {
+/** Describes the packages that have code in the output. Fails for one that is not in `BUNDLED`, or has no licence text. */
+function packagesIn(files) {
   const modules = files.flatMap(({ moduleIds = [] }) => moduleIds).map((id) => id.replaceAll('\\', '/'))
   const directories = new Set(modules.flatMap((id) => /^[^\0]*\/node_modules\/(?:@[^/]+\/)?[^/]+/.exec(id) ?? []))
-  const notices = Array.from(directories, (directory) => {
-    const { name, version, license, author } = JSON.parse(readFileSync(join(directory, 'package.json'), 'utf8'))
-    const texts = readdirSync(directory, { withFileTypes: true })
+  return [...directories].sort().map((directory) => {
+    const { name, version, license } = JSON.parse(readFileSync(join(directory, 'package.json'), 'utf8'))
+    if (!Object.hasOwn(BUNDLED, name)) fail(`${name} would be bundled: add it to the dependencies in package.json`)
+    const text = readdirSync(directory, { withFileTypes: true })
       .filter((entry) => entry.isFile() && /^(licen[cs]e|notice|copying)/i.test(entry.name))
       .map((entry) => readFileSync(join(directory, entry.name), 'utf8').trim())
-    const text =
-      texts.join('\n\n') || `The package has no licence file. Its author is ${author?.name ?? author ?? 'not named'}.`
-    return `===== ${name} ${version} (${license ?? 'see below'})\n\n${text}\n`
+      .join('\n\n')
+    if (text === '') fail(`${name} has no licence file, so it cannot be bundled`)
+    return { name, version, license, text }
   })
-  return ['The files in this directory include code from the packages below.\n', ...new Set(notices.sort())].join('\n')
+}
+
+function noticesOf(packages) {
+  const notices = packages.map(
+    ({ name, version, license, text }) => `===== ${name} ${version} (${license})\n\n${text}\n`,
+  )
+  return ['The files in this directory include code from the packages below.\n', ...notices].join('\n')
+}
+
+/** A CycloneDX document of the bundled packages. It has no timestamp, so that builds are reproducible. */
+function sbomOf(packages) {
+  const componentOf = (type, { name, version, license }) => {
+    const purl = `pkg:npm/${name.replace('@', '%40')}@${version}`
+    return { type, 'bom-ref': purl, name, version, purl, licenses: [{ license: { id: license } }] }
+  }
+  const component = componentOf('application', MANIFEST)
+  const components = packages.map((each) => ({
+    ...componentOf('library', each),
+    properties: [{ name: 'flockmq:bundled-because', value: BUNDLED[each.name] }],
+  }))
+  const dependencies = [{ ref: component.purl, dependsOn: components.map(({ purl }) => purl) }]
+  return { bomFormat: 'CycloneDX', specVersion: '1.5', version: 1, metadata: { component }, components, dependencies }
 }
 
 /** A hash of the output, so identical builds have the same id on every machine. */

@@ -1,9 +1,10 @@
 /** Serves the files of the web console. They need no token: they are the same for every cluster. */
 import { createHash } from 'node:crypto'
-import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify'
 import { BrokerError } from '../base/errors.ts'
+import { packageRoot } from '../base/io/package-root.ts'
 import { guarded } from './server.ts'
 
 /**
@@ -60,7 +61,8 @@ async function sendFile(
   reply: FastifyReply,
 ): Promise<FastifyReply> {
   const isGzipped = /\bgzip\b(?!;\s*q=0(\.0*)?\s*(,|$))/.test(request.headers['accept-encoding'] ?? '')
-  const body = await readFile(new URL(isGzipped ? `${name}.gz` : name, consoleDirectory())).catch((cause) => {
+  const path = join(packageRoot(), 'build', 'console', isGzipped ? `${name}.gz` : name)
+  const body = await readFile(path).catch((cause) => {
     if (cause.code !== 'ENOENT') throw cause
     throw new BrokerError(
       'NOT_FOUND',
@@ -72,11 +74,4 @@ async function sendFile(
   if (request.headers['if-none-match']?.includes(etag)) return reply.code(304).send()
   if (isGzipped) reply.header('content-encoding', 'gzip')
   return reply.type(type).send(body)
-}
-
-/** Finds build/console from the package's root, because this module runs both from src/ and from the bundle. */
-function consoleDirectory(): URL {
-  let root = new URL('./', import.meta.url)
-  while (root.pathname !== '/' && !existsSync(new URL('package.json', root))) root = new URL('../', root)
-  return new URL('build/console/', root)
 }

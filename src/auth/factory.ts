@@ -11,7 +11,6 @@ import type { AuthFiles } from './file-options.ts'
 import { HttpAuth } from './http/auth.ts'
 import type { AuthHttpOptions } from './http/options.ts'
 import type { CertificateMapping } from './identity.ts'
-import { JwtAuth } from './jwt/index.ts'
 import type { JwtOptions } from './jwt/options.ts'
 import { NoAuth } from './none.ts'
 import type { PasswordChecker } from './password-checker.ts'
@@ -68,9 +67,11 @@ export async function chooseAuth(
       return { plugin: new NoAuth(certificates, tenantFromUser), trusted: true }
     case 'builtin':
       return { plugin: new BuiltinAuth({ clock, certificates, hashesMax, passwords, tenantFromUser }), trusted: true }
-    case 'jwt':
+    case 'jwt': {
       if (authJwt === undefined) throw missing(auth, 'no options are given in plugins.authJwt')
+      const { JwtAuth } = await import('./jwt/index.ts')
       return { plugin: new JwtAuth(authJwt, { clock, logger, folder, http: choice.http }), trusted: true }
+    }
     case 'http': {
       if (!authHttp?.url) throw missing(auth, 'no URL is given in plugins.authHttp.url')
       const deadlineMs = (guard.deadlineMs ?? DEADLINE_MS) * CALL_SHARE

@@ -1,3 +1,4 @@
+import { types } from 'node:util'
 import { DEFAULT_TENANT } from '../base/ids.ts'
 import type { Message, QoS } from '../base/message.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
@@ -205,7 +206,7 @@ function isAuthResult(answer: AuthResult): boolean {
 function isExtendedAuthResult(answer: ExtendedAuthResult): boolean {
   if (typeof answer !== 'object' || answer === null) return false
   if (answer.result === 'refused') return isAuthResult(answer)
-  if (answer.data !== null && !(answer.data instanceof Uint8Array)) return false
+  if (answer.data !== null && !types.isUint8Array(answer.data)) return false
   return answer.result === 'continue' || (answer.result === 'accepted' && isIdentity(answer.identity))
 }
 

@@ -1,9 +1,10 @@
 import { randomBytes } from 'node:crypto'
 import { chmod, chown, open, realpath, rename, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { type Document, isMap, isScalar, isSeq, parseDocument, type YAMLMap, type YAMLSeq } from 'yaml'
+import type { Document, YAMLMap, YAMLSeq } from 'yaml'
 import { BrokerError } from '../base/errors.ts'
 import { DEFAULT_TENANT } from '../base/ids.ts'
+import { yaml } from '../base/io/libraries.ts'
 import { syncDirectory } from '../base/io/sync-directory.ts'
 import { readListFile } from '../base/io/text-file.ts'
 import { fingerprint } from './file-watch.ts'
@@ -68,13 +69,13 @@ export async function listUsers(file: string): Promise<{ tenant: string; user: s
 }
 
 function setInYaml(text: string, tenant: string, name: string, hash: string, readName: UserNameReader): string {
-  const document = parseDocument(text, NO_NUMBERS)
+  const document = yaml().parseDocument(text, NO_NUMBERS)
   const users = usersOf(document)
   const entry = users.items.find((item) => isUser(item, tenant, name, readName)) as YAMLMap | undefined
   const old = entry?.get('password', true)
   // Replace only the password hash in the text. Serializing the YAML document would keep its comments but not its white
   // space.
-  if (isScalar(old) && old.range) return `${text.slice(0, old.range[0])}"${hash}"${text.slice(old.range[1])}`
+  if (yaml().isScalar(old) && old.range) return `${text.slice(0, old.range[0])}"${hash}"${text.slice(old.range[1])}`
   if (entry) entry.set('password', hash)
   else
     users.add(
@@ -89,7 +90,7 @@ function setInYaml(text: string, tenant: string, name: string, hash: string, rea
 }
 
 function deleteInYaml(text: string, tenant: string, name: string, readName: UserNameReader): string {
-  const document = parseDocument(text, NO_NUMBERS)
+  const document = yaml().parseDocument(text, NO_NUMBERS)
   const users = usersOf(document)
   users.items = users.items.filter((item) => !isUser(item, tenant, name, readName))
   return document.toString({ lineWidth: 0 })
@@ -97,12 +98,12 @@ function deleteInYaml(text: string, tenant: string, name: string, readName: User
 
 function usersOf(document: Document): YAMLSeq {
   const users = document.get('users')
-  if (isSeq(users)) return users
+  if (yaml().isSeq(users)) return users
   throw new BrokerError('CONFIG_INVALID', 'Cannot change the users: "users:" is not a list in the users file')
 }
 
 function isUser(item: unknown, tenant: string, name: string, readName: UserNameReader): boolean {
-  if (!isMap(item)) return false
+  if (!yaml().isMap(item)) return false
   const given = item.get('tenant')
   const found = nameOf(String(item.get('name')), given === undefined ? null : String(given), readName)
   return found.user === name && found.tenant === tenant

@@ -1,5 +1,6 @@
-import { type Document, isMap, type Tags } from 'yaml'
+import type { Document, Tags } from 'yaml'
 import { BrokerError, errorMessage } from '../base/errors.ts'
+import { yaml } from '../base/io/libraries.ts'
 import { parseYaml, withoutValue } from '../base/io/yaml-document.ts'
 import { findChoice, readBoolean } from '../base/option-value.ts'
 import type { Acl, AclRule } from './acl.ts'
@@ -286,7 +287,7 @@ class Reader {
     for (let length = path.length; length > 0; length--) {
       const parent = this.#document.getIn(path.slice(0, length - 1), true)
       const key = path[length - 1]
-      const pair = isMap(parent) ? parent.items.find((item) => String(item.key) === String(key)) : undefined
+      const pair = yaml().isMap(parent) ? parent.items.find((item) => String(item.key) === String(key)) : undefined
       const node = (pair?.key ?? this.#document.getIn(path.slice(0, length), true)) as { range?: number[] } | undefined
       if (node?.range?.[0] !== undefined) return this.#lineAt(node.range[0])
     }

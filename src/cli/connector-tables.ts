@@ -1,5 +1,5 @@
-import { stringify } from 'yaml'
 import type { ConnectorDetail, ConnectorInfo, ConnectorList } from '../admin/connectors/views.ts'
+import { yaml } from '../base/io/libraries.ts'
 import { formatUnreachableNodes } from './session-tables.ts'
 import { formatAge, formatBytes, formatLine, formatTable } from './table.ts'
 
@@ -72,7 +72,7 @@ export function formatConnector(connector: ConnectorDetail, nowMs: number): stri
 
 /** Formats a connector's definition as YAML, omitting the keys that are not set. */
 function formatDefinition({ definition }: ConnectorInfo): string {
-  return stringify(definition, (_key, value) => value ?? undefined, { lineWidth: 0 })
+  return yaml().stringify(definition, (_key, value) => value ?? undefined, { lineWidth: 0 })
 }
 
 function backlogCells(backlog: ConnectorInfo['backlog']): [messages: string, oldest: string] {

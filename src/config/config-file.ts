@@ -1,4 +1,4 @@
-import { isNode, isScalar, isSeq, visit } from 'yaml'
+import { yaml } from '../base/io/libraries.ts'
 import { describeFileError, readTextFileSync } from '../base/io/text-file.ts'
 import { parseYaml } from '../base/io/yaml-document.ts'
 import type { Path } from './keys.ts'
@@ -47,7 +47,7 @@ export function readConfigFile(file: string): ConfigFile | string[] {
 export function parseConfigText(text: string, file: string): ConfigFile | string[] {
   const { document, problems, lineAt } = parseYaml(hideBraces(text), { merge: true })
   if (problems.length > 0) return problems.map(({ line, message }) => `${file}:${line}: not valid YAML: ${message}`)
-  visit(document, {
+  yaml().visit(document, {
     Scalar: (_key, node) => {
       const { value, source = '' } = node
       if (typeof value === 'string') node.value = value.replaceAll(OPEN, '{').replaceAll(CLOSE, '}')
@@ -68,12 +68,12 @@ export function parseConfigText(text: string, file: string): ConfigFile | string
     content,
     where(path) {
       const node = document.getIn(path, true)
-      return isNode(node) && node.range ? `${file}:${lineAt(node.range[0])}` : file
+      return yaml().isNode(node) && node.range ? `${file}:${lineAt(node.range[0])}` : file
     },
     isRewrittenNumber(path) {
       const node = document.getIn(path, true)
-      return (isSeq(node) ? node.items : [node]).some((item) => {
-        return isScalar(item) && typeof item.value === 'number' && String(item.value) !== item.source
+      return (yaml().isSeq(node) ? node.items : [node]).some((item) => {
+        return yaml().isScalar(item) && typeof item.value === 'number' && String(item.value) !== item.source
       })
     },
   }

@@ -1,4 +1,4 @@
-import { stringify } from 'yaml'
+import { yaml } from '../base/io/libraries.ts'
 import { entryOptions, isSecret, type OptionSpec, type OptionTable } from '../base/option.ts'
 import { MASK, maskUrls } from '../base/redaction.ts'
 import { join, type Path } from './keys.ts'
@@ -83,5 +83,5 @@ function indent(path: Path): string {
 
 /** Formats a value as single-line YAML. */
 export function scalar(value: unknown): string {
-  return stringify(value, { collectionStyle: 'flow', lineWidth: 0, singleQuote: true }).trimEnd()
+  return yaml().stringify(value, { collectionStyle: 'flow', lineWidth: 0, singleQuote: true }).trimEnd()
 }

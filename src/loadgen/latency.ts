@@ -3,8 +3,8 @@
  * equal values are counted and recorded together, which is exact and much cheaper.
  */
 import type { Histogram } from 'hdr-histogram-js'
-// Import an internal file of hdr-histogram-js instead of its entry point, which would add unneeded WebAssembly and an
-// `eval` call to the bundle.
+// Import an internal file of hdr-histogram-js instead of its entry point, which would load unneeded WebAssembly and
+// compression code.
 import { constructorFromBucketSize } from 'hdr-histogram-js/dist/JsHistogramFactory.js'
 import type { Latency } from './spec.ts'
 

@@ -1,17 +1,12 @@
 import { existsSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { packageRoot } from '../base/io/package-root.ts'
 
-/**
- * Returns the version from the nearest package.json above this file. The build id follows after a `+`, to distinguish
- * builds between two releases.
- */
+/** Returns the package's version. In a build, the build id follows after a `+`, to distinguish builds between two releases. */
 export function version(): string {
-  let directory = new URL('./', import.meta.url)
-  let build = ''
-  while (!existsSync(new URL('package.json', directory))) {
-    const id = new URL('build-id', directory)
-    if (existsSync(id)) build = `+${readFileSync(id, 'utf8').trim()}`
-    directory = new URL('../', directory)
-  }
-  const { version } = JSON.parse(readFileSync(new URL('package.json', directory), 'utf8')) as { version: string }
-  return version + build
+  const root = packageRoot()
+  const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { version: string }
+  const id = join(root, 'build', 'build-id')
+  const isBuild = import.meta.dirname.startsWith(join(root, 'build')) && existsSync(id)
+  return isBuild ? `${version}+${readFileSync(id, 'utf8').trim()}` : version
 }

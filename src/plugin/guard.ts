@@ -1,3 +1,4 @@
+import { types } from 'node:util'
 import type { Clock } from '../base/clock.ts'
 import type { TenantId } from '../base/ids.ts'
 import { InvalidPluginResponse } from '../base/io/invalid-response.ts'
@@ -156,7 +157,12 @@ export class PluginGuard implements MetricSource {
     else if (reason === 'throw' || reason === 'timeout' || reason === 'shape') {
       this.breaker.failed(clock.monotonic(), subjectOf(caller))
     }
-    const count = this.#reportFailure(reason, call, caller, error instanceof Error ? error.message : '')
+    const count = this.#reportFailure(
+      reason,
+      call,
+      caller,
+      error instanceof Error || types.isNativeError(error) ? error.message : '',
+    )
     // Logs the stack trace for the plugin's author. To limit log volume, it does so only when the failure count is a
     // power of two.
     if (error !== undefined && (count & (count - 1)) === 0) {

@@ -1,5 +1,6 @@
 import { readdir, stat } from 'node:fs/promises'
-import { collectDefaultMetrics, Gauge, Registry } from 'prom-client'
+import type { Gauge, Registry } from 'prom-client'
+import { promClient } from '../base/io/libraries.ts'
 
 /** Default metrics to remove: prom-client computes them by listing every connection, which blocks the event loop. */
 const LISTING = /^(nodejs_active_|process_open_fds$)/
@@ -17,15 +18,15 @@ export function processMetrics(): Registry {
 }
 
 function createRegistry(): Registry {
-  const register = new Registry()
-  collectDefaultMetrics({ register })
+  const register = new (promClient().Registry)()
+  promClient().collectDefaultMetrics({ register })
   for (const { name } of register.getMetricsAsArray()) if (LISTING.test(name)) register.removeSingleMetric(name)
   if (process.platform === 'linux') register.registerMetric(openFiles())
   return register
 }
 
 function openFiles(): Gauge {
-  return new Gauge({
+  return new (promClient().Gauge)({
     name: 'process_open_fds',
     help: 'Number of open file descriptors.',
     registers: [],

@@ -1,4 +1,3 @@
-import { Registry } from 'prom-client'
 import type { Histogram, MetricLabels, MetricSink } from '../base/metrics.ts'
 import type { MetricReader } from './metric-reader.ts'
 import { processMetrics } from './process-metrics.ts'
@@ -14,9 +13,8 @@ const TEXT_MAX = 1_024
  * them in time slices and uses prom-client only for the process metrics (bench/micro/scrape.ts).
  */
 export class Exposition {
-  readonly contentType = Registry.PROMETHEUS_CONTENT_TYPE
+  readonly contentType = 'text/plain; version=0.0.4; charset=utf-8'
   readonly #reader: MetricReader
-  readonly #process = processMetrics()
   #inFlight: Promise<Buffer> | null = null
 
   constructor(reader: MetricReader) {
@@ -33,7 +31,7 @@ export class Exposition {
   async #render(): Promise<Buffer> {
     const families = new Families()
     await this.#reader.read(families)
-    return Buffer.concat([...families.bytes(), Buffer.from(await this.#process.metrics())])
+    return Buffer.concat([...families.bytes(), Buffer.from(await processMetrics().metrics())])
   }
 }
 

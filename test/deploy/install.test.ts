@@ -54,7 +54,10 @@ beforeAll(async () => {
 
 afterAll(() => rmSync(scratch, { recursive: true, force: true }), INSTALL_MS_MAX)
 
-/** Runs a command without the variables that `npm test` sets, and returns its output. npm must warn about no engine. */
+/** Dependencies of the Kafka client that declare Node.js 22, and work on 20: see docs/platforms.md. */
+const DECLARE_NODE_22 = ['@platformatic/dynamic-buffer', '@platformatic/wasm-utils']
+
+/** Runs a command without the variables that `npm test` sets, and returns its output. npm must warn about no other engine. */
 async function run(cwd: string, command: string, ...args: string[]): Promise<string> {
   const inherited = Object.entries(process.env).filter(([name]) => {
     return !/^(VITEST|GIT_|npm_(?!config_(registry|userconfig)$))/.test(name)
@@ -72,7 +75,9 @@ async function run(cwd: string, command: string, ...args: string[]): Promise<str
   const { stdout, stderr } = await promisify(execFile)(command, args, { cwd, env }).catch((error) => {
     throw new Error(`${error.message}\n${error.stdout}`)
   })
-  expect(stderr).not.toMatch(/EBADENGINE|deprecated/)
+  const unsupported = [...stderr.matchAll(/EBADENGINE +package: '(.+)@/g)].map(([, name]) => name!)
+  expect(unsupported.filter((name) => !DECLARE_NODE_22.includes(name))).toEqual([])
+  expect(stderr).not.toMatch(/deprecated/)
   return stdout
 }
 
@@ -125,7 +130,7 @@ describe('the tarball, installed globally', () => {
     expect((await cluster.finished).code).toBe(0)
   })
 
-  test('loads the bundled Kafka client', async () => {
+  test('loads the Kafka client', async () => {
     const driver = JSON.stringify(join(root, 'build/connectors/kafka/driver.js'))
     const script = `import(${driver}).then(({ kafkaDriver }) => console.log(typeof kafkaDriver.open))`
     expect(await run(scratch, process.execPath, '-e', script)).toBe('function\n')
@@ -147,12 +152,96 @@ describe('the tarball, installed globally', () => {
     expect(files.filter((path) => /^build\/dev|(?<!\.d)\.ts$|\.env$/.test(path))).toEqual([])
   })
 
-  test('has the licence of each bundled package, and installs none of them', () => {
-    const notices = readFileSync(join(root, 'build/THIRD-PARTY-NOTICES.txt'), 'utf8')
-    const bundled = [...notices.matchAll(/^===== (\S+) /gm)].map(([, name]) => name!)
-    expect(bundled).toEqual(expect.arrayContaining(['fastify', '@grpc/grpc-js', 'protobufjs', 'preact']))
-    const installed = Object.keys({ ...manifest.dependencies, ...manifest.optionalDependencies })
-    expect(bundled.filter((name) => installed.includes(name))).toEqual([])
+  test('bundles only the listed packages, with their licences and an SBOM, and no WebAssembly', () => {
+    const read = (path: string) => readFileSync(join(root, path), 'utf8')
+    const { components } = JSON.parse(read('build/sbom.cdx.json')) as { components: Record<string, string>[] }
+    expect(components.map(({ name }) => name).filter((name) => name !== '@sinclair/typebox')).toEqual([
+      'preact',
+      'uplot',
+    ])
+    const notices = read('build/THIRD-PARTY-NOTICES.txt').split('===== ').slice(1)
+    expect(notices.map((notice) => notice.split(' ', 2))).toEqual(
+      components.map(({ name, version }) => [name, version]),
+    )
+    for (const notice of notices) expect(notice).toContain('Copyright')
+    // "AGFzbQ" is the start of a WebAssembly module in base64.
+    expect(
+      files.filter((path) => path.endsWith('.wasm') || (path.endsWith('.js') && read(path).includes('AGFzbQ'))),
+    ).toEqual([])
+  })
+
+  test('installs the libraries that parse network input, and no install script that is not known', async () => {
+    const query = async (selector: string) => {
+      const found = JSON.parse(await run(root, 'npm', 'query', `--prefix=${root}`, selector)) as { name: string }[]
+      return found.map(({ name }) => name)
+    }
+    const parsers = [
+      'ws',
+      'fastify',
+      'jose',
+      '@grpc/grpc-js',
+      'protobufjs',
+      'mqtt-packet',
+      '@platformatic/kafka',
+      'yaml',
+    ]
+    expect(await query(':root > .prod')).toEqual(expect.arrayContaining(parsers))
+    const scripted = await query(
+      ['preinstall', 'install', 'postinstall'].map((name) => `:attr(scripts, [${name}])`).join(),
+    )
+    expect(scripted).toContain('lmdb')
+    expect(scripted.filter((name) => !(name in manifest.allowScripts) && name !== 'rocksdb')).toEqual([])
+  })
+})
+
+describe('a CommonJS project with the tarball', () => {
+  let project: string
+  const tool = (name: string, ...args: string[]) => run(project, join(project, 'node_modules/.bin', name), ...args)
+
+  beforeAll(async () => {
+    project = directory('commonjs')
+    writeFileSync(join(project, 'package.json'), '{}')
+    // Jest has deprecated dependencies of its own, so npm's warnings are turned off.
+    await run(
+      project,
+      'npm',
+      'install',
+      `--prefix=${project}`,
+      '--ignore-scripts',
+      '--loglevel=error',
+      tarball,
+      ...TOOLS,
+    )
+  }, INSTALL_MS_MAX)
+
+  test('passes the Jest example in docs/embedding.md with default settings', async () => {
+    const [, example] = /```js\n(\/\/ broker\.test\.js\n[\s\S]*?)```/.exec(readFileSync('docs/embedding.md', 'utf8'))!
+    writeFileSync(join(project, 'broker.test.js'), example!)
+    writeFileSync(join(project, 'engines.test.js'), JEST_ENGINES)
+    expect(JSON.parse(await tool('jest', '--json', '--runInBand'))).toMatchObject({ success: true, numPassedTests: 4 })
+  })
+
+  test.each([
+    ['esm', "import { startBroker } from 'flockmq'"],
+    ['cjs', "const { startBroker } = require('flockmq')"],
+  ])('an esbuild bundle (%s) names the cause, and starts if the package is external', async (format, head) => {
+    const program = `startBroker().then((broker) => broker.stop()).then(() => console.log('started'), (error) => console.log(error.message))`
+    writeFileSync(join(project, `${format}.js`), `${head}\n${program}`)
+    const runBundle = async (place: string, ...flags: string[]) => {
+      const file = join(place, `index.${format === 'esm' ? 'mjs' : 'cjs'}`)
+      await tool(
+        'esbuild',
+        `${format}.js`,
+        '--bundle',
+        '--platform=node',
+        `--format=${format}`,
+        `--outfile=${file}`,
+        ...flags,
+      )
+      return await run(place, process.execPath, file)
+    }
+    expect(await runBundle(directory(`bundle-${format}`))).toMatch(/cannot run from a bundle.*--external:flockmq/)
+    expect(await runBundle(project, '--external:flockmq')).toContain('started')
   })
 })
 
@@ -203,4 +292,19 @@ const TYPE_USES = `
   }
   type Accepts<Config> = Config extends BrokerConfig ? true : false
   export const wrong: [Accepts<{ store: { engine: 'ram' } }>, Accepts<{ api: { port: true } }>] = [false, false]
+`
+
+const TOOLS = ['jest@30.5.2', 'esbuild@0.28.2', `mqtt@${manifest.devDependencies.mqtt}`]
+
+/** Jest's test files have their own globals, so their objects and byte arrays are not instances of the broker's classes. */
+const JEST_ENGINES = `
+  const { BrokerError, startBroker } = require('flockmq')
+  test.each(['rocksdb', 'lmdb'])('%s', async (engine) => {
+    const broker = await startBroker({ store: { engine }, plugins: { settings: { provide: async () => null } } })
+    await broker.publish('a', new Uint8Array([1, 2]), { qos: 1, retain: true, correlationData: new Uint8Array([3]) })
+    const { payload } = await new Promise((resolve) => broker.subscribe('a', resolve))
+    expect(payload).toEqual(Buffer.from([1, 2]))
+    await broker.stop()
+  }, 60_000)
+  test('errors', () => expect(startBroker({ unknown: 1 })).rejects.toThrow(BrokerError), 60_000)
 `

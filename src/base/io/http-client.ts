@@ -12,7 +12,7 @@ import { type ConnectionOptions, checkServerIdentity } from 'node:tls'
 import type { Clock } from '../clock.ts'
 import { BrokerError } from '../errors.ts'
 import type { HttpEnvironment } from './http-environment.ts'
-import { hostOf, portOf, proxyFor, TunnelAgent } from './http-proxy.ts'
+import { createTunnelAgent, hostOf, portOf, proxyFor } from './http-proxy.ts'
 import { InvalidPluginResponse } from './invalid-response.ts'
 
 export interface HttpClientOptions {
@@ -276,7 +276,7 @@ function routeTo(url: URL, proxy: URL | null, userAgent: string, client: HttpCli
       port: portOf(url),
       path,
       headers,
-      agent: new TunnelAgent(proxy, { ...pool, clock, deadlineMs, headers: proxyHeaders }),
+      agent: createTunnelAgent(proxy, { ...pool, clock, deadlineMs, headers: proxyHeaders }),
       // Verify the certificate against the target host explicitly. If the target is an IP address, the proxy agent
       // passes no server name, and TLS would verify against the proxy's name.
       checkServerIdentity: (_name, certificate) => checkServerIdentity(client.tls?.servername ?? host, certificate),

@@ -1,8 +1,9 @@
-import type { ClientRequest } from 'node:http'
+import type { Agent } from 'node:http'
 import { BlockList, isIP, type Socket } from 'node:net'
-import { HttpsProxyAgent } from 'https-proxy-agent'
+import type { HttpsProxyAgent } from 'https-proxy-agent'
 import type { Clock } from '../clock.ts'
 import { BrokerError } from '../errors.ts'
+import { httpsProxyAgent } from './libraries.ts'
 import { isLoopback } from './loopback.ts'
 
 export type Variables = Readonly<Record<string, string | undefined>>
@@ -68,37 +69,28 @@ interface TunnelOptions {
  * does not abort a pending CONNECT when its request is destroyed. Without the deadline, a proxy that never responds
  * would occupy the connection pool permanently.
  */
-export class TunnelAgent extends HttpsProxyAgent<string> {
-  readonly #clock: Clock
-  readonly #deadlineMs: number
-  readonly #connecting = new Set<AbortController>()
+export function createTunnelAgent(proxy: URL, { clock, deadlineMs, ...options }: TunnelOptions): Agent {
+  const pending = new Set<AbortController>()
+  class TunnelAgent extends httpsProxyAgent().HttpsProxyAgent<string> {
+    override async connect(...args: Parameters<HttpsProxyAgent<string>['connect']>): Promise<Socket> {
+      const connecting = new AbortController()
+      const cancel = clock.after(deadlineMs, () => connecting.abort())
+      pending.add(connecting)
+      // `connectOpts` is shared by all of this proxy agent's connections. It is still safe to put one connection's abort
+      // signal there, because `super.connect` reads the signal before another connection can overwrite it.
+      Object.assign(this.connectOpts, { signal: connecting.signal })
+      try {
+        return await super.connect(...args)
+      } finally {
+        cancel()
+        pending.delete(connecting)
+      }
+    }
 
-  constructor(proxy: URL, { clock, deadlineMs, ...options }: TunnelOptions) {
-    super(proxy.origin, { ...options, keepAlive: true })
-    this.#clock = clock
-    this.#deadlineMs = deadlineMs
-  }
-
-  override async connect(
-    request: ClientRequest,
-    options: Parameters<HttpsProxyAgent<string>['connect']>[1],
-  ): Promise<Socket> {
-    const connecting = new AbortController()
-    const cancel = this.#clock.after(this.#deadlineMs, () => connecting.abort())
-    this.#connecting.add(connecting)
-    // `connectOpts` is shared by all of this proxy agent's connections. It is still safe to put one connection's abort
-    // signal there, because `super.connect` reads the signal before another connection can overwrite it.
-    Object.assign(this.connectOpts, { signal: connecting.signal })
-    try {
-      return await super.connect(request, options)
-    } finally {
-      cancel()
-      this.#connecting.delete(connecting)
+    override destroy(): void {
+      for (const connecting of pending) connecting.abort()
+      super.destroy()
     }
   }
-
-  override destroy(): void {
-    for (const connecting of this.#connecting) connecting.abort()
-    super.destroy()
-  }
+  return new TunnelAgent(proxy.origin, { ...options, keepAlive: true })
 }

@@ -1,19 +1,7 @@
-import {
-  Composer,
-  Document,
-  type ErrorCode,
-  isMap,
-  isScalar,
-  LineCounter,
-  type Scalar,
-  type SchemaOptions,
-  visit,
-  type YAMLError,
-  type YAMLMap,
-  YAMLParseError,
-} from 'yaml'
+import type { Document, ErrorCode, LineCounter, Scalar, SchemaOptions, YAMLError, YAMLMap } from 'yaml'
 import { EMQX_ACL, isEmqxAcl } from './emqx-acl.ts'
 import { parseLimits } from './heap-limits.ts'
+import { yaml } from './libraries.ts'
 import { parseWithinLimits, YamlLimitError } from './yaml-limits.ts'
 
 export interface YamlProblem {
@@ -52,15 +40,19 @@ const MESSAGES: Partial<Record<ErrorCode, string>> = {
 
 /** Parses a YAML file that a person wrote: the configuration, users or ACL. */
 export function parseYaml(text: string, options: SchemaOptions = {}, tokensMax = parseLimits().itemsMax): YamlDocument {
-  const lines = new LineCounter()
+  const lines = new (yaml().LineCounter)()
   const lineAt = (offset: number) => lines.linePos(offset).line
-  if (isEmqxAcl(text)) return { document: new Document(), problems: [{ line: 1, message: EMQX_ACL }], lineAt }
+  if (isEmqxAcl(text)) return { document: new (yaml().Document)(), problems: [{ line: 1, message: EMQX_ACL }], lineAt }
   let document: Document
   try {
     document = compose(text, options, tokensMax, lines)
   } catch (error) {
     if (!(error instanceof YamlLimitError)) throw error
-    return { document: new Document(), problems: [{ line: lineAt(error.offset), message: error.message }], lineAt }
+    return {
+      document: new (yaml().Document)(),
+      problems: [{ line: lineAt(error.offset), message: error.message }],
+      lineAt,
+    }
   }
   // Treat an unknown YAML tag as an error. The parser only warns about it, and would read `!env TOKEN` as the plain
   // text TOKEN.
@@ -70,14 +62,14 @@ export function parseYaml(text: string, options: SchemaOptions = {}, tokensMax =
   const found = errors.map((error) => ({ line: lineAt(error.pos[0]), message: describeError(error) }))
   const anchors = new Set<string>()
   const misread: YamlProblem[] = []
-  visit(document, {
+  yaml().visit(document, {
     Alias: (_key, { source, range }) => {
       if (anchors.has(source)) return
       misread.push({ line: lineAt(range![0]), message: `* starts an alias, and its anchor is not set; ${QUOTE_IT}` })
     },
     Collection: (_key, node) => {
       if (node.anchor) anchors.add(node.anchor)
-      const repeated = isMap(node) ? findRepeatedKey(node) : null
+      const repeated = yaml().isMap(node) ? findRepeatedKey(node) : null
       if (repeated !== null) misread.push({ line: lineAt(repeated.range![0]), message: 'Map keys must be unique' })
     },
     Scalar: (_key, node) => {
@@ -96,13 +88,13 @@ export function parseYaml(text: string, options: SchemaOptions = {}, tokensMax =
 
 function compose(text: string, options: SchemaOptions, tokensMax: number, lines: LineCounter): Document {
   // The library's check for repeated keys takes quadratic time, and its errors are too large with a stack trace each.
-  const composer = new Composer({ ...options, uniqueKeys: false })
+  const composer = new (yaml().Composer)({ ...options, uniqueKeys: false })
   const { stackTraceLimit } = Error
   Error.stackTraceLimit = 0
   try {
     const [first, second] = composer.compose(parseWithinLimits(text, tokensMax, lines.addNewLine), true, text.length)
     if (second !== undefined)
-      first!.errors.push(new YAMLParseError([second.range[0], second.range[1]], 'MULTIPLE_DOCS', ''))
+      first!.errors.push(new (yaml().YAMLParseError)([second.range[0], second.range[1]], 'MULTIPLE_DOCS', ''))
     return first!
   } finally {
     Error.stackTraceLimit = stackTraceLimit
@@ -112,7 +104,7 @@ function compose(text: string, options: SchemaOptions, tokensMax: number, lines:
 function findRepeatedKey({ items }: YAMLMap): Scalar | null {
   const keys = new Set<unknown>()
   for (const { key } of items) {
-    if (!isScalar(key)) continue
+    if (!yaml().isScalar(key)) continue
     if (keys.has(key.value)) return key
     keys.add(key.value)
   }

@@ -1,5 +1,6 @@
-import { CST, Lexer, Parser } from 'yaml'
+import type { CST } from 'yaml'
 import { RAISE_HEAP } from './heap-limits.ts'
+import { yaml } from './libraries.ts'
 
 /** The parser's later stages recurse once per level. */
 const DEPTH_MAX = 100
@@ -25,13 +26,13 @@ export function* parseWithinLimits(
   tokensMax: number,
   onNewLine: (offset: number) => void,
 ): Generator<CST.Token> {
-  const parser = new Parser(onNewLine)
+  const parser = new (yaml().Parser)(onNewLine)
   const exceeded = (message: string) => new YamlLimitError(message, parser.offset)
   let tokens = 0
   let anchors = 0
   let errors = 0
   onNewLine(0)
-  for (const lexeme of new Lexer().lex(text)) {
+  for (const lexeme of new (yaml().Lexer)().lex(text)) {
     if ((tokens += weightOf(lexeme)) > tokensMax) throw exceeded(`more than ${tokensMax} tokens; ${RAISE_HEAP}`)
     if (/^[&*]/.test(lexeme) && ++anchors > ANCHORS_MAX) throw exceeded(`more than ${ANCHORS_MAX} anchors and aliases`)
     for (const token of parser.next(lexeme)) {
@@ -45,7 +46,7 @@ export function* parseWithinLimits(
 
 /** Returns how many ordinary tokens take as much memory as this one. */
 function weightOf(lexeme: string): number {
-  if (lexeme === CST.SCALAR) return 0
+  if (lexeme === yaml().CST.SCALAR) return 0
   if (lexeme.startsWith('"')) {
     // The library builds such a string one character at a time, and each escape may become an error.
     let escapes = 0

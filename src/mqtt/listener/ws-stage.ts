@@ -1,7 +1,9 @@
 import { createServer, type IncomingMessage, type Server } from 'node:http'
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
-import { type ServerOptions, type WebSocket, WebSocketServer } from 'ws'
+import type { ServerOptions, WebSocket, WebSocketServer } from 'ws'
+import { errorMessage } from '../../base/errors.ts'
+import { ws } from '../../base/io/libraries.ts'
 import type { ListenerOptions } from './contract.ts'
 import { type Handshake, quoted, recordFailure } from './handshake.ts'
 import { LINGER_MS } from './socket-transport.ts'
@@ -33,7 +35,8 @@ type Next = (handshake: Handshake, ws: WebSocket, socket: Socket) => void
  */
 export class WsStage {
   readonly #server: Server
-  readonly #sockets: WebSocketServer
+  /** Created by the first upgrade, so that a node without WebSocket clients does not load `ws`. */
+  #sockets: WebSocketServer | null = null
   readonly #handshakes = new WeakMap<Duplex, Handshake>()
   readonly #path: string
   readonly #origins: readonly string[]
@@ -53,19 +56,6 @@ export class WsStage {
     })
     this.#server.on('upgrade', (request, socket, head) => this.#onUpgrade(request, socket, head))
     this.#server.on('clientError', (error, socket) => this.#onClientError(error, socket))
-    // `ws` supports `closeTimeout`, but its type declarations lack the option.
-    const socketOptions: ServerOptions & { closeTimeout: number } = {
-      noServer: true,
-      clientTracking: false,
-      perMessageDeflate: false,
-      autoPong: false,
-      // Skip UTF-8 validation. It applies to WebSocket text messages, which the broker refuses anyway.
-      skipUTF8Validation: true,
-      handleProtocols: (offered) => SUBPROTOCOLS.find((name) => offered.has(name)) ?? false,
-      closeTimeout: LINGER_MS,
-    }
-    this.#sockets = new WebSocketServer(socketOptions)
-    this.#sockets.on('wsClientError', (error, socket) => this.#refuse(socket, BAD_REQUEST, error.message))
   }
 
   start(handshake: Handshake, socket: Socket): void {
@@ -84,7 +74,29 @@ export class WsStage {
     this.#readForwardedFor(request)
     const refusal = this.#check(request)
     if (refusal !== null) return this.#refuse(socket, refusal.status, refusal.reason)
-    this.#sockets.handleUpgrade(request, socket, head, (ws) => this.#next(handshake, ws, socket as Socket))
+    try {
+      this.#sockets ??= this.#createSockets()
+    } catch (error) {
+      return this.#refuse(socket, '503 Service Unavailable', `cannot load the ws library: ${errorMessage(error)}`)
+    }
+    this.#sockets.handleUpgrade(request, socket, head, (opened) => this.#next(handshake, opened, socket as Socket))
+  }
+
+  #createSockets(): WebSocketServer {
+    // `ws` supports `closeTimeout`, but its type declarations lack the option.
+    const socketOptions: ServerOptions & { closeTimeout: number } = {
+      noServer: true,
+      clientTracking: false,
+      perMessageDeflate: false,
+      autoPong: false,
+      // Skip UTF-8 validation. It applies to WebSocket text messages, which the broker refuses anyway.
+      skipUTF8Validation: true,
+      handleProtocols: (offered) => SUBPROTOCOLS.find((name) => offered.has(name)) ?? false,
+      closeTimeout: LINGER_MS,
+    }
+    const sockets = new (ws().WebSocketServer)(socketOptions)
+    sockets.on('wsClientError', (error, socket) => this.#refuse(socket, BAD_REQUEST, error.message))
+    return sockets
   }
 
   #readForwardedFor({ socket, headers }: IncomingMessage): void {

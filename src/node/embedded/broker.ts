@@ -20,11 +20,8 @@ const READY_MS_MAX = 30_000
 const READY_POLL_MS = 10
 const SCHEMES: Record<string, string> = { tcp: 'mqtt', tls: 'mqtts', ws: 'ws', wss: 'wss', unix: 'mqtt+unix' }
 
-/**
- * Starts a broker in this process, and resolves when it is ready for clients. It installs no signal handlers and never
- * exits the process. If the start fails, it rejects with a `BrokerError` and leaves nothing running.
- */
-export async function startBroker(config: BrokerConfig = {}): Promise<Broker> {
+/** Implements `startBroker`: see src/index.ts. */
+export async function startEmbedded(config: BrokerConfig = {}): Promise<Broker> {
   const loaded = loadEmbeddedConfig(config)
   const log = createLogger(loaded.config.log)
   for (const warning of loaded.warnings) log.warn({}, `Configuration: ${warning}`)

@@ -5,8 +5,9 @@
  */
 import { Buffer } from 'node:buffer'
 import { join } from 'node:path'
-import protobuf from 'protobufjs'
+import type { Field, Long, Reader, Root, Type } from 'protobufjs'
 import type { ClockSample } from '../../base/cluster-clock.ts'
+import { protobuf } from '../../base/io/libraries.ts'
 import type { LinkKind } from '../contract.ts'
 import { protoDirectory } from '../proto-directory.ts'
 import {
@@ -101,12 +102,12 @@ function truncate(name: string): string {
   return Buffer.from(name).subarray(0, NAME_BYTES_MAX).toString()
 }
 
-let schema: protobuf.Root | null = null
+let schema: Root | null = null
 
 /** Looks up a message of link.proto. The file is parsed on first use, so a node without peers never parses it. */
-function typeOf(name: keyof Messages): protobuf.Type {
+function typeOf(name: keyof Messages): Type {
   if (schema === null) {
-    schema = protobuf.loadSync(join(protoDirectory(), 'flockmq', 'link.proto'))
+    schema = protobuf().loadSync(join(protoDirectory(), 'flockmq', 'link.proto'))
     schema.resolveAll()
   }
   return schema.lookupType(`flockmq.link.v1.${name}`)
@@ -145,8 +146,8 @@ function decode<Name extends keyof Messages>(name: Name, bytes: Buffer): Message
  * - a string that is cut off by the end of the input;
  * - the group wire types, and the field number 0.
  */
-function isWellFormed(type: protobuf.Type, bytes: Uint8Array): boolean {
-  const reader = protobuf.Reader.create(bytes)
+function isWellFormed(type: Type, bytes: Uint8Array): boolean {
+  const reader = protobuf().Reader.create(bytes)
   while (reader.pos < reader.len) {
     const tag = readVarint(reader)
     const wireType = tag & 7
@@ -160,7 +161,7 @@ function isWellFormed(type: protobuf.Type, bytes: Uint8Array): boolean {
     } else if (wireType === WIRE_TYPE.length) {
       const length = readVarint(reader)
       const value = bytes.subarray(reader.pos, reader.skip(length).pos)
-      if (field?.resolvedType instanceof protobuf.Type && !isWellFormed(field.resolvedType, value)) return false
+      if (field?.resolvedType instanceof protobuf().Type && !isWellFormed(field.resolvedType, value)) return false
     } else if (wireType === WIRE_TYPE.fixed32) reader.skip(4)
     else return false
   }
@@ -171,16 +172,16 @@ function isWellFormed(type: protobuf.Type, bytes: Uint8Array): boolean {
  * Reads a varint. protobufjs's `uint64()` does not always detect a truncated varint, so first find the varint's end
  * with `skip()`, which does.
  */
-function readVarint(reader: protobuf.Reader): number {
+function readVarint(reader: Reader): number {
   const bytes = reader.buf.subarray(reader.pos, reader.skip().pos)
-  return toNumber(protobuf.Reader.create(bytes).uint64())
+  return toNumber(protobuf().Reader.create(bytes).uint64())
 }
 
-function toNumber(value: protobuf.Long): number {
-  return protobuf.util.LongBits.from(value).toNumber(true)
+function toNumber(value: Long): number {
+  return protobuf().util.LongBits.from(value).toNumber(true)
 }
 
-function wireTypeOf({ type, resolvedType }: protobuf.Field): number {
-  if (resolvedType instanceof protobuf.Enum) return WIRE_TYPE.varint
-  return (protobuf.types.basic as Record<string, number>)[type] ?? WIRE_TYPE.length
+function wireTypeOf({ type, resolvedType }: Field): number {
+  if (resolvedType instanceof protobuf().Enum) return WIRE_TYPE.varint
+  return (protobuf().types.basic as Record<string, number>)[type] ?? WIRE_TYPE.length
 }

@@ -1,31 +1,32 @@
 import { join } from 'node:path'
-import protobuf from 'protobufjs'
+import type { Field, IParseOptions, NamespaceBase, ReflectionObject, Root, Type } from 'protobufjs'
 import { BrokerError } from '../../base/errors.ts'
+import { protobuf } from '../../base/io/libraries.ts'
 import { protoDirectory } from '../proto-directory.ts'
 import type { Method } from './method.ts'
 
-const roots = new Map<string, protobuf.Root>()
+const roots = new Map<string, Root>()
 
 /**
  * Returns the parsed schema of a .proto file in proto/, including its imports. The file is parsed on first use, so that
  * start-up stays fast.
  */
-export function schemaOf(file: string): protobuf.Root {
+export function schemaOf(file: string): Root {
   let root = roots.get(file)
   if (root === undefined) roots.set(file, (root = parseProto(protoDirectory(), file)))
   return root
 }
 
 /** Parses a .proto file and its imports, whose paths are relative to `directory`. */
-export function parseProto(directory: string, file: string, options: protobuf.IParseOptions = {}): protobuf.Root {
-  const root = new protobuf.Root()
+export function parseProto(directory: string, file: string, options: IParseOptions = {}): Root {
+  const root = new (protobuf().Root)()
   root.resolvePath = (_origin, target) => join(directory, target)
   root.loadSync(file, options).resolveAll()
   return root
 }
 
 /** Returns the request and response types of a method. */
-export function typesOf({ file, service, name }: Method): { request: protobuf.Type; response: protobuf.Type } {
+export function typesOf({ file, service, name }: Method): { request: Type; response: Type } {
   const { resolvedRequestType, resolvedResponseType } = schemaOf(file).lookupService(service).methods[name]!
   return { request: resolvedRequestType!, response: resolvedResponseType! }
 }
@@ -34,7 +35,7 @@ export function typesOf({ file, service, name }: Method): { request: protobuf.Ty
  * Returns a copy of a message in which every field is present, as the generated types promise. A missing field is null
  * if it is `optional` or part of a oneof, and otherwise has its protobuf default.
  */
-export function withDefaults(type: protobuf.Type, message: object, unknownEnums: UnknownEnums = 'reject'): object {
+export function withDefaults(type: Type, message: object, unknownEnums: UnknownEnums = 'reject'): object {
   const given = message as Record<string, unknown>
   return Object.fromEntries(
     type.fieldsArray.map((field) => [field.name, fieldValue(field, given[field.name], unknownEnums)]),
@@ -47,10 +48,10 @@ export function withDefaults(type: protobuf.Type, message: object, unknownEnums:
  */
 type UnknownEnums = 'reject' | 'default'
 
-function fieldValue(field: protobuf.Field, value: unknown, unknownEnums: UnknownEnums): unknown {
+function fieldValue(field: Field, value: unknown, unknownEnums: UnknownEnums): unknown {
   const type = field.resolvedType
   const complete = (each: unknown) => {
-    if (type instanceof protobuf.Type) return withDefaults(type, each as object, unknownEnums)
+    if (type instanceof protobuf().Type) return withDefaults(type, each as object, unknownEnums)
     if (type === null || Object.hasOwn(type.values, each as string)) return each
     if (unknownEnums === 'default') return type.valuesById[0]
     throw new BrokerError('INVALID_ARGUMENT', `${field.name} must be one of ${Object.keys(type.values).join(', ')}`)
@@ -59,18 +60,18 @@ function fieldValue(field: protobuf.Field, value: unknown, unknownEnums: Unknown
   if (field.repeated) return ((value ?? []) as unknown[]).map(complete)
   if (value !== undefined && value !== null) return complete(value)
   if (field.partOf !== null) return null
-  if (type instanceof protobuf.Enum) return type.valuesById[0]
+  if (type instanceof protobuf().Enum) return type.valuesById[0]
   if (type !== null) return complete({})
   if (field.bytes) return Buffer.alloc(0)
   return field.long ? 0 : field.typeDefault
 }
 
 /** Returns the messages, enums and services below a namespace, including nested ones. */
-export function definitionsOf(namespace: protobuf.NamespaceBase): protobuf.ReflectionObject[] {
+export function definitionsOf(namespace: NamespaceBase): ReflectionObject[] {
   return namespace.nestedArray.flatMap((each) => [
-    ...(each instanceof protobuf.Type || each instanceof protobuf.Enum || each instanceof protobuf.Service
+    ...(each instanceof protobuf().Type || each instanceof protobuf().Enum || each instanceof protobuf().Service
       ? [each]
       : []),
-    ...(each instanceof protobuf.Namespace ? definitionsOf(each) : []),
+    ...(each instanceof protobuf().Namespace ? definitionsOf(each) : []),
   ])
 }

@@ -1,7 +1,8 @@
 /** Converts between records and the protobuf bodies of a backup's blocks. */
-import protobuf from 'protobufjs'
+import type { Reader, Type } from 'protobufjs'
 import { asBuffer } from '../../../base/binary.ts'
 import { errorMessage } from '../../../base/errors.ts'
+import { protobuf } from '../../../base/io/libraries.ts'
 import { type Message, NO_BYTES, NO_EXPIRY, type QoS } from '../../../base/message.ts'
 import type * as proto from '../../../rpc/generated/backup.ts'
 import { schemaOf, withDefaults } from '../../../rpc/services/schema.ts'
@@ -19,7 +20,7 @@ import { problemOf } from './validation.ts'
 /** The protobuf tag of `RecordBlock.records`: field 1, length-delimited. */
 const RECORD_TAG = 0x0a
 
-function typeNamed(name: string): protobuf.Type {
+function typeNamed(name: string): Type {
   return schemaOf('flockmq/backup/v1/backup.proto').lookupType(`flockmq.backup.v1.${name}`)
 }
 
@@ -54,7 +55,7 @@ function decodeMessage(name: string, body: Uint8Array): object {
  */
 export class RecordEncoder {
   readonly #type = typeNamed('Record')
-  readonly #writer = protobuf.Writer.create()
+  readonly #writer = protobuf().Writer.create()
   count = 0
 
   get bytes(): number {
@@ -85,7 +86,7 @@ export function encodeRecords(records: Iterable<BackupRecord>): Buffer {
  */
 export function decodeRecords(body: Uint8Array): BackupRecord[] {
   const type = typeNamed('Record')
-  const reader = protobuf.Reader.create(asBuffer(body))
+  const reader = protobuf().Reader.create(asBuffer(body))
   const records: BackupRecord[] = []
   while (reader.pos < reader.len) {
     if (records.length === BLOCK_RECORDS_MAX) throw damaged(`a block has more than ${BLOCK_RECORDS_MAX} records`)
@@ -97,7 +98,7 @@ export function decodeRecords(body: Uint8Array): BackupRecord[] {
   return records
 }
 
-function readRecord(type: protobuf.Type, reader: protobuf.Reader): BackupRecord {
+function readRecord(type: Type, reader: Reader): BackupRecord {
   let decoded: proto.Record
   try {
     if (reader.uint32() !== RECORD_TAG) throw new Error('unexpected field')
@@ -113,7 +114,7 @@ function readRecord(type: protobuf.Type, reader: protobuf.Reader): BackupRecord 
   if (name === undefined) {
     throw new BackupFormatError('newer', 'The backup has a record of an unknown type. Use a newer version of FlockMQ')
   }
-  const fields = withDefaults(type.fields[name]!.resolvedType as protobuf.Type, decoded[name]!)
+  const fields = withDefaults(type.fields[name]!.resolvedType as Type, decoded[name]!)
   // protobufjs decodes an absent bytes field as an empty plain array, so replace that with an empty Uint8Array.
   if ('value' in fields) fields.value = bytesOf(fields.value as Uint8Array)
   return { type: name, ...fields } as BackupRecord
