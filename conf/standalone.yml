@@ -454,7 +454,7 @@ plugins:
   # denied. (an integer from 10 to 60000 ms)
   #deadlineMs: 5000
 
-# Bridges to other MQTT brokers, to Kafka and to HTTP endpoints, each with a name of your choice. They are
+# Links to external systems (MQTT bridge, Kafka, HTTP webhook), each with a name of your choice. They are
 # stored in the cluster at start-up.
 connectors:
   # One key for each connector. docs/configuration-reference.md lists the options of each type (mqtt, kafka,

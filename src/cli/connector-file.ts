@@ -6,6 +6,7 @@ import { isMapping } from '../base/mapping.ts'
 import { strayWarnings } from '../base/stray-characters.ts'
 import { type ConfigFile, parseConfigText } from '../config/config-file.ts'
 import { type Environment, expandReferences, UnresolvedReference } from '../config/references.ts'
+import { CONNECTOR_TYPES } from '../connectors/kinds.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { printFailure } from './report-error.ts'
 
@@ -48,7 +49,7 @@ export function parseDefinition(text: string, source: string, name: string, envi
     const found = path.reduce((value, key) => (isMapping(value) ? value[key] : undefined), file.content)
     if (isMapping(found) && 'type' in found) return expand(found, path, file, environment) as Mapping
   }
-  const expected = `"type: mqtt", "type: kafka" or "type: http" at the top level, or under connectors.${name}`
+  const expected = `"type" (${CONNECTOR_TYPES.join(', ')}) at the top level, or under connectors.${name}`
   throw new CommandError(EXIT.usage, `${source}: no connector definition found; expected ${expected}`)
 }
 

@@ -13,19 +13,48 @@ import type { NodeId, TenantId } from '../base/ids.ts'
 import type { HttpEnvironment } from '../base/io/http-environment.ts'
 import type { Logger } from '../base/logging.ts'
 import type { Message } from '../base/message.ts'
+import type { OptionTable, OptionValues } from '../base/option.ts'
 import type { DropReason } from '../events/index.ts'
-import type { HttpDefinition } from './http/definition.ts'
-import type { KafkaDefinition } from './kafka/definition.ts'
-import type { MqttDefinition } from './mqtt/definition.ts'
+import type { CommonOptions, DefinitionProblem, OUT_RULE_OPTIONS, TLS_OPTIONS } from './options.ts'
 
 /**
  * A connector's validated settings, with every default filled in. They include secrets, so pass them through
- * `redactDefinition` before showing them.
+ * `redactDefinition` before showing them. Each kind extends this type with its own options.
  */
-export type ConnectorDefinition = MqttDefinition | KafkaDefinition | HttpDefinition
-export type ConnectorTypeName = ConnectorDefinition['type']
+export type ConnectorDefinition = CommonOptions & {
+  type: string
+  out: readonly (OptionValues<typeof OUT_RULE_OPTIONS> & { localPrefix?: string | null })[]
+  in?: readonly object[]
+  events?: { types: readonly string[] }
+  tls: OptionValues<typeof TLS_OPTIONS>
+}
 
-/** The options that one update has removed from a definition: `out` rules, and Kafka's `events`. */
+/** Everything that the rest of FlockMQ knows about one kind of connector. Keys are option paths, such as `tls.ca`. */
+export interface ConnectorKind<Definition extends ConnectorDefinition = ConnectorDefinition> {
+  label: string
+  description: string
+  /** The kind's options, in addition to the common ones. */
+  options: OptionTable
+  /** Checks the kind's rules that involve several options. Each option on its own is already valid. */
+  check(definition: Definition): DefinitionProblem[]
+  /** Imports the driver on first use, so that a node loads only the libraries of the connectors that it runs. */
+  loadDriver(): Promise<ConnectorDriver<Definition>>
+  /** The feature gate that must be open to store such a connector. A kind that a release lacks needs one. */
+  gate?: string
+  /** Whether the driver needs the matching rule to find the destination of a message or event. */
+  sendsByRule: boolean
+  /** The keys that select the external system, or the account in it. */
+  destinationKeys: readonly string[]
+  /** The keys that select where inbound messages wait in the external system, and what changing them does. */
+  source?: { keys: readonly string[]; warning: string }
+  /** The keys that most connectors need, which a form shows first. The first is the top-level key of the address. */
+  connectionKeys: readonly string[]
+  addressExample: string
+  /** Form labels for options whose key does not read well. The options of a rule go by their name alone. */
+  optionLabels?: Readonly<Record<string, string>>
+}
+
+/** The options that one update has removed from a definition: `out` rules, and `events`. */
 export type FormerRules = { out: ConnectorDefinition['out']; events?: object }
 
 /** A connector as the cluster stores it. */
@@ -174,8 +203,8 @@ export interface RemoteConnection {
 }
 
 /**
- * Connects to one type of remote system: MQTT, Kafka or HTTP. A driver leaves retries and reconnects to its caller. Its
- * errors must not contain secrets.
+ * Connects to one type of remote system. A driver leaves retries and reconnects to its caller. Its errors must
+ * not contain secrets.
  */
 export interface ConnectorDriver<Definition extends ConnectorDefinition = ConnectorDefinition> {
   open(context: OpenContext<Definition>): Promise<RemoteConnection>
@@ -288,7 +317,7 @@ export type StartRunner = (connector: Connector, partition: number) => Partition
 /** A connector as users see it. */
 export interface ConnectorView
   extends Omit<Connector, 'definition' | 'formerDefinitions' | 'originCluster' | 'remoteSession'> {
-  type: ConnectorTypeName
+  type: string
   /** The definition with its secrets masked. */
   definition: Record<string, unknown>
   /** The node that each partition is assigned to. Null while the connector is paused or no node is eligible. */

@@ -17,9 +17,8 @@ import { ambiguityOf, describeAllowed, findChoice, parseOption } from '../base/o
 import { MASK, maskUrls } from '../base/redaction.ts'
 import { isShared, isValidTopicFilter } from '../base/topic.ts'
 import type { ConnectorDefinition } from './contract.ts'
-import { checkHttpDefinition, HTTP_OPTIONS } from './http/definition.ts'
-import { checkKafkaDefinition, KAFKA_OPTIONS } from './kafka/definition.ts'
-import { checkMqttDefinition, MQTT_OPTIONS } from './mqtt/definition.ts'
+import { CLIENT_EVENT_TYPES, clientEventTypes } from './event-types.ts'
+import { CONNECTOR_TYPES, KIND_LABELS, KINDS, kindOf } from './kinds.ts'
 import { COMMON_OPTIONS, type DefinitionProblem } from './options.ts'
 
 /** Maximum connectors in a cluster. */
@@ -41,20 +40,21 @@ export const NAME_RULE = '1 to 64 letters, digits, _ and -'
 export const CONNECTORS_OPTION = {
   type: 'map',
   entryName: 'connector',
-  sentence:
-    'Bridges to other MQTT brokers, to Kafka and to HTTP endpoints, each with a name of your choice. They are stored in the cluster at start-up.',
+  sentence: `Links to external systems (${KIND_LABELS}), each with a name of your choice. They are stored in the cluster at start-up.`,
   default: {},
   entries: {
     type: {
       type: 'choice',
       default: null,
       required: true,
-      choices: ['mqtt', 'kafka', 'http'],
+      choices: CONNECTOR_TYPES,
       sentence: 'Kind of external system that the connector connects to. It cannot be changed later.',
     },
     ...COMMON_OPTIONS,
   },
-  variants: { mqtt: MQTT_OPTIONS, kafka: KAFKA_OPTIONS, http: HTTP_OPTIONS },
+  variants: Object.fromEntries(CONNECTOR_TYPES.map((type) => [type, KINDS[type].options])) as {
+    [Type in keyof typeof KINDS]: (typeof KINDS)[Type]['options']
+  },
 } as const satisfies MapOption
 
 type Values = Record<string, unknown>
@@ -98,7 +98,7 @@ export function checkDefinition(definition: ConnectorDefinition): DefinitionProb
   const missing = findMissing(optionsOf(definition.type), definition, '')
   if (missing.length > 0) return missing
   const problems: DefinitionProblem[] = []
-  const { tenant, retry, out } = definition
+  const { type, tenant, retry, out, events, tls } = definition
   if (!isTenantName(tenant)) problems.push({ key: 'tenant', problem: 'must be 1 to 64 letters, digits and _ . : @ -' })
   if (retry.delayMsMax < retry.delayMsMin) {
     problems.push({ key: 'retry.delayMsMax', problem: `must be at least retry.delayMsMin (${retry.delayMsMin} ms)` })
@@ -114,6 +114,13 @@ export function checkDefinition(definition: ConnectorDefinition): DefinitionProb
       })
     }
   }
+  for (const [index, pattern] of events?.types.entries() ?? []) {
+    if (clientEventTypes([pattern]).length > 0) continue
+    const problem = `must be client.* or one of ${CLIENT_EVENT_TYPES.join(', ')}`
+    problems.push({ key: `events.types.${index}`, problem })
+  }
+  if ((tls.cert === null) !== (tls.key === null))
+    problems.push({ key: 'tls.key', problem: 'must be set together with tls.cert' })
   const bytes = Buffer.byteLength(JSON.stringify(definition))
   if (bytes > DEFINITION_BYTES_MAX) {
     problems.push({
@@ -122,7 +129,8 @@ export function checkDefinition(definition: ConnectorDefinition): DefinitionProb
     })
   }
   const reported = new Set(problems.map(({ key }) => key))
-  return [...problems, ...checkByType(definition).filter(({ key }) => !reported.has(key))]
+  const ofKind = kindOf(type).check(definition)
+  return [...problems, ...ofKind.filter(({ key }) => !reported.has(key))]
 }
 
 /** Returns a copy of a connector definition in which secrets and URL credentials are masked. */
@@ -161,17 +169,6 @@ function secretsOf(table: OptionTable, values: Values): string[] {
     ]
     return [...encoded, ...decoded]
   })
-}
-
-function checkByType(definition: ConnectorDefinition): DefinitionProblem[] {
-  switch (definition.type) {
-    case 'mqtt':
-      return checkMqttDefinition(definition)
-    case 'kafka':
-      return checkKafkaDefinition(definition)
-    case 'http':
-      return checkHttpDefinition(definition)
-  }
 }
 
 function optionsOf(type: unknown): OptionTable {

@@ -8,7 +8,7 @@ import { identityOf } from '../cluster/member-metadata.ts'
 import type { Overlay } from '../cluster/overlay/index.ts'
 import { isStateful, STATEFUL_ROLES } from '../cluster/roles.ts'
 import type { MemberRecord, MemberState, UnderlayDriver, UnderlayPort } from '../cluster/underlay/index.ts'
-import { BRIDGE_STATE_GATE, CONNECTORS_GATE } from '../connectors/manager/index.ts'
+import { BRIDGE_STATE_GATE, CONNECTORS_GATE, KIND_GATES } from '../connectors/manager/index.ts'
 import { INBOX_FEATURES, type LeasePorts } from '../inbox/index.ts'
 import { LOAD_BALANCING, type Rules } from '../kv/balance/index.ts'
 import type { RangeClient } from '../kv/client/client.ts'
@@ -72,6 +72,7 @@ const FEATURES: readonly string[] = [
   ...INBOX_FEATURES,
   CONNECTORS_GATE,
   BRIDGE_STATE_GATE,
+  ...KIND_GATES,
   USERS_GATE,
 ]
 /** The services that store user data. The bootstrapping node creates their first ranges. */

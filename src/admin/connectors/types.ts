@@ -1,17 +1,15 @@
 /** Lists the options of each connector type, so that an API client can generate a form for configuring a connector. */
 import { entryOptions, type OptionTable } from '../../base/option.ts'
 import { CONNECTORS_OPTION } from '../../connectors/definition.ts'
-
-interface ConnectorType {
-  type: string
-  options: object[]
-}
+import { CONNECTOR_TYPES, kindOf } from '../../connectors/kinds.ts'
 
 const FIELDS = new Set(['type', 'sentence', 'default', 'min', 'max', 'unit', 'choices', 'required', 'absent'])
 
-export function listConnectorTypes(): { types: ConnectorType[] } {
-  const types = CONNECTORS_OPTION.entries.type.choices.map((type) => {
-    return { type, options: flatten(entryOptions(CONNECTORS_OPTION, type), '') }
+export function listConnectorTypes(): { types: object[] } {
+  const types = CONNECTOR_TYPES.map((type) => {
+    const { label, description, connectionKeys, addressExample, optionLabels = {} } = kindOf(type)
+    const options = flatten(entryOptions(CONNECTORS_OPTION, type), '')
+    return { type, label, description, connectionKeys, addressExample, optionLabels, options }
   })
   return { types }
 }

@@ -4,6 +4,7 @@
  */
 import type { NodeId } from '../../base/ids.ts'
 import type { Backlog, ConnectorView } from '../../connectors/contract.ts'
+import { kindOf } from '../../connectors/kinds.ts'
 import type { ConnectorPartition } from '../../rpc/generated/connectors.ts'
 import type { UnreachableNode } from '../../rpc/services/contract.ts'
 
@@ -49,6 +50,8 @@ export interface PartitionInfo extends Progress {
 }
 
 export interface ConnectorInfo extends Progress, Omit<ConnectorView, 'id' | 'nodes'> {
+  typeLabel: string
+  target: string
   partitions: PartitionInfo[]
 }
 
@@ -80,10 +83,13 @@ export function connectorInfo(
   const partitions = view.nodes.map((_, index) => partitionInfo(view, index, backlogs?.[index] ?? null, reports))
   const total = (count: (partition: PartitionInfo) => number) => partitions.reduce((sum, each) => sum + count(each), 0)
   const errors = partitions.flatMap(({ lastError }) => lastError ?? [])
+  const { label, connectionKeys } = kindOf(type)
   return {
     tenant,
     name,
     type,
+    typeLabel: label,
+    target: [definition[connectionKeys[0]!]].flat().join(', '),
     source,
     version,
     paused,

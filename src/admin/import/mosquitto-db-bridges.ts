@@ -1,6 +1,7 @@
 /** Finds the sessions in which mosquitto queues the outgoing messages of its bridges. */
 import { topicMatches } from '../../base/topic.ts'
 import type { ConnectorDefinition } from '../../connectors/contract.ts'
+import { localFilter } from '../../connectors/options.ts'
 
 /** A mosquitto bridge that was converted to a connector. */
 export interface ImportedBridge {
@@ -50,8 +51,5 @@ export function findBridgeSessions(
 
 /** True if a rule of the bridge's connector forwards messages of this local topic. */
 export function forwards({ definition }: ImportedBridge, topic: string): boolean {
-  return (
-    definition.type === 'mqtt' &&
-    definition.out.some((rule) => topicMatches((rule.localPrefix ?? '') + rule.filter, topic))
-  )
+  return definition.out.some((rule) => topicMatches(localFilter(rule), topic))
 }

@@ -1,11 +1,13 @@
 /** The JSON Schemas of the connector routes. */
 import { CONNECTOR_STATES, STALLED_MS } from '../../admin/connectors/views.ts'
+import { CONNECTOR_TYPES } from '../../connectors/kinds.ts'
 import { COMMON_OPTIONS } from '../../connectors/options.ts'
 import type { Schema } from '../routes.ts'
 import { optionSchema } from './option-schemas.ts'
 import { field, list, object, orNull, SILENT, TEXT } from './session-schemas.ts'
 
-const TYPE = { enum: ['mqtt', 'kafka', 'http'] }
+const TYPE = { enum: CONNECTOR_TYPES }
+const LABEL = field('string', 'Display name of the connector type.')
 
 export const NAME = field('string', 'Connector name, unique within the tenant: 1 to 64 letters, digits, _ and -.')
 
@@ -74,6 +76,8 @@ const INFO = {
   tenant: TEXT,
   name: NAME,
   type: TYPE,
+  typeLabel: LABEL,
+  target: field('string', 'Address of the external system. Credentials are masked.'),
   source: { enum: ['config', 'api'], description: 'Whether a configuration file or the API defined the connector.' },
   version: field('integer', 'Version of the connector. It increases with every change.'),
   paused: { type: 'boolean' },
@@ -90,7 +94,16 @@ export const UPDATED = object({
 })
 export const CONNECTORS = object({ connectors: list(object(INFO)), silent: SILENT })
 const KEY = field('string', 'Path of the option in a definition, such as `tls.ca`. `*` stands for an entry of a list.')
-export const TYPES = object({ types: list(object({ type: TYPE, options: list(optionSchema({ key: KEY })) })) })
+const KIND = object({
+  type: TYPE,
+  label: LABEL,
+  description: TEXT,
+  connectionKeys: list(field('string', 'An option that most connectors need. The first one is the address.')),
+  addressExample: TEXT,
+  optionLabels: { type: 'object', additionalProperties: TEXT, description: 'Form labels, by option name.' },
+  options: list(optionSchema({ key: KEY })),
+})
+export const TYPES = object({ types: list(KIND) })
 export const DELETED = object({
   tenant: TEXT,
   name: NAME,

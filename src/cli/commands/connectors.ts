@@ -1,6 +1,7 @@
 import type { Command } from 'commander'
 import type { ConnectorDeleted, ConnectorTest, ConnectorUpdated } from '../../admin/connectors/connector-admin.ts'
 import type { ConnectorDetail, ConnectorList } from '../../admin/connectors/views.ts'
+import { KIND_LABELS } from '../../connectors/kinds.ts'
 import { apiRequest } from '../api-client.ts'
 import { examples, type TenantFlags, tenantPath, WATCH, withTenant, withTenantTitle } from '../common-options.ts'
 import { readDefinition } from '../connector-file.ts'
@@ -32,7 +33,7 @@ const CHANGE_MS_MAX = 60_000
 /** Adds the commands that manage connectors. */
 export function addConnectors(program: Command, finish: (exitCode: number) => void): void {
   const parent = withTenant(program.command('connectors'), TENANT_HELP)
-    .description('List or manage connectors to other MQTT brokers, Kafka and HTTP endpoints.')
+    .description(`List or manage connectors to external systems (${KIND_LABELS}).`)
     .option(...ALL_TENANTS)
     .option(...WATCH)
     .addHelpText(

@@ -1,5 +1,4 @@
 import type { OptionTable, OptionValues } from '../../base/option.ts'
-import { CLIENT_EVENT_TYPES, clientEventTypes } from '../event-types.ts'
 import { type CommonOptions, type DefinitionProblem, OUT_RULE_OPTIONS, RULES_MAX, TLS_OPTIONS } from '../options.ts'
 import { checkHeaders, checkUrl } from './target.ts'
 
@@ -71,21 +70,15 @@ export const HTTP_OPTIONS = {
 
 export type HttpDefinition = { type: 'http' } & CommonOptions & OptionValues<typeof HTTP_OPTIONS>
 
-/** Checks the rules that involve several options. Each option on its own is already valid. */
 export function checkHttpDefinition(definition: HttpDefinition): DefinitionProblem[] {
   const { url, headers, rejectStatuses, out, events, tls } = definition
   const problems = [...checkUrl(url), ...checkHeaders(headers)]
   const report = (key: string, problem: string): void => void problems.push({ key, problem })
   if (out.length === 0 && events.types.length === 0)
     report('out', 'must have at least one rule, unless events.types is set')
-  for (const [index, type] of events.types.entries()) {
-    if (clientEventTypes([type]).length > 0) continue
-    report(`events.types.${index}`, `must be client.* or one of ${CLIENT_EVENT_TYPES.join(', ')}`)
-  }
   if (rejectStatuses.some((status) => !/^[45]\d\d$/.test(status))) {
     report('rejectStatuses', 'must be a list of HTTP statuses from 400 to 599')
   }
-  if ((tls.cert === null) !== (tls.key === null)) report('tls.key', 'must be set together with tls.cert')
   if ((tls.ca !== null || tls.cert !== null) && !url.startsWith('https:')) {
     report('url', 'must start with https:// if tls.ca or tls.cert is set')
   }

@@ -1,6 +1,5 @@
 import type { OptionTable, OptionValues } from '../../base/option.ts'
 import { isValidTopicName } from '../../base/topic.ts'
-import { CLIENT_EVENT_TYPES, clientEventTypes } from '../event-types.ts'
 import { type CommonOptions, type DefinitionProblem, OUT_RULE_OPTIONS, RULES_MAX, TLS_OPTIONS } from '../options.ts'
 import { hasPlaceholders, messagePlaceholders, type Placeholders, templateProblem } from '../template.ts'
 import { eventPlaceholders, recordPlaceholders } from './placeholders.ts'
@@ -179,10 +178,6 @@ export function isKafkaTopicName(name: string): boolean {
   return /^[\w.-]{1,249}$/.test(name) && name !== '.' && name !== '..'
 }
 
-/**
- * Validates the combination of options in a Kafka connector's definition. Each option on its own has already been
- * validated.
- */
 export function checkKafkaDefinition(definition: KafkaDefinition): DefinitionProblem[] {
   const { tenant, brokers, out, events } = definition
   const problems = checkSecurity(definition)
@@ -204,10 +199,6 @@ export function checkKafkaDefinition(definition: KafkaDefinition): DefinitionPro
   if (out.length + definition.in.length + events.types.length === 0) {
     report('out', 'must have at least one rule, unless "in" or events.types is set')
   }
-  for (const [index, type] of events.types.entries()) {
-    if (clientEventTypes([type]).length > 0) continue
-    report(`events.types.${index}`, `must be client.* or one of ${CLIENT_EVENT_TYPES.join(', ')}`)
-  }
   if (events.topic !== null) {
     if (events.types.length === 0) report('events.types', 'is required with events.topic')
     problems.push(...checkTemplates('events', { ...events, topic: events.topic }, eventPlaceholders(tenant)))
@@ -217,9 +208,6 @@ export function checkKafkaDefinition(definition: KafkaDefinition): DefinitionPro
 
 function checkSecurity({ tls, sasl }: KafkaDefinition): DefinitionProblem[] {
   const problems: DefinitionProblem[] = []
-  if ((tls.cert === null) !== (tls.key === null)) {
-    problems.push({ key: 'tls.key', problem: 'must be set together with tls.cert' })
-  }
   if (!tls.enabled && ((tls.ca ?? tls.cert ?? tls.serverName) !== null || !tls.verify)) {
     problems.push({ key: 'tls.enabled', problem: 'must be true when other TLS options are set' })
   }

@@ -7,6 +7,7 @@ import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
 import type { MetaChange, MetaObserver, Setting, SettingChange } from '../../kv/meta/index.ts'
 import type { Backlog, Connector, ConnectorDefinition, ConnectorQueues } from '../contract.ts'
 import { CONNECTORS_MAX, invalidDefinition, redactDefinition, restoreDefinition } from '../definition.ts'
+import { kindOf } from '../kinds.ts'
 import { removedRules, withinLimits } from './former-rules.ts'
 import {
   BRIDGE_STATE_GATE,
@@ -199,6 +200,8 @@ export class ConnectorCatalog {
       const { record, version } = await this.#readVersioned(key)
       const next = edit(record)
       if (next === record) return next
+      const gate = next && kindOf(next.definition.type).gate
+      if (gate) await this.#requireGate(gate, `Connectors of type ${next.definition.type} are not enabled yet`)
       if (next !== null && needsBridgeStateGate(next))
         await this.#requireGate(
           BRIDGE_STATE_GATE,

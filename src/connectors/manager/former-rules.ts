@@ -1,10 +1,11 @@
 /**
- * Keeps the rules that an update removes. A queued message does not record which rule selected it, and the MQTT and Kafka
- * drivers need a rule to find its destination.
+ * Keeps the rules that an update removes. A queued message does not record which rule selected it, and some drivers
+ * need a rule to find its destination.
  */
 import { isMapping } from '../../base/mapping.ts'
 import type { ConnectorDefinition, FormerRules } from '../contract.ts'
 import { redactDefinition, restoreDefinition } from '../definition.ts'
+import { kindOf } from '../kinds.ts'
 import { localFilter } from '../options.ts'
 
 /**
@@ -16,11 +17,10 @@ const UPDATES_MAX = 16
 
 /** Returns the rules of `before` that `after` does not replace, or null if there are none. */
 export function removedRules(before: ConnectorDefinition, after: ConnectorDefinition): FormerRules | null {
-  if (before.type === 'http') return null
+  if (!kindOf(before.type).sendsByRule) return null
   const filters = new Set(after.out.map(localFilter))
-  const out = before.out.filter((rule) => !filters.has(localFilter(rule))) as FormerRules['out']
-  if (before.type === 'kafka' && after.type === 'kafka' && before.events.topic !== null && after.events.topic === null)
-    return { out, events: before.events }
+  const out = before.out.filter((rule) => !filters.has(localFilter(rule)))
+  if (before.events?.types.length && !after.events?.types.length) return { out, events: before.events }
   return out.length === 0 ? null : { out }
 }
 

@@ -9,6 +9,8 @@ import type { NodeId, TenantId } from '../../base/ids.ts'
 import { isMapping } from '../../base/mapping.ts'
 import type { Connector, ConnectorDefinition, FormerRules } from '../contract.ts'
 import { restoreDefinition } from '../definition.ts'
+import { CONNECTOR_TYPES, kindOf } from '../kinds.ts'
+import { isBridge } from '../mqtt/definition.ts'
 
 /**
  * The feature gate for connectors. Once it is open, connector definitions and their message queues are allowed to be
@@ -17,6 +19,7 @@ import { restoreDefinition } from '../definition.ts'
 export const CONNECTORS_GATE = 'connectors'
 /** The feature gate for what was added after `connectors`, such as the option `resendRetained` and `formerRules`. */
 export const BRIDGE_STATE_GATE = 'bridge-state'
+export const KIND_GATES = CONNECTOR_TYPES.flatMap((type) => kindOf(type).gate ?? [])
 
 export const CONNECTORS_SECTION = 'connectors'
 export const TOMBSTONES_SECTION = 'connectors-deleted'
@@ -89,7 +92,7 @@ export function toStoredJson(value: object): string {
 /** Whether a record may be stored only once {@link BRIDGE_STATE_GATE} is open. */
 export function needsBridgeStateGate({ definition, originCluster }: ConnectorRecord): boolean {
   if (originCluster !== undefined) return true
-  return definition.type === 'mqtt' && definition.out.some((rule) => rule.resendRetained)
+  return isBridge(definition) && definition.out.some((rule) => rule.resendRetained)
 }
 
 /** Decodes a stored connector record. Returns null if this release cannot read it. */

@@ -1,21 +1,9 @@
 /** Describes what an update of a connector does to queued messages. The texts name keys, because values may be secrets. */
 import { isDeepStrictEqual } from 'node:util'
-import type { Backlog, ConnectorDefinition, ConnectorTypeName } from '../contract.ts'
+import type { Backlog, ConnectorDefinition } from '../contract.ts'
+import { kindOf } from '../kinds.ts'
 import { removedRules } from './former-rules.ts'
 import type { ConnectorRecord } from './records.ts'
-
-/** The keys that select the external system, or the account in it. */
-const DESTINATION_KEYS: Record<ConnectorTypeName, readonly string[]> = {
-  http: ['url', 'headers', 'signingSecret', 'tls.cert', 'tls.serverName'],
-  kafka: ['brokers', 'sasl.username', 'sasl.password', 'tls.cert', 'tls.serverName', 'events.topic'],
-  mqtt: ['url', 'username', 'password', 'clientId', 'tls.cert', 'tls.serverName'],
-}
-/** The keys that select the remote session or consumer group, in which inbound messages wait. */
-const SOURCE_KEYS: Record<ConnectorTypeName, readonly string[]> = {
-  http: [],
-  kafka: ['brokers', 'groupId'],
-  mqtt: ['url', 'username', 'clientId'],
-}
 
 /** @param backlogs the backlog of each partition before the update, or null if it could not be read */
 export function updateWarnings(
@@ -27,9 +15,10 @@ export function updateWarnings(
   const count = backlogs?.reduce((sum, { messages }) => sum + messages, 0)
   if (count === 0) return warnings
   const backlog = `the backlog (messages: ${count ?? 'unknown'})`
-  const destination = changedKeys(DESTINATION_KEYS[after.type], before, after)
+  const { destinationKeys, sendsByRule } = kindOf(after.type)
+  const destination = changedKeys(destinationKeys, before, after)
   if (destination !== '') warnings.push(`${destination} changed: ${backlog} is sent with the new settings`)
-  if (after.type !== 'http' && !isDeepStrictEqual(before.out, after.out))
+  if (sendsByRule && !isDeepStrictEqual(before.out, after.out))
     warnings.push(`out changed: a message in ${backlog} that matches the new rules is sent by them`)
   const removed = removedRules(before, after)
   if (removed !== null) {
@@ -37,10 +26,7 @@ export function updateWarnings(
       ? 'is still sent by that rule'
       : 'becomes a dead letter, because the rule cannot be stored; restore the rule until the backlog is empty'
     warnings.push(`A message in ${backlog} that matches only a removed rule ${outcome}`)
-  } else if (
-    after.type === 'http' &&
-    before.out.some((rule) => !after.out.some(({ filter }) => filter === rule.filter))
-  ) {
+  } else if (!sendsByRule && before.out.some((rule) => !after.out.some(({ filter }) => filter === rule.filter))) {
     warnings.push(`out changed: ${backlog} is still sent in full`)
   }
   const { messagesMax, bytesMax, whenFull } = after.backlog
@@ -53,17 +39,11 @@ export function updateWarnings(
 }
 
 function inboundWarnings(before: ConnectorDefinition, after: ConnectorDefinition): string[] {
-  if (before.type === 'http' || after.type === 'http' || before.in.length === 0) return []
-  const warnings: string[] = []
-  const source = changedKeys(SOURCE_KEYS[after.type], before, after)
-  if (source !== '') {
-    warnings.push(
-      after.type === 'mqtt'
-        ? `${source} changed: if that selects another remote session, the inbound messages in the old one are not received`
-        : `${source} changed: if that selects another consumer group, reading starts at its offsets or at startFrom`,
-    )
-  }
-  if (before.in.some((rule) => !after.in.some((other) => isDeepStrictEqual(rule, other))))
+  const { source } = kindOf(after.type)
+  if (source === undefined || !before.in?.length) return []
+  const changed = changedKeys(source.keys, before, after)
+  const warnings = changed === '' ? [] : [`${changed} changed: ${source.warning}`]
+  if (before.in.some((rule) => !after.in?.some((other) => isDeepStrictEqual(rule, other))))
     warnings.push('in changed: waiting inbound messages follow the new rules, and are not published if none matches')
   return warnings
 }

@@ -151,13 +151,14 @@ export const MQTT_OPTIONS = {
 export type MqttDefinition = { type: 'mqtt' } & CommonOptions & OptionValues<typeof MQTT_OPTIONS>
 export type MqttRule = MqttDefinition['in' | 'out'][number]
 
+export function isBridge(definition: { type: string }): definition is MqttDefinition {
+  return definition.type === 'mqtt'
+}
+
 export function remoteFilter(rule: MqttRule): string {
   return (rule.remotePrefix ?? '') + rule.filter
 }
 
-/**
- * Checks the rules that involve several options of an MQTT bridge. Each option has already been validated on its own.
- */
 export function checkMqttDefinition(definition: MqttDefinition): DefinitionProblem[] {
   const problems = [
     ...checkConnection(definition),
@@ -181,8 +182,6 @@ function* checkConnection({ url, tls, protocol, username, password }: MqttDefini
       yield { key, problem: 'must be an mqtts:// or wss:// URL, because tls.ca or tls.cert is set' }
     }
   }
-  if ((tls.cert === null) !== (tls.key === null))
-    yield { key: 'tls.key', problem: 'must be set together with tls.cert' }
   if (protocol !== 5 && password !== null && username === null) {
     yield { key: 'username', problem: 'is required with a password in MQTT 3.1.1' }
   }

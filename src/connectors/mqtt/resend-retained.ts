@@ -17,7 +17,7 @@ import type { Message } from '../../base/message.ts'
 import type { DropReason } from '../../events/index.ts'
 import type { Retain } from '../../retain/index.ts'
 import type { Backlog, Connector, OutboundMessage, PartitionQueue } from '../contract.ts'
-import type { MqttDefinition, MqttRule } from './definition.ts'
+import { isBridge, type MqttDefinition, type MqttRule } from './definition.ts'
 import { TopicMapping } from './mapping.ts'
 
 /** Interval at which the backlog is polled until it is empty. */
@@ -42,7 +42,7 @@ export function withRetainedResend(
   parts: ResendParts,
 ): PartitionQueue {
   const { definition } = connector
-  if (definition.type !== 'mqtt' || !definition.out.some((rule) => rule.resendRetained)) return queue
+  if (!isBridge(definition) || !definition.out.some((rule) => rule.resendRetained)) return queue
   return new ResendingQueue(queue, connector as Connector<MqttDefinition>, partition, parts)
 }
 

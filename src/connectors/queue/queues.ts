@@ -64,7 +64,7 @@ export class InboxConnectorQueues implements ConnectorQueues {
     const unwanted = new Map(this.#eventFeeds)
     for (const connector of connectors) {
       const { id, definition } = connector
-      const types = 'events' in definition ? clientEventTypes(definition.events.types) : []
+      const types = clientEventTypes(definition.events?.types ?? [])
       if (types.length === 0) continue
       const feed = this.#eventFeeds.get(id) ?? new ClientEventFeed(this.#parts, connector)
       this.#eventFeeds.set(id, feed)

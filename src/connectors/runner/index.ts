@@ -7,7 +7,6 @@ import {
   type ConnectorControl,
   type ConnectorDriver,
   type ConnectorQueues,
-  type ConnectorTypeName,
   type InboundMessage,
   type PartitionQueue,
   type PartitionRunner,
@@ -25,7 +24,7 @@ const RETRY_AFTER_MS_MAX = 300_000
 
 export interface RunnerOptions {
   queues: Pick<ConnectorQueues, 'open' | 'publish'>
-  loadDriver(type: ConnectorTypeName): Promise<ConnectorDriver>
+  loadDriver(type: string): Promise<ConnectorDriver>
   clusterId: string
   setRemoteSession?: ConnectorControl['setRemoteSession']
   /** The cluster clock, on which message timestamps are based. */

@@ -111,6 +111,11 @@ export interface Operations {
     result: {
       types: {
         type: 'mqtt' | 'kafka' | 'http'
+        label: string
+        description: string
+        connectionKeys: string[]
+        addressExample: string
+        optionLabels: Record<string, string>
         options: {
           type: 'boolean' | 'integer' | 'string' | 'secret' | 'choice' | 'list' | 'records'
           sentence: string
@@ -134,6 +139,8 @@ export interface Operations {
         tenant: string
         name: string
         type: 'mqtt' | 'kafka' | 'http'
+        typeLabel: string
+        target: string
         source: 'config' | 'api'
         version: number
         paused: boolean
@@ -919,6 +926,8 @@ export interface Operations {
         tenant: string
         name: string
         type: 'mqtt' | 'kafka' | 'http'
+        typeLabel: string
+        target: string
         source: 'config' | 'api'
         version: number
         paused: boolean
@@ -980,6 +989,8 @@ export interface Operations {
       tenant: string
       name: string
       type: 'mqtt' | 'kafka' | 'http'
+      typeLabel: string
+      target: string
       source: 'config' | 'api'
       version: number
       paused: boolean
@@ -1024,6 +1035,8 @@ export interface Operations {
       tenant: string
       name: string
       type: 'mqtt' | 'kafka' | 'http'
+      typeLabel: string
+      target: string
       source: 'config' | 'api'
       version: number
       paused: boolean
@@ -1083,6 +1096,8 @@ export interface Operations {
       tenant: string
       name: string
       type: 'mqtt' | 'kafka' | 'http'
+      typeLabel: string
+      target: string
       source: 'config' | 'api'
       version: number
       paused: boolean
@@ -1132,6 +1147,8 @@ export interface Operations {
       tenant: string
       name: string
       type: 'mqtt' | 'kafka' | 'http'
+      typeLabel: string
+      target: string
       source: 'config' | 'api'
       version: number
       paused: boolean
@@ -1176,6 +1193,8 @@ export interface Operations {
       tenant: string
       name: string
       type: 'mqtt' | 'kafka' | 'http'
+      typeLabel: string
+      target: string
       source: 'config' | 'api'
       version: number
       paused: boolean

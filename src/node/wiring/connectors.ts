@@ -4,7 +4,7 @@ import { systemRandom } from '../../base/clock.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { MetricSource } from '../../base/metrics.ts'
 import type { ConnectorControl } from '../../connectors/contract.ts'
-import { loadDriver } from '../../connectors/drivers.ts'
+import { kindOf } from '../../connectors/kinds.ts'
 import { type ConnectorManager, createConnectors } from '../../connectors/manager/index.ts'
 import { probe } from '../../connectors/probe.ts'
 import { InboxConnectorQueues } from '../../connectors/queue/index.ts'
@@ -40,6 +40,7 @@ export function openConnectors(parts: Omit<NodeParts, 'mqtt'>): NodeConnectors {
   const publisher = new ApiPublisher({ router, settings, traffic, quotas: table.quotas, hlc, clock, packetBytesMax })
   const queues = new InboxConnectorQueues({ inbox, dist, retain, router, hlc, publisher, events, clock, random })
 
+  const loadDriver = (type: string) => kindOf(type).loadDriver()
   const driverContext = () => ({
     clusterId: ranges.meta.state.cluster?.id ?? '',
     clock,

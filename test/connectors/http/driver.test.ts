@@ -7,7 +7,7 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { systemRandom } from '../../../src/base/clock.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { Message } from '../../../src/base/message.ts'
-import { loadDriver } from '../../../src/connectors/drivers.ts'
+import { kindOf } from '../../../src/connectors/kinds.ts'
 import { startRunner } from '../../../src/connectors/runner/index.ts'
 import { decodeForwarded } from '../../../src/mqtt/codec/index.ts'
 import { Authority } from '../../mqtt/listener/harness.ts'
@@ -21,7 +21,7 @@ function run(options: object, ...messages: Message[]) {
   const [clock, logger, queues] = [new ManualClock(), recordingLogger(), new FakeQueues()]
   queues.add(...messages)
   const runner = startRunner(
-    { queues, loadDriver, clusterId: 'c', clock, random: systemRandom, logger },
+    { queues, loadDriver: kindOf('http').loadDriver, clusterId: 'c', clock, random: systemRandom, logger },
     connectorOf(options),
     0,
   )
@@ -45,7 +45,7 @@ async function testConnection(options: object, variables = {}): Promise<void> {
     logger: silentLogger,
     signal: new AbortController().signal,
   }
-  await (await loadDriver('http')).test({ ...context, connector: connectorOf(options) })
+  await (await kindOf('http').loadDriver()).test({ ...context, connector: connectorOf(options) })
 }
 
 test('a batch is posted as JSON with the headers and a signature', async () => {

@@ -20,7 +20,7 @@ import {
   Text,
   Time,
 } from '../../ui/index.ts'
-import { type Connector, isFailing, PauseButton, State, TYPES, targetOf } from './status.tsx'
+import { type Connector, isFailing, PauseButton, State } from './status.tsx'
 import { type Tested, TestResult } from './test-result.tsx'
 
 type Rule = Readonly<Record<string, string | number | boolean | null | undefined>>
@@ -75,7 +75,7 @@ export function ConnectorPage({ name }: { name: string }): VNode {
       description={
         connector && (
           <>
-            {TYPES[connector.type].label} · <Text value={targetOf(connector)} />
+            {connector.typeLabel} · <Text value={connector.target} />
           </>
         )
       }
@@ -133,12 +133,12 @@ function Status({ connector }: { connector: Connector }): VNode {
           hint="Backlog was full"
           tone={backlog?.dropped ? 'bad' : undefined}
         />
-        {connector.type === 'mqtt' && (
+        {connector.sessionsLost > 0 && (
           <Stat
             label="Sessions lost"
             value={formatCount(connector.sessionsLost)}
             hint="At the remote broker"
-            tone={connector.sessionsLost > 0 ? 'bad' : undefined}
+            tone="bad"
           />
         )}
       </div>
@@ -186,11 +186,10 @@ function Status({ connector }: { connector: Connector }): VNode {
 }
 
 /** Returns the direction, source, destination and QoS of each of the connector's forwarding rules. */
-function routesOf(connector: Connector): { direction: string; from: string; to: string; qos: string }[] {
-  const { type, definition } = connector
+function routesOf({ definition, target }: Connector): { direction: string; from: string; to: string; qos: string }[] {
   const local = (rule: Rule) => `${rule.mqttTopic ?? `${rule.localPrefix ?? ''}${rule.filter}`}`
   const remote = (rule: Rule) =>
-    type === 'http' ? targetOf(connector) : `${rule.topic ?? `${rule.remotePrefix ?? ''}${rule.filter}`}`
+    'remotePrefix' in rule ? `${rule.remotePrefix ?? ''}${rule.filter}` : `${rule.topic ?? target}`
   const rulesOf = (key: string) => (definition[key] ?? []) as Rule[]
   const events = definition.events as { types: string[]; topic?: string } | undefined
   return [

@@ -1,7 +1,8 @@
 /** Reads and changes a connector definition by key, such as `tls.ca` or `out.0.filter`. */
 import type { Result } from '../../api/index.ts'
 
-export type Option = Result<'GET /connector-types'>['types'][number]['options'][number]
+export type Kind = Result<'GET /connector-types'>['types'][number]
+export type Option = Kind['options'][number]
 
 export interface Definition {
   type: unknown

@@ -1,14 +1,12 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { call, type Result, useLoad, useTenant } from '../../api/index.ts'
+import { call, useLoad, useTenant } from '../../api/index.ts'
 import { href, navigate, setQuery, useRoute } from '../../router.ts'
 import { Button, Card, Form, Loaded, Notice, Page, Segmented, Select, Text, TextField, toast } from '../../ui/index.ts'
-import { type Definition, parseDefinition, withoutBlanks } from './definition.ts'
+import { type Definition, type Kind, parseDefinition, withoutBlanks } from './definition.ts'
 import { DefinitionFields } from './fields.tsx'
-import { type Connector, TYPES } from './status.tsx'
+import type { Connector } from './status.tsx'
 import { type Tested, TestResult } from './test-result.tsx'
-
-type Types = Result<'GET /connector-types'>['types']
 
 /** The console page for editing the connector `name`, or for creating a connector if `name` is null. */
 export function EditorPage({ name }: { name: string | null }): VNode {
@@ -43,10 +41,11 @@ export function EditorPage({ name }: { name: string | null }): VNode {
   )
 }
 
-function Editor({ types, stored, backHref }: { types: Types; stored: Connector | null; backHref: string }): VNode {
+function Editor({ types, stored, backHref }: { types: Kind[]; stored: Connector | null; backHref: string }): VNode {
   const tenant = useTenant()
   const wanted = useRoute().query.new
-  const { type, options } = types.find((each) => each.type === (stored?.type ?? wanted)) ?? types[0]!
+  const kind = types.find((each) => each.type === (stored?.type ?? wanted)) ?? types[0]!
+  const { type } = kind
   const [name, setName] = useState(stored?.name ?? '')
   // Keep a separate draft for each connector type, so that switching the type does not discard the user's input.
   const [drafts, setDrafts] = useState<Readonly<Record<string, Definition>>>({})
@@ -143,11 +142,11 @@ function Editor({ types, stored, backHref }: { types: Types; stored: Connector |
             {json === null && (
               <Select
                 label="Type"
-                hint={TYPES[type].description}
+                hint={kind.description}
                 disabled={stored !== null}
                 value={type}
                 onChange={(next) => setQuery({ new: next })}
-                options={types.map((each) => [each.type, TYPES[each.type].label] as const)}
+                options={types.map((each) => [each.type, each.label] as const)}
               />
             )}
           </div>
@@ -163,9 +162,7 @@ function Editor({ types, stored, backHref }: { types: Types; stored: Connector |
             />
           )}
         </Card>
-        {json === null && (
-          <DefinitionFields key={type} options={options} definition={definition} onChange={setDefinition} />
-        )}
+        {json === null && <DefinitionFields key={type} kind={kind} definition={definition} onChange={setDefinition} />}
         {tested && <TestResult {...tested} />}
       </Form>
     </div>

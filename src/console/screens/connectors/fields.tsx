@@ -2,21 +2,14 @@
 import type { VNode } from 'preact'
 import { formatOption } from '../../options.ts'
 import { Button, Card, Checkbox, naming, Select, TextField } from '../../ui/index.ts'
-import { type Definition, type Option, valueAt, withValue } from './definition.ts'
-import type { Connector } from './status.tsx'
+import { type Definition, type Kind, type Option, valueAt, withValue } from './definition.ts'
 
 interface FieldsProps {
-  options: readonly Option[]
+  kind: Kind
   definition: Definition
   onChange(definition: Definition): void
 }
 
-/** The options that most connectors of a type need. The others are in the collapsed sections. */
-const CONNECTION: Readonly<Record<Connector['type'], readonly string[]>> = {
-  mqtt: ['url', 'protocol', 'clientId', 'username', 'password'],
-  kafka: ['brokers', 'tls.enabled', 'sasl.mechanism', 'sasl.username', 'sasl.password'],
-  http: ['url', 'headers', 'signingSecret'],
-}
 /**
  * The sections of the form, each with a pattern for option keys. An option is shown in the first section whose pattern
  * matches.
@@ -30,19 +23,13 @@ const SECTIONS: readonly (readonly [string, RegExp])[] = [
 const RULE_TITLES: Readonly<Record<string, string>> = { out: 'Outbound messages', in: 'Inbound messages' }
 const LABELS: Readonly<Record<string, string>> = {
   url: 'URL',
-  protocol: 'MQTT version',
   username: 'User name',
-  brokers: 'Bootstrap brokers',
   'tls.enabled': 'Use TLS',
   'tls.ca': 'CA file',
   'tls.cert': 'Certificate file',
   'tls.key': 'Key file',
   'tls.serverName': 'Server name',
   'tls.verify': 'Verify the server',
-  'tls.alpn': 'ALPN protocol',
-  'sasl.mechanism': 'SASL mechanism',
-  'sasl.username': 'User name',
-  'sasl.password': 'Password',
   'backlog.messagesMax': 'Maximum backlog messages',
   'backlog.bytesMax': 'Maximum backlog size',
   'backlog.whenFull': 'When the backlog is full',
@@ -53,36 +40,19 @@ const LABELS: Readonly<Record<string, string>> = {
   'batch.messagesMax': 'Maximum batch messages',
   'batch.bytesMax': 'Maximum batch size',
   'events.types': 'Event types',
-  'events.topic': 'Kafka topic for events',
-  'events.key': 'Record key for events',
-  'events.headers': 'Record headers for events',
   timeoutMs: 'Timeout (ms)',
-  attemptsMax: 'Maximum attempts',
-  inFlightMax: 'Maximum in flight',
-  packetBytesMax: 'Maximum packet size',
-  recordBytesMax: 'Maximum record size',
-  groupId: 'Consumer group',
   filter: 'Topic filter',
   qos: 'QoS',
-  topic: 'Kafka topic',
-  mqttTopic: 'MQTT topic',
-  key: 'Record key',
-}
-const EXAMPLES: Readonly<Record<string, string>> = {
-  'mqtt url': 'mqtts://broker.example:8883',
-  'http url': 'https://example.org/ingest',
-  'kafka brokers': 'kafka-1.example:9092',
 }
 
-function labelOf({ key }: Option): string {
+function labelOf({ key }: Option, { optionLabels }: Kind): string {
   const name = key.replace(/^.*\*\./, '')
   const words = name.replaceAll(/\.|(?=[A-Z])/g, ' ').toLowerCase()
-  return LABELS[name] ?? words[0]!.toUpperCase() + words.slice(1)
+  return optionLabels[name] ?? LABELS[name] ?? words[0]!.toUpperCase() + words.slice(1)
 }
 
 export function DefinitionFields(props: FieldsProps): VNode {
-  const { options, definition } = props
-  const main = CONNECTION[definition.type as Connector['type']]
+  const { options, connectionKeys: main } = props.kind
   const isOther = ({ key, type }: Option) =>
     type !== 'records' && !key.includes('*') && ![...main, 'type', 'tenant'].includes(key)
   const fieldsOf = (shown: readonly Option[]) => (
@@ -120,7 +90,7 @@ export function DefinitionFields(props: FieldsProps): VNode {
 }
 
 function Rules({ option: { key, sentence, max }, ...props }: FieldsProps & { option: Option }): VNode {
-  const { options, definition, onChange } = props
+  const { kind, definition, onChange } = props
   const value = valueAt(definition, key)
   const rules: unknown[] = Array.isArray(value) ? value : []
   const setRules = (next: unknown[]) => onChange(withValue(definition, key, next))
@@ -142,7 +112,7 @@ function Rules({ option: { key, sentence, max }, ...props }: FieldsProps & { opt
       {rules.map((_, index) => (
         <fieldset key={index} class="connectors-rule" aria-label={`${title}, rule ${index + 1}`}>
           <div class="connectors-fields">
-            {options
+            {kind.options
               .filter((each) => each.key.startsWith(`${key}.*.`))
               .map((each) => (
                 <OptionField
@@ -172,7 +142,7 @@ function Rules({ option: { key, sentence, max }, ...props }: FieldsProps & { opt
  * by the API.
  */
 function OptionField(props: FieldsProps & { option: Option; path: string; isBrief?: boolean }): VNode {
-  const { option, path, definition, onChange, isBrief } = props
+  const { kind, option, path, definition, onChange, isBrief } = props
   const { type, choices, required = false } = option
   const value = valueAt(definition, path)
   const set = (next: unknown) => onChange(withValue(definition, path, next))
@@ -180,7 +150,7 @@ function OptionField(props: FieldsProps & { option: Option; path: string; isBrie
   const notes = [option.sentence, isList && 'One per line.', option.absent && `Default: ${option.absent}.`]
   const common = {
     errors: naming(path),
-    label: labelOf(option),
+    label: labelOf(option, kind),
     hint: !isBrief && notes.filter(Boolean).join(' ').replaceAll('`', ''),
   }
   if (type === 'boolean') return <Checkbox {...common} value={(value ?? option.default) === true} onChange={set} />
@@ -204,7 +174,7 @@ function OptionField(props: FieldsProps & { option: Option; path: string; isBrie
       required={required}
       {...(/(?:filter|topic|prefix|clientId|username)$/i.test(path) && { holds: 'name' })}
       type={type === 'secret' ? 'password' : 'text'}
-      placeholder={EXAMPLES[`${definition.type} ${path}`] ?? fallback}
+      placeholder={path === kind.connectionKeys[0] ? kind.addressExample : fallback}
       {...(isList && { rows: Math.min(text.split('\n').length, 6) })}
       value={text}
       // If the user clears this form field, send null instead of omitting the key. The API removes a stored secret that

@@ -5,7 +5,7 @@ import { href, useQueryParam, useRoute } from '../../router.ts'
 import { Card, type Column, Empty, Icon, Loaded, Page, Segmented, SilentNodes, Table, Text } from '../../ui/index.ts'
 import { ConnectorPage } from './connector.tsx'
 import { EditorPage } from './editor.tsx'
-import { type Connector, isFailing, PauseButton, State, TYPES, targetOf } from './status.tsx'
+import { type Connector, isFailing, PauseButton, State } from './status.tsx'
 
 export function ConnectorsScreen(): VNode {
   const { path, query } = useRoute()
@@ -35,10 +35,10 @@ function ConnectorList(): VNode {
             <Text value={row.name} />
           </a>
           <small>
-            {TYPES[row.type].label}
+            {row.typeLabel}
             <span class="wide">
               {' '}
-              · <Text value={targetOf(row)} max={60} />
+              · <Text value={row.target} max={60} />
             </span>
           </small>
         </>
@@ -78,17 +78,13 @@ function ConnectorList(): VNode {
   ]
   const mayCreate = can('POST /tenants/{tenant}/connectors')
   const create = mayCreate && (
-    <a class="button primary" href={href(['connectors'], { new: 'mqtt' })}>
+    <a class="button primary" href={href(['connectors'], { new: 'connector' })}>
       <Icon name="plus" />
       New connector
     </a>
   )
   return (
-    <Page
-      title="Connectors"
-      description="Bridges to other MQTT brokers, to Kafka and to HTTP endpoints."
-      actions={create}
-    >
+    <Page title="Connectors" description="Links that exchange messages with external systems." actions={create}>
       <Card flush>
         {can('GET /connectors') && (
           <div class="toolbar">

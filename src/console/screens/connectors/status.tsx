@@ -7,12 +7,6 @@ import { Badge, Button, confirmAction, Text, type Tone, toast, visible } from '.
 
 export type Connector = Result<'GET /connectors'>['connectors'][number]
 
-export const TYPES: Readonly<Record<Connector['type'], { label: string; description: string }>> = {
-  mqtt: { label: 'MQTT bridge', description: 'Exchanges messages with another MQTT broker, in either direction.' },
-  kafka: { label: 'Kafka', description: 'Writes messages to Kafka topics, and publishes Kafka records as messages.' },
-  http: { label: 'HTTP webhook', description: 'Posts batches of messages or events to a URL.' },
-}
-
 const TONES: Readonly<Record<Connector['state'], Tone>> = {
   connected: 'ok',
   starting: 'info',
@@ -30,14 +24,6 @@ export function State({ state }: Pick<Connector, 'state'>): VNode {
 
 export function isFailing({ state }: Connector): boolean {
   return TONES[state] === 'bad' || TONES[state] === 'warn'
-}
-
-/**
- * Returns the address of the external system that a connector connects to. The API has already masked any credentials
- * in it.
- */
-export function targetOf({ definition }: Connector): string {
-  return [definition.url ?? definition.brokers ?? []].flat().join(', ')
 }
 
 export function PauseButton({ connector, small = false }: { connector: Connector; small?: boolean }): VNode | null {
