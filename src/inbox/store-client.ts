@@ -1,3 +1,4 @@
+import { backoffMs } from '../base/backoff.ts'
 import { type Clock, type Random, systemRandom } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { InboxId, TenantId } from '../base/ids.ts'
@@ -239,11 +240,12 @@ export class InboxStoreClient implements Inbox {
   async whenWillPublished(key: InboxKey, msMax: number): Promise<void> {
     const start = startOf(key)
     const untilMs = this.#clock.monotonic() + msMax
-    for (let pauseMs = WILL_POLL_MS_MIN; ; pauseMs = Math.min(pauseMs * 2, WILL_POLL_MS_MAX)) {
+    for (let polls = 1; ; polls++) {
       const deadlineMs = untilMs - this.#clock.monotonic()
       if (deadlineMs <= 0) return
       const query = { type: 'head', key: start, wills: true } as const
       if ((await this.#ranges.query(start, query, { deadlineMs }).catch(() => null)) !== 'will-pending') return
+      const pauseMs = backoffMs(polls, WILL_POLL_MS_MIN, WILL_POLL_MS_MAX)
       await new Promise<void>((resolve) => void this.#clock.after(pauseMs, resolve))
     }
   }

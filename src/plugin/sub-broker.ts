@@ -1,3 +1,4 @@
+import { backoffMs } from '../base/backoff.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
@@ -71,10 +72,10 @@ export class SubBrokerDispatcher implements MetricSource {
    */
   serve(broker: BrokerAccess): void {
     this.#broker = broker
-    void this.#start(broker, START_PAUSE_MS)
+    void this.#start(broker, 1)
   }
 
-  async #start(broker: BrokerAccess, pauseMs: number): Promise<void> {
+  async #start(broker: BrokerAccess, attempt: number): Promise<void> {
     const change = (op: 'add' | 'remove') => (tenant: string, filter: string, receiver: string) =>
       broker.route({ op, tenant: tenant as TenantId, filter, broker: this.name, receiver })
     const { clock, logger } = this.#options
@@ -83,8 +84,8 @@ export class SubBrokerDispatcher implements MetricSource {
     } catch (error) {
       if (this.#stopping) return
       logger.warn({ plugin: this.name, err: error }, 'Plugin in plugins.subBrokers failed to start: retrying')
-      const nextMs = Math.min(START_PAUSE_MS_MAX, pauseMs * 2)
-      this.#cancelStart = clock.after(pauseMs, () => void this.#start(broker, nextMs))
+      const pauseMs = backoffMs(attempt, START_PAUSE_MS, START_PAUSE_MS_MAX)
+      this.#cancelStart = clock.after(pauseMs, () => void this.#start(broker, attempt + 1))
     }
   }
 

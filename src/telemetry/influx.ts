@@ -1,4 +1,5 @@
 import { unescape as percentDecode } from 'node:querystring'
+import { backoffMs } from '../base/backoff.ts'
 import { type Clock, wallClock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import { Fifo } from '../base/fifo.ts'
@@ -124,9 +125,9 @@ export class InfluxPush implements MetricSource {
     this.#sending = true
     while (this.#waiting.length > 0 && !this.#stopped) {
       const batch = this.#take()
-      for (let retryMs = RETRY_MS; !(await this.#post(batch)); retryMs = Math.min(RETRY_MS_MAX, retryMs * 2)) {
+      for (let failures = 1; !(await this.#post(batch)); failures++) {
         if (this.#stopped) return
-        await this.#pause(Math.max(retryMs, this.#retryAfterMs))
+        await this.#pause(Math.max(backoffMs(failures, RETRY_MS, RETRY_MS_MAX), this.#retryAfterMs))
       }
     }
     this.#sending = false

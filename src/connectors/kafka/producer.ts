@@ -3,6 +3,7 @@
  * most, which keeps its records in order. Each record gets its own outcome, so a failing partition affects no other.
  */
 import type { MessageRecord, produceV9 } from '@platformatic/kafka'
+import { backoffMs } from '../../base/backoff.ts'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { errorName, type KafkaClient, STALE_METADATA_ERRORS } from './client.ts'
@@ -88,12 +89,12 @@ export class KafkaProducer {
     const call: Call = { deadlineMs, failure: null, stale: [], staleCause: '' }
     let pending = records
     try {
-      for (let pollMs = POLL_MS_MIN; ; pollMs = Math.min(2 * pollMs, POLL_MS_MAX)) {
+      for (let round = 1; ; round++) {
         await this.#write(pending, call, nowMs)
         if (call.stale.length === 0) return call.failure
         if (nowMs >= deadlineMs) return call.failure ?? new BrokerError('UNAVAILABLE', call.staleCause)
         pending = call.stale.splice(0).flat()
-        await this.#client.delay(Math.min(pollMs, this.#waitMs / 4))
+        await this.#client.delay(Math.min(backoffMs(round, POLL_MS_MIN, POLL_MS_MAX), this.#waitMs / 4))
         nowMs = this.#clock.monotonic()
       }
     } catch (error) {

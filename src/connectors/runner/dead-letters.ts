@@ -1,4 +1,5 @@
 import { isUtf8 } from 'node:buffer'
+import { backoffMs } from '../../base/backoff.ts'
 import type { Clock, Random } from '../../base/clock.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import { type Message, NO_EXPIRY } from '../../base/message.ts'
@@ -6,7 +7,6 @@ import type { DropReason } from '../../events/index.ts'
 import { decodeForwarded, encodeForwarded, REASON } from '../../mqtt/codec/index.ts'
 import type { Connector, ConnectorQueues, InboundMessage, PartitionQueue } from '../contract.ts'
 import { maskSecrets } from '../definition.ts'
-import { retryDelayMs } from './backoff.ts'
 import type { StatusRecorder } from './status.ts'
 
 /** The prefix of the user properties that describe a dead letter. */
@@ -83,7 +83,8 @@ export class DeadLetters {
         }
         status.warn('Cannot publish connector dead letter: retrying', problem, fields)
       }
-      await this.#wait(retryDelayMs(connector.definition.retry, attempt, random))
+      const { delayMsMin, delayMsMax } = connector.definition.retry
+      await this.#wait(Math.ceil(backoffMs(attempt, delayMsMin, delayMsMax, random)))
     }
   }
 

@@ -1,3 +1,4 @@
+import { backoffMs } from '../../base/backoff.ts'
 import type { Clock, Random } from '../../base/clock.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import type { HttpEnvironment } from '../../base/io/http-environment.ts'
@@ -14,7 +15,6 @@ import {
   type RemoteConnection,
   RetryAfterError,
 } from '../contract.ts'
-import { retryDelayMs } from './backoff.ts'
 import { RemoteSession } from './remote-session.ts'
 import { Sender } from './sender.ts'
 import { StatusRecorder } from './status.ts'
@@ -214,8 +214,9 @@ class Runner implements PartitionRunner {
 
   #retry(logMessage: string, error: unknown, action: () => Promise<void>): void {
     const { clock, random } = this.#options
-    const backoffMs = retryDelayMs(this.#connector.definition.retry, ++this.#failures, random)
-    const delayMs = Math.max(backoffMs, requestedDelayMs(error))
+    const { delayMsMin, delayMsMax } = this.#connector.definition.retry
+    const ownDelayMs = Math.ceil(backoffMs(++this.#failures, delayMsMin, delayMsMax, random))
+    const delayMs = Math.max(ownDelayMs, requestedDelayMs(error))
     this.#status.current.retries++
     this.#status.enter('retrying')
     this.#status.warn(logMessage, errorMessage(error), { failures: this.#failures, delayMs })

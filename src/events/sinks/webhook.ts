@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto'
+import { backoffMs } from '../../base/backoff.ts'
 import type { Clock } from '../../base/clock.ts'
 import { errorMessage } from '../../base/errors.ts'
 import { describeStatus, HttpClient } from '../../base/io/http-client.ts'
@@ -148,6 +149,6 @@ export class WebhookSink implements EventPlugin, MetricSource {
   }
 
   #pauseMs(): number {
-    return Math.max(this.#retryAfterMs, Math.min(PAUSE_MS_MAX, PAUSE_MS_MIN * 2 ** (this.#failures - 1)))
+    return Math.max(this.#retryAfterMs, backoffMs(this.#failures, PAUSE_MS_MIN, PAUSE_MS_MAX))
   }
 }

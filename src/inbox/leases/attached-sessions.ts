@@ -1,3 +1,4 @@
+import { backoffMs } from '../../base/backoff.ts'
 import type { Done } from '../../kv/client/client.ts'
 import type { InboxRanges } from '../feed/types.ts'
 import type { DetachCommand, Response } from '../store/command.ts'
@@ -69,7 +70,7 @@ export class AttachedSessions {
   readonly #pendingDetaches = new Map<string, PendingDetach[]>()
   #sending = 0
   #hasFailed = false
-  #backoffMs = 0
+  #failedRounds = 0
   #retryAtMs = 0
   /**
    * Number of in-flight writes that mark a persistent session as connected to this node or as offline. Until they
@@ -129,8 +130,7 @@ export class AttachedSessions {
     if (this.#sending > 0) return
     if (this.#hasFailed) {
       this.#hasFailed = false
-      this.#backoffMs = Math.min(BACKOFF_MS_MAX, Math.max(BACKOFF_MS_MIN, 2 * this.#backoffMs))
-      this.#retryAtMs = nowMs + this.#backoffMs
+      this.#retryAtMs = nowMs + backoffMs(++this.#failedRounds, BACKOFF_MS_MIN, BACKOFF_MS_MAX)
     }
     if (nowMs < this.#retryAtMs) return
     for (const name of this.#pendingDetaches.keys()) {
@@ -155,7 +155,7 @@ export class AttachedSessions {
         this.#sending--
         if (error !== null) this.#hasFailed = true
         else {
-          this.#backoffMs = 0
+          this.#failedRounds = 0
           this.#forget(name, owed)
         }
       }

@@ -4,7 +4,7 @@ import type { RangeDescriptor } from '../range/coprocessor.ts'
 import type { QueryOptions } from './client.ts'
 import { type LeaderCache, timeoutCode } from './leader-cache.ts'
 import { CUT_OFF_MS, type RangeMonitor } from './range-monitor.ts'
-import { backoffMs, nextTimeoutFactor, type RetryLimits, resendAfterMs } from './retry.ts'
+import { nextTimeoutFactor, type RetryLimits, resendAfterMs, retryDelayMs } from './retry.ts'
 import type { RangeTransport } from './transport.ts'
 
 /**
@@ -157,7 +157,7 @@ export class Queries<Query, QueryResult> {
       return
     }
     const attempt = pending.attempt
-    this.#clock.after(backoffMs(attempt, this.#pending.size, this.#limits, this.#random), () => {
+    this.#clock.after(retryDelayMs(attempt, this.#pending.size, this.#limits, this.#random), () => {
       if (this.#pending.has(pending) && attempt === pending.attempt) this.#send(pending)
     })
   }

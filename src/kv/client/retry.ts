@@ -2,6 +2,7 @@
  * The retry budget of calls to ranges. A command that is resent to a slow leader is appended to its log again, so
  * retries would otherwise multiply the load that made the leader slow.
  */
+import { backoffMs } from '../../base/backoff.ts'
 import type { Random } from '../../base/clock.ts'
 
 export interface RetryLimits {
@@ -29,10 +30,9 @@ const LEADER_FACTOR = 4
  * Returns the delay before a retry after an error: exponential in the number of failures, with jitter of up to half.
  * @param requests how many requests are retried together. More of them wait longer, at most 1 s by default.
  */
-export function backoffMs(failures: number, requests: number, limits: RetryLimits, random: Random): number {
+export function retryDelayMs(failures: number, requests: number, limits: RetryLimits, random: Random): number {
   const scale = Math.min(DELAYS_MAX, 1 + Math.floor(requests / REQUESTS_PER_DELAY))
-  const ceilingMs = Math.min(limits.backoffMsMax * scale, limits.backoffMsMin * 2 ** Math.min(failures, 20))
-  return ceilingMs * (0.5 + random.float() / 2)
+  return backoffMs(failures + 1, limits.backoffMsMin, limits.backoffMsMax * scale, random)
 }
 
 /** Returns the factor for the next response timeout after one has expired. It starts at 1, and doubles with jitter. */

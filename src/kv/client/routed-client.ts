@@ -13,7 +13,7 @@ import { ProposalStreams } from './proposal-streams.ts'
 import { Queries } from './queries.ts'
 import { RangeCache } from './range-cache.ts'
 import { CUT_OFF_MS, RangeMonitor } from './range-monitor.ts'
-import { backoffMs, nextTimeoutFactor, type RetryLimits, resendAfterMs } from './retry.ts'
+import { nextTimeoutFactor, type RetryLimits, resendAfterMs, retryDelayMs } from './retry.ts'
 import { type RangeTransport, refusesGrowth } from './transport.ts'
 
 export interface RoutedClientOptions<Command, Response, Query, QueryResult> {
@@ -429,7 +429,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     }
     if (stream.waiting) return
     stream.waiting = true
-    this.#options.clock.after(backoffMs(stream.failures, stream.length, this.#limits, this.#options.random), () => {
+    this.#options.clock.after(retryDelayMs(stream.failures, stream.length, this.#limits, this.#options.random), () => {
       stream.waiting = false
       stream.waited = true
       stream.progressMs = this.#now()

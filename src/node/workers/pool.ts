@@ -1,3 +1,4 @@
+import { backoffMs } from '../../base/backoff.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { HealthReason } from '../../base/health.ts'
 import type { NodeId } from '../../base/ids.ts'
@@ -60,7 +61,7 @@ export interface Worker {
   restarts: number
   /** When the worker process was started or is due to be restarted, in ticks of `POLL_MS`. */
   startPoll: number
-  restartPolls: number
+  recentExits: number
   failedStarts: number
 }
 
@@ -92,7 +93,7 @@ export class WorkerPool {
   constructor(options: WorkerPoolOptions) {
     this.#options = options
     this.#config = options.config
-    const idle = { process: null, restarts: 0, startPoll: 0, restartPolls: 1, failedStarts: 0 }
+    const idle = { process: null, restarts: 0, startPoll: 0, recentExits: 0, failedStarts: 0 }
     this.workers = Array.from({ length: options.config.node.workers }, (_, i) => ({ index: i + 1, ...idle }))
   }
 
@@ -245,11 +246,11 @@ export class WorkerPool {
     if (this.#stopped) return
     worker.restarts++
     worker.failedStarts = process?.report?.started ? 0 : worker.failedStarts + 1
-    if (this.#polls - worker.startPoll >= STABLE_POLLS) worker.restartPolls = 1
-    worker.startPoll = this.#polls + worker.restartPolls
-    const fields = { worker: index, cause, connections: process?.load ?? 0, delayMs: worker.restartPolls * POLL_MS }
+    if (this.#polls - worker.startPoll >= STABLE_POLLS) worker.recentExits = 0
+    const delayMs = backoffMs(++worker.recentExits, POLL_MS, RESTART_POLLS_MAX * POLL_MS)
+    worker.startPoll = this.#polls + delayMs / POLL_MS
+    const fields = { worker: index, cause, connections: process?.load ?? 0, delayMs }
     this.#options.log.error(fields, 'Worker ended: restarting it')
-    worker.restartPolls = Math.min(RESTART_POLLS_MAX, worker.restartPolls * 2)
   }
 
   #configOf(index: number, seed: string): Config {

@@ -5,7 +5,6 @@ import { compareClocks } from '../../../src/rpc/link/core/clock-skew.ts'
 import { Flow } from '../../../src/rpc/link/core/flow.ts'
 import { FrameWriter } from '../../../src/rpc/link/core/frame-writer.ts'
 import { LinkMetrics } from '../../../src/rpc/link/core/metrics.ts'
-import { backoffMs } from '../../../src/rpc/link/core/options.ts'
 import { FRAME_HEADER_BYTES, type FramePacket, stampFrame } from '../../../src/rpc/link/core/packet.ts'
 import { packetCodec } from '../../../src/rpc/link/packet-codec.ts'
 import { SMALL } from './sim-links.ts'
@@ -243,13 +242,6 @@ describe('a flow', () => {
     alive.receive(incoming(0), 10_001)
     expect(alive.check(10_001 + SMALL.keepaliveMs)).toBe('ping')
   })
-})
-
-test('the backoff doubles up to its limit, and half of it is random', () => {
-  const options = { ...SMALL, backoffMsMin: 10, backoffMsMax: 100 }
-  const at = (random: number) => [1, 2, 3, 4, 5, 500].map((failures) => backoffMs(failures, random, options))
-  expect(at(0)).toEqual([5, 10, 20, 40, 50, 50])
-  expect(at(0.5)).toEqual([7.5, 15, 30, 60, 75, 75])
 })
 
 test('small frames share a slab, and large ones get a new one', () => {

@@ -1,5 +1,6 @@
 import { Buffer } from 'node:buffer'
 import { assert, unreachable } from '../../../base/assert.ts'
+import { backoffMs } from '../../../base/backoff.ts'
 import type { Random } from '../../../base/clock.ts'
 import type { ClockSample } from '../../../base/cluster-clock.ts'
 import type { NodeId } from '../../../base/ids.ts'
@@ -8,7 +9,7 @@ import { CLOCK_SKEW_MS_MAX, type ClockVerdict, checkClockSkew, sharesTime } from
 import { Flow, type OutFrame } from './flow.ts'
 import { type Authenticator, transcript } from './handshake.ts'
 import type { LinkMetrics } from './metrics.ts'
-import { backoffMs, type LinkOptions } from './options.ts'
+import type { LinkOptions } from './options.ts'
 import { type ChallengePacket, LINK_VERSION, type Packet, type PacketCodec, type SealedTerms } from './packet.ts'
 
 export interface InitiatorOptions extends LinkOptions {
@@ -373,8 +374,8 @@ export class Initiator {
     this.#connection++
     this.#session.flow.detach()
     this.#ready.writes.length = 0
-    this.#failures++
-    this.#deadlineMs = nowMs + backoffMs(this.#failures, this.#options.random.float(), this.#options)
+    const { backoffMsMin, backoffMsMax, random } = this.#options
+    this.#deadlineMs = nowMs + backoffMs(++this.#failures, backoffMsMin, backoffMsMax, random)
     this.#setState(state)
   }
 

@@ -62,14 +62,3 @@ export const LINK_OPTIONS: { readonly [Kind in LinkKind]: LinkOptions } = {
   deliveries: COMMON,
   bulk: COMMON,
 }
-
-/**
- * Wait before the next attempt, in milliseconds: exponential, with "equal jitter".
- * Source: Brooker, "Exponential Backoff And Jitter", AWS Architecture Blog, 2015.
- * @param failures attempts that failed in a row, >= 1
- * @param random uniform in [0, 1)
- */
-export function backoffMs(failures: number, random: number, options: LinkOptions): number {
-  const ceiling = Math.min(options.backoffMsMax, options.backoffMsMin * 2 ** Math.min(failures - 1, 30))
-  return ceiling / 2 + (random * ceiling) / 2
-}
