@@ -42,6 +42,14 @@ export function toWallMs(clock: Pick<Clock, 'toWallMs'>, timeMs: number): number
   return clock.toWallMs?.(timeMs) ?? timeMs
 }
 
+/** Settles like `work`, or resolves with null after `msMax`. The work itself is not cancelled. */
+export function within<Result>(clock: Clock, msMax: number, work: Promise<Result>): Promise<Result | null> {
+  return new Promise((resolve, reject) => {
+    const cancel = clock.after(msMax, () => resolve(null))
+    void work.then(resolve, reject).finally(cancel)
+  })
+}
+
 /** A source of random numbers. The simulator uses a seeded one. */
 export interface Random {
   /** Returns a uniformly distributed random number in [0, 1). */

@@ -1,3 +1,4 @@
+import { within } from '../base/clock.ts'
 import { BrokerError, errorMessage } from '../base/errors.ts'
 import type { ConnectorDriver, DriverContext } from './contract.ts'
 import { maskSecrets } from './definition.ts'
@@ -12,18 +13,12 @@ export async function probe(driver: ConnectorDriver, context: Omit<DriverContext
   const { definition } = context.connector
   const timeoutMs = Math.min(definition.timeoutMs, PROBE_MS_MAX)
   const abort = new AbortController()
-  let cancel = () => {}
-  const timeout = new Promise<never>((_, reject) => {
-    cancel = context.clock.after(timeoutMs, () =>
-      reject(new Error(`The external system did not respond within ${timeoutMs} ms`)),
-    )
-  })
   try {
-    await Promise.race([driver.test({ ...context, signal: abort.signal }), timeout])
+    const result = await within(context.clock, timeoutMs, driver.test({ ...context, signal: abort.signal }))
+    if (result === null) throw new Error(`The external system did not respond within ${timeoutMs} ms`)
   } catch (error) {
     throw new BrokerError('UNAVAILABLE', maskSecrets(definition, errorMessage(error)))
   } finally {
-    cancel()
     abort.abort()
   }
 }

@@ -1,4 +1,4 @@
-import type { Clock } from '../../base/clock.ts'
+import { type Clock, within } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Backlog, ConnectorControl, ConnectorView } from '../../connectors/contract.ts'
 
@@ -30,12 +30,7 @@ export async function readBacklogs(
       }
     }
   }
-  await new Promise<unknown>((resolve, reject) => {
-    const cancel = clock.after(BACKLOGS_MS_MAX, () => resolve(null))
-    Promise.all(Array.from({ length: READS_MAX }, readRemaining))
-      .then(resolve, reject)
-      .finally(cancel)
-  })
+  await within(clock, BACKLOGS_MS_MAX, Promise.all(Array.from({ length: READS_MAX }, readRemaining)))
   next = connectors.length
   return [...results]
 }

@@ -1,5 +1,5 @@
 /** The producer's cache of topic metadata. It also decides when a topic counts as missing. */
-import type { Clock } from '../../base/clock.ts'
+import { type Clock, within } from '../../base/clock.ts'
 import type { KafkaClient, TopicMetadata } from './client.ts'
 import type { KafkaDefinition } from './definition.ts'
 
@@ -67,12 +67,7 @@ export class TopicCache {
     const queries = brokers
       .slice(0, CONFIRMING_BROKERS)
       .map(async (broker) => found.push(await this.#client.topics(names, false, broker)))
-    let cancelTimer = (): void => {}
-    await new Promise<unknown>((resolve) => {
-      cancelTimer = this.#clock.after(this.#waitMs / 2, () => resolve(null))
-      void Promise.allSettled(queries).then(resolve)
-    })
-    cancelTimer()
+    await within(this.#clock, this.#waitMs / 2, Promise.allSettled(queries))
     if (this.#client.failure) throw this.#client.failure
     for (const metadata of found.flat()) {
       const topic = this.#topics.get(metadata.name)

@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import { type Clock, type Random, randomName } from '../../base/clock.ts'
+import { type Clock, type Random, randomName, within } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { NodeId, TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
@@ -136,13 +136,14 @@ export class ConnectorCatalog {
   ): Promise<{ record: ConnectorRecord; warnings: string[] }> {
     // Read the backlog first, because the new definition may drain it immediately.
     const known = this.#records.get(key)
-    const backlogs = known === undefined ? null : await this.#backlogsOrNull(known)
+    const backlogs =
+      known && (await within(this.#options.clock, BACKLOG_MS_MAX, this.backlogs(known)).catch(() => null))
     let before = null as ConnectorRecord | null
     const record = await this.change(key, (stored) => {
       before = stored
       return edit(stored)
     })
-    const warnings = before === null ? [] : updateWarnings(before, record, backlogs)
+    const warnings = before === null ? [] : updateWarnings(before, record, backlogs ?? null)
     if (warnings.length > 0) {
       this.#options.log.warn({ ...logFields(record), warnings }, 'Connector update affects queued messages')
     }
@@ -246,15 +247,6 @@ export class ConnectorCatalog {
   async purge(record: ConnectorRecord): Promise<void> {
     await this.#options.queues.remove(this.connectorOf(record))
     await this.#write([{ section: TOMBSTONES_SECTION, name: record.id, value: null, expected: null }])
-  }
-
-  #backlogsOrNull(record: ConnectorRecord): Promise<Backlog[] | null> {
-    return new Promise((resolve) => {
-      const cancel = this.#options.clock.after(BACKLOG_MS_MAX, () => resolve(null))
-      void this.backlogs(record)
-        .then(resolve, () => resolve(null))
-        .finally(cancel)
-    })
   }
 
   /** Applies a metadata change to the local copy. Returns false if it does not concern connectors. */

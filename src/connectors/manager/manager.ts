@@ -1,4 +1,4 @@
-import type { Clock } from '../../base/clock.ts'
+import { type Clock, within } from '../../base/clock.ts'
 import { DeadlineTimer } from '../../base/deadline-timer.ts'
 import { errorMessage } from '../../base/errors.ts'
 import type { NodeId } from '../../base/ids.ts'
@@ -138,7 +138,7 @@ export class ConnectorManager {
    */
   async configured(waitMsMax: number): Promise<void> {
     if (this.#state === 'stopped' || this.#options.configured.pending().length === 0) return
-    await this.#within(waitMsMax, new Promise<void>((resolve) => this.#onConfigured.push(resolve)))
+    await within(this.#options.clock, waitMsMax, new Promise<void>((resolve) => this.#onConfigured.push(resolve)))
   }
 
   /**
@@ -160,7 +160,11 @@ export class ConnectorManager {
     this.#state = 'stopped'
     this.#timer.cancel()
     for (const resolve of this.#onConfigured.splice(0)) resolve()
-    await this.#within(STOP_MS_MAX, Promise.all([...this.#running.keys()].map((key) => this.#stopRunner(key))))
+    await within(
+      this.#options.clock,
+      STOP_MS_MAX,
+      Promise.all([...this.#running.keys()].map((key) => this.#stopRunner(key))),
+    )
   }
 
   /**
@@ -300,11 +304,5 @@ export class ConnectorManager {
     const owners = assignPartitions(record.id, record.definition.partitions, nodes)
     this.#assignments.set(record, { nodes: key, owners })
     return owners
-  }
-
-  async #within(waitMsMax: number, work: Promise<unknown>): Promise<void> {
-    let cancel = () => {}
-    await Promise.race([work, new Promise<void>((resolve) => (cancel = this.#options.clock.after(waitMsMax, resolve)))])
-    cancel()
   }
 }

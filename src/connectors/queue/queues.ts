@@ -1,3 +1,4 @@
+import { within } from '../../base/clock.ts'
 import { hlcToMs } from '../../base/hlc.ts'
 import type { Backlog, Connector, ConnectorQueues, InboundMessage, PartitionQueue } from '../contract.ts'
 import { clientEventTypes } from '../event-types.ts'
@@ -84,10 +85,7 @@ export class InboxConnectorQueues implements ConnectorQueues {
   async close(msMax = 2_000): Promise<void> {
     const stopped = Promise.all([...this.#eventFeeds.values()].map((feed) => feed.stop()))
     this.#eventFeeds.clear()
-    await new Promise<void>((resolve) => {
-      const cancel = this.#parts.clock.after(msMax, resolve)
-      void stopped.then(cancel).then(resolve)
-    })
+    await within(this.#parts.clock, msMax, stopped)
   }
 }
 
