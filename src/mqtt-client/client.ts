@@ -146,9 +146,9 @@ export class MqttClient {
     if (reasonCode !== REASON.SUCCESS) {
       this.#socket.destroy()
       const { reasonString, serverReference } = properties
-      const elsewhere = serverReference === undefined ? '' : `; server reference: ${serverReference}`
+      const reference = serverReference === undefined ? '' : `; server reference: ${serverReference}`
       throw failure(
-        `The broker refused the connection: ${describeReasonCode(reasonCode, reasonString)}${elsewhere}`,
+        `The broker refused the connection: ${describeReasonCode(reasonCode, reasonString)}${reference}`,
         reasonCode,
       )
     }

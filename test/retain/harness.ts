@@ -96,7 +96,7 @@ export class LocalRanges implements RangeClient<RetainCommand, RetainResponse, R
 
   /** Splits the range near a key. Returns false if one side would be empty. */
   split(near: Uint8Array): boolean {
-    const key = retainCoprocessor.cutNear!(near)
+    const key = retainCoprocessor.alignSplitKey!(near)
     if (key === null) return false
     const range = this.#rangeOf(key)
     if (compareBytes(key, range.descriptor.start ?? new Uint8Array(0)) === 0) return false

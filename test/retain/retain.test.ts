@@ -8,7 +8,7 @@ import { compareBytes } from '../../src/kv/engine/bytes.ts'
 import { RetainObserver } from '../../src/retain/observer.ts'
 import {
   afterUsageIndex,
-  cutNear,
+  alignSplitKey,
   headKey,
   slotBytes,
   TOMBSTONE_MS,
@@ -444,14 +444,14 @@ describe('pages', () => {
 
 test('a split never falls inside a usage index', () => {
   const usageIndex = Buffer.concat([key('b'), Buffer.of(0)])
-  expect(cutNear(key('b/c'))).toEqual(key('b/c'))
-  expect(cutNear(key('b').subarray(0, 3))).toEqual(key('b').subarray(0, 3))
-  expect(cutNear(timeKey(usageIndex, 1_700_000_000_000, key('b/c')))).toEqual(key('b/c'))
-  expect([cutNear(headKey(usageIndex)), cutNear(timeKey(usageIndex, 5)), cutNear(usageIndex)]).toEqual([
-    null,
-    null,
-    null,
-  ])
+  expect(alignSplitKey(key('b/c'))).toEqual(key('b/c'))
+  expect(alignSplitKey(key('b').subarray(0, 3))).toEqual(key('b').subarray(0, 3))
+  expect(alignSplitKey(timeKey(usageIndex, 1_700_000_000_000, key('b/c')))).toEqual(key('b/c'))
+  expect([
+    alignSplitKey(headKey(usageIndex)),
+    alignSplitKey(timeKey(usageIndex, 5)),
+    alignSplitKey(usageIndex),
+  ]).toEqual([null, null, null])
 })
 
 describe('against a model', () => {

@@ -12,8 +12,8 @@ import { SLOT_MS } from '../../telemetry/history.ts'
 import type { NodeNames } from '../node-names.ts'
 import type { NodeStatus } from '../node-service/status.ts'
 import type { StoreInfo } from '../ranges/stores.ts'
+import { type ClusterHealth, clusterHealth, type NodeCondition } from './cluster-health.ts'
 import { type MergedHistory, mergeHistories } from './history.ts'
-import { type JudgedNode, type Verdict, verdictOf } from './verdict.ts'
 
 export interface MonitorOptions {
   monitors: ServiceClient<MonitorRpc>
@@ -28,7 +28,7 @@ export interface MonitorOptions {
   clock: Clock
 }
 
-export interface NodeOverview extends JudgedNode, Pick<Member, 'address' | 'state' | 'since' | 'version' | 'zone'> {
+export interface NodeOverview extends NodeCondition, Pick<Member, 'address' | 'state' | 'since' | 'version' | 'zone'> {
   roles: readonly string[]
   self: boolean
   /** Why the node did not respond, or null if it did. */
@@ -46,7 +46,7 @@ interface DiskSize {
   diskBytes: number | null
 }
 
-export interface ClusterOverview extends Verdict {
+export interface ClusterOverview extends ClusterHealth {
   name: string
   tolerance: FailureTolerance
   balancing: BalancingProgress
@@ -79,7 +79,7 @@ export class Monitor {
     )
     const tolerance = this.#options.tolerance()
     const balancing = this.#options.balancing()
-    return { name: cluster.name, ...verdictOf(nodes, tolerance), tolerance, balancing, nodes }
+    return { name: cluster.name, ...clusterHealth(nodes, tolerance), tolerance, balancing, nodes }
   }
 
   /** Returns the last `seconds` of a tenant's traffic, or of all traffic. */

@@ -102,10 +102,10 @@ export class SessionAdmin {
   async end(
     tenant: TenantId,
     client: string,
-    { remove, elsewhere }: { remove: boolean; elsewhere: RedirectTarget | null },
+    { remove, redirect }: { remove: boolean; redirect: RedirectTarget | null },
   ): Promise<SessionEnd> {
     const { mqtt, inbox } = this.#options
-    const { result, silent } = await mqtt.disconnect(tenant, client, elsewhere)
+    const { result, silent } = await mqtt.disconnect(tenant, client, redirect)
     const disconnected = result === true
     const removed = remove && (await inbox.remove(keyOf(tenant, client)))
     if (disconnected || removed) return { client, disconnected, removed }

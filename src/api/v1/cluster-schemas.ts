@@ -1,5 +1,5 @@
 /** Response schemas of the routes for nodes, ranges and balancers. */
-import { VERDICT_LEVELS } from '../../admin/monitor/verdict.ts'
+import { HEALTH_LEVELS } from '../../admin/monitor/cluster-health.ts'
 import type { Schema } from '../index.ts'
 import { field, list, object, orNull, SILENT, TEXT } from './session-schemas.ts'
 
@@ -105,7 +105,7 @@ export const STORES = object({
 
 export const OVERVIEW = object({
   name: field('string', "The cluster's name."),
-  level: { enum: VERDICT_LEVELS, description: '`unavailable` means that a range has no quorum.' },
+  level: { enum: HEALTH_LEVELS, description: '`unavailable` means that a range has no quorum.' },
   sentence: field('string', 'The most serious finding, for an operator to read.'),
   partitioned: field('boolean', 'Running nodes cannot reach each other, or this node cannot reach a majority.'),
   tolerance: TOLERANCE,

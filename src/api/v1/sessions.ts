@@ -129,7 +129,7 @@ export function clientRoutes(sessions: SessionAdmin, subscriptions: SessionSubsc
       summary: 'Disconnect a client. With `remove=true`, also delete its persistent session.',
       handle: ({ params, query }) => {
         const remove = query.remove === 'true'
-        return sessions.end(tenantOf(params), params.client!, { remove, elsewhere: parseRedirect(query) })
+        return sessions.end(tenantOf(params), params.client!, { remove, redirect: parseRedirect(query) })
       },
     },
     {

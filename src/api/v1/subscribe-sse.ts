@@ -38,7 +38,7 @@ export interface LiveParts {
    * Lists the nodes that can serve subscriptions over HTTP because they have the `mqtt` role. Null if this node has
    * that role itself.
    */
-  elsewhere: (() => readonly { name: string }[]) | null
+  mqttNodes: (() => readonly { name: string }[]) | null
 }
 
 /** The parameters of an HTTP subscription, which streams messages as server-sent events. */
@@ -74,9 +74,9 @@ export class LiveMessages {
   ): Promise<() => void> {
     const distinct = [...new Set(filters)]
     checkFilters(distinct)
-    const { table, clock, elsewhere } = this.#parts
-    if (elsewhere !== null) {
-      const names = elsewhere().map(({ name }) => name)
+    const { table, clock, mqttNodes } = this.#parts
+    if (mqttNodes !== null) {
+      const names = mqttNodes().map(({ name }) => name)
       const others = names.length === 0 ? 'a node with the role "mqtt"' : names.slice(0, 5).join(' or ')
       throw new BrokerError('UNAVAILABLE', `Cannot stream messages: this node serves no MQTT clients; use ${others}`)
     }

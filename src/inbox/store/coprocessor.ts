@@ -10,7 +10,7 @@ import { receive, refuse, release } from './qos2.ts'
 import { query, scanOf } from './query.ts'
 import { insert, received, trim } from './queue.ts'
 import { finishRestore, restore } from './restore.ts'
-import { cutNear } from './schema.ts'
+import { alignSplitKey } from './schema.ts'
 import { attach, detach, due, expire, remove } from './session.ts'
 import { confirm, subscribe, unsubscribe } from './subscriptions.ts'
 import { dueCommands, indexSlice, mergeIndexes, nextDue } from './timers.ts'
@@ -40,7 +40,7 @@ export const inboxCoprocessor: InboxCoprocessor = {
   // When the disk is almost full, only the insertion of messages is rejected. Clients must still be able to connect,
   // subscribe and acknowledge, because that drains the queues.
   grows: ({ type }) => type === 'insert' || type === 'restore',
-  cutNear,
+  alignSplitKey,
   mutate,
   query,
   scanOf,

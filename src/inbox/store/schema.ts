@@ -118,7 +118,7 @@ export function startOf(key: Uint8Array): Buffer | null {
  * session's key prefix. Otherwise the metadata that the new range stores under its start key could be mistaken for
  * session data.
  */
-export function cutNear(key: Uint8Array): Buffer | null {
+export function alignSplitKey(key: Uint8Array): Buffer | null {
   const [tenant, inbox] = nameOf(key).split('\0')
   return tenant ? Buffer.from(`${tenant}\0${inbox || GROUP_MARK}\0`, 'latin1') : null
 }

@@ -44,7 +44,7 @@ export function attach(txn: InboxTxn, command: AttachCommand): AttachResponse | 
   const before = inbox.session.get()
   if (before === null && inbox.isConnector) return 'none'
   if (before?.connection === command.connection) return attachResponse(txn, inbox, before, null, null)
-  if (before?.attached && isElsewhere(txn, before, command)) {
+  if (before?.attached && isHeldByOtherNode(txn, before, command)) {
     // The client is reconnecting, but its session still belongs to an old connection on another node. Ask that node to
     // close the old connection. This request may not reach it.
     claim(txn, inbox, before, command)
@@ -84,7 +84,7 @@ function claim(
  * Whether another node still has the right to serve this session. A new connection must then wait until that node
  * releases the session or is fenced (treated as failed).
  */
-function isElsewhere(txn: InboxTxn, { node, nodeIncarnation }: Session, by: AttachCommand): boolean {
+function isHeldByOtherNode(txn: InboxTxn, { node, nodeIncarnation }: Session, by: AttachCommand): boolean {
   return node !== by.node && !isFenced(txn, node, nodeIncarnation)
 }
 

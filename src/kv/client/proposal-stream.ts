@@ -221,7 +221,7 @@ export class ProposalStream<Command, Response> {
       if (call.received !== null) batch.early = true
     }
     batch.run.count = batch.commands.length
-    if (this.#forks !== null) this.#markPendingElsewhere(batch.run, this.#forks)
+    if (this.#forks !== null) this.#markMovedBySplit(batch.run, this.#forks)
     this.#sent = at - this.#head
     this.#sentBytes += batch.bytes
     return batch
@@ -334,7 +334,7 @@ export class ProposalStream<Command, Response> {
    * Notes in an outgoing batch which command numbers are missing because a range split moved those commands to another
    * range. Otherwise the receiving range would assume that they were abandoned or acknowledged.
    */
-  #markPendingElsewhere(run: Run, family: ReadonlySet<ProposalStream<Command, Response>>): void {
+  #markMovedBySplit(run: Run, family: ReadonlySet<ProposalStream<Command, Response>>): void {
     const apart: [number, number][] = []
     for (const other of family) {
       if (other === this || other.length === 0) continue

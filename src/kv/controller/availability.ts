@@ -96,7 +96,7 @@ export class Availability {
    * For the readiness probe: returns the reason why clients should connect to another node, or null if this node is as
    * good as any.
    */
-  betterElsewhere(): string | null {
+  reasonToUseOtherNode(): string | null {
     const own = this.#score(this.#self)
     if (own === ACCESS.full * this.#dataRanges.length && this.#view.gaps.length === 0) return null
     const better = [...this.#view.nodes.values()].filter((node) => this.#isAlternative(node) && this.#score(node) > own)

@@ -102,8 +102,8 @@ export class Readiness implements MetricSource {
       const reasons = this.#starting && availability.hasQuorum(service) ? blocking : impairing
       reasons.push({ part: service, message: `No live node has "${service}" in its node.roles: start one` })
     }
-    const elsewhere = this.#lasting(availability.betterElsewhere())
-    if (elsewhere !== null) blocking.push({ part: 'node', message: elsewhere })
+    const otherNodeReason = this.#lasting(availability.reasonToUseOtherNode())
+    if (otherNodeReason !== null) blocking.push({ part: 'node', message: otherNodeReason })
     if (blocking.length === 0) this.#starting = false
     return healthFrom(blocking.length === 0, [...blocking, ...impairing])
   }

@@ -52,7 +52,7 @@ const MARKS_MAX = 256
 export class SizeEstimator {
   readonly #engine: Engine
   readonly #clock: Clock
-  readonly #cutNear: (service: ServiceName, key: Uint8Array) => Uint8Array | null
+  readonly #alignSplitKey: (service: ServiceName, key: Uint8Array) => Uint8Array | null
   readonly #families = new Map<ServiceName, { bytes: number; atMs: number }>()
   readonly #measured = new Map<string, RangeSize & { atMs: number; version: number }>()
   readonly #waiting: RangeDescriptor[] = []
@@ -61,12 +61,16 @@ export class SizeEstimator {
   #stopped = false
 
   /**
-   * @param cutNear returns a key near the given key at which the service allows a range split, or null if it has none
+   * @param alignSplitKey returns a key near the given key at which the service allows a range split, or null if it has none
    */
-  constructor(engine: Engine, clock: Clock, cutNear: (service: ServiceName, key: Uint8Array) => Uint8Array | null) {
+  constructor(
+    engine: Engine,
+    clock: Clock,
+    alignSplitKey: (service: ServiceName, key: Uint8Array) => Uint8Array | null,
+  ) {
     this.#engine = engine
     this.#clock = clock
-    this.#cutNear = cutNear
+    this.#alignSplitKey = alignSplitKey
   }
 
   /**
@@ -183,7 +187,7 @@ export class SizeEstimator {
   #middleOf({ service, start }: RangeDescriptor, bytes: number, marks: Scan['marks']): Uint8Array | null {
     for (const { key, before } of marks) {
       if (before < bytes / 2) continue
-      const cut = this.#cutNear(service, key)
+      const cut = this.#alignSplitKey(service, key)
       if (cut !== null && (start === undefined || compareBytes(cut, start) > 0)) return cut
     }
     return null

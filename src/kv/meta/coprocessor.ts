@@ -77,7 +77,7 @@ export const metaCoprocessor: MetaCoprocessor = {
   encode: encodeCommands,
   decode: decodeCommands,
   grows,
-  cutNear: () => null,
+  alignSplitKey: () => null,
   mutate: (commands, reader, context) => new Entry(reader, context).run(commands),
   query,
   due: () => [],

@@ -22,10 +22,10 @@ export function cutAt(key: Uint8Array): Uint8Array {
  * to `key`, or null if there is none.
  */
 export function cutFor(
-  { cutNear }: Pick<Coprocessor<never, unknown, never, unknown, unknown>, 'cutNear'>,
+  { alignSplitKey }: Pick<Coprocessor<never, unknown, never, unknown, unknown>, 'alignSplitKey'>,
   key: Uint8Array,
 ): Uint8Array | null {
-  return cutNear === undefined ? cutAt(key) : cutNear(cutAt(key))
+  return alignSplitKey === undefined ? cutAt(key) : alignSplitKey(cutAt(key))
 }
 
 /** Returns a reader over the keys of one column family that have been written to the engine. */

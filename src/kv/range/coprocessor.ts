@@ -32,7 +32,7 @@ export interface Coprocessor<Command, Response, Query, QueryResult, Effect> {
    * there is no such key near `key`, which may be arbitrary bytes. Must be idempotent. Without this method, a range can
    * be split at any key.
    */
-  cutNear?(key: Uint8Array): Uint8Array | null
+  alignSplitKey?(key: Uint8Array): Uint8Array | null
   /**
    * Caps timestamps in the commands that are too far ahead of `nowMs`, because the sender's clock may be fast. `nowMs`
    * is the timestamp of the commands' Raft log entry. Only the leader calls this, before proposing, so that all

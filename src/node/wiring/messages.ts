@@ -59,7 +59,7 @@ export function messageRoutes({
     table,
     retain,
     clock,
-    elsewhere: hasClients ? null : () => liveMqttNodes(cluster.members()),
+    mqttNodes: hasClients ? null : () => liveMqttNodes(cluster.members()),
   })
   const bodyBytesMax = messageBodyBytes(packetBytesMax)
   return [...publishRoutes(mqttClient, live, bodyBytesMax), ...retainedRoutes(retained, bodyBytesMax)]

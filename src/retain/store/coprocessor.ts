@@ -26,7 +26,7 @@ import { TopicMatcher } from './matcher.ts'
 import {
   afterSubtree,
   afterUsageIndex,
-  cutNear,
+  alignSplitKey,
   haveSameMessage,
   isLive,
   readSlot,
@@ -105,7 +105,7 @@ export const retainCoprocessor: RetainCoprocessor = {
   mutate: (commands, reader, context) => new Entry(reader, context).run(commands),
   query,
   scanOf: (request) => (request.type === 'export' ? exportScan(request) : null),
-  cutNear,
+  alignSplitKey,
   due,
   nextDueMs,
 }

@@ -228,7 +228,7 @@ export function afterUsageIndex(key: Uint8Array): Buffer | null {
  * Returns a key near `key` at which a range of retained messages may be split, or null if there is none. The split must
  * not separate the range's quota counters and expiry index, which have to stay together.
  */
-export function cutNear(key: Uint8Array): Uint8Array | null {
+export function alignSplitKey(key: Uint8Array): Uint8Array | null {
   const at = key.indexOf(INDEX)
   if (at < 0) return key
   // `key` belongs to the range's counters or expiry index, where no split is allowed. An expiry index key ends with the

@@ -41,7 +41,7 @@ test("an operation on a client's node may be slow, and a timeout is reported as 
   const options = { noLocal: false, retainAsPublished: false, retainHandling: 0, subscriptionId: 0 } as const
   const wish = { filter: 'x', qos: 1, ...options } as const
   expect(await subscriptions.add(acme, 'a', wish)).toMatchObject({ filter: 'x', qos: 1 })
-  const end = { remove: false, elsewhere: null }
+  const end = { remove: false, redirect: null }
   expect(await sessions.end(acme, 'a', end)).toEqual({ client: 'a', disconnected: true, removed: false })
   nodes[1]!.takesMs = { disconnectLocalClient: 60_000 }
   await expect(sessions.end(acme, 'a', end)).rejects.toThrow(

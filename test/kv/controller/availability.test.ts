@@ -44,7 +44,7 @@ test.each<[string, Faults, string]>([
   ['three nodes without clients are down', each('cde', { up: false, servesClients: false }), ''],
 ])('nodes that report not ready when %s', (_name, faults, expected) => {
   const running = [...'abcde'].filter((id) => faults[id]?.up !== false)
-  expect(running.filter((id) => viewFrom(id, faults).betterElsewhere() !== null).join('')).toBe(expected)
+  expect(running.filter((id) => viewFrom(id, faults).reasonToUseOtherNode() !== null).join('')).toBe(expected)
 })
 
 test('whichever links fail, at least one node stays ready', () => {
@@ -53,7 +53,7 @@ test('whichever links fail, at least one node stays ready', () => {
     const failed = pairs.filter((_, bit) => mask & (1 << bit))
     const linksOf = (id: string) => links(failed.flatMap(([a, b]) => (a === id ? b : [])).join(''))
     const faults = Object.fromEntries([...'abcde'].map((id) => [id, linksOf(id)]))
-    expect([...'abcde'].some((id) => viewFrom(id, faults).betterElsewhere() === null)).toBe(true)
+    expect([...'abcde'].some((id) => viewFrom(id, faults).reasonToUseOtherNode() === null)).toBe(true)
   }
 })
 

@@ -7,7 +7,7 @@ import { World } from '../../sim/world.ts'
 const KEYS = 3_000
 const key = (i: number) => Buffer.from(String(i).padStart(6, '0'))
 
-async function setup(valueBytes: number, cutNear = (_service: string, at: Uint8Array): Uint8Array | null => at) {
+async function setup(valueBytes: number, alignSplitKey = (_service: string, at: Uint8Array): Uint8Array | null => at) {
   const world = new World({ seed: 1 })
   const engine = new MemoryEngine()
   const value = new Uint8Array(valueBytes)
@@ -24,7 +24,7 @@ async function setup(valueBytes: number, cutNear = (_service: string, at: Uint8A
     end,
     replicas: [],
   })
-  return { world, engine, sizes: new SizeEstimator(engine, world.clock, cutNear), descriptor }
+  return { world, engine, sizes: new SizeEstimator(engine, world.clock, alignSplitKey), descriptor }
 }
 
 test('a range in a small family gets the size of the family without a scan', async () => {

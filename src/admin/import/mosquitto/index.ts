@@ -4,9 +4,9 @@ import { type Conversion, invalidSource, uniqueName } from '../conversion.ts'
 import { convertAccess } from './access.ts'
 import { type Bridge, convertBridge } from './bridges.ts'
 import { type Directive, flagOf, integerOf, readDirectives, Section, wordsOf } from './directives.ts'
-import { reportLeftovers } from './leftovers.ts'
 import { convertLimits } from './limits.ts'
 import { convertListener, type Listener } from './listeners.ts'
+import { reportUnconverted } from './unconverted-directives.ts'
 
 const LISTENERS_MAX = 256
 
@@ -57,7 +57,7 @@ export function convertMosquitto(file: string, text: string, hostName: string, c
     convertBridge(bridge, name, hostName, conversion)
   }
   findDatabase(global, conversion)
-  reportLeftovers(directives, conversion)
+  reportUnconverted(directives, conversion)
 }
 
 function splitSections(directives: readonly Directive[]): Sections {

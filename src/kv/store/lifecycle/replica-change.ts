@@ -44,7 +44,7 @@ export function memberChanges(
       )
     }
     if (role === 'voter' && known?.role !== 'voter' && lag !== null) {
-      const why = known === undefined ? 'make it a learner first' : whyLate(lag[store] ?? null)
+      const why = known === undefined ? 'make it a learner first' : lagProblem(lag[store] ?? null)
       if (why !== null)
         throw new BrokerError('CONFLICT', `Cannot make node "${store}" a voter of range "${range}": ${why}`)
     }
@@ -71,7 +71,7 @@ function checkMajority(range: string, group: RaftGroup, members: readonly Member
   throw new BrokerError('CONFLICT', `${message}; restore the unreachable nodes first, or remove those that are dead`)
 }
 
-function whyLate(entries: number | null): string | null {
+function lagProblem(entries: number | null): string | null {
   if (entries === null) return 'it is unresponsive or waiting for a snapshot; try again when it has caught up'
   if (entries <= VOTER_LAG_ENTRIES_MAX) return null
   return `it is ${entries} entries behind; try again when it has caught up`

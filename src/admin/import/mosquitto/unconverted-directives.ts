@@ -5,9 +5,9 @@ import { type Directive, flagOf } from './directives.ts'
  * A note in the import report for mosquitto directives that have no FlockMQ equivalent. If `when` is set, the directive
  * is a boolean, and the note applies only if it has that value.
  */
-type Leftover = readonly [names: RegExp, kind: NoteKind, text: string, when?: boolean]
+type DirectiveNote = readonly [names: RegExp, kind: NoteKind, text: string, when?: boolean]
 
-const LEFTOVERS: readonly Leftover[] = [
+const NOTES: readonly DirectiveNote[] = [
   [/^allow_zero_length_clientid$/, 'permissive', 'a client without an id is given one', false],
   [/^clientid_prefixes$/, 'permissive', 'any client id is accepted'],
   [/^accept_protocol_versions$/, 'permissive', 'all versions are accepted; see the tenant setting mqtt31Enabled'],
@@ -43,7 +43,7 @@ const LEFTOVERS: readonly Leftover[] = [
 ]
 
 /** Adds a note to the import report for the mosquitto directives that were not converted. */
-export function reportLeftovers(directives: readonly Directive[], conversion: Conversion): void {
+export function reportUnconverted(directives: readonly Directive[], conversion: Conversion): void {
   for (const directive of directives) {
     if (directive.handled) continue
     const [
@@ -51,7 +51,7 @@ export function reportLeftovers(directives: readonly Directive[], conversion: Co
       kind = 'unconverted',
       text = 'the directive is unknown to the importer, or has no effect at this position in the file',
       when,
-    ] = LEFTOVERS.find(([names]) => names.test(directive.name)) ?? []
+    ] = NOTES.find(([names]) => names.test(directive.name)) ?? []
     if (when === undefined || flagOf(directive) === when) conversion.note(kind, directive, text)
   }
 }

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { type JudgedNode, verdictOf } from '../../src/admin/monitor/verdict.ts'
+import { clusterHealth, type NodeCondition } from '../../src/admin/monitor/cluster-health.ts'
 
-type Change = Partial<JudgedNode>
+type Change = Partial<NodeCondition>
 
 const UP = { stopped: false, draining: false, decommissioning: false, health: { ready: true, reasons: [] } }
 const DOWN: Change = { health: null, unreachable: null }
@@ -19,8 +19,8 @@ test.each<[Change[], number, string, boolean, string]>([
   [[{}, { draining: true }], 0, 'degraded', false, 'All 2 nodes are up, but n2 is drained.'],
   [[{}, { decommissioning: true }], 0, 'degraded', false, 'All 2 nodes are up, but n2 is being decommissioned.'],
   [[{}, {}], 1, 'unavailable', false, 'All 2 nodes are up, and 1 range has no quorum.'],
-])('verdict %#', (changes, rangesWithoutQuorum, level, partitioned, sentence) => {
+])('cluster health %#', (changes, rangesWithoutQuorum, level, partitioned, sentence) => {
   const nodes = changes.map((change, i) => ({ id: `n${i + 1}`, name: `n${i + 1}`, unreachable: [], ...UP, ...change }))
   const tolerance = { nodeFailures: 0, limitedBy: [], rangesWithoutQuorum }
-  expect(verdictOf(nodes, tolerance)).toEqual({ level, partitioned, sentence })
+  expect(clusterHealth(nodes, tolerance)).toEqual({ level, partitioned, sentence })
 })

@@ -1,10 +1,10 @@
 import type { FailureTolerance } from '../../kv/controller/availability.ts'
 
-export const VERDICT_LEVELS = ['healthy', 'degraded', 'unavailable'] as const
+export const HEALTH_LEVELS = ['healthy', 'degraded', 'unavailable'] as const
 
 /** The health of the whole cluster. */
-export interface Verdict {
-  level: (typeof VERDICT_LEVELS)[number]
+export interface ClusterHealth {
+  level: (typeof HEALTH_LEVELS)[number]
   /** The most serious finding, in one sentence. */
   sentence: string
   /**
@@ -14,7 +14,7 @@ export interface Verdict {
   partitioned: boolean
 }
 
-export interface JudgedNode {
+export interface NodeCondition {
   id: string
   name: string
   stopped: boolean
@@ -30,34 +30,34 @@ export interface JudgedNode {
 const NAMED_MAX = 4
 
 /**
- * Summarizes the nodes' health reports as one verdict on the cluster. `tolerance` says how many more node failures the
+ * Summarizes the nodes' health reports as the health of the cluster. `tolerance` says how many more node failures the
  * cluster can survive, as computed by the node that handles the request.
  */
-export function verdictOf(nodes: readonly JudgedNode[], tolerance: FailureTolerance): Verdict {
+export function clusterHealth(nodes: readonly NodeCondition[], tolerance: FailureTolerance): ClusterHealth {
   const up = nodes.filter(({ health }) => health !== null)
   const down = nodes.filter(({ health }) => health === null)
   const failed = down.filter(({ stopped }) => !stopped)
   const cut = brokenLinkOf(nodes)
   const isMinority = failed.length > 0 && up.length <= failed.length
   const lost = tolerance.rangesWithoutQuorum
-  const verdict = (level: Verdict['level'], sentence: string): Verdict => ({
+  const summary = (level: ClusterHealth['level'], sentence: string): ClusterHealth => ({
     level: lost > 0 ? 'unavailable' : level,
     sentence:
       lost > 0 ? `${sentence}, and ${lost} ${lost === 1 ? 'range has' : 'ranges have'} no quorum.` : `${sentence}.`,
     partitioned: cut !== null || isMinority,
   })
 
-  if (cut !== null) return verdict('degraded', `The network is partitioned: ${cut}`)
+  if (cut !== null) return summary('degraded', `The network is partitioned: ${cut}`)
   if (isMinority) {
     const verb = up.length === 1 ? 'is' : 'are'
-    return verdict(
+    return summary(
       'degraded',
       `${namesOf(up)} ${verb} cut off from ${namesOf(failed)} by a partition or by node failures`,
     )
   }
   const count = `${up.length} of ${nodes.length} nodes ${up.length === 1 ? 'is' : 'are'} up`
-  if (failed.length > 0) return verdict('degraded', `${count}: ${subjectOf(failed)} unreachable`)
-  if (down.length > 0) return verdict('degraded', `${count}: ${subjectOf(down)} stopped`)
+  if (failed.length > 0) return summary('degraded', `${count}: ${subjectOf(failed)} unreachable`)
+  if (down.length > 0) return summary('degraded', `${count}: ${subjectOf(down)} stopped`)
 
   const leaving = up.filter(({ decommissioning }) => decommissioning)
   const draining = up.filter((node) => node.draining && !node.decommissioning)
@@ -67,19 +67,19 @@ export function verdictOf(nodes: readonly JudgedNode[], tolerance: FailureTolera
   if (troubled !== undefined) {
     const { ready, reasons } = troubled.health!
     const cause = reasons[0] === undefined ? '' : `: ${reasons[0].message}`
-    return verdict('degraded', `${troubled.name} is ${ready ? 'degraded' : 'not ready'}${cause}`)
+    return summary('degraded', `${troubled.name} is ${ready ? 'degraded' : 'not ready'}${cause}`)
   }
   const all = nodes.length === 1 ? 'The node is up' : `All ${nodes.length} nodes are up`
-  if (leaving.length > 0) return verdict('degraded', `${all}, but ${subjectOf(leaving)} being decommissioned`)
-  if (draining.length > 0) return verdict('degraded', `${all}, but ${subjectOf(draining)} drained`)
-  return verdict('healthy', lost > 0 ? all : `${all} and all data is available`)
+  if (leaving.length > 0) return summary('degraded', `${all}, but ${subjectOf(leaving)} being decommissioned`)
+  if (draining.length > 0) return summary('degraded', `${all}, but ${subjectOf(draining)} drained`)
+  return summary('healthy', lost > 0 ? all : `${all} and all data is available`)
 }
 
 /**
  * Looks for a node that cannot reach other nodes although those are known to be running. Returns a description of the
  * broken link, or null if there is none.
  */
-function brokenLinkOf(nodes: readonly JudgedNode[]): string | null {
+function brokenLinkOf(nodes: readonly NodeCondition[]): string | null {
   for (const { name, unreachable } of nodes) {
     const missed = nodes.filter(({ id, health }) => health !== null && unreachable?.includes(id))
     if (missed.length > 0) return `${name} cannot reach ${namesOf(missed)}`
@@ -87,11 +87,11 @@ function brokenLinkOf(nodes: readonly JudgedNode[]): string | null {
   return null
 }
 
-function subjectOf(nodes: readonly JudgedNode[]): string {
+function subjectOf(nodes: readonly NodeCondition[]): string {
   return `${namesOf(nodes)} ${nodes.length === 1 ? 'is' : 'are'}`
 }
 
-function namesOf(nodes: readonly JudgedNode[]): string {
+function namesOf(nodes: readonly NodeCondition[]): string {
   const names = nodes.slice(0, NAMED_MAX).map(({ name }) => name)
   if (nodes.length > NAMED_MAX) names.push(`${nodes.length - NAMED_MAX} more`)
   return names.length === 1 ? names[0]! : `${names.slice(0, -1).join(', ')} and ${names.at(-1)}`
