@@ -276,10 +276,15 @@ function routeTo(url: URL, proxy: URL | null, userAgent: string, client: HttpCli
       port: portOf(url),
       path,
       headers,
-      agent: createTunnelAgent(proxy, { ...pool, clock, deadlineMs, headers: proxyHeaders }),
-      // Verify the certificate against the target host explicitly. If the target is an IP address, the proxy agent
-      // passes no server name, and TLS would verify against the proxy's name.
-      checkServerIdentity: (_name, certificate) => checkServerIdentity(client.tls?.servername ?? host, certificate),
+      agent: createTunnelAgent(proxy, {
+        ...pool,
+        clock,
+        deadlineMs,
+        headers: proxyHeaders,
+        // Verify the certificate against the target host explicitly. If the target is an IP address, the proxy agent
+        // passes no server name, and TLS would verify against the proxy's name.
+        checkServerIdentity: (_name, certificate) => checkServerIdentity(client.tls?.servername ?? host, certificate),
+      }),
     },
   }
 }

@@ -1,5 +1,6 @@
 import type { Agent } from 'node:http'
 import { BlockList, isIP, type Socket } from 'node:net'
+import type { ConnectionOptions } from 'node:tls'
 import type { HttpsProxyAgent } from 'https-proxy-agent'
 import type { Clock } from '../clock.ts'
 import { BrokerError } from '../errors.ts'
@@ -62,6 +63,8 @@ interface TunnelOptions {
   headers: Record<string, string>
   maxSockets: number
   maxFreeSockets: number
+  /** Verifies the target's certificate. As an option of each request, it would stop Node.js 24 from pooling tunnels. */
+  checkServerIdentity: NonNullable<ConnectionOptions['checkServerIdentity']>
 }
 
 /**
@@ -69,10 +72,11 @@ interface TunnelOptions {
  * does not abort a pending CONNECT when its request is destroyed. Without the deadline, a proxy that never responds
  * would occupy the connection pool permanently.
  */
-export function createTunnelAgent(proxy: URL, { clock, deadlineMs, ...options }: TunnelOptions): Agent {
+export function createTunnelAgent(proxy: URL, tunnel: TunnelOptions): Agent {
+  const { clock, deadlineMs, checkServerIdentity, ...options } = tunnel
   const pending = new Set<AbortController>()
   class TunnelAgent extends httpsProxyAgent().HttpsProxyAgent<string> {
-    override async connect(...args: Parameters<HttpsProxyAgent<string>['connect']>): Promise<Socket> {
+    override async connect(...[request, target]: Parameters<HttpsProxyAgent<string>['connect']>): Promise<Socket> {
       const connecting = new AbortController()
       const cancel = clock.after(deadlineMs, () => connecting.abort())
       pending.add(connecting)
@@ -80,7 +84,7 @@ export function createTunnelAgent(proxy: URL, { clock, deadlineMs, ...options }:
       // signal there, because `super.connect` reads the signal before another connection can overwrite it.
       Object.assign(this.connectOpts, { signal: connecting.signal })
       try {
-        return await super.connect(...args)
+        return await super.connect(request, Object.assign({}, target, { checkServerIdentity }))
       } finally {
         cancel()
         pending.delete(connecting)
