@@ -21,6 +21,7 @@ export interface Sink {
 const SMALL_BYTES = 4096
 const LARGE_BYTES = 65536
 const POOL_MAX = 256
+const COPIES_BYTES = 8192
 /**
  * Once this many writes are queued in the transport, small writes are coalesced, because each has about 160 bytes of
  * overhead.
@@ -277,7 +278,7 @@ export class WriteBuffer {
     // If the socket is likely to queue this write, pass it a copy of the bytes. Otherwise a small queued packet would
     // keep our whole pooled buffer in memory, which can be a hundred times larger.
     const copied = (this.unsentBytes > 0 || this.#waited) && bytes.length <= slab.length / 2
-    sink.write(copied ? Buffer.from(bytes) : bytes)
+    sink.write(copied ? copyOf(bytes) : bytes)
     this.unsentBytes = sink.writableBytes
     this.#waited = this.unsentBytes > 0
     this.buffer = null
@@ -327,6 +328,25 @@ export class WriteBuffer {
     this.#shared = null
     this.#full = null
   }
+}
+
+let copies = Buffer.allocUnsafeSlow(COPIES_BYTES)
+let copiesLength = 0
+
+/**
+ * Copies a queued write. Small copies share a buffer, which each of them keeps in memory. `Buffer.from` does the same,
+ * but on Node.js 24 with 64 KiB, so a slow client's small writes would hold eight times as much.
+ */
+function copyOf(bytes: Buffer): Buffer {
+  if (bytes.length >= COPIES_BYTES / 2) return Buffer.allocUnsafeSlow(bytes.length).fill(bytes)
+  if (copiesLength + bytes.length > COPIES_BYTES) {
+    copies = Buffer.allocUnsafeSlow(COPIES_BYTES)
+    copiesLength = 0
+  }
+  const start = copiesLength
+  copies.set(bytes, start)
+  copiesLength += bytes.length
+  return copies.subarray(start, copiesLength)
 }
 
 function pick(size: number): Buffer {
