@@ -1,10 +1,14 @@
 import { expect, test } from 'vitest'
 import { runCli } from '../../cli/run-cli.ts'
 
-/** Detects gRPC through `node:http2`, because the bundled program does not show which packages it has loaded. */
-const preload = "process.on('exit', () => console.log(process.moduleLoadList.includes('NativeModule http2')))"
+/** Prints whether gRPC was loaded. It is a CommonJS package, so it is in the `require` cache however it was imported. */
+const preload = `
+  import { createRequire } from 'node:module'
+  const require = createRequire(process.cwd() + '/')
+  process.on('exit', () => console.log(Object.keys(require.cache).some((path) => path.includes('grpc-js'))))`
 
 test('gRPC is loaded only when RPC is started', async () => {
-  const { stdout } = await runCli(['config', 'check'], { preload })
-  expect(stdout.trimEnd().endsWith('false')).toBe(true)
+  expect((await runCli(['config', 'check'], { preload })).stdout).toMatch(/false\n$/)
+  const control = await runCli(['config', 'check'], { preload: `${preload}\nrequire('@grpc/grpc-js')` })
+  expect(control.stdout).toMatch(/true\n$/)
 })
