@@ -159,7 +159,7 @@ test("an older node's arguments reach the front end and the publisher", async ()
   for (const [ask, request] of EXCHANGES) await send({ ask, ...request })
   expect(sessions.end).toHaveBeenCalledWith(tenant, client, elsewhere)
   expect(sessions.subscribe).toHaveBeenCalledWith(tenant, client, wish)
-  expect(publish).toHaveBeenCalledWith(tenant, fromMessageJson(message))
+  expect(publish).toHaveBeenCalledWith(tenant, fromMessageJson(message), false)
 })
 
 test('a publish that an older node rejects fails with its error', async () => {
