@@ -1,6 +1,6 @@
 import { unescape as percentDecode } from 'node:querystring'
 import { backoffMs } from '../base/backoff.ts'
-import { type Clock, wallClock } from '../base/clock.ts'
+import { type Clock, wallClock, within } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import { Fifo } from '../base/fifo.ts'
 import { describeStatus, HttpClient, isRedirect } from '../base/io/http-client.ts'
@@ -127,7 +127,8 @@ export class InfluxPush implements MetricSource {
       const batch = this.#take()
       for (let failures = 1; !(await this.#post(batch)); failures++) {
         if (this.#stopped) return
-        await this.#pause(Math.max(backoffMs(failures, RETRY_MS, RETRY_MS_MAX), this.#retryAfterMs))
+        const pauseMs = Math.max(backoffMs(failures, RETRY_MS, RETRY_MS_MAX), this.#retryAfterMs)
+        await within(this.#parts.clock, pauseMs, new Promise<void>((resolve) => (this.#stopPause = resolve)))
       }
     }
     this.#sending = false
@@ -162,16 +163,6 @@ export class InfluxPush implements MetricSource {
   #failed(problem: string): void {
     if (this.#failures++ > 0 || this.#stopped) return
     this.#parts.log.warn({ problem }, 'InfluxDB write failed: check metrics.influx')
-  }
-
-  #pause(ms: number): Promise<void> {
-    return new Promise((resolve) => {
-      const cancel = this.#parts.clock.after(ms, resolve)
-      this.#stopPause = () => {
-        cancel()
-        resolve()
-      }
-    })
   }
 }
 

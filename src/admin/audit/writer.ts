@@ -1,6 +1,6 @@
 import { ANONYMOUS } from '../../base/api-access.ts'
 import type { AuditedCall } from '../../base/audit.ts'
-import { type Clock, toWallMs } from '../../base/clock.ts'
+import { type Clock, toWallMs, within } from '../../base/clock.ts'
 import { FairPool, holderOf, type Share } from '../../base/fair-pool.ts'
 import type { Logger } from '../../base/logging.ts'
 import { TokenBucket } from '../../base/token-bucket.ts'
@@ -106,13 +106,7 @@ export class AuditWriter {
    */
   async flushed(msMax: number): Promise<void> {
     this.#flush()
-    if (this.#flushing === null) return
-    let cancel = () => {}
-    const overdue = new Promise<void>((resolve) => {
-      cancel = this.#options.clock.after(msMax, resolve)
-    })
-    await Promise.race([this.#flushing, overdue])
-    cancel()
+    if (this.#flushing !== null) await within(this.#options.clock, msMax, this.#flushing)
   }
 
   async stop(msMax: number): Promise<void> {

@@ -2,7 +2,7 @@
  * Creates the user that the configuration names, once in the life of a cluster. A marker record is written atomically
  * with the user and is never deleted, so the user does not come back after its deletion.
  */
-import type { Clock } from '../../base/clock.ts'
+import { type Clock, within } from '../../base/clock.ts'
 import { errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
@@ -75,13 +75,9 @@ export class FirstUser {
     this.#unwatch = this.#records.watch((changed) => {
       if (changed === null) this.#retry(name)
     })
-    let cancel = () => {}
-    await new Promise<void>((resolve) => {
-      this.#onSettled = resolve
-      cancel = this.#clock.after(waitMsMax, resolve)
-      void this.#attempt(name)
-    })
-    cancel()
+    const settled = new Promise<void>((resolve) => (this.#onSettled = resolve))
+    void this.#attempt(name)
+    await within(this.#clock, waitMsMax, settled)
   }
 
   stop(): void {

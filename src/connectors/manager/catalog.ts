@@ -136,14 +136,14 @@ export class ConnectorCatalog {
   ): Promise<{ record: ConnectorRecord; warnings: string[] }> {
     // Read the backlog first, because the new definition may drain it immediately.
     const known = this.#records.get(key)
-    const backlogs =
-      known && (await within(this.#options.clock, BACKLOG_MS_MAX, this.backlogs(known)).catch(() => null))
+    const reading = known && within(this.#options.clock, BACKLOG_MS_MAX, this.backlogs(known))
+    const backlogs = (await reading?.catch(() => null)) ?? null
     let before = null as ConnectorRecord | null
     const record = await this.change(key, (stored) => {
       before = stored
       return edit(stored)
     })
-    const warnings = before === null ? [] : updateWarnings(before, record, backlogs ?? null)
+    const warnings = before === null ? [] : updateWarnings(before, record, backlogs)
     if (warnings.length > 0) {
       this.#options.log.warn({ ...logFields(record), warnings }, 'Connector update affects queued messages')
     }
@@ -308,14 +308,10 @@ export class ConnectorCatalog {
   async #until(condition: () => boolean): Promise<void> {
     if (condition()) return
     const { local, clock } = this.#options
-    const cancels: (() => void)[] = []
-    await new Promise<void>((resolve) => {
-      cancels.push(
-        clock.after(CATCH_UP_MS_MAX, resolve),
-        local.watch(() => condition() && resolve()),
-      )
-    })
-    for (const cancel of cancels) cancel()
+    let unwatch = (): void => {}
+    const met = new Promise<void>((resolve) => (unwatch = local.watch(() => condition() && resolve())))
+    await within(clock, CATCH_UP_MS_MAX, met)
+    unwatch()
   }
 }
 

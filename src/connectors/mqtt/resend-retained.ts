@@ -8,7 +8,7 @@
  *   is returned before any later one.
  * - Pages alternate with batches from the queue, so a long scan does not hold up live messages.
  */
-import type { Clock } from '../../base/clock.ts'
+import { type Clock, within } from '../../base/clock.ts'
 import { connectorClientId, partitionOf } from '../../base/connector-inbox.ts'
 import { Fifo } from '../../base/fifo.ts'
 import { hashText } from '../../base/hash.ts'
@@ -204,12 +204,8 @@ class ResendingQueue implements PartitionQueue {
   }
 
   /** Waits for a batch from the queue or a connect, for at most `waitMs`. */
-  async #wait(waitMs: number): Promise<void> {
-    let cancel = (): void => {}
-    await new Promise<void>((resolve) => {
-      this.#wake = resolve
-      if (waitMs !== Infinity) cancel = this.#parts.clock.after(waitMs, resolve)
-    })
-    cancel()
+  #wait(waitMs: number): Promise<unknown> {
+    const woken = new Promise<void>((resolve) => (this.#wake = resolve))
+    return waitMs === Infinity ? woken : within(this.#parts.clock, waitMs, woken)
   }
 }

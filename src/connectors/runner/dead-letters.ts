@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer'
 import { backoffMs } from '../../base/backoff.ts'
-import type { Clock, Random } from '../../base/clock.ts'
+import { type Clock, type Random, within } from '../../base/clock.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import { type Message, NO_EXPIRY } from '../../base/message.ts'
 import type { DropReason } from '../../events/index.ts'
@@ -93,16 +93,11 @@ export class DeadLetters {
     for (const end of this.#waits) end()
   }
 
-  #wait(delayMs: number): Promise<void> {
-    return new Promise((resolve) => {
-      const end = (): void => {
-        cancel()
-        this.#waits.delete(end)
-        resolve()
-      }
-      const cancel = this.#options.clock.after(delayMs, end)
-      this.#waits.add(end)
-    })
+  async #wait(delayMs: number): Promise<void> {
+    let end = (): void => {}
+    const closed = new Promise<void>((resolve) => this.#waits.add((end = resolve)))
+    await within(this.#options.clock, delayMs, closed)
+    this.#waits.delete(end)
   }
 }
 

@@ -61,7 +61,7 @@ export class SizeEstimator {
   #stopped = false
 
   /**
-   * @param alignSplitKey returns a key near the given key at which the service allows a range split, or null if it has none
+   * @param alignSplitKey returns a nearby key at which the service allows a range split, or null if it has none
    */
   constructor(
     engine: Engine,

@@ -1,3 +1,4 @@
+import { within } from '../../../base/clock.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import type { UnderlayDriverOptions } from '../contract.ts'
 import type { Address } from '../core/index.ts'
@@ -52,12 +53,7 @@ export class AddressResolver {
 
   /** Resolves the seed addresses, or returns an empty list if the DNS lookup takes too long. */
   async seedsWithTimeout(): Promise<readonly Address[]> {
-    let cancel = () => {}
-    const timeout = new Promise<null>((resolve) => {
-      cancel = this.#options.clock.after(FIRST_LOOKUP_MS, () => resolve(null))
-    })
-    const found = await Promise.race([lookupSeeds(this.#seeds, this.#sockets.ip, this.#resolve), timeout])
-    cancel()
-    return found?.addresses ?? []
+    const lookup = lookupSeeds(this.#seeds, this.#sockets.ip, this.#resolve)
+    return (await within(this.#options.clock, FIRST_LOOKUP_MS, lookup))?.addresses ?? []
   }
 }
