@@ -22,6 +22,8 @@ export const LAYERS: readonly (readonly string[])[] = [
   ['loadgen'],
   ['cli'],
 ]
+/** The broker's modules that the console may import. At run time they import only each other. */
+const SHARED_WITH_CONSOLE = ['src/api/client.ts', 'src/base/api-roles.ts', 'src/base/stray-characters.ts']
 /** Folders that others may import only through their index.ts. */
 const SERVICES = ['dist', 'inbox', 'retain']
 
@@ -111,13 +113,27 @@ export function checkImports(path: string, text: string): string[] {
     if (!target.startsWith('src/')) problems.push(`${path}: imports ${target}, which is outside of src`)
     else problems.push(...checkDirection(path, target))
   }
-  return problems
+  return [...problems, ...checkLoaded(path, text)]
+}
+
+/** Checks the imports that remain at run time, so that the API's clients load neither TypeBox nor the routes. */
+function checkLoaded(path: string, text: string): string[] {
+  const code = stripComments(text, false).replaceAll(/\b(import|export) type \{[^}]*\} from '[^']*'/g, '')
+  return importsOf(code).flatMap((specifier) => {
+    const target = specifier.startsWith('.') ? resolvePath(path, specifier) : specifier
+    if (SHARED_WITH_CONSOLE.includes(path) && !SHARED_WITH_CONSOLE.includes(target)) {
+      return [`${path}: is shared with the console, and may import only types from ${target}`]
+    }
+    const isOfRoutes = /^(@sinclair\/typebox|src\/api\/(v1\/|contract|define-route|schema))/.test(target)
+    return isOfRoutes && !/^src\/(api|node)\//.test(path) ? [`${path}: may import only types from ${target}`] : []
+  })
 }
 
 function checkDirection(path: string, target: string): string[] {
   const from = folderOf(path)
   const to = folderOf(target)
   if (from === to) return []
+  if (from === 'console' && SHARED_WITH_CONSOLE.includes(target)) return []
   if (from === 'console' || to === 'console') {
     return [`${path}: imports ${target}; the console and the broker communicate only over HTTP`]
   }

@@ -95,6 +95,10 @@ describe('planted violations of the layer table are caught', () => {
     ['src/node/x.ts', "import { a } from '../../test/sim/world.ts'", 'outside of src'],
     ['src/node/x.ts', "import { a } from './contract'", 'without .ts'],
     ['src/console/x.tsx', "import { a } from '../base/ids.ts'", 'only over HTTP'],
+    ['src/console/x.tsx', "import type { A } from '../api/v1/bans.ts'", 'only over HTTP'],
+    ['src/api/client.ts', "import { a } from './contract.ts'", 'only types'],
+    ['src/cli/x.ts', "import { a } from '../api/v1/bans.ts'", 'only types'],
+    ['src/admin/x.ts', "import { Type } from '@sinclair/typebox'", 'only types'],
     ['src/api/x.ts', "import { a } from '../console/format.ts'", 'only over HTTP'],
     ['src/main.ts', "import { a } from './inbox/client.ts'", 'only through src/inbox/index.ts'],
   ]

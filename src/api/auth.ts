@@ -106,7 +106,7 @@ export class ApiAuthenticator {
 /** Throws NOT_AUTHORIZED unless the caller may use the route. All route authorization is decided here. */
 export function checkAllowed(
   caller: ApiCaller,
-  { path, role, overTenant, anyTenant }: Pick<ApiRoute, 'path' | 'role' | 'overTenant' | 'anyTenant'>,
+  { path, role, clusterWide, anyTenant }: Pick<ApiRoute, 'path' | 'role' | 'clusterWide' | 'anyTenant'>,
   params: ApiRequest['params'],
 ): void {
   const { name, tenant } = caller
@@ -116,7 +116,7 @@ export function checkAllowed(
       `The token "${name}" is restricted to tenant "${tenant}": it can only access paths under /tenants/${tenant}`,
     )
   }
-  if (tenant !== null && overTenant) {
+  if (tenant !== null && clusterWide) {
     throw notAuthorized(
       `This operation requires a cluster-wide token, but "${name}" is restricted to tenant "${tenant}"`,
     )

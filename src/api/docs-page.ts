@@ -61,17 +61,17 @@ function section(tag: string, routes: readonly ApiRoute[], origin: string): stri
 }
 
 function operation(route: ApiRoute, origin: string): string {
-  const { method, role, summary, params = {}, query = {}, needs = [], body, result, overTenant } = route
+  const { method, role, summary, params = {}, query = {}, requiredQuery = [], body, result, clusterWide } = route
   const path = `/api/v1${route.path}`
-  const scope = overTenant ? ' and a cluster-wide token' : ''
+  const scope = clusterWide ? ' and a cluster-wide token' : ''
   const parts = [
     `<p><small>Needs the role ${role}${scope}.</small>`,
     fields('Path', params),
-    fields('Query', query, needs),
+    fields('Query', query, requiredQuery),
   ]
   if (body === 'bytes') parts.push('<p>Body: any bytes.')
   else if (body !== undefined) parts.push(schema('Body', body))
-  parts.push(example({ method, token: true, body, needs }, origin + path))
+  parts.push(example({ method, token: true, body, requiredQuery }, origin + path))
   if (result !== undefined) parts.push(schema('stream' in route ? 'Events' : 'Response', result))
   return `<details><summary><b class="method">${method}</b><code>${html(path)}</code> ${html(summary)}</summary>
 ${parts.join('\n')}</details>`
@@ -107,18 +107,18 @@ interface ExampleRequest {
   method: ApiRoute['method']
   token: boolean
   body?: ApiRoute['body'] | undefined
-  needs?: readonly string[]
+  requiredQuery?: readonly string[]
 }
 
 /** Renders a curl command. Words in capitals are placeholders. */
-function example({ method, token, body, needs = [] }: ExampleRequest, url: string): string {
+function example({ method, token, body, requiredQuery = [] }: ExampleRequest, url: string): string {
   const parts = ['curl']
   if (method !== 'GET') parts.push(`-X ${method}`)
   if (token) parts.push('-H "Authorization: Bearer $TOKEN"')
   if (body === 'bytes') parts.push('--data-binary @FILE')
   else if (body !== undefined) parts.push(`--json '${sample('', body)}'`)
   const address = url.replaceAll(/\/:(\w+)/g, (_, name: string) => `/${name.toUpperCase()}`)
-  const query = needs.map((name) => `${name}=${name.toUpperCase()}`).join('&')
+  const query = requiredQuery.map((name) => `${name}=${name.toUpperCase()}`).join('&')
   parts.push(query === '' ? address : `'${address}?${query}'`)
   return `<pre>${html(parts.join(' '))}</pre>`
 }

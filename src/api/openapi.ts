@@ -96,19 +96,19 @@ const PROBLEM_SCHEMA = {
 }
 
 function operationOf(route: ApiRoute): object {
-  const { method, path, role, tag, summary, params = {}, query = {}, needs = [], body, overTenant } = route
+  const { method, path, role, tag, summary, params = {}, query = {}, requiredQuery = [], body, clusterWide } = route
   const inPath = [...path.matchAll(/:(\w+)/g)].map(([, name]) => {
     return { name, in: 'path', required: true, schema: params[name!] ?? { type: 'string' } }
   })
   const inQuery = Object.entries(query).map(([name, schema]) => {
-    return { name, in: 'query', ...(needs.includes(name) ? { required: true } : {}), schema }
+    return { name, in: 'query', ...(requiredQuery.includes(name) ? { required: true } : {}), schema }
   })
   return {
     operationId: nameOf(method, path),
     tags: [tag],
     summary,
     'x-role': role,
-    ...(overTenant && {
+    ...(clusterWide && {
       'x-over-tenant': true,
       description: 'Requires a cluster-wide token. A token restricted to one tenant is rejected, whatever its role.',
     }),

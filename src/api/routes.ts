@@ -1,15 +1,16 @@
-import type { ApiCaller, ApiRole, Grant } from '../base/api-access.ts'
+import type { ApiCaller, Grant } from '../base/api-access.ts'
+import type { Access } from '../base/api-roles.ts'
 import type { Holder } from '../base/fair-pool.ts'
 import type { EventSink } from './sse.ts'
 
 export { API_ROLES, type ApiCaller, type ApiRole } from '../base/api-access.ts'
 
-export interface ApiRequest {
-  params: Readonly<Record<string, string>>
-  /** The raw query parameters, validated against the route's `query`. */
-  query: Readonly<Record<string, string | undefined>>
-  /** The parsed JSON body, validated against the route's `body`, or a Buffer. Null if the request has no body. */
-  body: unknown
+export interface ApiRequest<Params = Readonly<Record<string, string>>, Query = unknown, Body = unknown> {
+  params: Params
+  /** The query parameters, converted to the types of the route's `query`. */
+  query: Query
+  /** The parsed JSON body, validated against the route's `body`, or a Buffer. A missing body is an empty one. */
+  body: Body
   caller: ApiCaller
   /** The party to charge for what the request takes from a `FairPool`. */
   holder: Holder
@@ -27,23 +28,8 @@ export interface ApiRequest {
  */
 export type Schema = Readonly<Record<string, unknown>>
 
-/** The routing, authorization and documentation metadata of a route under `/api/v1`. */
-interface RouteMetadata {
-  method: 'GET' | 'POST' | 'PUT' | 'DELETE'
-  /**
-   * The path, with `:name` for parameters. Tenant resources are under `/tenants/:tenant`, and a token restricted to one
-   * tenant can access only that tenant's paths.
-   */
-  path: string
-  /** The minimum role that an API token needs to call the route. */
-  role: ApiRole
-  /**
-   * Set if the API route changes what a tenant is allowed, such as its quotas. Only cluster-wide tokens may call it, so
-   * that a tenant cannot raise its own limits.
-   */
-  overTenant?: true
-  /** If set, a tenant-restricted token may call this route even though its path is not under `/tenants/:tenant`. */
-  anyTenant?: true
+/** The parts of a route's declaration that do not affect its types. */
+export interface RouteOptions {
   /** Whether calls are recorded in the audit log. By default, downloads and all methods but GET are. */
   audited?: boolean
   /**
@@ -57,25 +43,35 @@ interface RouteMetadata {
   summary: string
   /** Schemas of the path parameters that need more documentation than their name. */
   params?: Readonly<Record<string, Schema>>
+  /** Maximum body size in bytes (default: 64 KiB). */
+  bodyBytesMax?: number
+}
+
+/** The routing, authorization and documentation metadata of a route under `/api/v1`. */
+interface RouteMetadata extends RouteOptions, Access {
+  method: 'GET' | 'POST' | 'PUT' | 'DELETE'
+  /**
+   * The path, with `:name` for parameters. Tenant resources are under `/tenants/:tenant`, and a token restricted to one
+   * tenant can access only that tenant's paths.
+   */
+  path: string
   /** Schemas of the query parameters. Any other parameter is rejected. */
   query?: Readonly<Record<string, Schema>>
   /**
-   * The names of the required query parameters, for the API documentation only. The route's handler must check that
-   * they are present.
+   * The names of the required query parameters, for clients and the documentation. The handler must check that they
+   * are present.
    */
-  needs?: readonly string[]
+  requiredQuery?: readonly string[]
   /**
    * Schema of the JSON body, validated before the handler runs. `bytes` accepts any content type as a Buffer. If
    * absent, a body is rejected.
    */
   body?: Schema | 'bytes'
-  /** Maximum body size in bytes (default: 64 KiB). */
-  bodyBytesMax?: number
-  /** Schema of the response. It is only documentation, and does not filter the response. */
+  /** Schema of the response. It does not filter the response. */
   result?: Schema
 }
 
-/** A route under `/api/v1`, which returns one JSON response, an event stream or a binary download. */
+/** A route as the server sees it, without its types. Create one with the functions of `define-route.ts`. */
 export type ApiRoute = JsonRoute | StreamRoute | DownloadRoute
 
 interface JsonRoute extends RouteMetadata {

@@ -27,7 +27,7 @@ const HEADERS_MS_MAX = 10_000
 const REQUEST_MS_MAX = 60_000
 
 /** Who may call an HTTP API path. The value `anybody` skips authentication. */
-type Guard = Pick<ApiRoute, 'path' | 'role' | 'overTenant' | 'anyTenant'> | 'anybody'
+type Guard = Pick<ApiRoute, 'path' | 'role' | 'clusterWide' | 'anyTenant'> | 'anybody'
 
 /**
  * Replaces Fastify's schema compilers, so that they are never loaded. {@link Validation} validates requests instead.
@@ -135,8 +135,7 @@ function addRoute(server: FastifyInstance, route: ApiRoute, { streams, downloads
       const { holder, checkpoint } = admitted
       return admitted.run('handle' in route && !route.concurrent, async () => {
         if (typeof request.body === 'string') request.body = await parseJson(request, request.body)
-        const apiRequest = toApiRequest(request, admitted)
-        await validation.check(apiRequest)
+        const apiRequest = await validation.check(toApiRequest(request, admitted))
         if ('handle' in route) return await route.handle(apiRequest)
         if ('download' in route)
           return await downloads.serve(reply, holder, checkpoint, () => route.download(apiRequest))
@@ -166,7 +165,7 @@ function takeParamsFromQuery(request: FastifyRequest): void {
 function toApiRequest(request: FastifyRequest, { holder, grant, checkpoint }: AdmittedRequest): ApiRequest {
   return {
     params: request.params as ApiRequest['params'],
-    query: request.query as ApiRequest['query'],
+    query: request.query,
     body: request.body ?? null,
     caller: request.getDecorator<ApiCaller>('caller'),
     holder,

@@ -4,12 +4,12 @@ import { FairPool, type Holder } from '../base/fair-pool.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 
 /** Sends server-sent events to one HTTP client. */
-export interface EventSink {
+export interface EventSink<Events = Record<string, object>> {
   /**
    * Sends one event with `data` as JSON. Returns false if the event was dropped because the client is slow. The next
    * event that gets through is preceded by a `dropped` event with the `count`.
    */
-  send(event: string, data: object): boolean
+  send<Event extends keyof Events & string>(event: Event, data: Events[Event]): boolean
   /** Resolves when the send buffer has drained or the client has disconnected. */
   waitForDrain(): Promise<void>
   /** Ends the server-sent event stream. */

@@ -35,21 +35,26 @@ export class Validation {
     this.#route = route
   }
 
-  /** Validates a request. Rejects with INVALID_ARGUMENT and a message that says what is wrong and what is allowed. */
-  async check({ params, query, body }: Pick<ApiRequest, 'params' | 'query' | 'body'>): Promise<void> {
-    checkNames(params)
+  /**
+   * Returns the request with its query converted to the declared types. Rejects with INVALID_ARGUMENT and a message that
+   * says what is wrong and what is allowed.
+   */
+  async check<Request extends Pick<ApiRequest, 'params' | 'query' | 'body'>>(request: Request): Promise<Request> {
+    checkNames(request.params)
     const { ofJson, ofText } = compilers ?? (await loadCompilers())
+    const query = { ...(request.query as object) }
     this.#query ??= ofText.compile(querySchema(this.#route))
-    if (!this.#query({ ...query })) throw validationError('query', this.#query.errors![0]!)
+    if (!this.#query(query)) throw validationError('query', this.#query.errors![0]!)
     const { body: schema } = this.#route
-    if (schema === 'bytes') return
+    if (schema === 'bytes') return { ...request, query, body: request.body ?? Buffer.alloc(0) }
     if (schema === undefined) {
-      if (body === null) return
+      if (request.body === null) return { ...request, query }
       throw new BrokerError('INVALID_ARGUMENT', 'This route does not accept a request body')
     }
+    const body = request.body ?? {}
     this.#body ??= ofJson.compile(closed(schema))
-    // A missing body is validated as an empty object.
-    if (!this.#body(body ?? {})) throw validationError('body', this.#body.errors![0]!)
+    if (!this.#body(body)) throw validationError('body', this.#body.errors![0]!)
+    return { ...request, query, body }
   }
 }
 

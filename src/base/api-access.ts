@@ -1,12 +1,8 @@
+import { type ApiRole, includesRole } from './api-roles.ts'
 import { BrokerError } from './errors.ts'
 import type { TenantId } from './ids.ts'
 
-/**
- * API roles in ascending order; each includes the ones before it. `read` views state, `publish` sends and reads
- * messages, `operate` manages clients and nodes, and `admin` changes the cluster and tenant settings.
- */
-export const API_ROLES = ['read', 'publish', 'operate', 'admin'] as const
-export type ApiRole = (typeof API_ROLES)[number]
+export { API_ROLES, type ApiRole } from './api-roles.ts'
 
 /** The authenticated sender of a request. */
 export interface ApiCaller {
@@ -64,7 +60,7 @@ export function bearerTokenOf(authorization: string | undefined): string | null 
 
 /** Throws NOT_AUTHORIZED unless the caller's role includes `required`. */
 export function checkRole({ name, role }: ApiCaller, required: ApiRole): void {
-  if (API_ROLES.indexOf(role) >= API_ROLES.indexOf(required)) return
+  if (includesRole(role, required)) return
   const message = `This operation requires the role "${required}", but the token "${name}" has the role "${role}"`
   throw new BrokerError('NOT_AUTHORIZED', message)
 }

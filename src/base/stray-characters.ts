@@ -1,6 +1,6 @@
 /**
  * Finds the characters that typing and pasting add to a name or topic by accident. MQTT allows them all, so they are
- * never removed: the text is refused or marked, and its author decides. The console has a copy of `findStray`.
+ * never removed: the text is refused or marked, and its author decides.
  */
 
 /** Control, format and other invisible characters, and all spaces except U+0020. */

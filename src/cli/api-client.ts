@@ -1,4 +1,5 @@
 import type { IncomingMessage } from 'node:http'
+import { type AnyInput, type HttpCall, httpCallOf, type Input, type Operation, type Result } from '../api/client.ts'
 import type { Problem } from '../api/problems.ts'
 import { readBounded } from '../base/io/bounded-read.ts'
 import { jsonSizeProblem } from '../base/io/heap-limits.ts'
@@ -18,52 +19,62 @@ export const RESPONSE_BYTES_MAX = 64 * 1024 * 1024
 
 /** Fetches a JSON document from the node. Status 503 is accepted, because /readyz returns it with a body. */
 export async function getJson(target: Target, path: string): Promise<unknown> {
-  const response = await send(target, { path }, AbortSignal.timeout(HTTP_MS_MAX))
+  const response = await send(
+    target,
+    { method: 'GET', path, headers: {}, body: null },
+    AbortSignal.timeout(HTTP_MS_MAX),
+  )
   const text = await readText(response)
   if (response.statusCode !== 200 && response.statusCode !== 503) throw new Error(`HTTP ${response.statusCode}`)
   return JSON.parse(text)
 }
 
-export interface CliApiRequest {
+interface CallOptions {
   /** The action as a verb phrase, such as `list sessions`. It completes the error message "Cannot ...". */
   to: string
-  /** The request's URL path, relative to `/api/v1`. */
-  path: string
-  method?: 'GET' | 'POST' | 'PUT' | 'DELETE'
-  /** The body of the API request. A byte array is sent unchanged, and any other object as JSON. */
-  body?: object
   /** The timeout of the API request in ms. Default 15,000. */
   msMax?: number
   /** Advice to show to the user if the local node rejects the API token that was taken from the configuration. */
   tokenHint?: string
 }
 
+type CliApiRequest<Name extends Operation> = CallOptions & NoInfer<Input<Name>>
+
 /**
  * Sends an API request to the node that the flags select. An error response fails the command with the API's message.
  */
-export async function apiRequest<Result>(flags: NodeFlags, request: CliApiRequest): Promise<Result> {
-  return await apiRequestTo(targetOf(flags), request)
+export async function apiRequest<Name extends Operation>(
+  flags: NodeFlags,
+  name: Name,
+  request: CliApiRequest<Name>,
+): Promise<Result<Name>> {
+  return await apiRequestTo(targetOf(flags), name, request)
 }
 
-export async function apiRequestTo<Result>(target: Target, request: CliApiRequest): Promise<Result> {
-  const response = await openApiStream(target, request, AbortSignal.timeout(request.msMax ?? RESPONSE_MS_MAX))
+export async function apiRequestTo<Name extends Operation>(
+  target: Target,
+  name: Name,
+  request: CliApiRequest<Name>,
+): Promise<Result<Name>> {
+  const response = await openApiStream(target, name, request, AbortSignal.timeout(request.msMax ?? RESPONSE_MS_MAX))
   const result = parsed(await readText(response).catch((error) => failed(target, request, error)))
-  return (result as Result | null) ?? failed(target, request, new Error('the response is not JSON'))
+  return (result as Result<Name> | null) ?? failed(target, request, new Error('the response is not JSON'))
 }
 
 /**
  * Sends an API request and returns the response stream, which is readable until it ends or `signal` aborts. Throws
  * unless the status is 200. The error's cause is the problem response, if there is one.
  */
-export async function openApiStream(
+export async function openApiStream<Name extends Operation>(
   target: Target,
-  request: CliApiRequest,
+  name: Name,
+  request: CliApiRequest<Name>,
   signal: AbortSignal,
 ): Promise<IncomingMessage> {
   if (target.api === '') failed(target, request, new Error('the node is still starting'))
-  const response = await send(target, { ...request, path: `/api/v1${request.path}` }, signal).catch((error) =>
-    failed(target, request, error),
-  )
+  // The value of a ban goes in the query, because proxies decode the slash of a CIDR range in a path.
+  const call = httpCallOf(name, request as AnyInput, (param) => param === 'value')
+  const response = await send(target, call, signal).catch((error) => failed(target, request, error))
   const { statusCode } = response
   if (statusCode === 200) return response
   const problem = (parsed(await readText(response).catch(() => '')) ?? {}) as Partial<Problem>
@@ -79,7 +90,7 @@ export async function openApiStream(
   throw new CommandError(EXIT.failed, detail, { cause: problem })
 }
 
-function failed({ pid, api }: Target, { to }: CliApiRequest, cause: Error): never {
+function failed({ pid, api }: Target, { to }: CallOptions, cause: Error): never {
   const recipient = pid === null ? 'the node' : `process ${pid}`
   const where = api === '' ? '' : ` at ${api}`
   throw new CommandError(EXIT.failed, `Cannot ${to}: request to ${recipient}${where} failed: ${cause.message}`, {
@@ -87,14 +98,9 @@ function failed({ pid, api }: Target, { to }: CliApiRequest, cause: Error): neve
   })
 }
 
-type Sent = Pick<CliApiRequest, 'path' | 'method' | 'body'>
-
-function send({ api, token, cert }: Target, { path, method = 'GET', body }: Sent, signal: AbortSignal) {
-  const headers: Record<string, string> = token === null ? {} : { authorization: `Bearer ${token}` }
-  const isBinary = body instanceof Uint8Array
-  if (body !== undefined) headers['content-type'] = isBinary ? 'application/octet-stream' : 'application/json'
-  const sent = body === undefined ? null : isBinary ? body : JSON.stringify(body)
-  return openHttp(api + path, { method, headers, body: sent, signal, cert })
+function send({ api, token, cert }: Target, { path, method, headers, body }: HttpCall, signal: AbortSignal) {
+  const all = token === null ? headers : { ...headers, authorization: `Bearer ${token}` }
+  return openHttp(api + path, { method, headers: all, body: body as string | Uint8Array | null, signal, cert })
 }
 
 async function readText(response: IncomingMessage): Promise<string> {

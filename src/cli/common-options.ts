@@ -79,15 +79,6 @@ export function withTenant(command: Command, description: string): Command {
   return withNode(command).option('--tenant <tenant>', description, DEFAULT_TENANT).option('--json', 'print JSON')
 }
 
-/** Returns the API path prefix of a tenant. */
-export function tenantPath(tenant: string): string {
-  return `/tenants/${encodeURIComponent(tenant)}`
-}
-
-export function clientPath(client: string, { tenant }: TenantFlags): string {
-  return `${tenantPath(tenant)}/sessions/${encodeURIComponent(client)}`
-}
-
 /** Prefixes formatted output with the tenant's name, because an empty result often means the wrong tenant. */
 export function withTenantTitle<Result>(
   { tenant }: TenantFlags,

@@ -1,7 +1,11 @@
-import type { ConnectorDetail, ConnectorInfo, ConnectorList } from '../admin/connectors/views.ts'
+import type { Result } from '../api/client.ts'
 import { yaml } from '../base/io/libraries.ts'
 import { formatUnreachableNodes } from './session-tables.ts'
 import { formatAge, formatBytes, formatLine, formatTable } from './table.ts'
+
+export type ConnectorList = Result<'GET /connectors'>
+type ConnectorInfo = ConnectorList['connectors'][number]
+export type ConnectorDetail = Result<'GET /tenants/{tenant}/connectors/{name}'>
 
 /** Maximum characters of an error in a table cell. `connectors show` prints the whole text. */
 const ERROR_CELL_MAX = 60

@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto'
+import type { Result } from '../api/client.ts'
 import { errorMessage } from '../base/errors.ts'
 import { PEM_BYTES_MAX, readBoundedFileSync } from '../base/io/bounded-read.ts'
 import { systemCas } from '../base/io/system-cas.ts'
@@ -8,12 +9,13 @@ import { readSecretFile } from '../config/references.ts'
 import type { Connect, Will } from '../mqtt/codec/index.ts'
 import { MqttClient, type OnPublish } from '../mqtt-client/client.ts'
 import { openSocket, parseAddress, type TransportOptions } from '../mqtt-client/transport.ts'
-import type { ListenerInfo } from '../node/contract.ts'
 import { apiRequestTo } from './api-client.ts'
 import { findTarget } from './default-ports.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { promptHidden } from './prompt.ts'
 import type { NodeFlags } from './target.ts'
+
+type ListenerInfo = Result<'GET /status'>['listeners'][number]
 
 const KEEP_ALIVE_SECONDS = 60
 
@@ -113,8 +115,7 @@ export async function unlessLost<Result>(client: MqttClient, work: Promise<Resul
 /** Returns the URL of a listener of the local node, preferring listeners without TLS. */
 export async function localAddress(flags: NodeFlags): Promise<string> {
   const target = await findTarget(flags)
-  const request = { to: 'list the listeners', path: '/status' }
-  const address = await apiRequestTo<{ listeners: ListenerInfo[] }>(target, request).then(
+  const address = await apiRequestTo(target, 'GET /status', { to: 'list the listeners' }).then(
     ({ listeners }) => addressOf(listeners),
     (error) => {
       // Fall back to the default MQTT URL if the listeners cannot be listed. Listing them may require an API token,

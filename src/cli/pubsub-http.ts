@@ -1,31 +1,34 @@
 /** `pub` and `sub` over the HTTP API, for users who have an API token instead of MQTT credentials. */
+
 import type { Readable } from 'node:stream'
-import type { MessageInput, MessageOutput } from '../admin/messages/dto.ts'
+import type { Body, Result } from '../api/client.ts'
+import { parseEvent } from '../api/client.ts'
 import { DEFAULT_TENANT } from '../base/ids.ts'
-import type { PublishResponse } from '../rpc/generated/mqtt.ts'
 import { apiRequestTo, openApiStream, RESPONSE_BYTES_MAX } from './api-client.ts'
-import { tenantPath } from './common-options.ts'
 import { findTarget } from './default-ports.ts'
 import { CommandError, EXIT } from './exit.ts'
 import type { ClientFlags } from './mqtt-connection.ts'
 import { apiUrlOf, type Target } from './target.ts'
+
+type MessageOutput = Result<'GET /tenants/{tenant}/retained/message'>
+type MessageInput = Body<'POST /tenants/{tenant}/publish'>
 
 const MQTT_ONLY_FLAGS = [
   ...['url', 'user', 'password', 'passwordFile', 'session', 'cert', 'key', 'insecure'],
   ...['willTopic', 'willMessage', 'willQos', 'willRetain'],
 ] as const satisfies (keyof ClientFlags)[]
 
-/** Where `pub` and `sub` send HTTP requests: the node, and the tenant's path prefix in its API. */
+/** Where `pub` and `sub` send HTTP requests: the node and the tenant. */
 export interface TenantEndpoint {
   target: Target
-  path: string
+  tenant: string
 }
 
-/** Returns the node and API path for `pub` or `sub`, or null if the command should connect over MQTT instead. */
+/** Returns the node and tenant for `pub` or `sub`, or null if the command should connect over MQTT instead. */
 export async function tenantEndpointOf(flags: ClientFlags): Promise<TenantEndpoint | null> {
   if (flags.api === undefined && (flags.url !== undefined || apiUrlOf(flags) === null)) return null
   const wrong = MQTT_ONLY_FLAGS.find((name) => flags[name] !== undefined)
-  if (wrong === undefined) return { target: await findTarget(flags), path: tenantPath(flags.tenant ?? DEFAULT_TENANT) }
+  if (wrong === undefined) return { target: await findTarget(flags), tenant: flags.tenant ?? DEFAULT_TENANT }
   const option = wrong.replace(/[A-Z]/, (letter) => `-${letter.toLowerCase()}`)
   throw new CommandError(
     EXIT.usage,
@@ -37,21 +40,24 @@ export async function tenantEndpointOf(flags: ClientFlags): Promise<TenantEndpoi
  * Publishes one message over the HTTP API and resolves with the PUBACK reason code. An error response fails the
  * command.
  */
-export async function publishOverApi({ target, path }: TenantEndpoint, body: MessageInput): Promise<number> {
-  const request = { to: 'publish', path: `${path}/publish`, method: 'POST', body } as const
-  return (await apiRequestTo<PublishResponse>(target, request)).reasonCode
+export async function publishOverApi({ target, tenant }: TenantEndpoint, body: MessageInput): Promise<number> {
+  const request = { to: 'publish', params: { tenant }, body }
+  return (await apiRequestTo(target, 'POST /tenants/{tenant}/publish', request)).reasonCode
 }
 
 /** Yields messages as they are published, until `signal` aborts. Throws if the node closes the stream. */
 export async function* readOverApi(
-  { target, path }: TenantEndpoint,
+  { target, tenant }: TenantEndpoint,
   { filters, retained }: { filters: readonly string[]; retained: boolean },
   signal: AbortSignal,
 ): AsyncGenerator<MessageOutput> {
-  const query = new URLSearchParams({ retained: String(retained) })
-  for (const filter of filters) query.append('filter', filter)
   try {
-    const input = await openApiStream(target, { to: 'show messages', path: `${path}/messages?${query}` }, signal)
+    const input = await openApiStream(
+      target,
+      'GET /tenants/{tenant}/messages',
+      { to: 'show messages', params: { tenant }, query: { retained, filter: filters } },
+      signal,
+    )
     for await (const { event, data } of eventsOf(input)) {
       if (event === 'message' || event === 'retained') yield data
       else if (event === 'dropped')
@@ -75,9 +81,6 @@ async function* eventsOf(input: Readable) {
     if (!chunk.includes('\n')) continue
     const blocks = rest.split('\n\n')
     rest = blocks.pop()!
-    for (const block of blocks) {
-      const [, event, json] = /^event: (\S+)\ndata: (.*)$/s.exec(block) ?? []
-      if (json !== undefined) yield { event, data: JSON.parse(json) }
-    }
+    yield* blocks.flatMap(parseEvent<'GET /tenants/{tenant}/messages'>)
   }
 }

@@ -1,7 +1,10 @@
-import type { SubscriptionList } from '../admin/sessions/subscriptions.ts'
-import type { SessionInfo, SessionList } from '../admin/sessions/views.ts'
+import type { Result } from '../api/client.ts'
 import { markStray } from '../base/stray-characters.ts'
 import { formatAge, formatBytes, formatLine, formatTable } from './table.ts'
+
+export type SessionList = Result<'GET /tenants/{tenant}/sessions'>
+type SessionInfo = SessionList['sessions'][number]
+export type SubscriptionList = Result<'GET /tenants/{tenant}/sessions/{client}/subscriptions'>
 
 const NUMERIC_COLUMNS = new Set(['SUBS', 'QUEUED', 'BYTES', 'IN FLIGHT'])
 

@@ -13,8 +13,8 @@ export interface Member {
   /** The node's RPC address, or null if it advertises none. */
   rpc: string | null
   state: MemberState
-  /** True if the state is `dead` because the node was stopped cleanly. Absent in responses from older releases. */
-  stopped?: boolean
+  /** True if the state is `dead` because the node was stopped cleanly. */
+  stopped: boolean
   /** The time at which the local node saw this member enter its current state, in ISO 8601 format. */
   since: string
   version: string

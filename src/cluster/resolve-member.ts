@@ -1,10 +1,11 @@
-import type { Member } from './member-list.ts'
-
 /** Length of the id prefix that tables show. It is also the shortest prefix accepted as a reference to a node. */
 export const ID_PREFIX_LENGTH = 8
 
 /** Finds the members that an operator's argument refers to. Tries the full id, then the name, then an id prefix. */
-export function resolveMembers(members: readonly Member[], text: string): readonly Member[] {
+export function resolveMembers<Node extends { id: string; name: string }>(
+  members: readonly Node[],
+  text: string,
+): readonly Node[] {
   const byId = members.filter(({ id }) => id === text)
   if (byId.length > 0) return byId
   const byName = members.filter(({ name }) => name === text)

@@ -1,3 +1,4 @@
+import { PAYLOAD_ROLE, ROLE_OF } from '../base/api-roles.ts'
 import { nullIfNotFound } from '../base/errors.ts'
 import type { InboxId, TenantId } from '../base/ids.ts'
 import type { QoS } from '../base/message.ts'
@@ -26,22 +27,26 @@ const DEADLINE_MS = 15_000
  */
 const EXPIRE_DEADLINE_MS = 60_000
 
-const READ = { access: 'read', tenantField: 'tenant', idempotent: true, deadlineMs: DEADLINE_MS } as const
-const CHANGE = { ...READ, access: 'operate', idempotent: false } as const
+const READ = { tenantField: 'tenant', idempotent: true, deadlineMs: DEADLINE_MS } as const
+const CHANGE = { ...READ, idempotent: false } as const
 
 export const INBOX_SERVICE: ServiceDefinition<InboxRpc> = {
   proto: INBOX_PROTO,
   role: 'inbox',
   methods: {
-    getSession: READ,
-    listSessions: READ,
-    peekMessages: { ...READ, access: 'operate' },
-    expireSessions: { ...CHANGE, deadlineMs: EXPIRE_DEADLINE_MS },
-    deleteSession: CHANGE,
-    listSubscriptions: READ,
-    subscribe: CHANGE,
-    unsubscribe: CHANGE,
-    getGroupQueue: READ,
+    getSession: { ...READ, access: ROLE_OF['GET /tenants/{tenant}/sessions/{client}'] },
+    listSessions: { ...READ, access: ROLE_OF['GET /tenants/{tenant}/sessions'] },
+    peekMessages: { ...READ, access: PAYLOAD_ROLE },
+    expireSessions: {
+      ...CHANGE,
+      deadlineMs: EXPIRE_DEADLINE_MS,
+      access: ROLE_OF['POST /tenants/{tenant}/sessions/expire'],
+    },
+    deleteSession: { ...CHANGE, access: ROLE_OF['DELETE /tenants/{tenant}/sessions/{client}'] },
+    listSubscriptions: { ...READ, access: ROLE_OF['GET /tenants/{tenant}/sessions/{client}/subscriptions'] },
+    subscribe: { ...CHANGE, access: ROLE_OF['POST /tenants/{tenant}/sessions/{client}/subscriptions'] },
+    unsubscribe: { ...CHANGE, access: ROLE_OF['DELETE /tenants/{tenant}/sessions/{client}/subscriptions'] },
+    getGroupQueue: { ...READ, access: ROLE_OF['GET /tenants/{tenant}/groups'] },
   },
 }
 

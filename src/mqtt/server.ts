@@ -1,6 +1,5 @@
 import { BrokerError } from '../base/errors.ts'
 import type { TenantId } from '../base/ids.ts'
-import { compareUtf8 } from '../base/top-k.ts'
 import type { Message } from '../rpc/generated/message.ts'
 import type * as rpc from '../rpc/generated/mqtt.ts'
 import type { CallContext, UnreachableNode } from '../rpc/index.ts'
@@ -8,6 +7,7 @@ import { invalidField } from '../rpc/services/validate.ts'
 import { type MqttServiceClient, noResponseSuffix } from './client.ts'
 import { toClient, toSample } from './conversions.ts'
 import type { OpenSessions } from './lifecycle/open-sessions.ts'
+import { mergePages } from './merge-pages.ts'
 import { failedOutcome } from './message-json.ts'
 import { firstPage, PAGE_MAX, pageOfFilters } from './paging.ts'
 import { BATCH_MAX, SAMPLE_MS } from './service.ts'
@@ -57,20 +57,12 @@ export class MqttServiceServer implements rpc.MqttRpc {
     return toClient(result.session, result.node.name)
   }
 
-  /**
-   * Merges one page of clients from each node, sorted by client id. A node with more clients reports the id at which
-   * its page stops. The merged page stops at the lowest such id, so that no client is skipped.
-   */
   async listClients(request: rpc.ListClientsRequest): Promise<rpc.ListClientsResponse> {
     const query = queryOf(request)
     const { answers, silent } = await this.#parts.cluster.pages(checkTenant(request.tenant), query, null)
-    const until = answers.flatMap(({ answer }) => answer.until ?? []).sort(compareUtf8)[0] ?? null
-    const merged = answers
-      .flatMap(({ node, answer }) => answer.sessions.map((session) => toClient(session, node.name)))
-      .filter(({ clientId }) => until === null || compareUtf8(clientId, until) <= 0)
-      .sort((a, b) => compareUtf8(a.clientId, b.clientId) || b.connectedAtMs - a.connectedAtMs)
-      // Two nodes may both report a client that is moving between them. Keep the newer connection.
-      .filter(({ clientId }, index, all) => clientId !== all[index - 1]?.clientId)
+    const open = answers.map(({ node, answer }) => ({ node: node.name, page: answer }))
+    const { known, next: until } = mergePages({ open, stored: null }, query.limit)
+    const merged = known.map((each) => toClient(each.open!, each.node!))
     const { clients, until: next } = pageOfClients(merged, query.limit, until)
     return { clients, next, silent }
   }

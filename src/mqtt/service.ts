@@ -1,3 +1,4 @@
+import { ROLE_OF } from '../base/api-roles.ts'
 import { MQTT_PROTO, type MqttRpc } from '../rpc/generated/mqtt.ts'
 import type { ServiceDefinition } from '../rpc/index.ts'
 
@@ -18,17 +19,15 @@ export const SAMPLE_MS = 1_000
 /** Maximum messages that one API request can publish. */
 export const BATCH_MAX = 1_000
 
-const READ = { access: 'read', tenantField: 'tenant', idempotent: true } as const
+const READ = { tenantField: 'tenant', idempotent: true } as const
 // Operator calls that change state are not idempotent, so they are not retried on another node. A repeated call could
 // disconnect a client that has since reconnected, or send retained messages twice.
 const OPERATE = {
-  access: 'operate',
   tenantField: 'tenant',
   idempotent: false,
   deadlineMs: CLUSTER_DEADLINE_MS,
 } as const
 const PUBLISH = {
-  access: 'publish',
   audited: false,
   tenantField: 'tenant',
   idempotent: false,
@@ -41,14 +40,18 @@ export const MQTT_SERVICE: ServiceDefinition<MqttRpc> = {
   proto: MQTT_PROTO,
   role: 'mqtt',
   methods: {
-    getClient: READ,
-    listClients: READ,
-    disconnectClient: OPERATE,
-    listSubscriptions: { ...READ, deadlineMs: CLUSTER_DEADLINE_MS },
-    subscribe: OPERATE,
-    unsubscribe: OPERATE,
-    publish: PUBLISH,
-    publishBatch: PUBLISH,
+    getClient: { ...READ, access: ROLE_OF['GET /tenants/{tenant}/sessions/{client}'] },
+    listClients: { ...READ, access: ROLE_OF['GET /tenants/{tenant}/sessions'] },
+    disconnectClient: { ...OPERATE, access: ROLE_OF['DELETE /tenants/{tenant}/sessions/{client}'] },
+    listSubscriptions: {
+      ...READ,
+      deadlineMs: CLUSTER_DEADLINE_MS,
+      access: ROLE_OF['GET /tenants/{tenant}/sessions/{client}/subscriptions'],
+    },
+    subscribe: { ...OPERATE, access: ROLE_OF['POST /tenants/{tenant}/sessions/{client}/subscriptions'] },
+    unsubscribe: { ...OPERATE, access: ROLE_OF['DELETE /tenants/{tenant}/sessions/{client}/subscriptions'] },
+    publish: { ...PUBLISH, access: ROLE_OF['POST /tenants/{tenant}/publish'] },
+    publishBatch: { ...PUBLISH, access: ROLE_OF['POST /tenants/{tenant}/publish/batch'] },
     getLocalClient: LOCAL_READ,
     listLocalClients: LOCAL_READ,
     disconnectLocalClient: LOCAL_CHANGE,

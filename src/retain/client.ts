@@ -1,3 +1,4 @@
+import { PAYLOAD_ROLE, ROLE_OF } from '../base/api-roles.ts'
 import { RETAIN_PROTO, type RetainRpc } from '../rpc/generated/retain.ts'
 import type { ServiceDefinition, ServiceHost, Stub } from '../rpc/index.ts'
 
@@ -10,23 +11,19 @@ const DEADLINE_MS = 15_000
 const EXPIRE_DEADLINE_MS = 300_000
 
 const READ = { tenantField: 'tenant', idempotent: true, deadlineMs: DEADLINE_MS } as const
-/**
- * The RPC options for the Retain service's methods that change retained messages. The API role `publish` is enough,
- * because a caller could make the same changes by publishing.
- */
-const CHANGE = { ...READ, access: 'publish', idempotent: false } as const
+const CHANGE = { ...READ, idempotent: false } as const
 
 export const RETAIN_SERVICE: ServiceDefinition<RetainRpc> = {
   proto: RETAIN_PROTO,
   role: 'retain',
   methods: {
-    get: { ...READ, access: 'publish' },
-    match: { ...READ, access: 'publish' },
-    list: { ...READ, access: 'read' },
-    set: CHANGE,
-    clear: CHANGE,
-    clearMatching: CHANGE,
-    expire: { ...CHANGE, deadlineMs: EXPIRE_DEADLINE_MS },
+    get: { ...READ, access: ROLE_OF['GET /tenants/{tenant}/retained/message'] },
+    match: { ...READ, access: PAYLOAD_ROLE },
+    list: { ...READ, access: ROLE_OF['GET /tenants/{tenant}/retained'] },
+    set: { ...CHANGE, access: ROLE_OF['PUT /tenants/{tenant}/retained/message'] },
+    clear: { ...CHANGE, access: ROLE_OF['DELETE /tenants/{tenant}/retained/message'] },
+    clearMatching: { ...CHANGE, access: ROLE_OF['DELETE /tenants/{tenant}/retained'] },
+    expire: { ...CHANGE, deadlineMs: EXPIRE_DEADLINE_MS, access: ROLE_OF['POST /tenants/{tenant}/retained/expire'] },
   },
 }
 

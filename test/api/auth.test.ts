@@ -60,7 +60,7 @@ test('a role can use the routes that require it or a lower role', async () => {
 test("a token restricted to a tenant can access only that tenant's paths", async () => {
   const acme = token('acme-app', 'admin', 'acme')
   const tenants = echo({ path: '/tenants' })
-  const quotas = echo({ path: '/tenants/:tenant/quotas', overTenant: true })
+  const quotas = echo({ path: '/tenants/:tenant/quotas', clusterWide: true })
   const routes = [
     tenants,
     echo({ path: '/tenants/:tenant' }),

@@ -16,7 +16,7 @@ test('the OpenAPI document reflects the route definition', async () => {
 
     params: { id: { type: 'string', maxLength: 9 } },
     query: { dry: { type: 'boolean' }, at: { type: 'string' } },
-    needs: ['at'],
+    requiredQuery: ['at'],
   })
   api = await openTestApi({ routes: [route, echo({ path: '/things/:id/parts' })] })
   const response = await fetch(`${api.address}/api/docs/openapi.json`)
@@ -62,7 +62,7 @@ test("the curl examples use this node's address and all required parameters", as
   const query = { at: { type: 'string' }, limit: { type: 'integer' } }
   api = await openTestApi({
     routes: [
-      echo({ path: '/things/:id', query, needs: ['at'] }),
+      echo({ path: '/things/:id', query, requiredQuery: ['at'] }),
       echo({ method: 'POST', body }),
       echo({ path: '/all' }),
     ],

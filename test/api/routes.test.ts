@@ -41,8 +41,8 @@ async function refused(path: string, sent?: Sent): Promise<string> {
 test("the query is validated against the route's schema", async () => {
   const query = { limit: { type: 'integer', minimum: 1, maximum: 9 }, state: { enum: ['on', 'off'] } }
   api = await openTestApi({ routes: [echo({ query }), echo({ path: '/bare' })] })
-  // The handler receives the raw strings and converts them itself.
-  expect((await ask('/things?limit=5&state=on')).answer.query).toEqual({ limit: '5', state: 'on' })
+  // The handler receives values of the declared types.
+  expect((await ask('/things?limit=5&state=on')).answer.query).toEqual({ limit: 5, state: 'on' })
   expect((await ask('/things')).answer.query).toEqual({})
   expect(await refused('/things?limt=5')).toBe(
     '400 The query has an unknown field "limt": allowed fields are limit, state',
@@ -64,7 +64,7 @@ test("the body is validated against the route's schema at every depth", async ()
   const good = await ask('/things', { method: 'POST', body: '{"name":"a","inner":{"secret":1}}' })
   expect(good.answer.body).toEqual({ name: 'a', inner: { secret: 1 } })
   expect((await ask('/free', { method: 'POST', body: '{"a":"b"}' })).status).toBe(200)
-  expect((await ask('/free', { method: 'POST' })).answer.body).toBeNull()
+  expect((await ask('/free', { method: 'POST' })).answer.body).toEqual({})
   expect((await ask('/bare', { method: 'POST', body: '' })).status).toBe(200)
   expect(await send('/things', { nam: 'a' })).toBe('400 The body must have "name"')
   expect(await refused('/things', { method: 'POST' })).toBe('400 The body must have "name"')

@@ -1,4 +1,3 @@
-import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import type { OptionUnit } from '../../src/base/option.ts'
 import { findAmbiguity } from '../../src/base/quantity.ts'
@@ -51,13 +50,6 @@ test.each([
   ['a/b, c/d', 'not a list'],
 ])('the pattern %j would match only itself', (pattern, advice) => {
   expect(findStrayInPattern(pattern)).toContain(advice)
-})
-
-test('the console finds stray characters with the same code', () => {
-  const read = (folder: string) =>
-    readFileSync(new URL(`../../src/${folder}/stray-characters.ts`, import.meta.url), 'utf8')
-  const copy = read('console')
-  expect(read('base')).toContain(copy.slice(copy.indexOf('const HIDDEN')))
 })
 
 test.each<[string, OptionUnit, string | null]>([

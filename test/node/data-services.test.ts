@@ -309,11 +309,19 @@ test.each([
       'Retain.List',
     ],
   ],
-  ['publish', ['Retain.Get', 'Retain.Match', 'Retain.Set', 'Retain.Clear', 'Retain.ClearMatching', 'Retain.Expire']],
   [
-    'operate',
-    ['Inbox.PeekMessages', 'Inbox.ExpireSessions', 'Inbox.DeleteSession', 'Inbox.Subscribe', 'Inbox.Unsubscribe'],
+    'publish',
+    [
+      'Inbox.PeekMessages',
+      'Retain.Get',
+      'Retain.Match',
+      'Retain.Set',
+      'Retain.Clear',
+      'Retain.ClearMatching',
+      'Retain.Expire',
+    ],
   ],
+  ['operate', ['Inbox.ExpireSessions', 'Inbox.DeleteSession', 'Inbox.Subscribe', 'Inbox.Unsubscribe']],
 ])('the methods that need the role %s refuse lower roles and the tokens of other tenants', async (role, names) => {
   for (const name of names) {
     const isDenied = async (token: string) => (await codeOf(call(name, {}, { token }))) === status.PERMISSION_DENIED

@@ -10,77 +10,10 @@ import type { Message as PublishedMessage } from '../../rpc/generated/message.ts
 
 export { type MessageInput, showBytes, showProperties }
 
-const text = (description: string) => ({ type: 'string', maxLength: FIELD_BYTES_MAX, description }) as const
-
-/**
- * JSON schemas of the publish options that the HTTP API accepts both as fields of a {@link MessageInput} and as query
- * parameters.
- */
-export const MESSAGE_OPTIONS = {
-  qos: {
-    type: 'integer',
-    enum: [0, 1, 2],
-    default: 0,
-    description: 'Quality of service. At 1 and 2, the response confirms that the message is persisted.',
-  },
-  retain: {
-    type: 'boolean',
-    default: false,
-    description: 'Retain the message for future subscribers. An empty payload deletes the retained message.',
-  },
-  expirySeconds: {
-    type: 'integer',
-    minimum: 0,
-    maximum: 0xffff_fffe,
-    description: 'Message Expiry Interval. By default the message never expires.',
-  },
-  payloadFormatIndicator: {
-    type: 'integer',
-    enum: [0, 1],
-    description: 'Payload Format Indicator: 1 declares that the payload is UTF-8, and the broker validates it.',
-  },
-  contentType: text('Content Type, such as application/json.'),
-  responseTopic: text('Response Topic, for request/response messaging.'),
-  correlationData: text('Correlation Data, as text.'),
-  clientId: text("The client id to publish as. That client's No Local subscriptions do not receive the message."),
-} as const
-
-const BASE64 = { type: 'string', contentEncoding: 'base64' } as const
-
 /** Returns the request body limit, which fits one maximum-size message in base64. A batch has the same limit. */
 export function messageBodyBytes(packetBytesMax: number): number {
   return Math.ceil((packetBytesMax * 4) / 3) + FIELD_BYTES_MAX
 }
-
-/** JSON Schema of {@link MessageInput}. */
-export const MESSAGE = {
-  type: 'object',
-  required: ['topic'],
-  additionalProperties: false,
-  properties: {
-    topic: { type: 'string', minLength: 1, maxLength: FIELD_BYTES_MAX },
-    payload: { type: 'string', description: 'A text payload.' },
-    payloadBase64: { ...BASE64, description: 'A binary payload, instead of `payload`.' },
-    ...MESSAGE_OPTIONS,
-    correlationDataBase64: { ...BASE64, description: 'Binary Correlation Data, instead of `correlationData`.' },
-    userProperties: {
-      type: 'object',
-      description: 'User Properties by name. A name that occurs more than once has a list of values.',
-      additionalProperties: { anyOf: [{ type: 'string' }, { type: 'array', items: { type: 'string' } }] },
-    },
-  },
-} as const
-
-/** JSON Schema of {@link MessageOutput}. */
-export const MESSAGE_OUTPUT = {
-  type: 'object',
-  required: ['topic', 'bytes', 'qos', 'retain', 'time'],
-  properties: {
-    ...MESSAGE.properties,
-    bytes: { type: 'integer', description: 'Payload size in bytes.' },
-    time: { type: 'string', format: 'date-time', description: 'When the broker accepted the message.' },
-  },
-} as const
 
 /** Converts a message from a caller to the broker's form. The topic is not validated here, but by the router. */
 export function toMessage(given: PublishedMessage, timestamp: number): Message {

@@ -21,7 +21,7 @@ export interface NodeCondition {
   draining: boolean
   decommissioning: boolean
   /** The health that the node reports about itself, or null if it did not respond. */
-  health: { ready: boolean; reasons: readonly { message: string }[] } | null
+  health: { ready: boolean; reasons: readonly { part: string; message: string }[] } | null
   /** The ids of the nodes that this node cannot reach, or null if that is unknown. */
   unreachable: readonly string[] | null
 }

@@ -366,7 +366,13 @@ function forgottenStore(id: string): StoreView {
  * Returns why the node must not be decommissioned now, or null if it may be. `yes` (the `--yes` flag) overrides the
  * plan's warnings, but not its reasons for refusal.
  */
-export function refusalOf({ node, plan }: DecommissionInfo, yes: boolean): string | null {
+export function refusalOf(
+  {
+    node,
+    plan,
+  }: { node: string; plan: Pick<NonNullable<DecommissionInfo['plan']>, 'refused' | 'warnings' | 'restart'> | null },
+  yes: boolean,
+): string | null {
   if (plan === null) return null
   // Default the plan's `restart` list to empty. The plan may come from a node of an older release, which omits that
   // field.

@@ -1,5 +1,6 @@
 import type { NodeId } from '../../base/ids.ts'
 import { compareUtf16 } from '../../base/top-k.ts'
+import type { Member } from '../../cluster/member-list.ts'
 import { LAG_SMALL, type ReportedRange } from '../../kv/controller/store-reports.ts'
 import type { Epoch } from '../../kv/range/coprocessor.ts'
 import type { RangeStats } from '../../kv/store/health/metrics.ts'
@@ -29,6 +30,7 @@ export interface ReplicaReportPage {
 /** A node that was asked to report its replicas, and whether it responded. */
 export interface QueriedNode extends proto.QueriedNode {
   id: NodeId
+  state: Member['state']
 }
 
 export interface ReplicaInfo extends Omit<proto.Replica, 'voter' | 'role'> {

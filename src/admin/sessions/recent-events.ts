@@ -37,23 +37,24 @@ const WATCH_MS = 600_000
  * The event types that are always recorded. That costs little, because most of these events are created for the log
  * anyway.
  */
-const NOTABLE: readonly EventType[] = [
-  ...(Object.keys(EVENTS) as EventType[]).filter((type) => EVENTS[type].level !== 'debug'),
+const NOTABLE = [
+  ...(Object.keys(EVENTS) as EventType[]).filter((type): type is LoggedType => EVENTS[type].level !== 'debug'),
   'client.disconnected',
   'will.published',
-]
+] as const
+type LoggedType = { [Type in EventType]: (typeof EVENTS)[Type]['level'] extends 'debug' ? never : Type }[EventType]
 /**
  * Routine events, which are recorded only while an operator is reading the recent events. Creating them all the time
  * would slow down every CONNECT.
  */
-const ROUTINE: readonly EventType[] = [
+const ROUTINE = [
   'client.connected',
   'client.authenticated-again',
   'session.stopped',
   'subscribe.acknowledged',
   'unsubscribe.acknowledged',
   'settings.changed',
-]
+] as const
 export const RECENT_EVENT_TYPES = [...NOTABLE, ...ROUTINE].sort()
 
 /** True for a failure, a refusal, or a disconnect that the client did not request. */

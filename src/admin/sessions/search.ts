@@ -5,13 +5,14 @@ import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { InboxClient, InboxHead } from '../../inbox/index.ts'
 import { fromClient } from '../../mqtt/conversions.ts'
 import { byScore, clientMatcher, type Ranked, Ranking, SAMPLE_MS } from '../../mqtt/index.ts'
+import { type CollectedSession, mergePages } from '../../mqtt/merge-pages.ts'
 import { firstPage, PAGE_MAX } from '../../mqtt/paging.ts'
 import type { ClientFilter, ClientOrder } from '../../rpc/generated/diagnostics.ts'
 import type { BroadcastResult, UnreachableNode } from '../../rpc/index.ts'
 import type { DiagnosticsClient } from '../diagnostics-service/client.ts'
 import type { NodeNames } from '../node-names.ts'
 import { keyOf, type SessionAdmin } from './sessions.ts'
-import { type CollectedSession, mergePages, type SessionInfo, sessionOf } from './views.ts'
+import { type SessionInfo, sessionOf } from './views.ts'
 
 export interface SessionSearchOptions {
   sessions: Pick<SessionAdmin, 'list'>

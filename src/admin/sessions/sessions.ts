@@ -3,11 +3,12 @@ import { BrokerError } from '../../base/errors.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { InboxClient, InboxKey } from '../../inbox/index.ts'
 import { type MqttServiceClient, noResponseSuffix, type OpenPage, type RedirectTarget } from '../../mqtt/index.ts'
+import { type CollectedSession, mergePages } from '../../mqtt/merge-pages.ts'
 import type { UnreachableNode } from '../../rpc/index.ts'
 import type { MessageOutput } from '../messages/dto.ts'
 import { showStoredMessage } from '../messages/proto.ts'
 import type { NodeNames } from '../node-names.ts'
-import { type CollectedSession, mergePages, type SessionInfo, type SessionList, sessionOf } from './views.ts'
+import { type SessionInfo, type SessionList, sessionOf } from './views.ts'
 
 export interface SessionAdminOptions {
   mqtt: MqttServiceClient

@@ -4,9 +4,8 @@
  */
 
 import { type Clock, toWallMs } from '../../base/clock.ts'
-import { compareUtf8 } from '../../base/top-k.ts'
 import type { InboxHead } from '../../inbox/index.ts'
-import type { OpenPage, OpenSession } from '../../mqtt/index.ts'
+import { type CollectedSession, cutMergedPage } from '../../mqtt/merge-pages.ts'
 import type { StoredTenant } from '../../rpc/generated/diagnostics.ts'
 import type { UnreachableNode } from '../../rpc/index.ts'
 
@@ -18,7 +17,7 @@ export interface SessionInfo {
   user: string
   address: string
   /** The MQTT version. */
-  protocol: string
+  protocol: '3.1' | '3.1.1' | '5.0'
   /** When the client connected, in ISO 8601. Null if the client is offline or its node did not respond. */
   connectedAt: string | null
   /** When the client disconnected, in ISO 8601. Null while the client is connected. */
@@ -57,47 +56,6 @@ export interface SessionList {
   silent: UnreachableNode[]
 }
 
-/** The live and persisted state of one client. */
-export interface CollectedSession {
-  client: string
-  /** The client's connection, as reported by the node that it is connected to. */
-  open: OpenSession | null
-  /** Name of the node that reported the connection. */
-  node: string | null
-  /** The client's persistent session, as read from the session store. */
-  head: InboxHead | null
-}
-
-export interface Pages {
-  open: readonly { node: string; page: OpenPage }[]
-  /** One page of persistent sessions from the session store, or null if the store was not queried. */
-  stored: { heads: readonly InboxHead[]; next: string | null } | null
-}
-
-/**
- * Builds one page of the session list from a page of stored sessions and each node's page of connected clients. The
- * result ends where the first of those pages ends, because data for later client ids could be missing.
- *
- * The cursor is a client id, so that clients that connect or disconnect between pages cause no repeats or gaps.
- */
-export function mergePages({ open, stored }: Pages, limit: number): { known: CollectedSession[]; next: string | null } {
-  const known = new Map<string, CollectedSession>()
-  const of = (client: string): CollectedSession => {
-    let found = known.get(client)
-    if (found === undefined) known.set(client, (found = { client, open: null, node: null, head: null }))
-    return found
-  }
-  const until = earliest([stored?.next ?? null, ...open.map(({ page }) => page.until)])
-  for (const { node, page } of open) {
-    for (const session of page.sessions) addOpen(of(session.client), session, node)
-  }
-  for (const head of stored?.heads ?? []) of(head.inbox).head = head
-  const all = [...known.values()].sort((a, b) => compareUtf8(a.client, b.client))
-  const whole = until === null ? all : all.filter(({ client }) => compareUtf8(client, until) <= 0)
-  if (whole.length <= limit) return { known: whole, next: until }
-  return { known: whole.slice(0, limit), next: whole[limit - 1]!.client }
-}
-
 export interface TenantInfo extends StoredTenant {
   connections: number
 }
@@ -128,30 +86,9 @@ export function mergeTenants(pages: readonly TenantParts[], limit: number): Omit
     sum.configured ||= part.configured ?? false
     sums.set(tenant, sum)
   }
-  const until = earliest(pages.map((page) => page.until))
-  const tenants = [...sums.values()]
-    .filter(({ tenant }) => until === null || compareUtf8(tenant, until) <= 0)
-    .sort((a, b) => compareUtf8(a.tenant, b.tenant))
-  if (tenants.length <= limit) return { tenants, next: until }
-  return { tenants: tenants.slice(0, limit), next: tenants[limit - 1]!.tenant }
-}
-
-/**
- * Finds where to cut a page that is merged from several sources. `ends` has the last key of each source's page, or null
- * if that source has no more results. Returns the smallest of these keys, or null if there is none.
- */
-function earliest(ends: readonly (string | null)[]): string | null {
-  return ends.filter((end) => end !== null).sort(compareUtf8)[0] ?? null
-}
-
-/**
- * Records a client's connection. Two nodes may both report a client that is moving between them; the newer connection
- * wins.
- */
-function addOpen(known: CollectedSession, session: OpenSession, node: string): void {
-  if (known.open !== null && known.open.connectedAtMs >= session.connectedAtMs) return
-  known.open = session
-  known.node = node
+  const ends = pages.map(({ until }) => until)
+  const { items, next } = cutMergedPage(sums, ends, limit)
+  return { tenants: items, next }
 }
 
 const PROTOCOLS = { 3: '3.1', 4: '3.1.1', 5: '5.0' } as const

@@ -35,8 +35,8 @@ export type SettingInfo = (typeof SETTINGS)[SettingName] & {
   name: SettingName
   value: string | number | boolean
   source: SettingSource
-  /** The group under which the setting is listed. Nodes of older releases omit it. */
-  group?: SettingGroup
+  /** The group under which the setting is listed. */
+  group: SettingGroup
 }
 
 export interface SettingList {
@@ -48,8 +48,8 @@ export interface SettingList {
    */
   version: number
   settings: SettingInfo[]
-  /** One warning for each setting that has no effect, giving the reason. Nodes of older releases omit this field. */
-  warnings?: string[]
+  /** One warning for each setting that has no effect, giving the reason. */
+  warnings: string[]
 }
 
 export interface SettingsChange {
@@ -180,12 +180,7 @@ function parseChanges(given: SettingsChange['settings']): { set: Partial<TenantS
   return { set: settings, unset: unset as SettingName[] }
 }
 
-function listOf(
-  tenant: TenantId | null,
-  layers: SettingLayers,
-  version: number,
-  limits: NodeLimits,
-): Required<SettingList> {
+function listOf(tenant: TenantId | null, layers: SettingLayers, version: number, limits: NodeLimits): SettingList {
   const sources = SETTING_SOURCES.toReversed()
   const names = Object.keys(SETTINGS) as SettingName[]
   const groups = Object.keys(SETTING_GROUPS) as SettingGroup[]

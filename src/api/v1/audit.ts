@@ -1,7 +1,7 @@
 import type { AuditPage, AuditQuery } from '../../admin/audit/reader.ts'
 import { PAGE_DEFAULT } from '../../admin/users/paging.ts'
-import type { ApiRoute } from '../routes.ts'
-import { field, list, object, orNull, TEXT } from './session-schemas.ts'
+import { route, type Scope } from '../define-route.ts'
+import { choice, field, list, object, orNull, record, TEXT } from '../schema.ts'
 import { PAGE } from './user-schemas.ts'
 
 const ENTRY = object({
@@ -10,16 +10,14 @@ const ENTRY = object({
   caller: orNull('string', 'The name of the token, or null if the call failed authentication.'),
   callerTenant: orNull('string', 'The tenant that the token is restricted to, if any.'),
   address: field('string', 'The IP address that the call came from.'),
-  protocol: { type: 'string', enum: ['http', 'grpc'] },
+  protocol: choice(['http', 'grpc'], { type: 'string' }),
   operation: field('string', 'The HTTP method and route, or the gRPC service and method.'),
   tenant: orNull('string', 'The tenant that the call names, or null for a cluster-wide operation.'),
-  target: {
-    type: 'object',
-    additionalProperties: TEXT,
+  target: record(TEXT, {
     description:
       'The parameters that identify what the call acts on. `fields` has the names of the fields in its body.',
-  },
-  outcome: { type: 'string', enum: ['ok', 'refused', 'failed'] },
+  }),
+  outcome: choice(['ok', 'refused', 'failed'], { type: 'string' }),
   error: orNull('string', 'The error code, or null if the call succeeded.'),
 })
 const ENTRIES = object({
@@ -27,17 +25,14 @@ const ENTRIES = object({
   next: orNull('string', 'Pass as `after` to get older entries. null on the last page.'),
 })
 
-export function auditRoutes(read: (query: AuditQuery) => Promise<AuditPage>): ApiRoute[] {
-  const routeUnder = (prefix: string, subject: string): ApiRoute => ({
-    method: 'GET',
-    path: `${prefix}/audit`,
-    role: 'admin',
-    tag: 'audit',
-    summary: `List the audit log of ${subject}, newest first.`,
-    query: PAGE,
-    result: ENTRIES,
-    handle: ({ params: { tenant = null }, query: { after, limit = PAGE_DEFAULT } }) =>
-      read({ tenant, after, limit: Number(limit) }),
-  })
-  return [routeUnder('', 'the cluster and all tenants'), routeUnder('/tenants/:tenant', 'one tenant')]
+export function auditRoutes(read: (query: AuditQuery) => Promise<AuditPage>) {
+  const routeUnder = (prefix: Scope, subject: string) =>
+    route(`GET ${prefix}/audit`, {
+      tag: 'audit',
+      summary: `List the audit log of ${subject}, newest first.`,
+      query: PAGE,
+      result: ENTRIES,
+      handle: ({ params: { tenant = null }, query: { after, limit = PAGE_DEFAULT } }) => read({ tenant, after, limit }),
+    })
+  return [routeUnder('', 'the cluster and all tenants'), routeUnder('/tenants/{tenant}', 'one tenant')]
 }

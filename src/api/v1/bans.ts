@@ -1,12 +1,12 @@
-import type { BanAdmin, BanTerms } from '../../admin/bans/ban-admin.ts'
+import type { BanAdmin } from '../../admin/bans/ban-admin.ts'
 import { PAGE_DEFAULT } from '../../admin/users/paging.ts'
 import { BAN_KINDS, BAN_LIMITS, type BanKind, type BanTarget } from '../../auth/bans/records.ts'
 import { RECORD_LIMITS } from '../../kv/records/index.ts'
-import type { ApiRequest, ApiRoute, Schema } from '../routes.ts'
-import { field, list, object, orNull } from './session-schemas.ts'
+import { route, type Scope } from '../define-route.ts'
+import { choice, field, list, object, optional, orNull } from '../schema.ts'
 import { PAGE, warned } from './user-schemas.ts'
 
-const KIND = { type: 'string', enum: BAN_KINDS }
+const KIND = choice(BAN_KINDS, { type: 'string' })
 const VALUE = field(
   'string',
   'A client id, a user name, an IP address or CIDR range, or the SHA-256 fingerprint of a certificate.',
@@ -27,53 +27,50 @@ const BANS = object({
   bans: list(BAN),
   next: orNull('string', 'Pass as `after` to get the next page. null on the last page.'),
 })
-const TERMS: Schema = {
-  type: 'object',
-  properties: {
+const TERMS = object(
+  optional({
     reason: REASON,
     seconds: {
       ...orNull('integer', 'Duration of the ban. By default, it does not expire.'),
       minimum: 1,
       maximum: BAN_LIMITS.secondsMax,
     },
-  },
-}
+  }),
+)
 
 /** The routes for cluster-wide bans and for the bans of one tenant. */
-export function banRoutes(admin: BanAdmin): ApiRoute[] {
-  const routesUnder = (prefix: string, scope: string): ApiRoute[] => {
+export function banRoutes(admin: BanAdmin) {
+  const routesUnder = (prefix: Scope, scope: string) => {
     const params = { kind: KIND, value: VALUE }
-    const one = { path: `${prefix}/bans/:kind/:value`, role: 'operate', tag: 'bans', params, result: BAN } as const
     return [
-      {
-        method: 'GET',
-        path: `${prefix}/bans`,
-        role: 'read',
+      route(`GET ${prefix}/bans`, {
         tag: 'bans',
         summary: `List the bans that apply ${scope}, by kind and value.`,
         query: { kind: KIND, ...PAGE, after: { ...PAGE.after, maxLength: RECORD_LIMITS.nameBytesMax } },
         result: BANS,
         handle: ({ params: { tenant = null }, query: { kind, after, limit = PAGE_DEFAULT } }) =>
-          admin.list({ tenant, kind: kind as BanKind | undefined, after, limit: Number(limit) }),
-      },
-      {
-        ...one,
-        method: 'PUT',
+          admin.list({ tenant, kind, after, limit }),
+      }),
+      route(`PUT ${prefix}/bans/{kind}/{value}`, {
+        tag: 'bans',
         summary: `Ban a client id, user, address range or certificate ${scope}, and disconnect the clients that match.`,
+        params,
         body: TERMS,
-        handle: (request) => admin.set(targetOf(request), (request.body ?? {}) as BanTerms),
-      },
-      {
-        ...one,
-        method: 'DELETE',
+        result: BAN,
+        handle: (request) => admin.set(targetOf(request.params), request.body),
+      }),
+      route(`DELETE ${prefix}/bans/{kind}/{value}`, {
+        tag: 'bans',
         summary: `Delete a ban that applies ${scope}.`,
-        handle: (request) => admin.remove(targetOf(request)),
-      },
+        params,
+        result: BAN,
+        handle: (request) => admin.remove(targetOf(request.params)),
+      }),
     ]
   }
-  return [...routesUnder('', 'in all tenants'), ...routesUnder('/tenants/:tenant', 'in one tenant')]
+  return [...routesUnder('', 'in all tenants'), ...routesUnder('/tenants/{tenant}', 'in one tenant')]
 }
 
-function targetOf({ params: { tenant, kind, value } }: ApiRequest): BanTarget {
-  return { tenant: tenant ?? null, kind: kind as BanKind, value: value! }
+function targetOf({ tenant, kind, value }: { tenant: string | undefined; kind: string; value: string }): BanTarget {
+  return { tenant: tenant ?? null, kind: kind as BanKind, value }
 }

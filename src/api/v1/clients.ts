@@ -1,47 +1,47 @@
-import { MESSAGE } from '../../admin/messages/dto.ts'
+import { Type } from '@sinclair/typebox'
 import { SEARCH_ORDERS, type SearchQuery, type SessionSearch } from '../../admin/sessions/search.ts'
 import type { SessionAdmin } from '../../admin/sessions/sessions.ts'
-import { BrokerError } from '../../base/errors.ts'
-import type { ApiRequest, ApiRoute, Schema } from '../index.ts'
-import { field, list, NEXT, object, orNull, SESSION, SILENT } from './session-schemas.ts'
-import { invalid, PAGE, pageOf, tenantOf } from './sessions.ts'
+import { type QueryOf, route } from '../define-route.ts'
+import { choice, field, list, nullable, object, orNull } from '../schema.ts'
+import { MESSAGE_OUTPUT, PAYLOAD } from './message-schemas.ts'
+import { withPayload } from './retained.ts'
+import { NEXT, SESSION, SILENT } from './session-schemas.ts'
+import { invalid, PAGE, pageOf } from './sessions.ts'
 
-const PROTOCOL_LEVELS: Record<string, number> = { '3.1': 3, '3.1.1': 4, '5.0': 5 }
+const PROTOCOL_LEVELS = { '3.1': 3, '3.1.1': 4, '5.0': 5 }
 /** Maximum sessions in one page of search results. It is low because each result may need a storage read. */
 const SEARCH_LIMIT_MAX = 200
 
 const SEARCH_QUERY = {
   after: PAGE.after,
   limit: { ...PAGE.limit, maximum: SEARCH_LIMIT_MAX },
-  search: {
-    type: 'string',
+  search: Type.String({
     maxLength: 256,
     description: 'Only sessions whose client id, user name or address contains this text, in any case.',
-  },
-  client: { type: 'string', description: 'Only the session with exactly this client id.' },
-  user: { type: 'string', description: 'Only sessions of exactly this user.' },
-  state: { type: 'string', enum: ['online', 'offline'] },
-  node: { type: 'string', description: 'Only clients connected to this node (name or id).' },
-  protocol: { type: 'string', enum: Object.keys(PROTOCOL_LEVELS) },
-  persistent: { type: 'boolean', description: 'Only persistent sessions, or only clean ones.' },
-  sort: {
+  }),
+  client: field('string', 'Only the session with exactly this client id.'),
+  user: field('string', 'Only sessions of exactly this user.'),
+  state: choice(['online', 'offline'], { type: 'string' }),
+  node: field('string', 'Only clients connected to this node (name or id).'),
+  protocol: choice(['3.1', '3.1.1', '5.0'], { type: 'string' }),
+  persistent: field('boolean', 'Only persistent sessions, or only clean ones.'),
+  sort: choice(SEARCH_ORDERS, {
     type: 'string',
-    enum: SEARCH_ORDERS,
     default: 'client',
     description:
       'Sort order. Any order except `client` returns a single page of the sessions with the highest non-zero values. `rate` measures traffic for one second.',
-  },
-} as const
+  }),
+}
 
 const FOUND = object({
   sessions: list(
     object({
-      ...(SESSION.properties as Schema),
+      ...SESSION.properties,
       dropped: field(
         'integer',
         'The count in `lost`, plus the messages dropped because the stored queue was full. That second count resets when a node restarts.',
       ),
-      bytesPerSecond: { type: ['number', 'null'], description: 'Bytes received and sent. null unless `sort=rate`.' },
+      bytesPerSecond: orNull('number', 'Bytes received and sent. null unless `sort=rate`.'),
     }),
   ),
   next: orNull('string', 'Pass as `after` to continue. A page may be short or empty and still have a next one.'),
@@ -57,57 +57,51 @@ const QUEUED = object({
   messages: list(
     object({
       sequence: field('integer', 'The position in the queue.'),
-      message: {
-        type: ['object', 'null'],
-        description: 'null if the client has received this QoS 2 message and only PUBREL and PUBCOMP remain.',
-        required: ['topic', 'qos', 'retain', 'bytes', 'time'],
-        properties: {
-          ...MESSAGE.properties,
-          bytes: field('integer', 'Payload size in bytes.'),
-          time: field('string', 'When the broker accepted the message, in ISO 8601.'),
-        },
-      },
+      message: nullable(
+        MESSAGE_OUTPUT,
+        'null if the client has received this QoS 2 message and only PUBREL and PUBCOMP remain.',
+      ),
     }),
   ),
   next: NEXT,
 })
 
 /** Routes that search the sessions of a tenant and show a session's queue. */
-export function clientSearchRoutes(search: SessionSearch, sessions: SessionAdmin): ApiRoute[] {
-  const common = { method: 'GET', role: 'read', tag: 'sessions' } as const
+export function clientSearchRoutes(search: SessionSearch, sessions: SessionAdmin) {
   return [
-    {
-      ...common,
-      path: '/tenants/:tenant/clients',
+    route('GET /tenants/{tenant}/clients', {
+      tag: 'sessions',
       summary: "Search a tenant's sessions, or rank them by backlog, traffic or dropped messages.",
       query: SEARCH_QUERY,
       result: FOUND,
-      handle: ({ params, query, holder }) => search.search(tenantOf(params), parseSearch(query), holder),
-    },
-    {
-      ...common,
-      path: '/tenants/:tenant/sessions/:client/messages',
+      handle: ({ params, query, holder }) => search.search(params.tenant, parseSearch(query), holder),
+    }),
+    route('GET /tenants/{tenant}/sessions/{client}/messages', {
+      tag: 'sessions',
       summary: 'List the messages queued for a persistent session, oldest first. Payloads require the role `publish`.',
-      query: { ...PAGE, payload: { type: 'boolean', default: false, description: 'Include payloads and properties.' } },
+      query: { ...PAGE, payload: PAYLOAD },
       result: QUEUED,
-      handle: ({ params, query, caller }) => {
+      handle: (request) => {
+        const { params, query } = request
         const { after, limit } = pageOf(query)
         if (!/^\d{0,15}$/.test(after)) throw invalid('after', 'the `next` cursor of the previous page')
-        const payload = query.payload === 'true'
-        if (payload && caller.role === 'read') {
-          const message = 'Cannot show payloads: this requires the role "publish", but the token has the role "read"'
-          throw new BrokerError('NOT_AUTHORIZED', message)
-        }
-        return sessions.queued(tenantOf(params), params.client!, { after: Number(after), limit }, payload)
+        return sessions.queued(params.tenant, params.client, { after: Number(after), limit }, withPayload(request))
       },
-    },
+    }),
   ]
 }
 
-function parseSearch(query: ApiRequest['query']): SearchQuery {
-  const { search = '', client = null, user = null, node = null, protocol, persistent } = query
-  const sort = (query.sort ?? 'client') as SearchQuery['sort']
-  const state = (query.state ?? null) as SearchQuery['state']
+function parseSearch(query: QueryOf<typeof SEARCH_QUERY>): SearchQuery {
+  const {
+    search = '',
+    client = null,
+    user = null,
+    node = null,
+    protocol,
+    persistent = null,
+    sort = 'client',
+    state = null,
+  } = query
   if (state === 'offline' && node !== null)
     throw invalid('node', 'omitted with state=offline, because offline clients have no node')
   if (sort !== 'client' && query.after !== undefined)
@@ -115,8 +109,8 @@ function parseSearch(query: ApiRequest['query']): SearchQuery {
   const filter = {
     text: search,
     user,
-    protocol: protocol === undefined ? null : PROTOCOL_LEVELS[protocol]!,
-    persistent: persistent === undefined ? null : persistent === 'true',
+    protocol: protocol === undefined ? null : PROTOCOL_LEVELS[protocol],
+    persistent,
   }
   return { filter, client, state, node, sort, ...pageOf(query) }
 }

@@ -1,30 +1,24 @@
 /** Response schemas of the routes for nodes, ranges and balancers. */
+import { type TProperties, Type } from '@sinclair/typebox'
 import { HEALTH_LEVELS } from '../../admin/monitor/cluster-health.ts'
-import type { Schema } from '../index.ts'
-import { field, list, object, orNull, SILENT, TEXT } from './session-schemas.ts'
+import { choice, field, list, nullable, object, optional, orNull, record, TEXT } from '../schema.ts'
+import { SILENT } from './session-schemas.ts'
 
 const COUNT = field('integer')
 const FLAG = field('boolean')
 const TEXTS = list(TEXT)
-const number = (description: string): Schema => ({ type: 'number', description })
-const described = (schema: Schema, description: string): Schema => ({ ...schema, description })
-const nullable = (schema: Schema, description: string): Schema => ({
-  ...schema,
-  type: [schema.type, 'null'],
-  description,
-})
-/** An object whose `optional` fields may be absent, such as those that older releases do not report. */
-const partial = (required: Schema, optional: Schema): Schema => ({
-  ...object(required),
-  properties: { ...required, ...optional },
-})
+const number = (description: string) => field('number', description)
 
-const STATE = { enum: ['alive', 'suspect', 'dead', 'left'] }
+/** An object whose `others` fields may be absent, such as those that older releases do not report. */
+const partial = <Fields extends TProperties, Others extends TProperties>(fields: Fields, others: Others) =>
+  object({ ...fields, ...optional(others) })
+
+const STATE = choice(['alive', 'suspect', 'dead', 'left'])
 const REASONS = list(object({ part: TEXT, message: TEXT }))
 const CLUSTER = { name: TEXT, id: orNull('string', 'null until the node has joined a cluster.') }
 const TOLERANCE = object({
   nodeFailures: field('integer', 'How many more nodes may fail, whichever they are, before a range loses its quorum.'),
-  limitedBy: described(TEXTS, 'The ranges that are closest to losing their quorum, at most 10.'),
+  limitedBy: list(TEXT, 'The ranges that are closest to losing their quorum, at most 10.'),
   rangesWithoutQuorum: COUNT,
 })
 const BALANCING = object({
@@ -33,7 +27,7 @@ const BALANCING = object({
     'True if no automatic range change, such as a split or a replica move, is in progress or planned.',
   ),
   pendingRanges: COUNT,
-  pending: described(TEXTS, 'Up to 10 ranges for which a change is in progress or planned.'),
+  pending: list(TEXT, 'Up to 10 ranges for which a change is in progress or planned.'),
 })
 
 export const STATUS = partial(
@@ -56,7 +50,7 @@ const NODE = {
   address: field('string', "The node's gossip address."),
   state: STATE,
   stopped: field('boolean', 'The node was stopped cleanly and has not failed. Its state is `dead`.'),
-  since: { type: 'string', format: 'date-time', description: 'When the node entered this state.' },
+  since: Type.String({ format: 'date-time', description: 'When the node entered this state.' }),
   version: field('string', 'The FlockMQ version, as VERSION or VERSION+BUILD.'),
   zone: orNull('string', 'The value of `node.zone`.'),
   roles: TEXTS,
@@ -67,10 +61,8 @@ export const MEMBERS = object({ cluster: object(CLUSTER), members: list(object(M
 export const MEMBER_STATUS = object({ ...MEMBER, status: STATUS })
 
 export const SERVICES = object({
-  services: {
-    type: 'object',
-    description: 'The instances of each service, by its name.',
-    additionalProperties: list(
+  services: record(
+    list(
       object({
         service: TEXT,
         id: TEXT,
@@ -84,7 +76,8 @@ export const SERVICES = object({
         load: number('From 0 (idle) to 1 (full).'),
       }),
     ),
-  },
+    { description: 'The instances of each service, by its name.' },
+  ),
 })
 
 const STORE = {
@@ -105,7 +98,7 @@ export const STORES = object({
 
 export const OVERVIEW = object({
   name: field('string', "The cluster's name."),
-  level: { enum: HEALTH_LEVELS, description: '`unavailable` means that a range has no quorum.' },
+  level: choice(HEALTH_LEVELS, { description: '`unavailable` means that a range has no quorum.' }),
   sentence: field('string', 'The most serious finding, for an operator to read.'),
   partitioned: field('boolean', 'Running nodes cannot reach each other, or this node cannot reach a majority.'),
   tolerance: TOLERANCE,
@@ -137,10 +130,10 @@ export const OVERVIEW = object({
   ),
 })
 
-const column = (description: string) => described(list({ type: 'number' }), description)
+const column = (description: string) => list(field('number'), description)
 const latency = (quantile: string) =>
-  described(
-    list({ type: ['number', 'null'] }),
+  list(
+    orNull('number'),
     `The ${quantile} of the time from a PUBLISH to its PUBACK or PUBREC, in ms. null if there was none.`,
   )
 export const HISTORY = object({
@@ -173,15 +166,15 @@ const RANGE = object({
   leader: nullable(object({ node: TEXT, id: TEXT }), 'null if no leader is known.'),
   joint: field('boolean', 'A change of the replica set is in progress.'),
   sizeBytes: orNull('integer', 'null until the leader has reported it.'),
-  writeLoad: { type: ['number', 'null'], description: 'Writes per second.' },
-  queryLoad: { type: ['number', 'null'], description: 'Queries per second.' },
+  writeLoad: orNull('number', 'Writes per second.'),
+  queryLoad: orNull('number', 'Queries per second.'),
   replicas: list(
     object({
       node: TEXT,
       id: field('string', "The node's id."),
       replica: field('integer', "The replica's id in its Raft group."),
-      kind: { enum: ['voter', 'learner'] },
-      role: { enum: ['leader', 'follower', 'learner', 'candidate', null], description: UNREPORTED },
+      kind: choice(['voter', 'learner']),
+      role: choice(['leader', 'follower', 'learner', 'candidate', null], { description: UNREPORTED }),
       commit: orNull('integer', UNREPORTED),
       applied: orNull('integer', UNREPORTED),
       lag: orNull('integer', 'Log entries behind the leader, or null if unknown.'),
@@ -202,7 +195,7 @@ export const RANGES = object({
 export const RANGE_EXPLANATION = object({
   range: RANGE,
   nodes: QUERIED,
-  sentences: described(TEXTS, 'What the balancers will do next and why.'),
+  sentences: list(TEXT, 'What the balancers will do next and why.'),
 })
 export const RANGE_CHANGE = object({
   done: field('boolean', 'False if the operation continues in the background.'),
@@ -212,23 +205,23 @@ export const RANGE_CHANGE = object({
 export const DECOMMISSION = object({
   node: TEXT,
   id: TEXT,
-  state: { enum: ['member', 'leaving', 'gone'] },
+  state: choice(['member', 'leaving', 'gone']),
   plan: nullable(
     object({
       store: TEXT,
-      refused: described(TEXTS, 'The reasons why the node cannot be decommissioned. Empty if it can.'),
-      restart: described(TEXTS, 'Dead nodes that must be restarted first.'),
-      warnings: described(TEXTS, 'How the failure tolerance will be lower afterwards.'),
+      refused: list(TEXT, 'The reasons why the node cannot be decommissioned. Empty if it can.'),
+      restart: list(TEXT, 'Dead nodes that must be restarted first.'),
+      warnings: list(TEXT, 'How the failure tolerance will be lower afterwards.'),
       replicas: COUNT,
       leaders: COUNT,
       done: FLAG,
-      remaining: list(object({ range: TEXT, role: { enum: ['voter', 'learner'] }, leads: FLAG, waits: TEXT })),
+      remaining: list(object({ range: TEXT, role: choice(['voter', 'learner']), leads: FLAG, waits: TEXT })),
     }),
     'null once the node has been removed.',
   ),
 })
 
-const SOURCE = { enum: ['default', 'configuration', 'set'] }
+const SOURCE = choice(['default', 'configuration', 'set'])
 export const BALANCER_RULE = object({
   name: TEXT,
   value: TEXT,
@@ -252,6 +245,6 @@ export const REBALANCE = object({
       error: orNull('string', 'Why the node is excluded from the rebalance, or null if it takes part.'),
     }),
   ),
-  spreadPercent: { type: 'number' },
-  perSecond: { type: 'number' },
+  spreadPercent: field('number'),
+  perSecond: field('number'),
 })

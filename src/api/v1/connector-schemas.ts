@@ -1,12 +1,13 @@
 /** The JSON Schemas of the connector routes. */
+import { Type } from '@sinclair/typebox'
 import { CONNECTOR_STATES, STALLED_MS } from '../../admin/connectors/views.ts'
 import { CONNECTOR_TYPES } from '../../connectors/kinds.ts'
 import { COMMON_OPTIONS } from '../../connectors/options.ts'
-import type { Schema } from '../routes.ts'
+import { choice, field, list, nullable, object, optional, orNull, record, TEXT } from '../schema.ts'
 import { optionSchema } from './option-schemas.ts'
-import { field, list, object, orNull, SILENT, TEXT } from './session-schemas.ts'
+import { SILENT } from './session-schemas.ts'
 
-const TYPE = { enum: CONNECTOR_TYPES }
+const TYPE = choice<string>(CONNECTOR_TYPES)
 const LABEL = field('string', 'Display name of the connector type.')
 
 export const NAME = field('string', 'Connector name, unique within the tenant: 1 to 64 letters, digits, _ and -.')
@@ -15,46 +16,46 @@ export const NAME = field('string', 'Connector name, unique within the tenant: 1
  * The schema of a connector definition. It leaves validation of the values to the configuration file's parser, so that
  * the API and the file accept the same definitions.
  */
-export const DEFINITION: Schema = {
-  type: 'object',
-  description:
-    'A connector definition, with the same keys as an entry under `connectors` in the configuration file. docs/configuration-reference.md lists the keys of each type.',
-  required: ['type'],
-  properties: {
-    type: { description: `One of ${TYPE.enum.join(', ')}.` },
-    ...Object.fromEntries(
-      Object.entries(COMMON_OPTIONS).map(([key, { sentence }]) => [key, { description: sentence }]),
-    ),
-  },
-  additionalProperties: true,
-}
+export const DEFINITION = Type.Unsafe<{ type?: unknown; [key: string]: unknown }>(
+  object(
+    {
+      type: Type.Unknown({ description: `One of ${CONNECTOR_TYPES.join(', ')}.` }),
+      ...optional(
+        Object.fromEntries(
+          Object.entries(COMMON_OPTIONS).map(([key, { sentence }]) => [key, Type.Unknown({ description: sentence })]),
+        ),
+      ),
+    },
+    {
+      description:
+        'A connector definition, with the same keys as an entry under `connectors` in the configuration file. docs/configuration-reference.md lists the keys of each type.',
+      additionalProperties: true,
+    },
+  ),
+)
 
 const PROGRESS = {
-  state: {
-    enum: CONNECTOR_STATES,
+  state: choice(CONNECTOR_STATES, {
     description: `\`stalled\`: connected, but the oldest message has waited for more than ${STALLED_MS / 1_000} s. \`unknown\`: the node did not respond. A connector has the worst state of its partitions.`,
-  },
-  backlog: {
-    ...object({
+  }),
+  backlog: nullable(
+    object({
       messages: field('integer', 'Messages in the backlog, waiting to be acknowledged by the external system.'),
       bytes: field('integer', 'Size of the messages in the backlog, in bytes.'),
       oldestAgeMs: orNull('integer', 'Age of the oldest message. Null if the backlog is empty.'),
       dropped: field('integer', 'Messages dropped because the backlog was full.'),
     }),
-    type: ['object', 'null'],
-    description:
-      'Outbound messages that the external system has not acknowledged yet. Null if the backlog could not be read in time.',
-  },
-  lastError: {
-    ...object({
+    'Outbound messages that the external system has not acknowledged yet. Null if the backlog could not be read in time.',
+  ),
+  lastError: nullable(
+    object({
       message: field(
         'string',
         'The error message. It may contain text from the external system, so escape it before display.',
       ),
-      time: { type: 'string', format: 'date-time' },
+      time: Type.String({ format: 'date-time' }),
     }),
-    type: ['object', 'null'],
-  },
+  ),
   sent: field('integer', 'Messages that the external system has acknowledged since the partition started on its node.'),
   received: field('integer', 'Messages received from the external system since the partition started on its node.'),
   deadLetters: field('integer', 'Messages rejected permanently since the partition started on its node.'),
@@ -66,7 +67,7 @@ const PROGRESS = {
 }
 
 const PARTITION = object({
-  partition: { type: 'integer' },
+  partition: field('integer'),
   node: orNull('string', 'The node that the partition is assigned to.'),
   since: orNull('string', 'When the connection state last changed, in ISO 8601.'),
   ...PROGRESS,
@@ -78,9 +79,9 @@ const INFO = {
   type: TYPE,
   typeLabel: LABEL,
   target: field('string', 'Address of the external system. Credentials are masked.'),
-  source: { enum: ['config', 'api'], description: 'Whether a configuration file or the API defined the connector.' },
+  source: choice(['config', 'api'], { description: 'Whether a configuration file or the API defined the connector.' }),
   version: field('integer', 'Version of the connector. It increases with every change.'),
-  paused: { type: 'boolean' },
+  paused: field('boolean'),
   ...PROGRESS,
   partitions: list(PARTITION),
   definition: { ...DEFINITION, description: 'The definition with all defaults. Secrets are masked.' },
@@ -100,7 +101,7 @@ const KIND = object({
   description: TEXT,
   connectionKeys: list(field('string', 'An option that most connectors need. The first one is the address.')),
   addressExample: TEXT,
-  optionLabels: { type: 'object', additionalProperties: TEXT, description: 'Form labels, by option name.' },
+  optionLabels: record(TEXT, { description: 'Form labels, by option name.' }),
   options: list(optionSchema({ key: KEY })),
 })
 export const TYPES = object({ types: list(KIND) })
@@ -110,7 +111,7 @@ export const DELETED = object({
   discarded: orNull('integer', 'Messages that were in the backlog. Null if it could not be read.'),
 })
 export const TESTED = object({
-  ok: { type: 'boolean' },
+  ok: field('boolean'),
   node: field('string', 'The node that ran the connection test.'),
   error: orNull('string', 'Why the test failed. It may contain text from the external system.'),
 })

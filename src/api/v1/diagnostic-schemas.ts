@@ -1,5 +1,6 @@
 /** Response schemas of the routes for traces and traffic samples. */
-import { EVENT_FIELDS, field, list, object, orNull, SILENT, TEXT } from './session-schemas.ts'
+import { field, list, object, orNull, TEXT } from '../schema.ts'
+import { EVENT_FIELDS, SILENT } from './session-schemas.ts'
 
 const DEFINITION = {
   id: TEXT,
@@ -26,7 +27,7 @@ export const TRACE_STREAM = {
   silent: object({ nodes: SILENT }),
 }
 
-const perSecond = (what: string) => ({ type: 'number', description: `${what} per second.` })
+const perSecond = (what: string) => field('number', `${what} per second.`)
 const BUSY_CLIENT = object({
   node: TEXT,
   tenant: TEXT,
@@ -37,7 +38,7 @@ const BUSY_CLIENT = object({
   lost: perSecond('Messages dropped'),
 })
 export const TOP_CLIENTS = object({
-  seconds: { type: 'number', description: 'Duration of the measurement, in seconds.' },
+  seconds: field('number', 'Duration of the measurement, in seconds.'),
   clients: list(BUSY_CLIENT),
   slow: list(BUSY_CLIENT),
   tenants: list(

@@ -1,3 +1,4 @@
+import { type Static, Type } from '@sinclair/typebox'
 import type { Explain } from '../../admin/sessions/explain.ts'
 import { TRACE_SECONDS_MAX } from '../../admin/sessions/local-traces.ts'
 import type { TopClients } from '../../admin/sessions/top.ts'
@@ -8,10 +9,12 @@ import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { isValidTopicFilter, isValidTopicName } from '../../base/topic.ts'
 import { PAGE_MAX } from '../../mqtt/paging.ts'
-import type { ApiRequest, ApiRoute, EventSink, Schema } from '../index.ts'
+import type { SinkOf } from '../define-route.ts'
+import { route, streamRoute } from '../define-route.ts'
+import { field, object, optional } from '../schema.ts'
 import { TOP_CLIENTS, TRACE_ENDED, TRACE_PAGE, TRACE_STARTED, TRACE_STREAM, TRACES } from './diagnostic-schemas.ts'
 import { EXPLANATION } from './session-schemas.ts'
-import { invalid, PAGE, pageOf, tenantOf } from './sessions.ts'
+import { invalid, PAGE, pageOf } from './sessions.ts'
 
 const TRACE_SECONDS = 300
 /** How often a streamed trace polls for new events. */
@@ -19,124 +22,88 @@ const POLL_MS = 500
 const TOP_MAX = 100
 const TOP_DEFAULT = 10
 
-const TRACE: Schema = {
-  type: 'object',
-  properties: {
-    client: { type: 'string', description: 'Trace this client id.' },
-    topic: { type: 'string', description: 'Trace topics that match this filter.' },
-    address: { type: 'string', description: 'Trace clients that connect from this IP address.' },
-    seconds: { type: 'integer', minimum: 1, maximum: TRACE_SECONDS_MAX, default: TRACE_SECONDS },
-  },
-}
-interface TraceBody extends TraceFilter {
-  seconds: number
-}
-
-const TOP = { limit: { type: 'integer', minimum: 1, maximum: TOP_MAX, default: TOP_DEFAULT } } as const
+const TRACE = object(
+  optional({
+    client: field('string', 'Trace this client id.'),
+    topic: field('string', 'Trace topics that match this filter.'),
+    address: field('string', 'Trace clients that connect from this IP address.'),
+    seconds: Type.Integer({ minimum: 1, maximum: TRACE_SECONDS_MAX, default: TRACE_SECONDS }),
+  }),
+)
+const TOP = { limit: Type.Integer({ minimum: 1, maximum: TOP_MAX, default: TOP_DEFAULT }) }
 
 /**
  * HTTP API routes for diagnostics: explaining which subscriptions match a topic, tracing, and listing the busiest
  * clients.
  */
-export function diagnosticRoutes(parts: {
-  explain: Explain
-  traces: Traces
-  top: TopClients
-  clock: Clock
-}): ApiRoute[] {
+export function diagnosticRoutes(parts: { explain: Explain; traces: Traces; top: TopClients; clock: Clock }) {
   const { explain, traces, top, clock } = parts
-  const path = '/tenants/:tenant/traces'
-  const one = `${path}/:id`
   const tag = 'traces'
   return [
-    {
-      method: 'GET',
-      path: '/tenants/:tenant/explain',
-      role: 'read',
+    route('GET /tenants/{tenant}/explain', {
       tag: 'sessions',
-      result: EXPLANATION,
       summary: 'Show which subscriptions match a topic, and where their messages are queued.',
-      query: { topic: { type: 'string' } },
-      needs: ['topic'],
+      query: { topic: field('string') },
+      requiredQuery: ['topic'],
+      result: EXPLANATION,
       handle: ({ params, query: { topic = '' } }) => {
         if (!isValidTopicName(topic)) throw invalid('topic', 'a topic without wildcards')
-        return explain.topic(tenantOf(params), topic)
+        return explain.topic(params.tenant, topic)
       },
-    },
-    {
-      method: 'GET',
-      path,
-      role: 'operate',
+    }),
+    route('GET /tenants/{tenant}/traces', {
       tag,
       summary: 'List the diagnostic traces of a tenant.',
       result: TRACES,
-      handle: ({ params }) => traces.list(tenantOf(params)),
-    },
-    {
-      method: 'POST',
-      path,
-      role: 'operate',
+      handle: ({ params }) => traces.list(params.tenant),
+    }),
+    route('POST /tenants/{tenant}/traces', {
       tag,
-      body: TRACE,
       summary: 'Start a time-limited trace of a client, topic or address on all nodes.',
+      body: TRACE,
       result: TRACE_STARTED,
       handle: async ({ params, body, holder, grant }) => {
         const [filter, seconds] = traceOf(body)
-        const started = await traces.begin(tenantOf(params), filter, seconds, !holder.isOperator)
-        await traces.endWith(grant, tenantOf(params), started.id, seconds)
+        const started = await traces.begin(params.tenant, filter, seconds, !holder.isOperator)
+        await traces.endWith(grant, params.tenant, started.id, seconds)
         return started
       },
-    },
-    {
-      method: 'GET',
-      path: one,
-      role: 'operate',
+    }),
+    route('GET /tenants/{tenant}/traces/{id}', {
       tag,
-      query: PAGE,
       summary: "Return a page of a trace's events. `next` is null once the trace has ended and all events were read.",
+      query: PAGE,
       result: TRACE_PAGE,
-      handle: ({ params, query }) => traces.read(tenantOf(params), params.id!, pageOf(query)),
-    },
-    {
-      method: 'GET',
-      path: `${one}/events`,
-      role: 'operate',
+      handle: ({ params, query }) => traces.read(params.tenant, params.id, pageOf(query)),
+    }),
+    streamRoute('GET /tenants/{tenant}/traces/{id}/events', {
       tag,
       summary:
         'Stream the events of a diagnostic trace. An event of type `silent` lists the nodes that do not respond.',
       result: TRACE_STREAM,
-      stream: ({ params }, sink) => streamTrace(traces, tenantOf(params), params.id!, sink, clock),
-    },
-    {
-      method: 'DELETE',
-      path: one,
-      role: 'operate',
+      stream: ({ params }, sink) => streamTrace(traces, params.tenant, params.id, sink, clock),
+    }),
+    route('DELETE /tenants/{tenant}/traces/{id}', {
       tag,
       summary: 'Stop a trace and discard its events.',
       result: TRACE_ENDED,
-      handle: ({ params }) => traces.end(tenantOf(params), params.id!),
-    },
-    {
-      method: 'GET',
-      path: '/tenants/:tenant/top',
-      role: 'read',
+      handle: ({ params }) => traces.end(params.tenant, params.id),
+    }),
+    route('GET /tenants/{tenant}/top', {
       tag: 'sessions',
-      query: TOP,
       summary: "Sample a tenant's clients for one second and list the busiest and the slowest.",
-      result: TOP_CLIENTS,
-      handle: ({ params, query }) => top.sample(tenantOf(params), limitOf(query)),
-    },
-    {
-      method: 'GET',
-      path: '/top',
-      role: 'read',
-      tag: 'sessions',
       query: TOP,
+      result: TOP_CLIENTS,
+      handle: ({ params, query }) => top.sample(params.tenant, query.limit ?? TOP_DEFAULT),
+    }),
+    route('GET /top', {
+      tag: 'sessions',
       summary:
         'Sample traffic for one second, and list the busiest clients, the slowest clients and the busiest tenants.',
+      query: TOP,
       result: TOP_CLIENTS,
-      handle: ({ query }) => top.sample(null, limitOf(query)),
-    },
+      handle: ({ query }) => top.sample(null, query.limit ?? TOP_DEFAULT),
+    }),
   ]
 }
 
@@ -145,7 +112,7 @@ async function streamTrace(
   traces: Traces,
   tenant: TenantId,
   id: string,
-  sink: EventSink,
+  sink: SinkOf<typeof TRACE_STREAM>,
   clock: Clock,
 ): Promise<() => void> {
   let stopped = false
@@ -176,14 +143,10 @@ async function streamTrace(
   }
 }
 
-function traceOf(body: unknown): [TraceFilter, number] {
-  const { client = null, topic = null, address = null, seconds = TRACE_SECONDS } = (body ?? {}) as Partial<TraceBody>
+function traceOf(body: Static<typeof TRACE>): [TraceFilter, number] {
+  const { client = null, topic = null, address = null, seconds = TRACE_SECONDS } = body
   if (client === null && topic === null && address === null)
     throw invalid('client', 'set, unless "topic" or "address" is')
   if (topic !== null && !isValidTopicFilter(topic)) throw invalid('topic', 'a topic filter')
   return [{ client, topic, address }, seconds]
-}
-
-function limitOf({ limit = String(TOP_DEFAULT) }: ApiRequest['query']): number {
-  return Number(limit)
 }

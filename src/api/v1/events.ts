@@ -1,20 +1,21 @@
+import { Type } from '@sinclair/typebox'
 import type { EventHistory } from '../../admin/sessions/event-history.ts'
 import { RECENT_EVENT_TYPES } from '../../admin/sessions/recent-events.ts'
-import type { ApiRoute } from '../index.ts'
-import { EVENT_FIELDS, field, list, object, orNull, SILENT } from './session-schemas.ts'
+import { route, type Scope } from '../define-route.ts'
+import { choice, field, list, object, orNull } from '../schema.ts'
+import { EVENT_FIELDS, SILENT } from './session-schemas.ts'
 import { PAGE, pageOf } from './sessions.ts'
 
 const QUERY = {
   ...PAGE,
-  client: { type: 'string', description: 'Only events of exactly this client id.' },
-  type: { type: 'string', enum: RECENT_EVENT_TYPES },
-  search: {
-    type: 'string',
+  client: field('string', 'Only events of exactly this client id.'),
+  type: choice(RECENT_EVENT_TYPES, { type: 'string' }),
+  search: Type.String({
     maxLength: 256,
     description: 'Only events whose client id or details contain this text, in any case.',
-  },
-  problems: { type: 'boolean', default: false, description: 'Only events in which `problem` is true.' },
-} as const
+  }),
+  problems: Type.Boolean({ default: false, description: 'Only events in which `problem` is true.' }),
+}
 
 const EVENTS = object({
   events: list(
@@ -31,19 +32,17 @@ const EVENTS = object({
 })
 
 /** Routes for the events that nodes keep in memory. */
-export function eventRoutes(history: EventHistory): ApiRoute[] {
-  const routeUnder = (prefix: string, subject: string): ApiRoute => ({
-    method: 'GET',
-    path: `${prefix}/events`,
-    role: 'read',
-    tag: 'traces',
-    summary: `List the recent events of ${subject}, newest first.`,
-    query: QUERY,
-    result: EVENTS,
-    handle: ({ params: { tenant = null }, query }) => {
-      const { client: clientId = null, type = null, search: text = '', problems } = query
-      return history.list({ tenant, clientId, type, text, problemsOnly: problems === 'true', ...pageOf(query) })
-    },
-  })
-  return [routeUnder('', 'all tenants'), routeUnder('/tenants/:tenant', 'one tenant')]
+export function eventRoutes(history: EventHistory) {
+  const routeUnder = (prefix: Scope, subject: string) =>
+    route(`GET ${prefix}/events`, {
+      tag: 'traces',
+      summary: `List the recent events of ${subject}, newest first.`,
+      query: QUERY,
+      result: EVENTS,
+      handle: ({ params: { tenant = null }, query }) => {
+        const { client: clientId = null, type = null, search: text = '', problems } = query
+        return history.list({ tenant, clientId, type, text, problemsOnly: problems === true, ...pageOf(query) })
+      },
+    })
+  return [routeUnder('', 'all tenants'), routeUnder('/tenants/{tenant}', 'one tenant')]
 }

@@ -2,29 +2,27 @@
  * The JSON schema with which the API describes a configurable option. Used for both tenant settings and connector
  * options.
  */
-import type { Schema } from '../routes.ts'
-import { field, list, TEXT } from './session-schemas.ts'
+import { type TProperties, Type } from '@sinclair/typebox'
+import { choice, field, list, object, optional, TEXT } from '../schema.ts'
 
 /**
  * Returns the JSON schema for the API's description of a configuration option: its type, default and so on.
  * @param fields further properties to add to the schema, all of them required
  */
-export function optionSchema(fields: Readonly<Record<string, Schema>>): Schema {
-  return {
-    type: 'object',
-    required: ['type', 'sentence', ...Object.keys(fields)],
-    properties: {
-      type: { enum: ['boolean', 'integer', 'string', 'secret', 'choice', 'list', 'records'] },
-      sentence: field('string', 'What the option does.'),
-      default: { anyOf: [{ type: ['string', 'number', 'boolean', 'null'] }, list(TEXT)] },
+export function optionSchema<Fields extends TProperties>(fields: Fields) {
+  return object({
+    type: choice(['boolean', 'integer', 'string', 'secret', 'choice', 'list', 'records']),
+    sentence: field('string', 'What the option does.'),
+    ...optional({
+      default: Type.Union([field(['string', 'number', 'boolean', 'null']), list(TEXT)]),
       min: field('integer'),
       max: field('integer', 'The largest value, or for `records` the maximum number of entries.'),
       unit: TEXT,
-      choices: list({ type: ['string', 'number'] }),
+      choices: list(field(['string', 'number'])),
       required: field('boolean'),
       absent: field('string', 'What applies if the option is not set.'),
       live: field('boolean', 'A change needs no restart.'),
-      ...fields,
-    },
-  }
+    }),
+    ...fields,
+  })
 }

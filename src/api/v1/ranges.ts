@@ -1,3 +1,4 @@
+import { type Static, Type } from '@sinclair/typebox'
 import type { NodeNames } from '../../admin/node-names.ts'
 import type { BalancerAdmin } from '../../admin/ranges/balancer-admin.ts'
 import type { Decommissioner } from '../../admin/ranges/decommission.ts'
@@ -7,7 +8,8 @@ import { PAGE_MAX, type RangeCollector } from '../../admin/ranges/range-collecto
 import type { StoreInfo } from '../../admin/ranges/stores.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { STATEFUL_ROLES } from '../../cluster/roles.ts'
-import type { ApiRequest, ApiRoute } from '../index.ts'
+import { route } from '../define-route.ts'
+import { choice, field, object, optional } from '../schema.ts'
 import {
   BALANCER_RULE,
   BALANCERS,
@@ -31,18 +33,14 @@ export interface RangeAdminServices {
   stores(): StoreInfo[]
 }
 
-const limitSchema = { type: 'integer', minimum: 1, maximum: PAGE_MAX, default: PAGE_MAX } as const
-const operationSchema = {
-  type: 'object',
-  properties: {
-    at: { type: 'string', description: 'For split: the key at which to split the range, in hexadecimal, or "middle".' },
-    from: { type: 'string', description: 'For a move: name or id of the node that gives up its replica.' },
-    to: {
-      type: 'string',
-      description: 'For a transfer or move: name or id of the node that receives the leadership or the replica.',
-    },
-  },
-} as const
+const limitSchema = Type.Integer({ minimum: 1, maximum: PAGE_MAX, default: PAGE_MAX })
+const operationSchema = object(
+  optional({
+    at: field('string', 'For split: the key at which to split the range, in hexadecimal, or "middle".'),
+    from: field('string', 'For a move: name or id of the node that gives up its replica.'),
+    to: field('string', 'For a transfer or move: name or id of the node that receives the leadership or the replica.'),
+  }),
+)
 
 /** Routes for ranges, stores, decommissioning, balancers and feature gates. */
 export function rangeRoutes({
@@ -53,108 +51,87 @@ export function rangeRoutes({
   gates,
   names,
   stores,
-}: RangeAdminServices): ApiRoute[] {
-  const ranges = { tag: 'ranges', role: 'read' } as const
-  const nodes = { tag: 'cluster', path: '/decommission/:node', result: DECOMMISSION } as const
-  const balancers = { tag: 'balancers', role: 'admin', result: BALANCER_RULE } as const
+}: RangeAdminServices) {
   return [
-    {
-      ...ranges,
-      method: 'GET',
-      path: '/ranges',
+    route('GET /ranges', {
+      tag: 'ranges',
       summary: 'List the ranges (shards of the stored data) with their replicas.',
       query: {
-        service: { type: 'string', enum: ['cluster', ...STATEFUL_ROLES] },
-        after: { type: 'string' },
+        service: choice(['cluster', ...STATEFUL_ROLES], { type: 'string' }),
+        after: field('string'),
         limit: limitSchema,
       },
       result: RANGES,
-      handle: ({ query }) => collector.list(pageQuery(query)),
-    },
-    {
-      ...ranges,
-      method: 'GET',
-      path: '/ranges/:id',
+      handle: ({ query: { service = null, after = '', limit = PAGE_MAX } }) =>
+        collector.list({ service, id: null, after, limit }),
+    }),
+    route('GET /ranges/{id}', {
+      tag: 'ranges',
       summary: "Show a range's leader, the lag of its replicas, and what the balancers will do next.",
       result: RANGE_EXPLANATION,
-      handle: ({ params }) => collector.explain(params.id!),
-    },
-    {
-      method: 'POST',
-      path: '/ranges/:id/:act',
-      role: 'admin',
+      handle: ({ params }) => collector.explain(params.id),
+    }),
+    route('POST /ranges/{id}/{act}', {
       tag: 'ranges',
       summary: 'Run a manual operation on a range: `act` is split, transfer, move or merge.',
       body: operationSchema,
       result: RANGE_CHANGE,
-      handle: ({ params, body }) => rangeAdmin.act(params.id!, parseOperation(params.act!, body, names)),
-    },
-    {
-      ...ranges,
-      method: 'GET',
-      path: '/stores',
+      handle: ({ params, body }) => rangeAdmin.act(params.id, parseOperation(params.act, body, names)),
+    }),
+    route('GET /stores', {
+      tag: 'ranges',
       summary: "List each node's store with its replica count, size and free disk space.",
       result: STORES,
       handle: () => ({ stores: stores() }),
-    },
-    {
-      ...nodes,
-      method: 'GET',
-      role: 'read',
+    }),
+    route('GET /decommission/{node}', {
+      tag: 'cluster',
       summary: "Show the progress of a node's decommission, or what starting one would involve.",
-      handle: ({ params }) => decommissioner.info(params.node!),
-    },
-    {
-      ...nodes,
-      method: 'POST',
-      role: 'admin',
+      result: DECOMMISSION,
+      handle: ({ params }) => decommissioner.info(params.node),
+    }),
+    route('POST /decommission/{node}', {
+      tag: 'cluster',
       summary: 'Move all replicas off a node and remove it from the cluster permanently.',
-      body: { type: 'object', properties: { yes: { type: 'boolean' } } },
-      handle: ({ params, body }) =>
-        decommissioner.begin(params.node!, (body as { yes?: unknown } | null)?.yes === true),
-    },
-    {
-      ...nodes,
-      method: 'DELETE',
-      role: 'admin',
+      body: object({ yes: Type.Optional(field('boolean')) }),
+      result: DECOMMISSION,
+      handle: ({ params, body }) => decommissioner.begin(params.node, body.yes === true),
+    }),
+    route('DELETE /decommission/{node}', {
+      tag: 'cluster',
       summary: 'Cancel a decommission that has not finished.',
-      handle: ({ params }) => decommissioner.cancel(params.node!),
-    },
-    {
-      method: 'GET',
-      path: '/balancers',
-      role: 'read',
+      result: DECOMMISSION,
+      handle: ({ params }) => decommissioner.cancel(params.node),
+    }),
+    route('GET /balancers', {
       tag: 'balancers',
       summary: 'List the balancers that place ranges on nodes, with their planned actions and the rules in effect.',
       result: BALANCERS,
       handle: () => balancerAdmin.list(),
-    },
-    {
-      ...balancers,
-      method: 'PUT',
-      path: '/balancers/rules/:name',
+    }),
+    route('PUT /balancers/rules/{name}', {
+      tag: 'balancers',
       summary: 'Set a rule of the range balancers for the whole cluster.',
-      body: { type: 'object', required: ['value'], properties: { value: { type: ['string', 'number', 'boolean'] } } },
-      handle: ({ params, body }) => balancerAdmin.set(params.name!, String((body as { value: unknown }).value)),
-    },
-    {
-      ...balancers,
-      method: 'DELETE',
-      path: '/balancers/rules/:name',
+      body: object({ value: field(['string', 'number', 'boolean']) }),
+      result: BALANCER_RULE,
+      handle: ({ params, body }) => balancerAdmin.set(params.name, String(body.value)),
+    }),
+    route('DELETE /balancers/rules/{name}', {
+      tag: 'balancers',
       summary: 'Reset a rule of the range balancers to its configured or default value.',
-      handle: ({ params }) => balancerAdmin.unset(params.name!),
-    },
+      result: BALANCER_RULE,
+      handle: ({ params }) => balancerAdmin.unset(params.name),
+    }),
     ...gateRoutes(gates),
   ]
 }
 
-function pageQuery({ service, after = '', limit }: ApiRequest['query']) {
-  return { service: service ?? null, id: null, after, limit: Number(limit ?? PAGE_MAX) }
-}
-
 /** Parses a range operation from the request. Nodes may be given by name or id. */
-function parseOperation(type: string, body: unknown, names: NodeNames): RangeOperation {
-  const { at, to, from } = (body ?? {}) as Record<string, unknown>
+function parseOperation(
+  type: string,
+  { at, to, from }: Static<typeof operationSchema>,
+  names: NodeNames,
+): RangeOperation {
   const node = (name: string, value: unknown) => {
     if (typeof value === 'string') return names.find(value)
     throw new BrokerError(

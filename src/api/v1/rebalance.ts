@@ -1,49 +1,42 @@
 import type { Rebalance, RebalanceParameters } from '../../admin/rebalance/rebalance.ts'
-import type { ApiRoute } from '../index.ts'
+import { type QueryOf, route } from '../define-route.ts'
+import { field, object, optional } from '../schema.ts'
 import { REBALANCE } from './cluster-schemas.ts'
 
 const PARAMETERS = {
-  spreadPercent: {
-    type: 'number',
-    description:
-      'A node moves clients away only if its connection count exceeds the mean by more than this percentage.',
-  },
-  perSecond: { type: 'number', description: 'Connections that each overloaded node closes per second.' },
-} as const
+  spreadPercent: field(
+    'number',
+    'A node moves clients away only if its connection count exceeds the mean by more than this percentage.',
+  ),
+  perSecond: field('number', 'Connections that each overloaded node closes per second.'),
+}
 
 /** HTTP API routes for rebalancing client connections between nodes. */
-export function rebalanceRoutes(rebalance: Rebalance): ApiRoute[] {
-  const place = { path: '/rebalance', tag: 'cluster', result: REBALANCE } as const
+export function rebalanceRoutes(rebalance: Rebalance) {
   return [
-    {
-      ...place,
-      method: 'GET',
-      role: 'read',
+    route('GET /rebalance', {
+      tag: 'cluster',
       summary: "Show each node's connection count and how many connections a rebalance would move.",
       query: PARAMETERS,
+      result: REBALANCE,
       handle: ({ query }) => rebalance.info(parseParameters(query)),
-    },
-    {
-      ...place,
-      method: 'POST',
-      role: 'operate',
+    }),
+    route('POST /rebalance', {
+      tag: 'cluster',
       summary: 'Start moving clients from nodes with too many connections to the other nodes.',
-      body: { type: 'object', properties: PARAMETERS },
+      body: object(optional(PARAMETERS)),
+      result: REBALANCE,
       handle: ({ body }) => rebalance.begin(parseParameters(body)),
-    },
-    {
-      ...place,
-      method: 'DELETE',
-      role: 'operate',
+    }),
+    route('DELETE /rebalance', {
+      tag: 'cluster',
       summary: 'Cancel a running rebalance of client connections.',
+      result: REBALANCE,
       handle: () => rebalance.cancel(),
-    },
+    }),
   ]
 }
 
-/** Extracts the rebalance parameters from a request's query or body, which has already been validated. */
-function parseParameters(given: unknown): RebalanceParameters {
-  const { spreadPercent, perSecond } = (given ?? {}) as Record<string, unknown>
-  const number = (value: unknown) => (value === undefined ? null : Number(value))
-  return { spreadPercent: number(spreadPercent), perSecond: number(perSecond) }
+function parseParameters(given: QueryOf<typeof PARAMETERS>): RebalanceParameters {
+  return { spreadPercent: given.spreadPercent ?? null, perSecond: given.perSecond ?? null }
 }

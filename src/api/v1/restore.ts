@@ -1,45 +1,39 @@
+import type { TProperties } from '@sinclair/typebox'
 import { BLOCK_BYTES_MAX, RECORD_TYPES } from '../../admin/backup/format/index.ts'
 import { OUTCOMES } from '../../admin/backup/restore/report.ts'
 import { BATCH_RECORDS_MAX, type BackupRestoreParts, restoreBatch } from '../../admin/backup/restore/restore.ts'
-import { NO_BYTES } from '../../base/message.ts'
-import type { ApiRoute, Schema } from '../index.ts'
+import { route } from '../define-route.ts'
+import { choice, field, list, object } from '../schema.ts'
 
-const flag = (description: string): Schema => ({ type: 'string', enum: ['true', 'false'], description })
-const texts = (description: string): Schema => ({ type: 'array', items: { type: 'string' }, description })
+const flag = (description: string) => choice(['true', 'false'], { type: 'string', description })
+const texts = (description: string) => list(field('string'), description)
 
-function objectOf(properties: Record<string, Schema>): Schema {
-  return { type: 'object', properties, required: Object.keys(properties) }
-}
+/** An object that has the same schema under each of the given keys. */
+const each = <Key extends string, Value extends TProperties[string]>(keys: readonly Key[], value: Value) =>
+  object(Object.fromEntries(keys.map((key) => [key, value])) as Record<Key, Value>)
 
-const counts = objectOf(Object.fromEntries(RECORD_TYPES.map((type) => [type, { type: 'integer' }])))
-const report = objectOf({
+const counts = each(RECORD_TYPES, field('integer'))
+const report = object({
   counts: {
-    ...objectOf(Object.fromEntries(OUTCOMES.map((outcome) => [outcome, counts]))),
+    ...each(OUTCOMES, counts),
     description: 'The number of records, by outcome and type.',
   },
-  conflicts: {
-    type: 'integer',
-    description: 'Number of records that already exist in the cluster with different content.',
-  },
+  conflicts: field('integer', 'Number of records that already exist in the cluster with different content.'),
   conflictExamples: texts('The first conflicts.'),
   warnings: texts('The first records that were skipped for another reason, and other side effects.'),
   skippedConnectors: texts('The connectors that were skipped, as TENANT/NAME. Do not send their queues.'),
-  hasOnlyFirstUser: {
-    type: 'boolean',
-    description:
-      'True if the batch is empty and the only stored user is the first user, unchanged and under a day old.',
-  },
+  hasOnlyFirstUser: field(
+    'boolean',
+    'True if the batch is empty and the only stored user is the first user, unchanged and under a day old.',
+  ),
 })
 
 /** A restore bypasses quotas and changes settings, so a tenant's own admin cannot run one. */
-export function restoreRoute(parts: BackupRestoreParts): ApiRoute {
-  return {
-    method: 'POST',
-    path: '/restore/:backup',
-    role: 'admin',
+export function restoreRoute(parts: BackupRestoreParts) {
+  return route('POST /restore/{backup}', {
     tag: 'backup',
     summary: `Restore up to ${BATCH_RECORDS_MAX} records of a backup, sent as a protobuf message flockmq.backup.v1.RecordBlock.`,
-    params: { backup: { type: 'string', description: "The id in the backup's header." } },
+    params: { backup: field('string', "The id in the backup's header.") },
     query: {
       replace: flag('Overwrite a record that already exists with different content, instead of skipping it.'),
       dryRun: flag('Only predict the outcomes.'),
@@ -48,23 +42,19 @@ export function restoreRoute(parts: BackupRestoreParts): ApiRoute {
         'The first record repeats the last session or queue of the previous batch, which this batch continues.',
       ),
       unfinished: flag('The next batch continues the last session or queue.'),
-      tenant: {
-        type: 'string',
-        description: 'Refuse the whole batch if it has a cluster-wide record or a record of another tenant.',
-      },
-      redirectBacklog: {
-        type: 'string',
-        description:
-          "Connectors, as TENANT/NAME and separated by commas, that keep their definition in the cluster and get the backup's backlog.",
-      },
+      tenant: field('string', 'Refuse the whole batch if it has a cluster-wide record or a record of another tenant.'),
+      redirectBacklog: field(
+        'string',
+        "Connectors, as TENANT/NAME and separated by commas, that keep their definition in the cluster and get the backup's backlog.",
+      ),
       replaceFirstUser: flag('Overwrite the configured first user if it is unchanged, without counting a conflict.'),
     },
     body: 'bytes',
     bodyBytesMax: BLOCK_BYTES_MAX,
     result: report,
     handle: ({ params, query, body }) =>
-      restoreBatch(parts, (body as Buffer | null) ?? NO_BYTES, {
-        backup: params.backup!,
+      restoreBatch(parts, body, {
+        backup: params.backup,
         replace: query.replace === 'true',
         dryRun: query.dryRun === 'true',
         startConnectors: query.startConnectors === 'true',
@@ -74,5 +64,5 @@ export function restoreRoute(parts: BackupRestoreParts): ApiRoute {
         redirectBacklog: query.redirectBacklog?.split(','),
         replaceFirstUser: query.replaceFirstUser === 'true',
       }),
-  }
+  })
 }

@@ -1,133 +1,107 @@
-import { MESSAGE, MESSAGE_OUTPUT, type MessageInput } from '../../admin/messages/dto.ts'
+import { Type } from '@sinclair/typebox'
 import type { RetainedAdmin, RetainedQuery } from '../../admin/messages/retained.ts'
+import { includesRole, PAYLOAD_ROLE } from '../../base/api-roles.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { PAGE_MESSAGES_MAX } from '../../retain/index.ts'
-import type { ApiRequest, ApiRoute } from '../index.ts'
-import { isTrue, tenantOf } from './messages.ts'
+import { type QueryOf, route } from '../define-route.ts'
+import type { ApiRequest } from '../index.ts'
+import { choice, field, list, object, orNull } from '../schema.ts'
+import { MESSAGE, MESSAGE_OUTPUT, PAYLOAD } from './message-schemas.ts'
 
+const LIMIT_DEFAULT = 100
 const PAGE = {
-  filter: { type: 'string', default: '#', description: 'Topic filter. # does not match topics that start with $.' },
-  after: {
-    type: 'string',
-    description: 'Cursor for paging: the `next` value from the response for the previous page.',
-  },
-  limit: { type: 'integer', minimum: 1, maximum: PAGE_MESSAGES_MAX, default: 100 },
-} as const
-const TOPIC = { topic: MESSAGE.properties.topic } as const
-const NEXT = {
-  type: ['string', 'null'],
-  description:
-    'Cursor for the next page, or null after the last. A page may be short or empty and still have a next one.',
-} as const
-const CLEARED = { type: 'integer', description: 'Number of messages deleted.' } as const
+  filter: Type.String({ default: '#', description: 'Topic filter. # does not match topics that start with $.' }),
+  after: field('string', 'Cursor for paging: the `next` value from the response for the previous page.'),
+  limit: Type.Integer({ minimum: 1, maximum: PAGE_MESSAGES_MAX, default: LIMIT_DEFAULT }),
+}
+const TOPIC = { topic: MESSAGE.properties.topic }
+const NEXT = orNull(
+  'string',
+  'Cursor for the next page, or null after the last. A page may be short or empty and still have a next one.',
+)
+const CLEARED = field('integer', 'Number of messages deleted.')
 
 /**
  * HTTP API routes for retained messages. Changes need only the role `publish`, since publishing can make the same
  * changes.
  */
-export function retainedRoutes(retained: RetainedAdmin, bodyBytesMax: number): ApiRoute[] {
-  const place = { tag: 'messages', role: 'publish' } as const
-  const all = { ...place, path: '/tenants/:tenant/retained' } as const
-  const one = { ...place, path: '/tenants/:tenant/retained/message' } as const
+export function retainedRoutes(retained: RetainedAdmin, bodyBytesMax: number) {
   return [
-    {
-      ...all,
-      method: 'GET',
-      role: 'read',
+    route('GET /tenants/{tenant}/retained', {
+      tag: 'messages',
       summary: 'List retained messages in topic order. Payloads require the role `publish`.',
-      query: { ...PAGE, payload: { type: 'boolean', default: false, description: 'Include payloads and properties.' } },
-      result: {
-        type: 'object',
-        required: ['messages', 'next'],
-        properties: { messages: { type: 'array', items: MESSAGE_OUTPUT }, next: NEXT },
-      },
-      handle: (request) => retained.list(tenantOf(request), pageOf(request), withPayload(request)),
-    },
-    {
-      ...all,
-      method: 'DELETE',
+      query: { ...PAGE, payload: PAYLOAD },
+      result: object({ messages: list(MESSAGE_OUTPUT), next: NEXT }),
+      handle: (request) => retained.list(request.params.tenant, pageOf(request.query), withPayload(request)),
+    }),
+    route('DELETE /tenants/{tenant}/retained', {
+      tag: 'messages',
       summary: 'Delete one page of the retained messages that match a filter.',
-      query: { ...PAGE, filter: { type: 'string', description: 'Topic filter.' } },
-      needs: ['filter'],
-      result: { type: 'object', required: ['cleared', 'next'], properties: { cleared: CLEARED, next: NEXT } },
+      query: { ...PAGE, filter: field('string', 'Topic filter.') },
+      requiredQuery: ['filter'],
+      result: object({ cleared: CLEARED, next: NEXT }),
       handle: (request) => {
-        if (request.query.filter !== undefined) return retained.clearMatching(tenantOf(request), pageOf(request))
+        if (request.query.filter !== undefined)
+          return retained.clearMatching(request.params.tenant, pageOf(request.query))
         throw new BrokerError(
           'INVALID_ARGUMENT',
           'The query parameter "filter" is required (use ?filter=%23 to delete all)',
         )
       },
-    },
-    {
-      ...place,
-      method: 'POST',
-      path: '/tenants/:tenant/retained/expire',
+    }),
+    route('POST /tenants/{tenant}/retained/expire', {
+      tag: 'messages',
       summary: 'Delete all retained messages older than the given age.',
-      body: {
-        type: 'object',
-        required: ['olderThanSeconds'],
-        additionalProperties: false,
-        properties: {
-          olderThanSeconds: {
-            type: 'integer',
-            minimum: 0,
-            description: 'Minimum age of the retained messages to delete, in seconds. 0 deletes all.',
-          },
-        },
-      },
-      result: { type: 'object', required: ['cleared'], properties: { cleared: CLEARED } },
-      handle: (request) =>
-        retained.expire(tenantOf(request), (request.body as { olderThanSeconds: number }).olderThanSeconds),
-    },
-    {
-      ...one,
-      method: 'GET',
+      body: object({
+        olderThanSeconds: Type.Integer({
+          minimum: 0,
+          description: 'Minimum age of the retained messages to delete, in seconds. 0 deletes all.',
+        }),
+      }),
+      result: object({ cleared: CLEARED }),
+      handle: (request) => retained.expire(request.params.tenant, request.body.olderThanSeconds),
+    }),
+    route('GET /tenants/{tenant}/retained/message', {
+      tag: 'messages',
       summary: 'Show the retained message of a topic.',
-      result: MESSAGE_OUTPUT,
       query: TOPIC,
-      needs: ['topic'],
-      handle: (request) => retained.get(tenantOf(request), topicOf(request)),
-    },
-    {
-      ...one,
-      method: 'PUT',
-      bodyBytesMax,
+      requiredQuery: ['topic'],
+      result: MESSAGE_OUTPUT,
+      handle: (request) => retained.get(request.params.tenant, topicOf(request.query)),
+    }),
+    route('PUT /tenants/{tenant}/retained/message', {
+      tag: 'messages',
       summary: 'Set a retained message without delivering it to current subscribers. An empty payload deletes it.',
       body: MESSAGE,
-      result: {
-        type: 'object',
-        required: ['result'],
-        properties: { result: { enum: ['stored', 'cleared', 'unchanged'] } },
-      },
-      handle: (request) => retained.set(tenantOf(request), request.body as MessageInput),
-    },
-    {
-      ...one,
-      method: 'DELETE',
+      bodyBytesMax,
+      result: object({ result: choice(['stored', 'cleared', 'unchanged']) }),
+      handle: (request) => retained.set(request.params.tenant, request.body),
+    }),
+    route('DELETE /tenants/{tenant}/retained/message', {
+      tag: 'messages',
       summary: 'Delete the retained message of a topic.',
       query: TOPIC,
-      needs: ['topic'],
-      result: { type: 'object', required: ['cleared'], properties: { cleared: CLEARED } },
-      handle: (request) => retained.clear(tenantOf(request), topicOf(request)),
-    },
+      requiredQuery: ['topic'],
+      result: object({ cleared: CLEARED }),
+      handle: (request) => retained.clear(request.params.tenant, topicOf(request.query)),
+    }),
   ]
 }
 
-function topicOf({ query }: ApiRequest): string {
+function topicOf(query: QueryOf<typeof TOPIC>): string {
   if (query.topic !== undefined) return query.topic
   throw new BrokerError('INVALID_ARGUMENT', 'The query parameter "topic" is required')
 }
 
-function pageOf({ query }: ApiRequest): RetainedQuery {
-  const { filter = '#', after = '', limit = PAGE.limit.default } = query
-  return { filter, after, limit: Number(limit) }
+function pageOf({ filter = '#', after = '', limit = LIMIT_DEFAULT }: QueryOf<typeof PAGE>): RetainedQuery {
+  return { filter, after, limit }
 }
 
-export function withPayload({ query, caller }: ApiRequest): boolean {
-  if (!isTrue(query.payload)) return false
-  if (caller.role !== 'read') return true
+export function withPayload({ query, caller }: ApiRequest<unknown, { payload?: boolean }>): boolean {
+  if (!query.payload) return false
+  if (includesRole(caller.role, PAYLOAD_ROLE)) return true
   throw new BrokerError(
     'NOT_AUTHORIZED',
-    'Cannot show payloads: this requires the role "publish", but the token has the role "read"',
+    `Cannot show payloads: this requires the role "${PAYLOAD_ROLE}", but the token has the role "${caller.role}"`,
   )
 }

@@ -1,24 +1,13 @@
-/** Response schemas of the session routes, for the OpenAPI document. */
-import type { Schema } from '../index.ts'
+/** Response schemas of the session routes. */
+import { type TProperties, Type } from '@sinclair/typebox'
+import { choice, field, list, object, orNull, record, TEXT } from '../schema.ts'
 
-type Type = 'string' | 'integer' | 'boolean'
-
-export const field = (type: Type, description?: string): Schema => ({ type, ...(description && { description }) })
-export const orNull = (type: Type, description: string): Schema => ({ type: [type, 'null'], description })
-export const object = (properties: Schema): Schema => ({
-  type: 'object',
-  required: Object.keys(properties),
-  properties,
-})
-export const list = (items: Schema): Schema => ({ type: 'array', items })
-
-export const TEXT = field('string')
 const COUNT = field('integer')
 export const NEXT = orNull('string', 'Pass as `after` to get the next page. null on the last page.')
-export const SILENT = {
-  ...list(object({ node: TEXT, error: TEXT })),
-  description: 'Nodes that did not respond. Their data is missing from the result.',
-}
+export const SILENT = list(
+  object({ node: TEXT, error: TEXT }),
+  'Nodes that did not respond. Their data is missing from the result.',
+)
 const QUEUED = {
   queuedMessages: orNull(
     'integer',
@@ -43,11 +32,11 @@ export const TENANTS = object({
 
 export const SESSION = object({
   client: TEXT,
-  state: { enum: ['online', 'offline'] },
+  state: choice(['online', 'offline']),
   node: orNull('string', 'The node that the client is connected to.'),
   user: TEXT,
   address: TEXT,
-  protocol: { enum: ['3.1', '3.1.1', '5.0'] },
+  protocol: choice(['3.1', '3.1.1', '5.0']),
   connectedAt: orNull(
     'string',
     'When the client connected, in ISO 8601. null if the client is offline or its node does not respond.',
@@ -100,11 +89,7 @@ export const EVENT_FIELDS = {
   type: field('string', 'The event type, such as `client.disconnected`.'),
   clientId: TEXT,
   reasonCode: field('integer', 'The MQTT reason code, or 0.'),
-  detail: {
-    type: 'object',
-    additionalProperties: { type: ['string', 'number', 'boolean'] },
-    description: 'The fields that depend on the event type.',
-  },
+  detail: record(field(['string', 'number', 'boolean']), { description: 'The fields that depend on the event type.' }),
 }
 
 const QUEUE = {
@@ -115,7 +100,8 @@ const QUEUE = {
     'The node that is the Raft leader of the range (storage shard) that holds the message queue.',
   ),
 }
-const receiver = (kind: string, properties: Schema) => object({ kind: { const: kind }, filter: TEXT, ...properties })
+const receiver = <Kind extends string, Fields extends TProperties>(kind: Kind, properties: Fields) =>
+  object({ kind: Type.Literal(kind), filter: TEXT, ...properties })
 const MEMBERS = object({
   node: orNull(
     'string',
@@ -146,7 +132,7 @@ export const EXPLANATION = object({
     'boolean',
     'If false, the node cannot confirm that its copy of the subscriptions is current: subscriptions may be missing, and QoS 1 and 2 publishes wait.',
   ),
-  receivers: list({ anyOf: RECEIVERS }),
+  receivers: list(Type.Union(RECEIVERS)),
   more: field('integer', 'Number of matching subscribers omitted from `receivers`.'),
   silent: SILENT,
 })

@@ -1,12 +1,13 @@
-import type { SessionAdmin, SessionQuery } from '../../admin/sessions/sessions.ts'
+import { Type } from '@sinclair/typebox'
+import type { SessionAdmin } from '../../admin/sessions/sessions.ts'
 import type { SessionSubscriptions } from '../../admin/sessions/subscriptions.ts'
 import type { TenantLister } from '../../admin/sessions/tenant-list.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { TenantId } from '../../base/ids.ts'
 import { isValidTopicFilter } from '../../base/topic.ts'
-import type { AdminSubscription, RedirectTarget } from '../../mqtt/index.ts'
+import type { RedirectTarget } from '../../mqtt/index.ts'
 import { PAGE_DEFAULT, PAGE_MAX } from '../../mqtt/paging.ts'
-import type { ApiRequest, ApiRoute, Schema } from '../index.ts'
+import { type QueryOf, route } from '../define-route.ts'
+import { choice, field, object } from '../schema.ts'
 import {
   ENDED,
   EXPIRED,
@@ -20,183 +21,147 @@ import {
 
 /** The query parameters for paging. */
 export const PAGE = {
-  after: { type: 'string', description: 'To get the next page, pass the `next` cursor from the previous page.' },
-  limit: { type: 'integer', minimum: 1, maximum: PAGE_MAX, default: PAGE_DEFAULT },
-} as const
+  after: field('string', 'To get the next page, pass the `next` cursor from the previous page.'),
+  limit: Type.Integer({ minimum: 1, maximum: PAGE_MAX, default: PAGE_DEFAULT }),
+}
 const LIST_QUERY = {
   ...PAGE,
-  state: { type: 'string', enum: ['online', 'offline'] },
-  prefix: { type: 'string', description: 'Only client ids that start with this prefix.' },
-  node: { type: 'string', description: 'Only clients connected to this node (name or id).' },
-} as const
+  state: choice(['online', 'offline'], { type: 'string' }),
+  prefix: field('string', 'Only client ids that start with this prefix.'),
+  node: field('string', 'Only clients connected to this node (name or id).'),
+}
 const END_QUERY = {
-  remove: { type: 'boolean', description: 'Also delete the persistent session, with its queue and subscriptions.' },
-  reference: {
-    type: 'string',
+  remove: field('boolean', 'Also delete the persistent session, with its queue and subscriptions.'),
+  reference: Type.String({
     maxLength: 256,
     description: 'Server Reference to send to an MQTT 5 client, with reason code 0x9C (Use another server).',
-  },
-  permanent: {
-    type: 'boolean',
-    description:
-      'Redirect the client permanently, with reason code 0x9D (Server moved) instead of 0x9C (Use another server).',
-  },
+  }),
+  permanent: field(
+    'boolean',
+    'Redirect the client permanently, with reason code 0x9D (Server moved) instead of 0x9C (Use another server).',
+  ),
+}
+const SUBSCRIBE_DEFAULTS = {
+  qos: 0,
+  noLocal: false,
+  retainAsPublished: false,
+  retainHandling: 0,
+  subscriptionId: 0,
 } as const
-const SUBSCRIBE_BODY: Schema = {
-  type: 'object',
-  required: ['filter'],
-  properties: {
-    filter: { type: 'string' },
-    qos: { type: 'integer', minimum: 0, maximum: 2, default: 0 },
-    noLocal: { type: 'boolean', default: false },
-    retainAsPublished: { type: 'boolean', default: false },
-    retainHandling: {
-      type: 'integer',
-      minimum: 0,
-      maximum: 2,
-      default: 0,
-      description: 'MQTT 5 Retain Handling option. 2 sends no retained messages.',
-    },
-    subscriptionId: { type: 'integer', minimum: 0, maximum: 268_435_455, default: 0, description: '0 means none.' },
-  },
-}
-const EXPIRE: Schema = {
-  type: 'object',
-  required: ['idleSeconds'],
-  properties: {
-    idleSeconds: {
-      type: 'integer',
-      minimum: 0,
-      description: 'Delete only sessions whose client has been offline for at least this many seconds.',
-    },
-    after: { type: 'string', description: 'To continue, pass the `next` cursor from the previous response.' },
-  },
-}
+const ZERO_TO_TWO = Type.Unsafe<0 | 1 | 2>({ type: 'integer', minimum: 0, maximum: 2, default: 0 })
+const SUBSCRIBE_BODY = object({
+  filter: field('string'),
+  qos: Type.Optional(ZERO_TO_TWO),
+  noLocal: Type.Optional(Type.Boolean({ default: false })),
+  retainAsPublished: Type.Optional(Type.Boolean({ default: false })),
+  retainHandling: Type.Optional({
+    ...ZERO_TO_TWO,
+    description: 'MQTT 5 Retain Handling option. 2 sends no retained messages.',
+  }),
+  subscriptionId: Type.Optional(
+    Type.Integer({ minimum: 0, maximum: 268_435_455, default: 0, description: '0 means none.' }),
+  ),
+})
+const EXPIRE = object({
+  idleSeconds: Type.Integer({
+    minimum: 0,
+    description: 'Delete only sessions whose client has been offline for at least this many seconds.',
+  }),
+  after: Type.Optional(field('string', 'To continue, pass the `next` cursor from the previous response.')),
+})
 
 /** Routes for sessions and their subscriptions. */
-export function clientRoutes(sessions: SessionAdmin, subscriptions: SessionSubscriptions): ApiRoute[] {
-  const path = '/tenants/:tenant/sessions'
-  const one = `${path}/:client`
-  const filters = `${one}/subscriptions`
+export function clientRoutes(sessions: SessionAdmin, subscriptions: SessionSubscriptions) {
   const tag = 'sessions'
   return [
-    {
-      method: 'GET',
-      path,
-      role: 'read',
+    route('GET /tenants/{tenant}/sessions', {
       tag,
+      summary: "List a tenant's online and offline sessions, ordered by client id.",
       query: LIST_QUERY,
       result: SESSIONS,
-      summary: "List a tenant's online and offline sessions, ordered by client id.",
       handle: ({ params, query }) => {
         const { prefix = '', node = null } = query
-        const state = (query.state ?? null) as SessionQuery['state']
+        const state = query.state ?? null
         if (state === 'offline' && node !== null)
           throw invalid('node', 'omitted with state=offline, because offline clients have no node')
-        return sessions.list(tenantOf(params), { ...pageOf(query), state, prefix, node })
+        return sessions.list(params.tenant, { ...pageOf(query), state, prefix, node })
       },
-    },
-    {
-      method: 'POST',
-      path: `${path}/expire`,
-      role: 'operate',
+    }),
+    route('POST /tenants/{tenant}/sessions/expire', {
       tag,
-      body: EXPIRE,
-      result: EXPIRED,
       summary:
         'Delete persistent sessions that have been offline for a given time. Repeat with `after` set to the returned `next` until that is null.',
+      body: EXPIRE,
+      result: EXPIRED,
       handle: ({ params, body }) => {
-        const { idleSeconds, after = '' } = body as { idleSeconds: number; after?: string }
-        return sessions.expire(tenantOf(params), { idleSeconds, after })
+        const { idleSeconds, after = '' } = body
+        return sessions.expire(params.tenant, { idleSeconds, after })
       },
-    },
-    {
-      method: 'GET',
-      path: one,
-      role: 'read',
+    }),
+    route('GET /tenants/{tenant}/sessions/{client}', {
       tag,
-      result: SESSION,
       summary: 'Show one session.',
-      handle: ({ params }) => sessions.one(tenantOf(params), params.client!),
-    },
-    {
-      method: 'DELETE',
-      path: one,
-      role: 'operate',
+      result: SESSION,
+      handle: ({ params }) => sessions.one(params.tenant, params.client),
+    }),
+    route('DELETE /tenants/{tenant}/sessions/{client}', {
       tag,
+      summary: 'Disconnect a client. With `remove=true`, also delete its persistent session.',
       query: END_QUERY,
       result: ENDED,
-      summary: 'Disconnect a client. With `remove=true`, also delete its persistent session.',
       handle: ({ params, query }) => {
-        const remove = query.remove === 'true'
-        return sessions.end(tenantOf(params), params.client!, { remove, redirect: parseRedirect(query) })
+        const remove = query.remove === true
+        return sessions.end(params.tenant, params.client, { remove, redirect: parseRedirect(query) })
       },
-    },
-    {
-      method: 'GET',
-      path: filters,
-      role: 'read',
+    }),
+    route('GET /tenants/{tenant}/sessions/{client}/subscriptions', {
       tag,
+      summary: 'List the subscriptions of a client.',
       query: PAGE,
       result: SUBSCRIPTIONS,
-      summary: 'List the subscriptions of a client.',
-      handle: ({ params, query }) => subscriptions.list(tenantOf(params), params.client!, pageOf(query)),
-    },
-    {
-      method: 'POST',
-      path: filters,
-      role: 'operate',
+      handle: ({ params, query }) => subscriptions.list(params.tenant, params.client, pageOf(query)),
+    }),
+    route('POST /tenants/{tenant}/sessions/{client}/subscriptions', {
       tag,
+      summary: 'Add a subscription to an online or offline session, as if the client had sent SUBSCRIBE.',
       body: SUBSCRIBE_BODY,
       result: SUBSCRIPTION,
-      summary: 'Add a subscription to an online or offline session, as if the client had sent SUBSCRIBE.',
-      handle: ({ params, body }) => subscriptions.add(tenantOf(params), params.client!, parseSubscribe(body)),
-    },
-    {
-      method: 'DELETE',
-      path: filters,
-      role: 'operate',
+      handle: ({ params, body }) =>
+        subscriptions.add(params.tenant, params.client, {
+          ...SUBSCRIBE_DEFAULTS,
+          ...body,
+          filter: filterOf(body.filter),
+        }),
+    }),
+    route('DELETE /tenants/{tenant}/sessions/{client}/subscriptions', {
       tag,
-      result: UNSUBSCRIBED,
-      query: { filter: { type: 'string' } },
-      needs: ['filter'],
       summary: 'Remove a subscription from a session.',
-      handle: ({ params, query }) => subscriptions.remove(tenantOf(params), params.client!, filterOf(query.filter)),
-    },
+      query: { filter: field('string') },
+      requiredQuery: ['filter'],
+      result: UNSUBSCRIBED,
+      handle: ({ params, query }) => subscriptions.remove(params.tenant, params.client, filterOf(query.filter)),
+    }),
   ]
 }
 
-export function tenantsRoute(tenants: TenantLister): ApiRoute {
-  return {
-    method: 'GET',
-    path: '/tenants',
-    role: 'read',
+export function tenantsRoute(tenants: TenantLister) {
+  return route('GET /tenants', {
     tag: 'sessions',
+    summary: 'List the tenants that have clients, persistent sessions, retained messages or their own settings.',
     query: PAGE,
     result: TENANTS,
-    summary: 'List the tenants that have clients, persistent sessions, retained messages or their own settings.',
     handle: ({ query }) => tenants.list(pageOf(query)),
-  }
+  })
 }
 
-export function tenantOf({ tenant }: ApiRequest['params']): TenantId {
-  return tenant as TenantId
+export function pageOf({ after = '', limit = PAGE_DEFAULT }: QueryOf<typeof PAGE>) {
+  return { after, limit }
 }
 
-export function pageOf({ after = '', limit = String(PAGE_DEFAULT) }: ApiRequest['query']) {
-  return { after, limit: Number(limit) }
-}
-
-function parseRedirect({ reference, permanent }: ApiRequest['query']): RedirectTarget | null {
-  if (reference !== undefined) return { reference, permanent: permanent === 'true' }
-  if (permanent === 'true') throw invalid('permanent', 'given with "reference"')
+function parseRedirect({ reference, permanent = false }: QueryOf<typeof END_QUERY>): RedirectTarget | null {
+  if (reference !== undefined) return { reference, permanent }
+  if (permanent) throw invalid('permanent', 'given with "reference"')
   return null
-}
-
-function parseSubscribe(body: unknown): AdminSubscription {
-  const defaults = { qos: 0, noLocal: false, retainAsPublished: false, retainHandling: 0, subscriptionId: 0 } as const
-  const subscription = { ...defaults, ...(body as Partial<AdminSubscription>) }
-  return { ...subscription, filter: filterOf(subscription.filter) }
 }
 
 function filterOf(filter = ''): string {

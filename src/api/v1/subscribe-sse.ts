@@ -7,8 +7,11 @@ import type { Message } from '../../base/message.ts'
 import { isShared, isValidTopicFilter, topicMatches } from '../../base/topic.ts'
 import { InternalSubscriber, type LocalTable } from '../../mqtt/index.ts'
 import type { Retain, RetainPage } from '../../retain/index.ts'
-import type { EventSink } from '../index.ts'
+import type { SinkOf } from '../define-route.ts'
 import { HttpError } from '../problems.ts'
+import type { LIVE_EVENTS } from './message-schemas.ts'
+
+type LiveSink = SinkOf<typeof LIVE_EVENTS>
 
 /** Maximum number of topic filters in one HTTP subscription. */
 const FILTERS_MAX = 64
@@ -70,7 +73,7 @@ export class LiveMessages {
   async open(
     tenant: TenantId,
     { filters, retained, holder = tenantHolder(tenant), checkpoint }: LiveRequest,
-    sink: EventSink,
+    sink: LiveSink,
   ): Promise<() => void> {
     const distinct = [...new Set(filters)]
     checkFilters(distinct)
@@ -103,7 +106,7 @@ export class LiveMessages {
     tenant: TenantId,
     filters: readonly string[],
     reader: Reader,
-    sink: EventSink,
+    sink: LiveSink,
     checkpoint: LiveRequest['checkpoint'],
   ): Promise<void> {
     let count = 0
@@ -129,7 +132,7 @@ export class LiveMessages {
   async *#retainedOf(
     tenant: TenantId,
     filter: string,
-    sink: EventSink,
+    sink: LiveSink,
     checkpoint: LiveRequest['checkpoint'],
   ): AsyncGenerator<Message> {
     let after: Uint8Array | null = null
@@ -175,12 +178,12 @@ class Reader {
    */
   live: Map<string, number> | null
   readonly #clock: Clock
-  readonly #sink: EventSink
+  readonly #sink: LiveSink
   readonly #own = new Allowance(PER_SECOND_MAX)
   readonly #shared: Allowance
   #dropped = 0
 
-  constructor(clock: Clock, sink: EventSink, retained: boolean, shared: Allowance) {
+  constructor(clock: Clock, sink: LiveSink, retained: boolean, shared: Allowance) {
     this.#shared = shared
     this.#clock = clock
     this.#sink = sink

@@ -1,34 +1,35 @@
 /** Schemas of the routes for users, roles and tokens. */
+import { type TProperties, Type } from '@sinclair/typebox'
 import { PAGE_DEFAULT } from '../../admin/users/paging.ts'
 import { PASSWORD_CHARS_MAX } from '../../admin/users/user-input.ts'
 import { USER_LIMITS } from '../../auth/builtin/records.ts'
 import { RECORD_LIMITS } from '../../kv/records/index.ts'
-import { API_ROLES, type Schema } from '../routes.ts'
-import { field, list, object, orNull, TEXT } from './session-schemas.ts'
+import { API_ROLES } from '../routes.ts'
+import { choice, field, list, object, optional, orNull, TEXT } from '../schema.ts'
 
 const NEXT = orNull('string', 'Pass as `after` to get the next page. null on the last page.')
 const CREATED = field('integer', 'Time of creation, in milliseconds since 1970.')
-const NAME = { type: 'string', minLength: 1, maxLength: USER_LIMITS.nameBytesMax }
+const NAME = Type.String({ minLength: 1, maxLength: USER_LIMITS.nameBytesMax })
 const ACTIVE = field('boolean', 'False if this node ignores these users, because its plugins.auth is not builtin.')
-const EFFECT = { type: 'string', enum: ['allow', 'deny'] }
-const API_ROLE = { type: 'string', enum: API_ROLES }
+const EFFECT = choice(['allow', 'deny'], { type: 'string' })
+const API_ROLE = choice(API_ROLES, { type: 'string' })
 const TOKEN_TENANT = orNull('string', 'The tenant that the token is restricted to, or null for a cluster-wide token.')
 
 export const PAGE = {
-  after: { type: 'string', maxLength: 512, description: 'The value of `next` from the previous page.' },
-  limit: { type: 'integer', minimum: 1, maximum: RECORD_LIMITS.pageMax, default: PAGE_DEFAULT },
+  after: Type.String({ maxLength: 512, description: 'The value of `next` from the previous page.' }),
+  limit: Type.Integer({ minimum: 1, maximum: RECORD_LIMITS.pageMax, default: PAGE_DEFAULT }),
 }
 export const NAME_PAGE = {
-  prefix: { type: 'string', maxLength: USER_LIMITS.nameBytesMax, description: 'List only names that begin with this.' },
+  prefix: Type.String({ maxLength: USER_LIMITS.nameBytesMax, description: 'List only names that begin with this.' }),
   ...PAGE,
 }
 export const DELETED = object({ deleted: field('string', 'The name of what was deleted.') })
 
 /** An object with the given fields, and with `warnings` if it has any. */
-export function warned(properties: Schema): Schema {
+export function warned<Fields extends TProperties>(properties: Fields) {
   const description =
     'Probable typing errors, such as a trailing space. The text applies as it is. Absent if there are none.'
-  return { ...object(properties), properties: { ...properties, warnings: { ...list(TEXT), description } } }
+  return object({ ...properties, warnings: Type.Optional(list(TEXT, description)) })
 }
 
 const SETTABLE = {
@@ -41,16 +42,12 @@ const SETTABLE = {
   clientId: orNull('string', 'The only client id that the user may connect with, or null for any.'),
 }
 const USER_CHANGE_FIELDS = {
-  password: { type: 'string', minLength: 1, maxLength: PASSWORD_CHARS_MAX },
+  password: Type.String({ minLength: 1, maxLength: PASSWORD_CHARS_MAX }),
   passwordHash: orNull('string', 'A hash instead of `password`, or null for a user who logs in with a certificate.'),
   ...SETTABLE,
 }
-export const USER_CHANGE: Schema = { type: 'object', properties: USER_CHANGE_FIELDS }
-export const NEW_USER: Schema = {
-  type: 'object',
-  required: ['name'],
-  properties: { name: NAME, ...USER_CHANGE_FIELDS },
-}
+export const USER_CHANGE = object(optional(USER_CHANGE_FIELDS))
+export const NEW_USER = object({ name: NAME, ...optional(USER_CHANGE_FIELDS) })
 
 const USER_FIELDS = { tenant: TEXT, name: TEXT, ...SETTABLE, hasPassword: field('boolean'), createdMs: CREATED }
 export const USER = warned(USER_FIELDS)
@@ -71,24 +68,20 @@ export const ACCESS = object({
   allowed: field('boolean'),
   reason: TEXT,
   clientId: field('string', 'The client id that was tested.'),
-  matches: {
-    ...list(
-      object({ role: TEXT, rule: field('integer', 'Position in the role, from 1.'), effect: EFFECT, pattern: TEXT }),
-    ),
-    description: 'The first 100 patterns that match the topic or overlap the filter, in the order of checking.',
-  },
+  matches: list(
+    object({ role: TEXT, rule: field('integer', 'Position in the role, from 1.'), effect: EFFECT, pattern: TEXT }),
+    'The first 100 patterns that match the topic or overlap the filter, in the order of checking.',
+  ),
 })
 
-export const RULES: Schema = {
-  ...list(
-    object({
-      effect: EFFECT,
-      action: { type: 'string', enum: ['publish', 'subscribe', 'both'] },
-      topics: { ...list(TEXT), description: 'Topic filters. %u is the user, %c the client id and %t the tenant.' },
-    }),
-  ),
-  description: 'The first matching rule wins. What no rule allows is denied.',
-}
+export const RULES = list(
+  object({
+    effect: EFFECT,
+    action: choice(['publish', 'subscribe', 'both'], { type: 'string' }),
+    topics: list(TEXT, 'Topic filters. %u is the user, %c the client id and %t the tenant.'),
+  }),
+  'The first matching rule wins. What no rule allows is denied.',
+)
 export const ROLE = warned({
   tenant: TEXT,
   name: TEXT,
@@ -104,15 +97,13 @@ const TOKEN_FIELDS = {
   createdMs: CREATED,
   expiresMs: orNull('integer', 'Time of expiry, in milliseconds since 1970, or null if the token does not expire.'),
 }
-export const NEW_TOKEN: Schema = {
-  type: 'object',
-  required: ['name', 'role'],
-  properties: {
-    name: field('string', '1 to 64 letters, digits and _ @ -'),
-    role: API_ROLE,
-    expiresSeconds: { type: 'integer', minimum: 1, maximum: 0xffff_ffff, description: 'Lifetime. Default: unlimited.' },
-  },
-}
+export const NEW_TOKEN = object({
+  name: field('string', '1 to 64 letters, digits and _ @ -'),
+  role: API_ROLE,
+  expiresSeconds: Type.Optional(
+    Type.Integer({ minimum: 1, maximum: 0xffff_ffff, description: 'Lifetime. Default: unlimited.' }),
+  ),
+})
 export const CREATED_TOKEN = object({ ...TOKEN_FIELDS, token: field('string', 'The secret. It is shown only once.') })
 export const TOKENS = object({ tokens: list(object(TOKEN_FIELDS)), next: NEXT })
 export const CALLER = object({

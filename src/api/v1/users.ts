@@ -1,5 +1,6 @@
+import { Type } from '@sinclair/typebox'
 import { withWarnings } from '../../admin/typing-warnings.ts'
-import { ACCESS_ACTIONS, type AccessQuery, testAccess } from '../../admin/users/access.ts'
+import { ACCESS_ACTIONS, testAccess } from '../../admin/users/access.ts'
 import {
   CONFLICT_POLICIES,
   PBKDF2_FORM,
@@ -8,18 +9,16 @@ import {
   USER_FORMATS,
   type UserFormat,
 } from '../../admin/users/files/formats.ts'
-import type { ReadOptions } from '../../admin/users/files/read.ts'
 import { type NameQuery, PAGE_DEFAULT } from '../../admin/users/paging.ts'
 import type { RoleAdmin } from '../../admin/users/role-admin.ts'
-import type { TokenRequest, Tokens } from '../../admin/users/tokens.ts'
+import type { Tokens } from '../../admin/users/tokens.ts'
 import type { ImportOptions, UserAdmin } from '../../admin/users/user-admin.ts'
-import type { UserInput } from '../../admin/users/user-input.ts'
-import type { Role } from '../../auth/builtin/records.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { FairPool } from '../../base/fair-pool.ts'
 import { RECORD_LIMITS, type RecordReader } from '../../kv/records/index.ts'
-import type { ApiRequest, ApiRoute } from '../routes.ts'
-import { list, object } from './session-schemas.ts'
+import { downloadRoute, type QueryOf, route, type Scope } from '../define-route.ts'
+import type { ApiRequest } from '../routes.ts'
+import { choice, field, list, object } from '../schema.ts'
 import * as schemas from './user-schemas.ts'
 
 export interface UserServices {
@@ -29,19 +28,17 @@ export interface UserServices {
   tokens: Tokens
 }
 
-const TENANT = '/tenants/:tenant'
 const UPLOAD_BYTES_MAX = 4 * 1024 * 1024
 /** Maximum total size of the files being imported. A parsed file of short names takes about 30 times its size. */
 const IMPORTS_BYTES_MAX = 3 * UPLOAD_BYTES_MAX
-const FORMAT = { type: 'string', enum: USER_FORMATS }
+const FORMAT = choice(USER_FORMATS, { type: 'string' })
 const IMPORT_QUERY = {
-  onConflict: {
+  onConflict: choice(CONFLICT_POLICIES, {
     type: 'string',
-    enum: CONFLICT_POLICIES,
     default: 'skip',
     description: 'Whether an existing user is left unchanged, or gets the fields that are given.',
-  },
-  dryRun: { type: 'boolean', default: false, description: 'Validate and count, but change nothing.' },
+  }),
+  dryRun: Type.Boolean({ default: false, description: 'Validate and count, but change nothing.' }),
 }
 const FILE_TYPES: Readonly<Record<UserFormat, { type: string; extension: string }>> = {
   csv: { type: 'text/csv; charset=utf-8', extension: 'csv' },
@@ -50,81 +47,67 @@ const FILE_TYPES: Readonly<Record<UserFormat, { type: string; extension: string 
 }
 
 /** The HTTP API routes for users, roles and stored API tokens. */
-export function userRoutes(services: UserServices): ApiRoute[] {
+export function userRoutes(services: UserServices) {
   const { users, roles, tokens } = services
   return [...accountRoutes(services), ...bulkRoutes(users), ...roleRoutes(roles), ...tokenRoutes(tokens)]
 }
 
-function accountRoutes({ records, users, roles }: UserServices): ApiRoute[] {
-  const read = { method: 'GET', role: 'read', tag: 'users' } as const
-  const change = { role: 'admin', tag: 'users' } as const
-  const one = `${TENANT}/users/:name`
+function accountRoutes({ records, users, roles }: UserServices) {
   return [
-    {
-      ...read,
-      path: `${TENANT}/users`,
+    route('GET /tenants/{tenant}/users', {
+      tag: 'users',
       summary: "List a tenant's users by name.",
       query: schemas.NAME_PAGE,
       result: schemas.USERS,
-      handle: (request) => users.list(request.params.tenant!, pageOf(request)),
-    },
-    {
-      ...change,
-      method: 'POST',
-      path: `${TENANT}/users`,
+      handle: (request) => users.list(request.params.tenant, pageOf(request.query)),
+    }),
+    route('POST /tenants/{tenant}/users', {
+      tag: 'users',
       summary: 'Create a user.',
       body: schemas.NEW_USER,
       result: schemas.CREATED_USER,
-      handle: ({ params, body, checkpoint }) => users.create(params.tenant!, body as UserInput, checkpoint),
-    },
-    {
-      ...read,
-      path: one,
+      handle: ({ params, body, checkpoint }) => users.create(params.tenant, body, checkpoint),
+    }),
+    route('GET /tenants/{tenant}/users/{name}', {
+      tag: 'users',
       summary: 'Show a user.',
       result: schemas.USER,
-      handle: ({ params }) => users.show(params.tenant!, params.name!),
-    },
-    {
-      ...change,
-      method: 'PUT',
-      path: one,
+      handle: ({ params }) => users.show(params.tenant, params.name),
+    }),
+    route('PUT /tenants/{tenant}/users/{name}', {
+      tag: 'users',
       summary: 'Change the given fields of a user, and keep the others.',
       body: schemas.USER_CHANGE,
       result: schemas.USER,
-      handle: ({ params, body, checkpoint }) =>
-        users.update(params.tenant!, { ...(body as object), name: params.name! }, checkpoint),
-    },
-    {
-      ...change,
-      method: 'DELETE',
-      path: one,
+      handle: ({ params, body, checkpoint }) => users.update(params.tenant, { ...body, name: params.name }, checkpoint),
+    }),
+    route('DELETE /tenants/{tenant}/users/{name}', {
+      tag: 'users',
       summary: 'Delete a user and disconnect its clients. Its persistent sessions remain.',
       result: schemas.DELETED,
-      handle: ({ params }) => users.delete(params.tenant!, params.name!).then(() => ({ deleted: params.name })),
-    },
-    {
-      ...read,
-      path: `${one}/access`,
+      handle: ({ params }) => users.delete(params.tenant, params.name).then(() => ({ deleted: params.name })),
+    }),
+    route('GET /tenants/{tenant}/users/{name}/access', {
+      tag: 'users',
       summary: 'Test whether a user may publish to a topic or subscribe to a filter, and show the matching rules.',
       query: {
-        action: { type: 'string', enum: ACCESS_ACTIONS },
-        topic: { type: 'string', description: 'A topic name, or a topic filter for `subscribe`.' },
-        clientId: {
-          type: 'string',
+        action: choice(ACCESS_ACTIONS, { type: 'string' }),
+        topic: field('string', 'A topic name, or a topic filter for `subscribe`.'),
+        clientId: Type.String({
           maxLength: 1_024,
           description: "The value of %c. Default: the user's client id, or else its name.",
-        },
+        }),
       },
-      needs: ['action', 'topic'],
+      requiredQuery: ['action', 'topic'],
       result: schemas.ACCESS,
       handle: ({ params, query: { action, topic, clientId } }) => {
         if (action === undefined || topic === undefined) {
           throw new BrokerError('INVALID_ARGUMENT', 'The query must have "action" and "topic"')
         }
-        const user = users.show(params.tenant!, params.name!)
-        return testAccess(records, roles, user, { action, topic, clientId } as AccessQuery)
+        const user = users.show(params.tenant, params.name)
+        return testAccess(records, roles, user, { action, topic, clientId })
       },
-    },
+    }),
   ]
 }
 
@@ -132,187 +115,162 @@ function accountRoutes({ records, users, roles }: UserServices): ApiRoute[] {
  * The routes for operations on many users. Their paths are not under `/users`, where they could collide with the path
  * of a user of the same name.
  */
-function bulkRoutes(users: UserAdmin): ApiRoute[] {
+function bulkRoutes(users: UserAdmin) {
   const imports = new FairPool({
     capacity: IMPORTS_BYTES_MAX,
     reserve: UPLOAD_BYTES_MAX,
     refusal: 'Too many files of users are being imported on this node: retry later',
   })
-  const common = { role: 'admin', tag: 'users' } as const
   return [
-    {
-      ...common,
-      method: 'POST',
-      path: `${TENANT}/user-batch`,
+    route('POST /tenants/{tenant}/user-batch', {
+      tag: 'users',
       summary: `Create or update up to ${RECORD_LIMITS.batchMax} users. If one is invalid, nothing is changed.`,
       query: IMPORT_QUERY,
       body: object({ users: { ...list(schemas.NEW_USER), maxItems: RECORD_LIMITS.batchMax } }),
       bodyBytesMax: 2 * RECORD_LIMITS.batchBytesMax,
       result: schemas.IMPORTED,
       handle: (request) => {
-        return users.import(request.params.tenant!, (request.body as { users: UserInput[] }).users, importOf(request))
+        return users.import(request.params.tenant, request.body.users, importOf(request))
       },
-    },
-    {
-      ...common,
-      method: 'POST',
-      path: `${TENANT}/user-import`,
+    }),
+    route('POST /tenants/{tenant}/user-import', {
+      tag: 'users',
       summary: 'Import a file of users of up to 4 MiB. If it has an error, nothing is changed.',
       query: {
         ...IMPORT_QUERY,
         format: { ...FORMAT, description: 'Default: detected from the content.' },
-        ignoreUnknown: { type: 'boolean', default: false, description: 'Skip unknown columns and fields.' },
-        saltPosition: {
+        ignoreUnknown: Type.Boolean({ default: false, description: 'Skip unknown columns and fields.' }),
+        saltPosition: choice(SALT_POSITIONS, {
           type: 'string',
-          enum: SALT_POSITIONS,
           description: "EMQX's salt_position, if its algorithm is sha256 or sha512.",
-        },
-        pbkdf2: { type: 'string', pattern: PBKDF2_PATTERN, description: `If the algorithm is pbkdf2: ${PBKDF2_FORM}.` },
-        exact: {
-          type: 'boolean',
+        }),
+        pbkdf2: Type.String({ pattern: PBKDF2_PATTERN, description: `If the algorithm is pbkdf2: ${PBKDF2_FORM}.` }),
+        exact: Type.Boolean({
           default: false,
           description: 'Accept names that look like a typing error, a comment, a total or a login.',
-        },
+        }),
       },
       body: 'bytes',
       bodyBytesMax: UPLOAD_BYTES_MAX,
       result: schemas.IMPORTED,
       handle: async (request) => {
-        const { params, query, body } = request
+        const { params, query, body: file } = request
         const warnings: string[] = []
         const { readUpload } = await import('../../admin/users/files/upload.ts')
         const options = {
-          ...(query as ReadOptions),
-          ignoreUnknown: query.ignoreUnknown === 'true',
-          exact: query.exact === 'true',
+          ...query,
+          ignoreUnknown: query.ignoreUnknown === true,
+          exact: query.exact === true,
           tenantFromUser: users.tenantFromUser,
           onWarning: (warning: string) => void warnings.push(warning),
         }
-        const file = (body as Buffer | null) ?? Buffer.alloc(0)
         let evicted: BrokerError | null = null
         const share = imports.take(request.holder, file.length || 1, (error) => {
           evicted = error
         })
         const checkpoint = () => (evicted === null ? request.checkpoint() : Promise.reject(evicted))
         try {
-          const inputs = await readUpload(file, params.tenant!, options, checkpoint)
+          const inputs = await readUpload(file, params.tenant, options, checkpoint)
           // An import that has begun to write is not evicted, because it would be left half done.
           share.pin()
-          return withWarnings(await users.import(params.tenant!, inputs, importOf(request)), warnings)
+          return withWarnings(await users.import(params.tenant, inputs, importOf(request)), warnings)
         } finally {
           share.release()
         }
       },
-    },
-    {
-      ...common,
-      method: 'GET',
-      path: `${TENANT}/user-export`,
+    }),
+    downloadRoute('GET /tenants/{tenant}/user-export', {
+      tag: 'users',
       summary: "Download a tenant's users, with their password hashes.",
       query: { format: { ...FORMAT, default: 'csv' } },
       result: { description: 'A file for `flockmq users import`.' },
       download: async ({ params, query }) => {
-        const format = (query.format ?? 'csv') as UserFormat
+        const format = query.format ?? 'csv'
         const { type, extension } = FILE_TYPES[format]
         const { writeUsers } = await import('../../admin/users/files/write.ts')
-        const body = writeUsers(users.export(params.tenant!), format)
+        const body = writeUsers(users.export(params.tenant), format)
         return { body, type, filename: `users-${params.tenant}.${extension}` }
       },
-    },
+    }),
   ]
 }
 
-function roleRoutes(roles: RoleAdmin): ApiRoute[] {
-  const common = { tag: 'roles', path: `${TENANT}/roles/:name`, result: schemas.ROLE }
+function roleRoutes(roles: RoleAdmin) {
   return [
-    {
-      ...common,
-      method: 'GET',
-      role: 'read',
-      path: `${TENANT}/roles`,
+    route('GET /tenants/{tenant}/roles', {
+      tag: 'roles',
       summary: "List a tenant's roles by name. The first page also begins with the default role.",
       query: schemas.NAME_PAGE,
       result: schemas.ROLES,
-      handle: (request) => roles.list(request.params.tenant!, pageOf(request)),
-    },
-    {
-      ...common,
-      method: 'GET',
-      role: 'read',
+      handle: (request) => roles.list(request.params.tenant, pageOf(request.query)),
+    }),
+    route('GET /tenants/{tenant}/roles/{name}', {
+      tag: 'roles',
       summary: 'Show a role.',
-      handle: ({ params }) => roles.show(params.tenant!, params.name!),
-    },
-    {
-      ...common,
-      method: 'PUT',
-      role: 'admin',
+      result: schemas.ROLE,
+      handle: ({ params }) => roles.show(params.tenant, params.name),
+    }),
+    route('PUT /tenants/{tenant}/roles/{name}', {
+      tag: 'roles',
       summary: 'Create a role, or replace its rules. This also affects connected clients.',
       body: object({ rules: schemas.RULES }),
-      handle: ({ params, body }) => roles.set({ ...(body as Role), tenant: params.tenant!, name: params.name! }),
-    },
-    {
-      ...common,
-      method: 'DELETE',
-      role: 'admin',
+      result: schemas.ROLE,
+      handle: ({ params, body }) => roles.set({ ...body, tenant: params.tenant, name: params.name }),
+    }),
+    route('DELETE /tenants/{tenant}/roles/{name}', {
+      tag: 'roles',
       summary: 'Delete a role. Its users lose its rules. Deleting the default role resets it to full access.',
       result: schemas.DELETED,
-      handle: ({ params }) => roles.delete(params.tenant!, params.name!).then(() => ({ deleted: params.name })),
-    },
+      handle: ({ params }) => roles.delete(params.tenant, params.name).then(() => ({ deleted: params.name })),
+    }),
   ]
 }
 
-function tokenRoutes(tokens: Tokens): ApiRoute[] {
-  const common = { role: 'admin', tag: 'tokens' } as const
-  const routesUnder = (prefix: string, listed: string, one: string): ApiRoute[] => [
-    {
-      ...common,
-      method: 'GET',
-      path: `${prefix}/tokens`,
+function tokenRoutes(tokens: Tokens) {
+  const routesUnder = (prefix: Scope, listed: string, one: string) => [
+    route(`GET ${prefix}/tokens`, {
+      tag: 'tokens',
       summary: `List ${listed}, without their secrets.`,
       query: schemas.PAGE,
       result: schemas.TOKENS,
-      handle: (request) => tokens.list(request.params.tenant ?? null, pageOf(request)),
-    },
-    {
-      ...common,
-      method: 'POST',
-      path: `${prefix}/tokens`,
+      handle: (request) => tokens.list(request.params.tenant ?? null, pageOf(request.query)),
+    }),
+    route(`POST ${prefix}/tokens`, {
+      tag: 'tokens',
       summary: `Create ${one}. Only this response contains its secret.`,
       body: schemas.NEW_TOKEN,
       result: schemas.CREATED_TOKEN,
       handle: ({ params, body, caller }) => {
-        return tokens.create({ ...(body as TokenRequest), tenant: params.tenant ?? null }, caller)
+        return tokens.create({ ...body, tenant: params.tenant ?? null }, caller)
       },
-    },
-    {
-      ...common,
-      method: 'DELETE',
-      path: `${prefix}/tokens/:name`,
+    }),
+    route(`DELETE ${prefix}/tokens/{name}`, {
+      tag: 'tokens',
       summary: `Delete ${one}, and end its open streams.`,
       result: schemas.DELETED,
-      handle: ({ params }) => tokens.delete(params.tenant ?? null, params.name!).then(() => ({ deleted: params.name })),
-    },
+      handle: ({ params }) => tokens.delete(params.tenant ?? null, params.name).then(() => ({ deleted: params.name })),
+    }),
   ]
   return [
-    {
-      ...common,
-      method: 'GET',
-      role: 'read',
-      anyTenant: true,
-      path: '/whoami',
+    route('GET /whoami', {
+      tag: 'tokens',
       summary: "Show the caller's own name, role and tenant. Every token may call it.",
       result: schemas.CALLER,
       handle: ({ caller: { name, role, tenant } }) => ({ name, role, tenant }),
-    },
+    }),
     ...routesUnder('', 'all stored API tokens', 'a cluster-wide API token'),
-    ...routesUnder(TENANT, "a tenant's stored API tokens", 'an API token that is restricted to the tenant'),
+    ...routesUnder(
+      '/tenants/{tenant}',
+      "a tenant's stored API tokens",
+      'an API token that is restricted to the tenant',
+    ),
   ]
 }
 
-function pageOf({ query: { prefix, after, limit } }: ApiRequest): NameQuery {
-  return { prefix, after, limit: limit === undefined ? PAGE_DEFAULT : Number(limit) }
+function pageOf({ prefix, after, limit = PAGE_DEFAULT }: QueryOf<typeof schemas.NAME_PAGE>): NameQuery {
+  return { prefix, after, limit }
 }
 
-function importOf({ query, checkpoint }: ApiRequest): ImportOptions {
-  return { onConflict: query.onConflict === 'update' ? 'update' : 'skip', dryRun: query.dryRun === 'true', checkpoint }
+function importOf({ query, checkpoint }: ApiRequest<unknown, QueryOf<typeof IMPORT_QUERY>>): ImportOptions {
+  return { onConflict: query.onConflict ?? 'skip', dryRun: query.dryRun ?? false, checkpoint }
 }

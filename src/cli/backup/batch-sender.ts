@@ -1,6 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { RestoreBatch } from '../../admin/backup/restore/batches.ts'
 import { type RestoreOptions, RestoreReport } from '../../admin/backup/restore/report.ts'
+import type { Query } from '../../api/client.ts'
 import type { Problem } from '../../api/problems.ts'
 import { errorMessage } from '../../base/errors.ts'
 import { apiRequestTo } from '../api-client.ts'
@@ -76,18 +77,22 @@ export class BatchSender {
     const { target, backup, replace, dryRun, startConnectors, retryMsMax, onRetry, onSent } = this.#options
     const { tenant, redirectBacklog = [], replaceFirstUser } = this.#options
     // Parameters that are not set are omitted, because a node of an older version refuses those that it does not know.
-    const flags = Object.entries({ replace, dryRun, startConnectors, continued, unfinished, replaceFirstUser })
-    const query = new URLSearchParams(
-      flags.flatMap(([name, isSet]): [string, string][] => (isSet ? [[name, 'true']] : [])),
-    )
-    if (tenant !== undefined) query.set('tenant', tenant)
-    if (stage === 'connector' && redirectBacklog.length > 0) query.set('redirectBacklog', redirectBacklog.join(','))
-    const path = `/restore/${encodeURIComponent(backup)}?${query}`
-    const request = { to: 'restore', method: 'POST', path, body: block, msMax: REQUEST_MS_MAX } as const
+    const flag = (isSet?: boolean) => (isSet ? 'true' : null)
+    const query: Query<'POST /restore/{backup}'> = {
+      replace: flag(replace),
+      dryRun: flag(dryRun),
+      startConnectors: flag(startConnectors),
+      continued: flag(continued),
+      unfinished: flag(unfinished),
+      replaceFirstUser: flag(replaceFirstUser),
+      tenant,
+      redirectBacklog: stage === 'connector' && redirectBacklog.length > 0 ? redirectBacklog.join(',') : null,
+    }
+    const request = { to: 'restore', params: { backup }, query, body: block, msMax: REQUEST_MS_MAX }
     const untilMs = performance.now() + retryMsMax
     for (let attempt = 0; ; attempt++) {
       try {
-        this.report.merge(await apiRequestTo<RestoreReport>(target, request))
+        this.report.merge(await apiRequestTo(target, 'POST /restore/{backup}', request))
         this.#wasReached = true
         return onSent(records)
       } catch (error) {

@@ -6,7 +6,6 @@ import { escapeLines } from '../../base/escape.ts'
 import { makeStdoutPrivate } from '../../base/io/private-files.ts'
 import { describeFileError } from '../../base/io/text-file.ts'
 import { version } from '../../node/version.ts'
-import { tenantPath } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import type { ShowFlags } from '../output.ts'
 import { Progress } from '../progress.ts'
@@ -38,7 +37,7 @@ export async function createBackup(file: string, flags: BackupFlags): Promise<nu
   const stopped = new AbortController()
   const client = new PageClient({
     targets: await targetsOf(flags),
-    path: `${tenant === null ? '' : tenantPath(tenant)}/backup/pages`,
+    tenant,
     retryMsMax: flags.timeout * 1000,
     signal: stopped.signal,
     onRetry: (message) => {

@@ -4,7 +4,6 @@ import type { Problem } from '../../api/problems.ts'
 import { errorMessage } from '../../base/errors.ts'
 import { readBounded } from '../../base/io/bounded-read.ts'
 import { isLoopback } from '../../base/io/loopback.ts'
-import type { Member, MemberList } from '../../cluster/member-list.ts'
 import { apiRequestTo, openApiStream } from '../api-client.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import type { Target } from '../target.ts'
@@ -15,8 +14,8 @@ export interface PageClientOptions {
    * fails.
    */
   targets: readonly Target[]
-  /** The API path from which the backup's pages are fetched, relative to `/api/v1`. */
-  path: string
+  /** The tenant to back up, or null for the cluster. */
+  tenant: string | null
   /** How long to keep retrying the request for one page of the backup, in ms. */
   retryMsMax: number
   signal: AbortSignal
@@ -78,18 +77,19 @@ export class PageClient {
   }
 
   async #fetch(target: Target, cursor: string | null): Promise<BackupPage> {
-    const { path, signal } = this.#options
-    const request = {
-      to: 'read the backup',
-      path: cursor === null ? path : `${path}?after=${encodeURIComponent(cursor)}`,
-    }
+    const { tenant, signal } = this.#options
     const attempt = new AbortController()
     const abort = () => attempt.abort()
     const timer = setTimeout(abort, REQUEST_MS_MAX)
     signal.addEventListener('abort', abort)
     try {
       signal.throwIfAborted()
-      const response = await openApiStream(target, request, attempt.signal)
+      const response = await openApiStream(
+        target,
+        'GET /backup/pages',
+        { to: 'read the backup', scope: tenant, query: { after: cursor } },
+        attempt.signal,
+      )
       return decodePage(
         await readBounded(response, PAGE_BYTES_MAX).catch((error) => {
           throw new CommandError(EXIT.failed, `The response of ${target.api} was cut off: ${errorMessage(error)}`)
@@ -102,15 +102,14 @@ export class PageClient {
   }
 }
 
-type MemberDetail = Member & { status: { listeners?: { name: string; address: string }[] } | null }
-
 /** Returns the API URLs of the cluster's other nodes. It returns none if the token may not list the members. */
 export async function discoverApis(target: Target): Promise<string[]> {
-  const get = <Result>(path: string) =>
-    apiRequestTo<Result>(target, { to: 'list the members', path, msMax: DISCOVERY_MS_MAX }).catch(() => null)
-  const members = (await get<MemberList>('/members'))?.members ?? []
+  const options = { to: 'list the members', msMax: DISCOVERY_MS_MAX }
+  const members = (await apiRequestTo(target, 'GET /members', options).catch(() => null))?.members ?? []
   const others = members.filter(({ self, state, roles }) => !self && state === 'alive' && roles.includes('api'))
-  const details = await Promise.all(others.map(({ id }) => get<MemberDetail>(`/members/${encodeURIComponent(id)}`)))
+  const details = await Promise.all(
+    others.map(({ id }) => apiRequestTo(target, 'GET /members/{id}', { ...options, params: { id } }).catch(() => null)),
+  )
   return details.flatMap((member) => {
     const listener = member?.status?.listeners?.find(({ name }) => name === 'api')
     return (member && listener && reachableUrl(listener.address, member.address, target.api)) ?? []

@@ -1,10 +1,12 @@
 import type { Command } from 'commander'
-import type { AuditEntry } from '../../admin/audit/entries.ts'
-import type { AuditPage } from '../../admin/audit/reader.ts'
+import type { Result } from '../../api/client.ts'
 import { apiRequest } from '../api-client.ts'
-import { examples, integerBetween, tenantPath, withNode } from '../common-options.ts'
+import { examples, integerBetween, withNode } from '../common-options.ts'
 import { type ShowFlags, show } from '../output.ts'
 import { formatTable } from '../table.ts'
+
+type AuditPage = Result<'GET /audit'>
+type AuditEntry = AuditPage['entries'][number]
 
 interface AuditFlags extends ShowFlags {
   tenant?: string
@@ -22,9 +24,12 @@ export function addAudit(program: Command, finish: (exitCode: number) => void): 
     .option('--json', 'print JSON')
     .addHelpText('after', examples('flockmq audit', 'flockmq audit --tenant acme --limit 1000 --json'))
     .action(async ({ tenant, limit, after, ...flags }: AuditFlags) => {
-      const query = new URLSearchParams({ limit: String(limit), ...(after === undefined ? {} : { after }) })
-      const path = `${tenant === undefined ? '' : tenantPath(tenant)}/audit?${query}`
-      finish(show(flags, await apiRequest<AuditPage>(flags, { to: 'read the audit log', path }), formatAudit))
+      const page = await apiRequest(flags, 'GET /audit', {
+        to: 'read the audit log',
+        scope: tenant,
+        query: { limit, after },
+      })
+      finish(show(flags, page, formatAudit))
     })
 }
 

@@ -1,7 +1,10 @@
-import type { BalancerList, RuleInfo } from '../../admin/ranges/balancer-admin.ts'
+import type { Result } from '../../api/client.ts'
 import { apiRequest } from '../api-client.ts'
 import { type ShowFlags, show } from '../output.ts'
 import { formatTable } from '../table.ts'
+
+type BalancerList = Result<'GET /balancers'>
+type RuleInfo = BalancerList['rules'][number]
 
 /** Prints the state of each balancer and the actions that the balancers currently plan. */
 export async function balancers(flags: ShowFlags): Promise<number> {
@@ -15,26 +18,21 @@ export async function rules(flags: ShowFlags): Promise<number> {
 }
 
 export async function setRule(name: string, value: string, flags: ShowFlags): Promise<number> {
-  const rule = await apiRequest<RuleInfo>(flags, {
+  const rule = await apiRequest(flags, 'PUT /balancers/rules/{name}', {
     to: 'set a rule',
-    method: 'PUT',
-    path: `/balancers/rules/${encodeURIComponent(name)}`,
+    params: { name },
     body: { value },
   })
   return show(flags, rule, formatRule)
 }
 
 export async function unsetRule(name: string, flags: ShowFlags): Promise<number> {
-  const rule = await apiRequest<RuleInfo>(flags, {
-    to: 'unset a rule',
-    method: 'DELETE',
-    path: `/balancers/rules/${encodeURIComponent(name)}`,
-  })
+  const rule = await apiRequest(flags, 'DELETE /balancers/rules/{name}', { to: 'unset a rule', params: { name } })
   return show(flags, rule, formatRule)
 }
 
 function fetchList(flags: ShowFlags): Promise<BalancerList> {
-  return apiRequest<BalancerList>(flags, { to: 'list the balancers', path: '/balancers' })
+  return apiRequest(flags, 'GET /balancers', { to: 'list the balancers' })
 }
 
 export function formatBalancers({ balancers: all, plan }: BalancerList): string {

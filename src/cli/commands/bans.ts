@@ -1,18 +1,21 @@
 import { X509Certificate } from 'node:crypto'
 import { Argument, type Command, Option } from 'commander'
-import type { BanPage } from '../../admin/bans/ban-admin.ts'
 import { banWarnings } from '../../admin/typing-warnings.ts'
-import { BAN_KINDS, BAN_LIMITS, type Ban, type BanKind } from '../../auth/bans/records.ts'
+import type { Result } from '../../api/client.ts'
+import { BAN_KINDS, BAN_LIMITS, type BanKind } from '../../auth/bans/records.ts'
 import { DEFAULT_TENANT } from '../../base/ids.ts'
 import { PEM_BYTES_MAX, readBoundedFileSync } from '../../base/io/bounded-read.ts'
 import { markStray } from '../../base/stray-characters.ts'
 import { apiRequest } from '../api-client.ts'
-import { examples, integerBetween, type TenantFlags, tenantPath, withTenant } from '../common-options.ts'
+import { examples, integerBetween, type TenantFlags, withTenant } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
 import { formatTable } from '../table.ts'
 import { EXACT, type ExactFlags, formatWarnings, refuseUnlessExact } from '../typed-names.ts'
 import { readsTenantFromUser } from '../users/logins.ts'
+
+type BanPage = Result<'GET /bans'>
+type Ban = BanPage['bans'][number]
 
 interface BanFlags extends TenantFlags, ExactFlags {
   allTenants?: boolean
@@ -52,12 +55,10 @@ export function addBans(program: Command, finish: (exitCode: number) => void): v
           `a ban takes the user name without its tenant: give the text before the / as --tenant`,
         ])
       }
-      const body = { seconds: flags.for, reason: flags.reason }
-      const ban = await apiRequest<Ban>(flags, {
+      const ban = await apiRequest(flags, 'PUT /bans/{kind}/{value}', {
         to: 'add a ban',
-        method: 'PUT',
-        path: pathOf(kind, value, flags),
-        body,
+        ...targetOf(kind, value, flags),
+        body: { seconds: flags.for, reason: flags.reason },
       })
       finish(show(flags, ban, (added) => formatBans([added])))
     })
@@ -66,10 +67,9 @@ export function addBans(program: Command, finish: (exitCode: number) => void): v
     .addHelpText('after', examples('flockmq bans remove client sensor-7'))
     .action(async (kind: BanKind, value: string, _flags, own: Command) => {
       const flags = own.optsWithGlobals<BanFlags>()
-      const ban = await apiRequest<Ban>(flags, {
+      const ban = await apiRequest(flags, 'DELETE /bans/{kind}/{value}', {
         to: 'remove a ban',
-        method: 'DELETE',
-        path: pathOf(kind, value, flags),
+        ...targetOf(kind, value, flags),
       })
       finish(show(flags, ban, () => ''))
     })
@@ -94,8 +94,11 @@ async function listBans(flags: BanFlags): Promise<number> {
   const bans: Ban[] = []
   let after: string | null = null
   do {
-    const query: URLSearchParams = new URLSearchParams({ limit: '1000', ...(after === null ? {} : { after }) })
-    const page = await apiRequest<BanPage>(flags, { to: 'list bans', path: `${scopePath(flags)}?${query}` })
+    const page: BanPage = await apiRequest(flags, 'GET /bans', {
+      to: 'list bans',
+      scope: scopeOf(flags),
+      query: { limit: 1_000, after },
+    })
     bans.push(...page.bans)
     after = page.next
   } while (after !== null)
@@ -104,18 +107,14 @@ async function listBans(flags: BanFlags): Promise<number> {
   return show(flags, { bans }, () => (bans.length === 0 ? none : formatBans(bans)))
 }
 
-function scopePath({ allTenants, tenant }: BanFlags): string {
-  return `${allTenants ? '' : tenantPath(tenant)}/bans`
+function scopeOf({ allTenants, tenant }: BanFlags): string | null {
+  return allTenants ? null : tenant
 }
 
-/**
- * Returns the API path of a ban. The banned value is passed as a query parameter, because a client id such as `..`
- * cannot be a path segment.
- */
-function pathOf(kind: BanKind, given: string, flags: BanFlags): string {
+function targetOf(kind: BanKind, given: string, flags: BanFlags) {
   if (given === '') throw new CommandError(EXIT.usage, 'The value of a ban must not be empty')
   const value = kind === 'certificate' && !/^[\da-f:]+$/i.test(given) ? fingerprintOf(given) : given
-  return `${scopePath(flags)}/${kind}/-?${new URLSearchParams({ value })}`
+  return { scope: scopeOf(flags), params: { kind, value } }
 }
 
 function fingerprintOf(file: string): string {

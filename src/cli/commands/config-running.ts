@@ -1,14 +1,15 @@
 /** The `config` commands that call a running node. */
-import type { ReloadResult, RunningConfig } from '../../api/v1/config.ts'
+
+import type { Result } from '../../api/client.ts'
 import { apiRequest } from '../api-client.ts'
 import { type ShowFlags, show } from '../output.ts'
 import { printWarnings } from './config-check.ts'
 
+type ReloadResult = Result<'POST /config/reload'>
+
 export async function configReload(flags: ShowFlags): Promise<number> {
-  const result = await apiRequest<ReloadResult>(flags, {
+  const result = await apiRequest(flags, 'POST /config/reload', {
     to: 'reload the configuration',
-    method: 'POST',
-    path: '/config/reload',
     tokenHint: 'if you replaced it in the configuration, pass the previous one with --token-file',
   })
   if (!flags.json) printWarnings(result.warnings)
@@ -16,7 +17,7 @@ export async function configReload(flags: ShowFlags): Promise<number> {
 }
 
 export async function printRunningConfig(flags: ShowFlags): Promise<number> {
-  const { yaml, ...running } = await apiRequest<RunningConfig>(flags, { to: 'read the configuration', path: '/config' })
+  const { yaml, ...running } = await apiRequest(flags, 'GET /config', { to: 'read the configuration' })
   const pending = running.restartRequired.map((key) => `# Changed, but needs a restart: ${key}\n`)
   return show(flags, running, () => `# In effect on node ${running.node}\n${pending.join('')}${yaml}`)
 }

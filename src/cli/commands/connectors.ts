@@ -1,11 +1,9 @@
 import type { Command } from 'commander'
-import type { ConnectorDeleted, ConnectorTest, ConnectorUpdated } from '../../admin/connectors/connector-admin.ts'
-import type { ConnectorDetail, ConnectorList } from '../../admin/connectors/views.ts'
 import { KIND_LABELS } from '../../connectors/kinds.ts'
 import { apiRequest } from '../api-client.ts'
-import { examples, type TenantFlags, tenantPath, WATCH, withTenant, withTenantTitle } from '../common-options.ts'
+import { examples, type TenantFlags, WATCH, withTenant, withTenantTitle } from '../common-options.ts'
 import { readDefinition } from '../connector-file.ts'
-import { formatConnector, formatConnectors } from '../connector-tables.ts'
+import { type ConnectorDetail, type ConnectorList, formatConnector, formatConnectors } from '../connector-tables.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show, type WatchFlags, watch } from '../output.ts'
 import { confirm } from '../prompt.ts'
@@ -84,8 +82,8 @@ export function addConnectors(program: Command, finish: (exitCode: number) => vo
 }
 
 async function list(flags: Flags): Promise<number> {
-  const path = `${flags.allTenants ? '' : tenantPath(flags.tenant)}/connectors`
-  const query = () => apiRequest<ConnectorList>(flags, { to: 'list connectors', path })
+  const scope = flags.allTenants ? null : flags.tenant
+  const query = () => apiRequest(flags, 'GET /connectors', { to: 'list connectors', scope })
   const format = (found: ConnectorList) => formatConnectors(found, Date.now())
   await watch(flags, { query, format: flags.allTenants ? format : withTenantTitle(flags, format) })
   return EXIT.ok
@@ -101,38 +99,46 @@ async function showConnector(name: string, flags: Flags): Promise<number> {
 
 async function create(name: string, file: string, flags: Flags): Promise<number> {
   const definition = await readDefinition(file, name)
-  const path = `${tenantPath(tenantOf(definition, flags))}/connectors`
-  const request = {
+  const created = await apiRequest(flags, 'POST /tenants/{tenant}/connectors', {
     to: 'create a connector',
-    method: 'POST',
-    path,
+    params: { tenant: tenantOf(definition, flags) },
     body: { name, definition },
     msMax: CHANGE_MS_MAX,
-  } as const
-  return showChange(flags, 'created', await apiRequest(flags, request))
+  })
+  return showChange(flags, 'created', created)
 }
 
 async function update(name: string, file: string, flags: Flags): Promise<number> {
   const definition = await readDefinition(file, name)
-  const path = pathOf(tenantOf(definition, flags), name)
-  const request = { to: 'update a connector', method: 'PUT', path, body: { definition }, msMax: CHANGE_MS_MAX } as const
-  const updated = await apiRequest<ConnectorUpdated>(flags, request)
+  const updated = await apiRequest(flags, 'PUT /tenants/{tenant}/connectors/{name}', {
+    to: 'update a connector',
+    params: { tenant: tenantOf(definition, flags), name },
+    body: { definition },
+    msMax: CHANGE_MS_MAX,
+  })
   // A node of an earlier release sends no warnings.
   for (const warning of updated.warnings ?? []) process.stderr.write(formatLine(`warning: ${warning}`))
   return showChange(flags, 'updated', updated)
 }
 
 async function setPaused(name: string, verb: 'pause' | 'resume', flags: Flags): Promise<number> {
-  const path = `${pathOf(flags.tenant, name)}/${verb}`
-  const request = { to: `${verb} a connector`, method: 'POST', path, msMax: CHANGE_MS_MAX } as const
-  return showChange(flags, `${verb}d`, await apiRequest(flags, request))
+  const request = { to: `${verb} a connector`, params: { tenant: flags.tenant, name }, msMax: CHANGE_MS_MAX }
+  return showChange(
+    flags,
+    `${verb}d`,
+    await apiRequest(flags, `POST /tenants/{tenant}/connectors/{name}/${verb}`, request),
+  )
 }
 
 async function deleteConnector(name: string, flags: Flags): Promise<number> {
   const force = flags.yes === true || (await confirmDiscard(await fetchConnector(name, flags)))
-  const path = `${pathOf(flags.tenant, name)}?force=${force}`
-  const request = { to: 'delete a connector', method: 'DELETE', path, msMax: CHANGE_MS_MAX } as const
-  return show(flags, await apiRequest<ConnectorDeleted>(flags, request), ({ tenant, discarded }) => {
+  const deleted = await apiRequest(flags, 'DELETE /tenants/{tenant}/connectors/{name}', {
+    to: 'delete a connector',
+    params: { tenant: flags.tenant, name },
+    query: { force },
+    msMax: CHANGE_MS_MAX,
+  })
+  return show(flags, deleted, ({ tenant, discarded }) => {
     const backlog = discarded === 0 ? '' : ` and discarded ${describeBacklog(discarded)}`
     return formatLine(`deleted connector ${name} of tenant ${tenant}${backlog}`)
   })
@@ -157,10 +163,13 @@ function describeBacklog(messages: number | null): string {
 }
 
 async function test(name: string, file: string | undefined, flags: Flags): Promise<number> {
-  const body = file === undefined ? {} : { definition: await readDefinition(file, name) }
-  const path = `${pathOf(tenantOf(body.definition ?? {}, flags), name)}/test`
-  const request = { to: 'test a connector', method: 'POST', path, body, msMax: CHANGE_MS_MAX } as const
-  const result = await apiRequest<ConnectorTest>(flags, request)
+  const definition = file === undefined ? undefined : await readDefinition(file, name)
+  const result = await apiRequest(flags, 'POST /tenants/{tenant}/connectors/{name}/test', {
+    to: 'test a connector',
+    params: { tenant: tenantOf(definition ?? {}, flags), name },
+    body: { definition },
+    msMax: CHANGE_MS_MAX,
+  })
   const { ok, node, error } = result
   if (!ok && !flags.json) {
     throw new CommandError(
@@ -173,7 +182,10 @@ async function test(name: string, file: string | undefined, flags: Flags): Promi
 }
 
 function fetchConnector(name: string, flags: Flags): Promise<ConnectorDetail> {
-  return apiRequest(flags, { to: 'show a connector', path: pathOf(flags.tenant, name) })
+  return apiRequest(flags, 'GET /tenants/{tenant}/connectors/{name}', {
+    to: 'show a connector',
+    params: { tenant: flags.tenant, name },
+  })
 }
 
 function showChange(flags: Flags, done: string, connector: ConnectorDetail): number {
@@ -182,8 +194,4 @@ function showChange(flags: Flags, done: string, connector: ConnectorDetail): num
 
 function tenantOf({ tenant }: Record<string, unknown>, flags: Flags): string {
   return flags.hasTenant || tenant === undefined || tenant === null ? flags.tenant : String(tenant)
-}
-
-function pathOf(tenant: string, name: string): string {
-  return `${tenantPath(tenant)}/connectors/${encodeURIComponent(name)}`
 }

@@ -1,8 +1,11 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import { type DecommissionInfo, refusalOf } from '../../admin/ranges/decommission.ts'
+import { refusalOf } from '../../admin/ranges/decommission.ts'
+import type { Result } from '../../api/client.ts'
 import { apiRequest } from '../api-client.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import type { ConfigFlags } from '../load-config.ts'
+
+type DecommissionInfo = Result<'GET /decommission/{node}'>
 
 type Flags = ConfigFlags & { cancel?: boolean; yes?: boolean; json?: boolean }
 
@@ -16,13 +19,9 @@ const WRITE_MS_MAX = 30_000
 
 /** Starts a decommission and waits until the node has left the cluster. With `--cancel`, cancels it instead. */
 export async function decommission(node: string, flags: Flags): Promise<number> {
-  const request = { to: 'decommission a node', path: `/decommission/${encodeURIComponent(node)}`, msMax: WRITE_MS_MAX }
-  if (flags.cancel) return print(flags, await apiRequest(flags, { ...request, method: 'DELETE' }))
-  let info: DecommissionInfo = await apiRequest(flags, {
-    ...request,
-    method: 'POST',
-    body: { yes: flags.yes === true },
-  })
+  const request = { to: 'decommission a node', params: { node }, msMax: WRITE_MS_MAX }
+  if (flags.cancel) return print(flags, await apiRequest(flags, 'DELETE /decommission/{node}', request))
+  let info = await apiRequest(flags, 'POST /decommission/{node}', { ...request, body: { yes: flags.yes === true } })
   let blockedPolls = 0
   for (let printed = ''; ; ) {
     const now = flags.json ? JSON.stringify(info) : formatProgress(info)
@@ -38,16 +37,16 @@ export async function decommission(node: string, flags: Flags): Promise<number> 
     }
     await delay(POLL_MS)
     // Poll by node id, because the node's name no longer resolves once it has left the cluster.
-    const next = await poll(flags, `/decommission/${info.id}`)
+    const next = await poll(flags, info.id)
     if (next === null) return onApiNodeStopped(info)
     info = next
   }
 }
 
 /** Fetches the progress of the decommission. Returns null if the node that serves the API request has stopped. */
-async function poll(flags: Flags, path: string): Promise<DecommissionInfo | null> {
+async function poll(flags: Flags, node: string): Promise<DecommissionInfo | null> {
   try {
-    return await apiRequest<DecommissionInfo>(flags, { to: 'decommission a node', path })
+    return await apiRequest(flags, 'GET /decommission/{node}', { to: 'decommission a node', params: { node } })
   } catch (error) {
     if (error instanceof CommandError && error.exitCode === EXIT.notRunning) return null
     throw error

@@ -1,15 +1,22 @@
-import type { Explanation, Receiver } from '../../admin/sessions/explain.ts'
+import type { Result } from '../../api/client.ts'
 import { apiRequest } from '../api-client.ts'
-import { type TenantFlags, tenantPath, withTenantTitle } from '../common-options.ts'
+import { type TenantFlags, withTenantTitle } from '../common-options.ts'
 import { EXIT } from '../exit.ts'
 import { type WatchFlags, watch } from '../output.ts'
 import { formatUnreachableNodes } from '../session-tables.ts'
 import { formatBytes, formatLine, formatTable } from '../table.ts'
 
+type Explanation = Result<'GET /tenants/{tenant}/explain'>
+type Receiver = Explanation['receivers'][number]
+
 /** Prints the subscriptions that match a topic. */
 export async function explain(topic: string, flags: TenantFlags & WatchFlags): Promise<number> {
-  const path = `${tenantPath(flags.tenant)}/explain?${new URLSearchParams({ topic })}`
-  const query = () => apiRequest<Explanation>(flags, { to: 'explain a topic', path })
+  const query = () =>
+    apiRequest(flags, 'GET /tenants/{tenant}/explain', {
+      to: 'explain a topic',
+      params: { tenant: flags.tenant },
+      query: { topic },
+    })
   const { complete } = await watch(flags, { query, format: withTenantTitle(flags, formatExplanation) })
   return complete ? EXIT.ok : EXIT.notReady
 }

@@ -1,9 +1,11 @@
 import type { Command } from 'commander'
-import type { GateList } from '../../admin/ranges/feature-gates.ts'
+import type { Result } from '../../api/client.ts'
 import { apiRequest } from '../api-client.ts'
 import { examples, withNode } from '../common-options.ts'
 import { type ShowFlags, show } from '../output.ts'
 import { formatTable } from '../table.ts'
+
+type GateList = Result<'GET /gates'>
 
 /** Adds the commands that show and control feature gates during an upgrade. */
 export function addGates(program: Command, finish: (exitCode: number) => void): void {
@@ -23,16 +25,12 @@ export function addGates(program: Command, finish: (exitCode: number) => void): 
 }
 
 async function list(flags: ShowFlags): Promise<number> {
-  return show(flags, await apiRequest<GateList>(flags, { to: 'list the gates', path: '/gates' }), formatGates)
+  return show(flags, await apiRequest(flags, 'GET /gates', { to: 'list the gates' }), formatGates)
 }
 
 async function hold(held: boolean, flags: ShowFlags): Promise<number> {
   const to = held ? 'hold the gates' : 'release the gates'
-  const response = await apiRequest<{ held: boolean }>(flags, {
-    to,
-    method: held ? 'PUT' : 'DELETE',
-    path: '/gates/hold',
-  })
+  const response = await apiRequest(flags, held ? 'PUT /gates/hold' : 'DELETE /gates/hold', { to })
   return show(flags, response, formatHold)
 }
 

@@ -1,13 +1,15 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { Argument, type Command } from 'commander'
-import type { DrainInfo } from '../../admin/maintenance/drain.ts'
-import type { LogLevelList } from '../../admin/maintenance/log-levels.ts'
-import { LOG_LEVELS } from '../../base/logging.ts'
+import type { Result } from '../../api/client.ts'
+import { LOG_LEVELS, type LogLevel } from '../../base/logging.ts'
 import { apiRequest } from '../api-client.ts'
 import { examples, integerFrom, withNode } from '../common-options.ts'
 import { EXIT } from '../exit.ts'
 import { type ShowFlags, show } from '../output.ts'
 import { formatTable } from '../table.ts'
+
+type DrainInfo = Result<'GET /drain/{node}'>
+type LogLevelList = Result<'GET /log-level'>
 
 type DrainFlags = ShowFlags & { rate?: number; cancel?: boolean }
 type LevelFlags = ShowFlags & { node?: string }
@@ -41,19 +43,18 @@ export function addMaintenanceCommands(program: Command, finish: (exitCode: numb
 }
 
 async function drain(given: string | undefined, flags: DrainFlags): Promise<number> {
-  const node = given ?? (await apiRequest<{ hostId: string }>(flags, { to: 'get the node id', path: '/status' })).hostId
-  const request = { to: 'drain a node', path: `/drain/${encodeURIComponent(node)}` }
+  const node = given ?? (await apiRequest(flags, 'GET /status', { to: 'get the node id' })).hostId
+  const request = { to: 'drain a node', params: { node } }
   const print = (info: DrainInfo) => process.stdout.write(`${flags.json ? JSON.stringify(info) : formatDrain(info)}\n`)
   if (flags.cancel) {
-    print(await apiRequest(flags, { ...request, method: 'DELETE' }))
+    print(await apiRequest(flags, 'DELETE /drain/{node}', request))
     return EXIT.ok
   }
-  const body = flags.rate === undefined ? {} : { perSecond: flags.rate }
-  let info = await apiRequest<DrainInfo>(flags, { ...request, method: 'POST', body })
+  let info = await apiRequest(flags, 'POST /drain/{node}', { ...request, body: { perSecond: flags.rate } })
   print(info)
   while (info.draining && info.connections + info.leaders > 0) {
     await delay(POLL_MS)
-    info = await apiRequest<DrainInfo>(flags, request)
+    info = await apiRequest(flags, 'GET /drain/{node}', request)
     print(info)
   }
   return info.draining ? EXIT.ok : EXIT.failed
@@ -69,14 +70,15 @@ function formatDrain({ node, draining, connections, leaders, quorumAtRisk = [] }
   return `${node} is draining: ${connections} clients and ${leaders} leaders remain`
 }
 
-async function logLevel(level: string | undefined, flags: LevelFlags): Promise<number> {
-  const request = { to: 'show or change the log level', path: '/log-level' }
-  const node = flags.node === undefined ? {} : { node: flags.node }
-  const body = { level: level === AS_CONFIGURED ? null : level, ...node }
-  const list = await apiRequest<LogLevelList>(
-    flags,
-    level === undefined ? request : { ...request, method: 'PUT', body },
-  )
+async function logLevel(level: LogLevel | typeof AS_CONFIGURED | undefined, flags: LevelFlags): Promise<number> {
+  const to = 'show or change the log level'
+  const list =
+    level === undefined
+      ? await apiRequest(flags, 'GET /log-level', { to })
+      : await apiRequest(flags, 'PUT /log-level', {
+          to,
+          body: { level: level === AS_CONFIGURED ? null : level, node: flags.node },
+        })
   show(flags, list, formatLevels)
   return list.silent.length === 0 ? EXIT.ok : EXIT.failed
 }

@@ -1,5 +1,4 @@
-import type { NodeStatus } from '../../admin/node-service/status.ts'
-import type { Member, MemberList } from '../../cluster/member-list.ts'
+import type { Result } from '../../api/client.ts'
 import { ID_PREFIX_LENGTH, resolveMembers } from '../../cluster/resolve-member.ts'
 import { shownState } from '../../cluster/underlay/core/member.ts'
 import { apiRequest } from '../api-client.ts'
@@ -8,28 +7,29 @@ import { type ShowFlags, show, type WatchFlags, watch } from '../output.ts'
 import { formatAge, formatLine, formatTable } from '../table.ts'
 import { formatDetails } from './stop-status.ts'
 
+type MemberList = Result<'GET /members'>
+type Member = MemberList['members'][number]
+type MemberStatus = Result<'GET /members/{id}'>
+
 /** Prints the cluster members as the target node sees them. */
 export async function members(flags: WatchFlags): Promise<number> {
   const { cluster } = await watch<MemberList>(flags, {
-    query: () => apiRequest(flags, { to: 'list the members', path: '/members' }),
+    query: () => apiRequest(flags, 'GET /members', { to: 'list the members' }),
     format: (list) => formatMembers(list, Date.now()),
   })
   return cluster.id === null ? EXIT.notReady : EXIT.ok
 }
 
-interface MemberStatus extends Member {
-  /** The status that the member reports about itself. */
-  status: NodeStatus
-}
-
 /** Prints one member and its status. @param node name or id */
 export async function showMember(node: string, flags: ShowFlags): Promise<number> {
-  const { members: all } = await apiRequest<MemberList>(flags, { to: 'list the members', path: '/members' })
+  const { members: all } = await apiRequest(flags, 'GET /members', { to: 'list the members' })
   const named = resolveMembers(all, node)
   if (named.length > 1)
     throw new CommandError(EXIT.failed, `${named.length} nodes are named "${node}": use the node id`)
-  const path = `/members/${encodeURIComponent(named[0]?.id ?? node)}`
-  const member = await apiRequest<MemberStatus>(flags, { to: 'show a member', path })
+  const member = await apiRequest(flags, 'GET /members/{id}', {
+    to: 'show a member',
+    params: { id: named[0]?.id ?? node },
+  })
   show(flags, member, (found) => formatMember(found, Date.now()))
   return member.status.health.ready ? EXIT.ok : EXIT.notReady
 }

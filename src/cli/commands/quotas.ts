@@ -1,12 +1,15 @@
 import type { Command } from 'commander'
-import type { QuotaInfo, QuotaList } from '../../admin/tenants/quota-admin.ts'
+import type { Result } from '../../api/client.ts'
 import { formatInteger } from '../../base/option-value.ts'
 import { SETTINGS } from '../../tenant/index.ts'
 import { apiRequest } from '../api-client.ts'
-import { examples, tenantPath, withNode } from '../common-options.ts'
+import { examples, withNode } from '../common-options.ts'
 import { EXIT } from '../exit.ts'
 import { type WatchFlags, watch } from '../output.ts'
 import { formatTable } from '../table.ts'
+
+type QuotaList = Result<'GET /tenants/{tenant}/quotas'>
+type QuotaInfo = QuotaList['quotas'][number]
 
 /** Adds the `quotas` command. */
 export function addQuotas(program: Command, finish: (exitCode: number) => void): void {
@@ -25,7 +28,7 @@ export function addQuotas(program: Command, finish: (exitCode: number) => void):
 
 async function quotas(tenant: string, flags: WatchFlags & { all?: boolean }): Promise<number> {
   const query = async () => {
-    const list = await apiRequest<QuotaList>(flags, { to: 'show quotas', path: `${tenantPath(tenant)}/quotas` })
+    const list = await apiRequest(flags, 'GET /tenants/{tenant}/quotas', { to: 'show quotas', params: { tenant } })
     if (flags.all) return list
     return { ...list, quotas: list.quotas.filter(({ used, limit }) => used !== 0 || limit !== null) }
   }

@@ -1,6 +1,4 @@
-import type { RangeOperationResult } from '../../admin/ranges/range-admin.ts'
-import type { RangeExplanation } from '../../admin/ranges/range-collector.ts'
-import type { QueriedNode, RangeInfo, RangeList, ReplicaInfo } from '../../admin/ranges/views.ts'
+import type { Body, Query, Result } from '../../api/client.ts'
 import { compareUtf16 } from '../../base/top-k.ts'
 import { apiRequest } from '../api-client.ts'
 import { EXIT } from '../exit.ts'
@@ -8,13 +6,20 @@ import type { ConfigFlags } from '../load-config.ts'
 import { type ShowFlags, show, type WatchFlags, watch } from '../output.ts'
 import { formatBytes, formatTable } from '../table.ts'
 
+type RangeList = Result<'GET /ranges'>
+type RangeExplanation = Result<'GET /ranges/{id}'>
+type QueriedNode = RangeList['nodes'][number]
+type RangeInfo = RangeList['ranges'][number]
+type ReplicaInfo = RangeInfo['replicas'][number]
+type Service = Query<'GET /ranges'>['service']
+
 const ACTION_MS_MAX = 90_000
 const NUMERIC_COLUMNS = new Set(['TERM', 'COMMIT', 'APPLIED', 'LAG', 'LOG', 'SIZE', 'WRITES/S', 'QUERIES/S'])
 const HEADER = ['RANGE', 'NODE', 'KIND', 'ROLE', 'TERM', 'EPOCH', 'COMMIT', 'APPLIED', 'LAG', 'LOG']
 const HEADER_END = ['SIZE', 'WRITES/S', 'QUERIES/S', 'NOTE']
 
 /** Prints the ranges of the cluster with their replicas. */
-export async function ranges(flags: WatchFlags & { service?: string }): Promise<number> {
+export async function ranges(flags: WatchFlags & { service?: Service }): Promise<number> {
   const { service = null } = flags
   const { ranges: found } = await watch(flags, { query: () => fetchAll(flags, service), format: formatRanges })
   return found.length > 0 && found.every(({ leader }) => leader !== null) ? EXIT.ok : EXIT.notReady
@@ -22,8 +27,7 @@ export async function ranges(flags: WatchFlags & { service?: string }): Promise<
 
 /** Prints the state of one range with an explanation. */
 export async function explainRange(id: string, flags: ShowFlags): Promise<number> {
-  const path = `/ranges/${encodeURIComponent(id)}`
-  const explained = await apiRequest<RangeExplanation>(flags, { to: 'explain a range', path })
+  const explained = await apiRequest(flags, 'GET /ranges/{id}', { to: 'explain a range', params: { id } })
   show(flags, explained, formatExplained)
   return explained.range.leader === null ? EXIT.notReady : EXIT.ok
 }
@@ -32,28 +36,24 @@ export async function explainRange(id: string, flags: ShowFlags): Promise<number
 export async function actOnRange(
   id: string,
   act: 'split' | 'transfer' | 'move' | 'merge',
-  body: object,
+  body: Body<'POST /ranges/{id}/{act}'>,
   flags: ShowFlags,
 ): Promise<number> {
-  const path = `/ranges/${encodeURIComponent(id)}/${act}`
-  const done: RangeOperationResult = await apiRequest(flags, {
+  const done = await apiRequest(flags, 'POST /ranges/{id}/{act}', {
     to: `${act} a range`,
-    path,
-    method: 'POST',
+    params: { id, act },
     body,
     msMax: ACTION_MS_MAX,
   })
   return show(flags, done, ({ message }) => `${message}\n`)
 }
 
-async function fetchAll(flags: ConfigFlags, service: string | null): Promise<Omit<RangeList, 'next'>> {
+async function fetchAll(flags: ConfigFlags, service: Service): Promise<Omit<RangeList, 'next'>> {
   const found: RangeInfo[] = []
   let nodes: QueriedNode[] = []
   let after: string | null = ''
   while (after !== null) {
-    const query = new URLSearchParams({ after, ...(service === null ? {} : { service }) })
-    const request = { to: 'list the ranges', path: `/ranges?${query}` }
-    const page: RangeList = await apiRequest(flags, request)
+    const page: RangeList = await apiRequest(flags, 'GET /ranges', { to: 'list the ranges', query: { after, service } })
     found.push(...page.ranges)
     nodes = page.nodes
     after = page.next

@@ -1,9 +1,12 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import type { RebalanceInfo, RebalanceNode } from '../../admin/rebalance/rebalance.ts'
+import type { Result } from '../../api/client.ts'
 import { apiRequest } from '../api-client.ts'
 import { EXIT } from '../exit.ts'
 import type { ConfigFlags } from '../load-config.ts'
 import { formatTable } from '../table.ts'
+
+type RebalanceInfo = Result<'GET /rebalance'>
+type RebalanceNode = RebalanceInfo['nodes'][number]
 
 type Flags = ConfigFlags & { dryRun?: boolean; cancel?: boolean; spread?: number; rate?: number; json?: boolean }
 
@@ -13,18 +16,14 @@ const TO = 'rebalance connections'
 /** Moves connections from overloaded nodes to the others, and waits for completion. */
 export async function rebalance(flags: Flags): Promise<number> {
   const { spread: spreadPercent, rate: perSecond } = flags
-  const given = Object.entries({ spreadPercent, perSecond }).filter(([, value]) => value !== undefined)
-  if (flags.cancel) return print(flags, await apiRequest(flags, { to: TO, path: '/rebalance', method: 'DELETE' }))
-  if (flags.dryRun) {
-    const query = given.map(([name, value]) => `${name}=${value}`).join('&')
-    return print(flags, await apiRequest(flags, { to: TO, path: `/rebalance?${query}` }))
-  }
-  const body = Object.fromEntries(given)
-  const begun = await apiRequest<RebalanceInfo>(flags, { to: TO, path: '/rebalance', method: 'POST', body })
+  if (flags.cancel) return print(flags, await apiRequest(flags, 'DELETE /rebalance', { to: TO }))
+  if (flags.dryRun)
+    return print(flags, await apiRequest(flags, 'GET /rebalance', { to: TO, query: { spreadPercent, perSecond } }))
+  const begun = await apiRequest(flags, 'POST /rebalance', { to: TO, body: { spreadPercent, perSecond } })
   print(flags, begun)
   for (let info = begun; info.nodes.some(({ moving }) => moving.left > 0); ) {
     await delay(POLL_MS)
-    info = await apiRequest<RebalanceInfo>(flags, { to: TO, path: '/rebalance' })
+    info = await apiRequest(flags, 'GET /rebalance', { to: TO })
     process.stdout.write(flags.json ? `${JSON.stringify(info)}\n` : `${progress(info)}\n`)
   }
   return EXIT.ok

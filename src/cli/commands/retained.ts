@@ -1,14 +1,13 @@
-import type { MessageOutput } from '../../admin/messages/dto.ts'
+import type { Result } from '../../api/client.ts'
+import type { QoS } from '../../base/message.ts'
 import { apiRequest } from '../api-client.ts'
-import { type TenantFlags, tenantPath } from '../common-options.ts'
+import type { TenantFlags } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
 import { formatAge, formatBytes, formatJson, formatLine, formatPayload, formatTable } from '../table.ts'
 
-interface Page {
-  messages: MessageOutput[]
-  next: string | null
-}
+type Page = Result<'GET /tenants/{tenant}/retained'>
+type MessageOutput = Page['messages'][number]
 
 const CLEAR_MS_MAX = 60_000
 
@@ -17,10 +16,11 @@ export async function listRetained(filter: string, flags: TenantFlags & { limit:
   const found: MessageOutput[] = []
   let after: string | null = ''
   while (after !== null && found.length < flags.limit) {
-    const limit = String(Math.min(500, flags.limit - found.length))
-    const query = new URLSearchParams({ filter, after, limit })
-    const request = { to: 'list retained messages', path: `${tenantPath(flags.tenant)}/retained?${query}` }
-    const page: Page = await apiRequest(flags, request)
+    const page: Page = await apiRequest(flags, 'GET /tenants/{tenant}/retained', {
+      to: 'list retained messages',
+      params: { tenant: flags.tenant },
+      query: { filter, after, limit: Math.min(500, flags.limit - found.length) },
+    })
     found.push(...page.messages)
     after = page.next
   }
@@ -30,27 +30,22 @@ export async function listRetained(filter: string, flags: TenantFlags & { limit:
 
 /** Prints the raw payload of one retained message. */
 export async function getRetained(topic: string, flags: TenantFlags): Promise<number> {
-  const path = `${tenantPath(flags.tenant)}/retained/message?${new URLSearchParams({ topic })}`
-  const message: MessageOutput = await apiRequest(flags, { to: 'show a retained message', path })
+  const message = await apiRequest(flags, 'GET /tenants/{tenant}/retained/message', {
+    to: 'show a retained message',
+    params: { tenant: flags.tenant },
+    query: { topic },
+  })
   if (flags.json) process.stdout.write(formatJson(message, 2))
   else process.stdout.write(Buffer.concat([formatPayload(payloadOf(message)), Buffer.from('\n')]))
   return EXIT.ok
 }
 
-export async function setRetained(
-  topic: string,
-  payload: string,
-  flags: TenantFlags & { qos: number; expiry?: number },
-) {
-  const { qos, expiry } = flags
-  const body = { topic, payload, qos, ...(expiry === undefined ? {} : { expirySeconds: expiry }) }
-  const request = {
+export async function setRetained(topic: string, payload: string, flags: TenantFlags & { qos: QoS; expiry?: number }) {
+  const { result } = await apiRequest(flags, 'PUT /tenants/{tenant}/retained/message', {
     to: 'retain a message',
-    path: `${tenantPath(flags.tenant)}/retained/message`,
-    method: 'PUT',
-    body,
-  } as const
-  const { result } = await apiRequest<{ result: string }>(flags, request)
+    params: { tenant: flags.tenant },
+    body: { topic, payload, qos: flags.qos, expirySeconds: flags.expiry },
+  })
   return show(flags, { result }, () => formatLine(`${result} ${topic}`))
 }
 
@@ -64,9 +59,16 @@ async function clearMatching(filter: string, flags: TenantFlags): Promise<number
   let cleared = 0
   let after: string | null = ''
   while (after !== null) {
-    const path = `${tenantPath(flags.tenant)}/retained?${new URLSearchParams({ filter, after, limit: '500' })}`
-    const request = { to: 'clear retained messages', path, method: 'DELETE', msMax: CLEAR_MS_MAX } as const
-    const page: { cleared: number; next: string | null } = await apiRequest(flags, request)
+    const page: Result<'DELETE /tenants/{tenant}/retained'> = await apiRequest(
+      flags,
+      'DELETE /tenants/{tenant}/retained',
+      {
+        to: 'clear retained messages',
+        params: { tenant: flags.tenant },
+        query: { filter, after, limit: 500 },
+        msMax: CLEAR_MS_MAX,
+      },
+    )
     cleared += page.cleared
     after = page.next
   }
@@ -81,9 +83,12 @@ async function expire(flags: TenantFlags & { olderThan?: number }): Promise<numb
       "Nothing selected to clear: give a topic, a filter such as 'a/#', or --older-than SECONDS",
     )
   }
-  const path = `${tenantPath(flags.tenant)}/retained/expire`
-  const request = { to: 'clear old retained messages', path, method: 'POST', msMax: CLEAR_MS_MAX } as const
-  const { cleared } = await apiRequest<{ cleared: number }>(flags, { ...request, body: { olderThanSeconds } })
+  const { cleared } = await apiRequest(flags, 'POST /tenants/{tenant}/retained/expire', {
+    to: 'clear old retained messages',
+    params: { tenant: flags.tenant },
+    body: { olderThanSeconds },
+    msMax: CLEAR_MS_MAX,
+  })
   return cleared
 }
 

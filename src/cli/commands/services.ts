@@ -1,20 +1,16 @@
-import type { MemberList } from '../../cluster/member-list.ts'
-import type { ServiceInstance } from '../../rpc/index.ts'
+import type { Result } from '../../api/client.ts'
 import { apiRequest } from '../api-client.ts'
 import { EXIT } from '../exit.ts'
 import { type WatchFlags, watch } from '../output.ts'
 import { formatTable } from '../table.ts'
 
-interface ServiceList {
-  /** The nodes on which each service runs, by service name. */
-  services: Record<string, ServiceInstance[]>
-}
+type ServiceInstance = Result<'GET /services'>['services'][string][number]
 
 /** Prints the nodes on which each service runs. */
 export async function services(flags: WatchFlags): Promise<number> {
   const query = async () => {
-    const { members } = await apiRequest<MemberList>(flags, { to: 'list the members', path: '/members' })
-    const found = await apiRequest<ServiceList>(flags, { to: 'list services', path: '/services' })
+    const { members } = await apiRequest(flags, 'GET /members', { to: 'list the members' })
+    const found = await apiRequest(flags, 'GET /services', { to: 'list services' })
     const nameOf = (node: string) => members.find(({ id }) => id === node)?.name ?? node
     return Object.values(found.services)
       .flat()

@@ -1,12 +1,13 @@
-import type { Expired, SessionEnd } from '../../admin/sessions/sessions.ts'
-import type { SessionInfo, SessionList } from '../../admin/sessions/views.ts'
+import type { Result } from '../../api/client.ts'
 import { apiRequest } from '../api-client.ts'
-import { clientPath, type TenantFlags, tenantPath, withTenantTitle } from '../common-options.ts'
+import { type TenantFlags, withTenantTitle } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show, type WatchFlags, watch } from '../output.ts'
-import { formatSession, formatSessions, formatSubscriptions } from '../session-tables.ts'
+import { formatSession, formatSessions, formatSubscriptions, type SessionList } from '../session-tables.ts'
 import { formatLine } from '../table.ts'
 import { fetchSubscriptions } from './subscriptions.ts'
+
+type Expired = Result<'POST /tenants/{tenant}/sessions/expire'>
 
 interface ListFlags extends TenantFlags, WatchFlags {
   online?: boolean
@@ -31,15 +32,15 @@ export async function listSessions(flags: ListFlags): Promise<number> {
 async function fetchSessions(flags: ListFlags): Promise<SessionList> {
   const { online, offline, prefix, node, after = '', limit } = flags
   const state = online ? 'online' : offline ? 'offline' : undefined
-  const chosen = Object.entries({ state, prefix, node }).filter((each): each is [string, string] => Boolean(each[1]))
-  const sessions: SessionInfo[] = []
+  const sessions: SessionList['sessions'] = []
   const silent = new Map<string, SessionList['silent'][number]>()
   let next: string | null = after
   while (next !== null && sessions.length < limit) {
-    const most = String(Math.min(PAGE, limit - sessions.length))
-    const query = new URLSearchParams([...chosen, ['after', next], ['limit', most]])
-    const path = `${tenantPath(flags.tenant)}/sessions?${query}`
-    const page: SessionList = await apiRequest(flags, { to: 'list sessions', path })
+    const page: SessionList = await apiRequest(flags, 'GET /tenants/{tenant}/sessions', {
+      to: 'list sessions',
+      params: { tenant: flags.tenant },
+      query: { state, prefix, node: node || null, after: next, limit: Math.min(PAGE, limit - sessions.length) },
+    })
     sessions.push(...page.sessions)
     for (const each of page.silent) silent.set(each.node, each)
     next = page.next
@@ -50,7 +51,10 @@ async function fetchSessions(flags: ListFlags): Promise<SessionList> {
 /** Prints one session with its subscriptions. */
 export async function showSession(client: string, flags: TenantFlags & WatchFlags): Promise<number> {
   const query = async () => {
-    const session = await apiRequest<SessionInfo>(flags, { to: 'show a session', path: clientPath(client, flags) })
+    const session = await apiRequest(flags, 'GET /tenants/{tenant}/sessions/{client}', {
+      to: 'show a session',
+      params: { tenant: flags.tenant, client },
+    })
     return { session, ...(await fetchSubscriptions(client, flags)) }
   }
   const format = ({ session, subscriptions }: Awaited<ReturnType<typeof query>>) => {
@@ -66,10 +70,11 @@ export async function endSession(
   flags: TenantFlags & { remove?: true; to?: string; permanent?: boolean },
 ): Promise<number> {
   const { remove, to: reference, permanent } = flags
-  const given = Object.entries({ remove, reference, permanent }).filter(([, value]) => value !== undefined)
-  const query = new URLSearchParams(given.map(([name, value]): [string, string] => [name, String(value)]))
-  const path = `${clientPath(client, flags)}?${query}`
-  const end = await apiRequest<SessionEnd>(flags, { to: 'end a session', path, method: 'DELETE' })
+  const end = await apiRequest(flags, 'DELETE /tenants/{tenant}/sessions/{client}', {
+    to: 'end a session',
+    params: { tenant: flags.tenant, client },
+    query: { remove, reference, permanent },
+  })
   const done = [end.disconnected ? 'disconnected' : '', end.removed ? 'removed its session' : ''].filter(Boolean)
   return show(flags, end, () => formatLine(`${client}: ${done.join(', ')}`))
 }
@@ -81,10 +86,12 @@ export async function endSession(
 export async function expireSessions(flags: TenantFlags & { idle: number }): Promise<number> {
   let expired = 0
   for (let after: string | null = ''; after !== null; ) {
-    const path = `${tenantPath(flags.tenant)}/sessions/expire`
-    const body = { idleSeconds: flags.idle, after }
-    const request = { to: 'expire sessions', path, method: 'POST', body, msMax: EXPIRE_MS_MAX } as const
-    const response: Expired = await apiRequest(flags, request)
+    const response: Expired = await apiRequest(flags, 'POST /tenants/{tenant}/sessions/expire', {
+      to: 'expire sessions',
+      params: { tenant: flags.tenant },
+      body: { idleSeconds: flags.idle, after },
+      msMax: EXPIRE_MS_MAX,
+    })
     expired += response.expired
     after = response.next
   }

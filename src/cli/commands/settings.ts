@@ -1,14 +1,18 @@
 import type { Command } from 'commander'
-import type { SettingInfo, SettingList } from '../../admin/tenants/settings-admin.ts'
+import type { Result } from '../../api/client.ts'
+import type { IntegerOption, ScalarOption } from '../../base/option.ts'
 import { describeAllowed, formatInteger } from '../../base/option-value.ts'
 import { nearest } from '../../config/keys.ts'
 import { SETTINGS } from '../../tenant/index.ts'
 import { apiRequest } from '../api-client.ts'
-import { examples, integerFrom, tenantPath, withNode } from '../common-options.ts'
+import { examples, integerFrom, withNode } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { type ShowFlags, show } from '../output.ts'
 import { formatTable } from '../table.ts'
 import { printWarnings } from './config-check.ts'
+
+type SettingList = Result<'GET /settings'>
+type SettingInfo = SettingList['settings'][number]
 
 type ChangeFlags = ShowFlags & { allTenants?: boolean; ifVersion?: number }
 
@@ -60,7 +64,8 @@ async function settings(
   tenant: string | null,
   flags: ShowFlags & { changed?: boolean; explain?: boolean },
 ): Promise<number> {
-  const list = await apiRequest<SettingList>(flags, { to: 'list settings', path: pathOf(tenant) })
+  const list = await apiRequest(flags, 'GET /settings', { to: 'list settings', scope: tenant })
+  // A node of an earlier release sends no warnings.
   printWarnings(list.warnings ?? [])
   const shown = flags.changed ? list.settings.filter((setting) => setting.value !== setting.default) : list.settings
   return show(flags, { ...list, settings: shown }, flags.explain ? explainSettings : formatSettings)
@@ -76,15 +81,18 @@ async function change(
   if (tenant?.includes('=') || changes.length === 0) {
     throw new CommandError(EXIT.usage, 'Give the tenant name followed by its settings, or use --all-tenants')
   }
-  const body = { settings: read(changes), ...(flags.ifVersion === undefined ? {} : { version: flags.ifVersion }) }
-  const request = { to: 'change settings', method: 'PUT', path: pathOf(tenant), body } as const
-  const list = await apiRequest<SettingList>(flags, request).catch((error) => {
-    throw withSuggestions(error, Object.keys(body.settings))
+  const settings = read(changes)
+  const list = await apiRequest(flags, 'PUT /settings', {
+    to: 'change settings',
+    scope: tenant,
+    body: { settings, version: flags.ifVersion },
+  }).catch((error) => {
+    throw withSuggestions(error, Object.keys(settings))
   })
   printWarnings(list.warnings ?? [])
   return show(
     flags,
-    { ...list, settings: list.settings.filter(({ name }) => Object.hasOwn(body.settings, name)) },
+    { ...list, settings: list.settings.filter(({ name }) => Object.hasOwn(settings, name)) },
     formatSettings,
   )
 }
@@ -129,10 +137,6 @@ function nullsIn(words: readonly string[]): Record<string, null> {
   return Object.fromEntries(words.map((word) => [word, null]))
 }
 
-function pathOf(tenant: string | null): string {
-  return tenant === null ? '/settings' : `${tenantPath(tenant)}/settings`
-}
-
 export function formatSettings({ settings: shown }: SettingList): string {
   const rows = shown.map((setting) => {
     const { name, value, source } = setting
@@ -144,11 +148,11 @@ export function formatSettings({ settings: shown }: SettingList): string {
 function explainSettings(list: SettingList): string {
   const [header, ...lines] = formatSettings(list).trimEnd().split('\n')
   const explained = list.settings.map(
-    (setting, i) => `${lines[i]}\n    ${setting.sentence} (${describeAllowed(setting)})\n`,
+    (setting, i) => `${lines[i]}\n    ${setting.sentence} (${describeAllowed(setting as ScalarOption)})\n`,
   )
   return `${header}\n${explained.join('')}`
 }
 
-function formatValue(setting: SettingInfo, value: SettingInfo['value']): string {
-  return setting.type === 'integer' ? formatInteger(setting, value as number) : String(value)
+function formatValue(setting: SettingInfo, value: SettingInfo['default']): string {
+  return setting.type === 'integer' ? formatInteger(setting as IntegerOption, value as number) : String(value)
 }

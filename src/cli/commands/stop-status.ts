@@ -1,14 +1,16 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import type { NodeStatus } from '../../admin/node-service/status.ts'
+import type { Result } from '../../api/client.ts'
 import type { Health } from '../../base/health.ts'
-import type { BalancingProgress } from '../../kv/balance/index.ts'
-import type { FailureTolerance } from '../../kv/controller/availability.ts'
 import { isAlive } from '../../node/data-dir/lock.ts'
 import { getJson } from '../api-client.ts'
 import { findTarget } from '../default-ports.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { type ConfigFlags, loadFlags } from '../load-config.ts'
 import { type NodeFlags, requireHolder, type Target } from '../target.ts'
+
+type NodeStatus = Result<'GET /status'>
+type BalancingProgress = NonNullable<NodeStatus['balancing']>
+type FailureTolerance = NonNullable<NodeStatus['tolerance']>
 
 const POLL_MS = 50
 

@@ -1,14 +1,17 @@
-import type { StoreInfo, StoreList } from '../../admin/ranges/stores.ts'
+import type { Result } from '../../api/client.ts'
 import { apiRequest } from '../api-client.ts'
 import { EXIT } from '../exit.ts'
 import { type WatchFlags, watch } from '../output.ts'
 import { formatBytes, formatTable } from '../table.ts'
 
+type StoreList = Result<'GET /stores'>
+type StoreInfo = StoreList['stores'][number]
+
 const NUMERIC_COLUMNS = ['FREE', 'SIZE', 'REPLICAS', 'LEADS']
 
 /** Prints the size, free space and replica counts of each node's store. */
 export async function stores(flags: WatchFlags): Promise<number> {
-  const query = () => apiRequest<StoreList>(flags, { to: 'list the stores', path: '/stores' })
+  const query = () => apiRequest(flags, 'GET /stores', { to: 'list the stores' })
   await watch(flags, { query, format: formatStores })
   return EXIT.ok
 }

@@ -1,12 +1,12 @@
-import type { SubscriptionInfo, SubscriptionList } from '../../admin/sessions/subscriptions.ts'
+import type { QoS } from '../../base/message.ts'
 import { apiRequest } from '../api-client.ts'
-import { clientPath, type TenantFlags } from '../common-options.ts'
+import type { TenantFlags } from '../common-options.ts'
 import { EXIT } from '../exit.ts'
 import { show, type WatchFlags, watch } from '../output.ts'
-import { formatSubscriptions } from '../session-tables.ts'
+import { formatSubscriptions, type SubscriptionList } from '../session-tables.ts'
 import { formatLine } from '../table.ts'
 
-const PAGE = '1000'
+const PAGE = 1_000
 
 /** Prints the subscriptions of a client. */
 export async function listSubscriptions(client: string, flags: TenantFlags & WatchFlags): Promise<number> {
@@ -15,15 +15,14 @@ export async function listSubscriptions(client: string, flags: TenantFlags & Wat
 }
 
 /** Fetches all pages of a client's subscriptions. */
-export async function fetchSubscriptions(
-  client: string,
-  flags: TenantFlags,
-): Promise<{ subscriptions: SubscriptionInfo[] }> {
-  const subscriptions: SubscriptionInfo[] = []
+export async function fetchSubscriptions(client: string, flags: TenantFlags): Promise<Omit<SubscriptionList, 'next'>> {
+  const subscriptions: SubscriptionList['subscriptions'] = []
   for (let after: string | null = ''; after !== null; ) {
-    const query = new URLSearchParams({ after, limit: PAGE })
-    const path = `${clientPath(client, flags)}/subscriptions?${query}`
-    const page: SubscriptionList = await apiRequest(flags, { to: 'list subscriptions', path })
+    const page: SubscriptionList = await apiRequest(flags, 'GET /tenants/{tenant}/sessions/{client}/subscriptions', {
+      to: 'list subscriptions',
+      params: { tenant: flags.tenant, client },
+      query: { after, limit: PAGE },
+    })
     subscriptions.push(...page.subscriptions)
     after = page.next
   }
@@ -33,16 +32,21 @@ export async function fetchSubscriptions(
 export async function addSubscription(
   client: string,
   filter: string,
-  flags: TenantFlags & { qos: number; retained: boolean },
+  flags: TenantFlags & { qos: QoS; retained: boolean },
 ): Promise<number> {
-  const body = { filter, qos: flags.qos, retainHandling: flags.retained ? 0 : 2 }
-  const path = `${clientPath(client, flags)}/subscriptions`
-  const granted = await apiRequest<SubscriptionInfo>(flags, { to: 'subscribe a client', path, method: 'POST', body })
+  const granted = await apiRequest(flags, 'POST /tenants/{tenant}/sessions/{client}/subscriptions', {
+    to: 'subscribe a client',
+    params: { tenant: flags.tenant, client },
+    body: { filter, qos: flags.qos, retainHandling: flags.retained ? 0 : 2 },
+  })
   return show(flags, granted, ({ qos }) => formatLine(`${client} is subscribed to ${filter} with QoS ${qos}`))
 }
 
 export async function removeSubscription(client: string, filter: string, flags: TenantFlags): Promise<number> {
-  const path = `${clientPath(client, flags)}/subscriptions?${new URLSearchParams({ filter })}`
-  const removed = await apiRequest(flags, { to: 'unsubscribe a client', path, method: 'DELETE' })
+  const removed = await apiRequest(flags, 'DELETE /tenants/{tenant}/sessions/{client}/subscriptions', {
+    to: 'unsubscribe a client',
+    params: { tenant: flags.tenant, client },
+    query: { filter },
+  })
   return show(flags, removed, () => formatLine(`${client} is unsubscribed from ${filter}`))
 }

@@ -1,16 +1,17 @@
-import type { TenantList } from '../../admin/sessions/views.ts'
+import type { Result } from '../../api/client.ts'
 import { apiRequest } from '../api-client.ts'
 import { EXIT } from '../exit.ts'
 import { type WatchFlags, watch } from '../output.ts'
 import { formatUnreachableNodes } from '../session-tables.ts'
 import { formatLine, formatTable } from '../table.ts'
 
+type TenantList = Result<'GET /tenants'>
+
 /** Prints the tenants that have connections, stored data or custom settings. */
 export async function tenants(flags: WatchFlags & { after?: string; limit: number }): Promise<number> {
   const { after = '', limit } = flags
-  const path = `/tenants?${new URLSearchParams({ after, limit: String(limit) })}`
   await watch(flags, {
-    query: () => apiRequest<TenantList>(flags, { to: 'list tenants', path }),
+    query: () => apiRequest(flags, 'GET /tenants', { to: 'list tenants', query: { after, limit } }),
     format: formatTenants,
   })
   return EXIT.ok

@@ -1,16 +1,16 @@
-import type { Top } from '../../admin/sessions/top.ts'
+import type { Result } from '../../api/client.ts'
 import { apiRequest } from '../api-client.ts'
-import { tenantPath } from '../common-options.ts'
 import { EXIT } from '../exit.ts'
 import { type WatchFlags, watch } from '../output.ts'
 import { formatUnreachableNodes } from '../session-tables.ts'
 import { formatBytes, formatTable } from '../table.ts'
 
+type Top = Result<'GET /top'>
+
 /** Prints the busiest clients and tenants of the last second. */
 export async function top(flags: WatchFlags & { tenant?: string; limit: number }): Promise<number> {
   const { tenant, limit } = flags
-  const path = `${tenant === undefined ? '' : tenantPath(tenant)}/top?limit=${limit}`
-  const query = () => apiRequest<Top>(flags, { to: 'list the busiest clients', path })
+  const query = () => apiRequest(flags, 'GET /top', { to: 'list the busiest clients', scope: tenant, query: { limit } })
   // `flockmq top` needs no pause between screen updates, because each request already takes one second to sample the
   // traffic.
   await watch(flags, { query, format: formatTop, everyMs: 0 })

@@ -1,17 +1,20 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import type { TraceInfo } from '../../admin/sessions/local-traces.ts'
-import type { TraceEnd, TraceEventOutput, TraceList, TracePage } from '../../admin/sessions/traces.ts'
+import type { Result } from '../../api/client.ts'
 import { markStray } from '../../base/stray-characters.ts'
 import { apiRequest } from '../api-client.ts'
-import { type TenantFlags, tenantPath } from '../common-options.ts'
+import type { TenantFlags } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
 import { formatUnreachableNodes } from '../session-tables.ts'
 import { formatAge, formatJson, formatLine, formatTable } from '../table.ts'
 
+type TraceList = Result<'GET /tenants/{tenant}/traces'>
+type TracePage = Result<'GET /tenants/{tenant}/traces/{id}'>
+type TraceEventOutput = TracePage['events'][number]
+
 /** Interval between polls for new trace events. */
 const POLL_MS = 500
-const PAGE = '1000'
+const PAGE = 1_000
 
 interface TraceFlags extends TenantFlags {
   topic?: string
@@ -25,8 +28,11 @@ export async function trace(client: string | null, flags: TraceFlags): Promise<n
   const selector = { ...(client !== null && { client }), ...(topic && { topic }), ...(address && { address }) }
   if (Object.keys(selector).length === 0)
     throw new CommandError(EXIT.usage, 'Nothing to trace: give CLIENT, --topic or --address')
-  const request = { to: 'start a trace', path: pathOf(flags), method: 'POST', body: { ...selector, seconds } } as const
-  const { id } = await apiRequest<TraceInfo>(flags, request)
+  const { id } = await apiRequest(flags, 'POST /tenants/{tenant}/traces', {
+    to: 'start a trace',
+    params: { tenant: flags.tenant },
+    body: { ...selector, seconds },
+  })
   await readTrace(id, flags)
   return endTrace(id, flags)
 }
@@ -36,7 +42,11 @@ export async function trace(client: string | null, flags: TraceFlags): Promise<n
  *
  * @param fetchPage fetches one page of events
  */
-export async function readTrace(id: string, flags: TenantFlags, fetchPage = apiRequest<TracePage>): Promise<number> {
+export async function readTrace(
+  id: string,
+  flags: TenantFlags,
+  fetchPage = apiRequest<'GET /tenants/{tenant}/traces/{id}'>,
+): Promise<number> {
   let interrupted = false
   const interrupt = () => {
     interrupted = true
@@ -47,8 +57,11 @@ export async function readTrace(id: string, flags: TenantFlags, fetchPage = apiR
   process.stdout.removeAllListeners('error').on('error', interrupt)
   const missing = new Set<string>()
   for (let after: string | null = ''; after !== null && !interrupted; ) {
-    const path = `${pathOf(flags)}/${encodeURIComponent(id)}?${new URLSearchParams({ after, limit: PAGE })}`
-    const page = await fetchPage(flags, { to: 'read a trace', path })
+    const page: TracePage = await fetchPage(flags, 'GET /tenants/{tenant}/traces/{id}', {
+      to: 'read a trace',
+      params: { tenant: flags.tenant, id },
+      query: { after, limit: PAGE },
+    })
     for (const event of page.events) process.stdout.write(flags.json ? formatJson(event) : formatEvent(event))
     if (page.lost > 0) process.stderr.write(`${page.lost} events were dropped: the trace buffer was full\n`)
     process.stderr.write(formatUnreachableNodes(page.silent.filter(({ node }) => !missing.has(node))))
@@ -61,19 +74,20 @@ export async function readTrace(id: string, flags: TenantFlags, fetchPage = apiR
 }
 
 export async function endTrace(id: string, flags: TenantFlags): Promise<number> {
-  const path = `${pathOf(flags)}/${encodeURIComponent(id)}`
-  const { silent } = await apiRequest<TraceEnd>(flags, { to: 'end a trace', path, method: 'DELETE' })
+  const { silent } = await apiRequest(flags, 'DELETE /tenants/{tenant}/traces/{id}', {
+    to: 'end a trace',
+    params: { tenant: flags.tenant, id },
+  })
   process.stderr.write(formatUnreachableNodes(silent))
   return EXIT.ok
 }
 
 export async function listTraces(flags: TenantFlags): Promise<number> {
-  const list = await apiRequest<TraceList>(flags, { to: 'list traces', path: pathOf(flags) })
+  const list = await apiRequest(flags, 'GET /tenants/{tenant}/traces', {
+    to: 'list traces',
+    params: { tenant: flags.tenant },
+  })
   return show(flags, list, (found) => formatTraces(found, Date.now()))
-}
-
-function pathOf({ tenant }: TenantFlags): string {
-  return `${tenantPath(tenant)}/traces`
 }
 
 /**

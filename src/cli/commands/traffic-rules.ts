@@ -1,10 +1,12 @@
 import { type Command, Option } from 'commander'
-import type { TrafficList, TrafficRuleInfo } from '../../admin/traffic-rules/traffic-rules-admin.ts'
+import type { Body, Result } from '../../api/client.ts'
 import { apiRequest } from '../api-client.ts'
 import { examples, WATCH, withNode } from '../common-options.ts'
 import { EXIT } from '../exit.ts'
 import { type ShowFlags, show, type WatchFlags, watch } from '../output.ts'
 import { formatTable } from '../table.ts'
+
+type TrafficList = Result<'GET /traffic'>
 
 /** Adds the commands for traffic rules, which assign tenants to nodes. */
 export function addTraffic(program: Command, finish: (exitCode: number) => void): void {
@@ -44,27 +46,29 @@ export function addTraffic(program: Command, finish: (exitCode: number) => void)
 }
 
 async function traffic(flags: WatchFlags): Promise<number> {
-  const query = () => apiRequest<TrafficList>(flags, { to: 'list traffic rules', path: '/traffic' })
+  const query = () => apiRequest(flags, 'GET /traffic', { to: 'list traffic rules' })
   await watch(flags, { query, format: formatTraffic })
   return EXIT.ok
 }
 
 async function setTraffic(
   prefix: string,
-  { tag, otherwise, ...flags }: ShowFlags & { tag: string; otherwise: string },
+  { tag, otherwise, ...flags }: ShowFlags & Body<'PUT /traffic/{prefix}'>,
 ): Promise<number> {
-  const request = { to: 'set a traffic rule', method: 'PUT', path: pathOf(prefix), body: { tag, otherwise } } as const
-  const rule = await apiRequest<TrafficRuleInfo>(flags, request)
+  const rule = await apiRequest(flags, 'PUT /traffic/{prefix}', {
+    to: 'set a traffic rule',
+    params: { prefix },
+    body: { tag, otherwise },
+  })
   return show(flags, rule, (set) => formatTraffic({ rules: [set] }))
 }
 
 async function removeTraffic(prefix: string, flags: ShowFlags): Promise<number> {
-  const request = { to: 'remove a traffic rule', method: 'DELETE', path: pathOf(prefix) } as const
-  return show(flags, await apiRequest<object>(flags, request), () => '')
-}
-
-function pathOf(prefix: string): string {
-  return `/traffic/${encodeURIComponent(prefix)}`
+  const removed = await apiRequest(flags, 'DELETE /traffic/{prefix}', {
+    to: 'remove a traffic rule',
+    params: { prefix },
+  })
+  return show(flags, removed, () => '')
 }
 
 export function formatTraffic({ rules }: TrafficList): string {

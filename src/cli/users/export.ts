@@ -4,7 +4,7 @@ import { OMITTED, type UserFormat } from '../../admin/users/files/formats.ts'
 import { makeStdoutPrivate } from '../../base/io/private-files.ts'
 import { describeFileError } from '../../base/io/text-file.ts'
 import { openApiStream } from '../api-client.ts'
-import { type TenantFlags, tenantPath } from '../common-options.ts'
+import type { TenantFlags } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
 import { printFailure } from '../report-error.ts'
@@ -19,8 +19,12 @@ const LINE_FEED = 0x0a
  */
 export async function exportUsers(file: string, flags: TenantFlags & { format?: UserFormat }): Promise<number> {
   const { format = /\.(jsonl?|ndjson)$/i.test(file) ? 'jsonl' : 'csv' } = flags
-  const request = { to: 'export users', path: `${tenantPath(flags.tenant)}/user-export?format=${format}` }
-  const response = await openApiStream(targetOf(flags), request, AbortSignal.timeout(EXPORT_MS_MAX))
+  const response = await openApiStream(
+    targetOf(flags),
+    'GET /tenants/{tenant}/user-export',
+    { to: 'export users', params: { tenant: flags.tenant }, query: { format } },
+    AbortSignal.timeout(EXPORT_MS_MAX),
+  )
   const counts = { exported: format === 'csv' ? -1 : 0, omitted: 0 }
   async function* counted(): AsyncGenerator<Buffer> {
     let atLineStart = true

@@ -11,14 +11,13 @@ import { BrokerError } from '../../base/errors.ts'
 import { describeFileError } from '../../base/io/text-file.ts'
 import { RECORD_LIMITS } from '../../kv/records/limits.ts'
 import { apiRequestTo } from '../api-client.ts'
-import { type TenantFlags, tenantPath } from '../common-options.ts'
+import type { TenantFlags } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
 import { Progress } from '../progress.ts'
 import { type Target, targetOf } from '../target.ts'
 import { formatWarnings } from '../typed-names.ts'
 import { readsTenantFromUser } from './logins.ts'
-import { queryOf } from './pages.ts'
 
 interface ImportFlags extends TenantFlags, ReviewOptions, Pick<ImportOptions, 'onConflict'> {
   dryRun?: boolean
@@ -46,8 +45,12 @@ export async function importUsers(file: string, given: ImportFlags): Promise<num
     warnings = review.finish()
     for await (const { tenant, users } of batchesOf(open(), flags)) {
       const body = { users: await Promise.all(users.map((user) => withHash(user, flags))) }
-      const path = `${tenantPath(tenant)}/user-batch${queryOf({ onConflict: flags.onConflict, dryRun: flags.dryRun })}`
-      const done = await apiRequestTo<ImportCounts>(target, { to: 'import users', method: 'POST', path, body })
+      const done = await apiRequestTo(target, 'POST /tenants/{tenant}/user-batch', {
+        to: 'import users',
+        params: { tenant },
+        query: { onConflict: flags.onConflict, dryRun: flags.dryRun },
+        body,
+      })
       for (const key of ['created', 'updated', 'skipped'] as const) counts[key] += done[key]
       progress.update(() => `Sent ${sumOf(counts)} of ${total} users`)
     }
@@ -79,10 +82,11 @@ async function validate(
     for (const row of rows) {
       const { tenant } = review.add(row)
       for (const role of row.user.roles ?? []) {
-        const path = `${tenantPath(tenant)}/roles/${encodeURIComponent(role)}`
-        if (roles.has(path)) continue
-        roles.add(path)
-        await apiRequestTo(target, { to: 'check a role', path }).catch((error: Error) => {
+        const key = JSON.stringify([tenant, role])
+        if (roles.has(key)) continue
+        roles.add(key)
+        const request = { to: 'check a role', params: { tenant, name: role } }
+        await apiRequestTo(target, 'GET /tenants/{tenant}/roles/{name}', request).catch((error: Error) => {
           if ((error.cause as { code?: string } | undefined)?.code !== 'NOT_FOUND') throw error
           throw new BrokerError(
             'INVALID_ARGUMENT',

@@ -1,16 +1,19 @@
 import type { Command } from 'commander'
 import { roleWarnings } from '../../admin/typing-warnings.ts'
-import type { RoleInfo, RoleList } from '../../admin/users/role-admin.ts'
+import type { Result } from '../../api/client.ts'
 import type { RoleRule } from '../../auth/builtin/records.ts'
 import { isEmqxAcl } from '../../base/io/emqx-acl.ts'
 import { markStray, quoteVisibly } from '../../base/stray-characters.ts'
 import { apiRequest } from '../api-client.ts'
-import { examples, type TenantFlags, tenantPath, withTenant, withTenantTitle } from '../common-options.ts'
+import { examples, type TenantFlags, withTenant, withTenantTitle } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
 import { formatTable } from '../table.ts'
 import { EXACT, type ExactFlags, formatWarnings, refuseUnlessExact } from '../typed-names.ts'
-import { formatNext, type PageFlags, pageQuery, withPaging } from './pages.ts'
+import { formatNext, type PageFlags, withPaging } from './pages.ts'
+
+type RoleList = Result<'GET /tenants/{tenant}/roles'>
+type RoleInfo = RoleList['roles'][number]
 
 /** Adds the `flockmq roles` commands, which manage the roles of the built-in auth plugin. */
 export function addRoles(program: Command, finish: (exitCode: number) => void): void {
@@ -42,26 +45,41 @@ export function addRoles(program: Command, finish: (exitCode: number) => void): 
 }
 
 async function listRoles(flags: TenantFlags & PageFlags): Promise<number> {
-  const path = `${tenantPath(flags.tenant)}/roles${pageQuery(flags)}`
+  const { tenant, after, limit } = flags
+  const list = await apiRequest(flags, 'GET /tenants/{tenant}/roles', {
+    to: 'list roles',
+    params: { tenant },
+    query: { after, limit },
+  })
   const format = withTenantTitle(flags, ({ roles, next }: RoleList) => formatRoles(roles) + formatNext(next))
-  return show(flags, await apiRequest<RoleList>(flags, { to: 'list roles', path }), format)
+  return show(flags, list, format)
 }
 
 async function showRole(name: string, flags: TenantFlags): Promise<number> {
-  const role = await apiRequest<RoleInfo>(flags, { to: 'show the role', path: pathOf(name, flags) })
+  const role = await apiRequest(flags, 'GET /tenants/{tenant}/roles/{name}', {
+    to: 'show the role',
+    params: { tenant: flags.tenant, name },
+  })
   return show(flags, role, () => formatRoles([role]))
 }
 
 async function setRole(name: string, rules: string[], flags: TenantFlags & ExactFlags): Promise<number> {
   const body = { rules: rules.map((rule) => parseRule(rule, flags)) }
   refuseUnlessExact(flags, roleWarnings({ name, ...body }))
-  const role = await apiRequest<RoleInfo>(flags, { to: 'set the role', method: 'PUT', path: pathOf(name, flags), body })
+  const role = await apiRequest(flags, 'PUT /tenants/{tenant}/roles/{name}', {
+    to: 'set the role',
+    params: { tenant: flags.tenant, name },
+    body,
+  })
   return show(flags, role, () => formatRoles([role]))
 }
 
 async function deleteRole(name: string, flags: TenantFlags): Promise<number> {
-  const request = { to: 'delete the role', method: 'DELETE', path: pathOf(name, flags) } as const
-  return show(flags, await apiRequest<object>(flags, request), () => `deleted ${name}\n`)
+  const deleted = await apiRequest(flags, 'DELETE /tenants/{tenant}/roles/{name}', {
+    to: 'delete the role',
+    params: { tenant: flags.tenant, name },
+  })
+  return show(flags, deleted, () => `deleted ${name}\n`)
 }
 
 /** Parses a rule. With `--exact`, only one space precedes the filter, so that a filter can begin with white space. */
@@ -77,10 +95,6 @@ function parseRule(text: string, { exact }: ExactFlags): RoleRule {
     EXIT.usage,
     `Invalid rule ${quoteVisibly(text.slice(0, 200))}: ${cause}${form}, with the quotes`,
   )
-}
-
-function pathOf(name: string, { tenant }: TenantFlags): string {
-  return `${tenantPath(tenant)}/roles/${encodeURIComponent(name)}`
 }
 
 function formatRoles(roles: readonly RoleInfo[]): string {

@@ -1,11 +1,10 @@
 import { type Command, Option } from 'commander'
-import type { CreatedToken, TokenList } from '../../admin/users/tokens.ts'
-import { API_ROLES, type ApiCaller } from '../../base/api-access.ts'
+import { API_ROLES, type ApiRole } from '../../base/api-access.ts'
 import { apiRequest } from '../api-client.ts'
-import { examples, integerFrom, tenantPath, withNode } from '../common-options.ts'
+import { examples, integerFrom, withNode } from '../common-options.ts'
 import { type ShowFlags, show } from '../output.ts'
 import { formatTable } from '../table.ts'
-import { formatNext, type PageFlags, pageQuery, withPaging } from './pages.ts'
+import { formatNext, type PageFlags, withPaging } from './pages.ts'
 
 interface TokenFlags extends ShowFlags {
   tenant?: string
@@ -48,7 +47,8 @@ export function addTokens(program: Command, finish: (exitCode: number) => void):
 }
 
 async function listTokens(flags: TokenFlags & PageFlags): Promise<number> {
-  const list = await apiRequest<TokenList>(flags, { to: 'list tokens', path: pathOf(flags) + pageQuery(flags) })
+  const { tenant: scope, after, limit } = flags
+  const list = await apiRequest(flags, 'GET /tokens', { to: 'list tokens', scope, query: { after, limit } })
   return show(flags, list, ({ tokens, next }) => {
     if (tokens.length === 0) return 'There are no stored tokens. Those in the configuration file are not listed.\n'
     const rows = tokens.map(({ name, role, tenant, createdMs, expiresMs }) => {
@@ -58,30 +58,32 @@ async function listTokens(flags: TokenFlags & PageFlags): Promise<number> {
   })
 }
 
-async function createToken(name: string, flags: TokenFlags & { role: string; expires?: number }): Promise<number> {
-  const body = { name, role: flags.role, expiresSeconds: flags.expires }
-  const request = { to: 'create the token', method: 'POST', path: pathOf(flags), body } as const
-  return show(flags, await apiRequest<CreatedToken>(flags, request), ({ token }) => `${token}\n`)
+async function createToken(name: string, flags: TokenFlags & { role: ApiRole; expires?: number }): Promise<number> {
+  const created = await apiRequest(flags, 'POST /tokens', {
+    to: 'create the token',
+    scope: flags.tenant,
+    body: { name, role: flags.role, expiresSeconds: flags.expires },
+  })
+  return show(flags, created, ({ token }) => `${token}\n`)
 }
 
 async function deleteToken(name: string, flags: TokenFlags): Promise<number> {
-  const path = `${pathOf(flags)}/${encodeURIComponent(name)}`
-  const result = await apiRequest<object>(flags, { to: 'delete the token', method: 'DELETE', path })
+  const result = await apiRequest(flags, 'DELETE /tokens/{name}', {
+    to: 'delete the token',
+    scope: flags.tenant,
+    params: { name },
+  })
   return show(flags, result, () => `deleted ${name}\n`)
 }
 
 async function whoami(flags: ShowFlags): Promise<number> {
-  const caller = await apiRequest<ApiCaller>(flags, { to: 'identify the token', path: '/whoami' })
+  const caller = await apiRequest(flags, 'GET /whoami', { to: 'identify the token' })
   return show(flags, caller, ({ name, role, tenant }) => {
     return formatTable([
       ['TOKEN', 'ROLE', 'TENANT'],
       [name, role, tenant ?? ALL_TENANTS],
     ])
   })
-}
-
-function pathOf({ tenant }: TokenFlags): string {
-  return `${tenant === undefined ? '' : tenantPath(tenant)}/tokens`
 }
 
 function formatTime(timeMs: number): string {

@@ -1,21 +1,23 @@
 import { Argument, type Command, Option } from 'commander'
 import { userWarnings } from '../../admin/typing-warnings.ts'
-import type { AccessResult } from '../../admin/users/access.ts'
 import { CONFLICT_POLICIES, PBKDF2_FORM, SALT_POSITIONS, USER_FORMATS } from '../../admin/users/files/formats.ts'
-import type { UserInfo, UserList } from '../../admin/users/user-admin.ts'
-import type { UserInput } from '../../admin/users/user-input.ts'
+import type { Body, Result } from '../../api/client.ts'
 import { splitUserName } from '../../auth/identity.ts'
 import { DEFAULT_TENANT } from '../../base/ids.ts'
 import { markStray } from '../../base/stray-characters.ts'
 import { apiRequest } from '../api-client.ts'
-import { collect, examples, type TenantFlags, tenantPath, withTenant, withTenantTitle } from '../common-options.ts'
+import { collect, examples, type TenantFlags, withTenant, withTenantTitle } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
 import { readNewPassword } from '../prompt.ts'
 import { formatTable } from '../table.ts'
 import { EXACT, formatWarnings } from '../typed-names.ts'
 import { readsTenantFromUser } from './logins.ts'
-import { formatNext, type PageFlags, pageQuery, queryOf, withPaging } from './pages.ts'
+import { formatNext, type PageFlags, withPaging } from './pages.ts'
+
+type UserList = Result<'GET /tenants/{tenant}/users'>
+type UserInfo = UserList['users'][number]
+type UserChange = Body<'PUT /tenants/{tenant}/users/{name}'>
 
 interface UserFlags extends TenantFlags {
   stdin?: boolean
@@ -116,25 +118,35 @@ export function addUsers(program: Command, finish: (exitCode: number) => void): 
 }
 
 async function listUsers(flags: TenantFlags & PageFlags): Promise<number> {
-  const path = `${tenantPath(flags.tenant)}/users${pageQuery(flags)}`
+  const { tenant, prefix, after, limit } = flags
+  const list = await apiRequest(flags, 'GET /tenants/{tenant}/users', {
+    to: 'list users',
+    params: { tenant },
+    query: { prefix, after, limit },
+  })
   const format = ({ users, next, total, active }: UserList) => {
     const table = users.length === 0 ? '' : formatUsers(users)
     return `${table}${users.length} of ${total} users\n${formatNext(next)}${active ? '' : INACTIVE}`
   }
-  return show(flags, await apiRequest<UserList>(flags, { to: 'list users', path }), withTenantTitle(flags, format))
+  return show(flags, list, withTenantTitle(flags, format))
 }
 
 async function addUser(flags: UserFlags, login: string): Promise<number> {
-  const { tenant, user: name } = await nameOf(login, flags)
+  const { tenant, name } = await nameOf(login, flags)
   const password = flags.password === false ? {} : { password: await passwordOf(flags) }
-  const body = { name, ...password, ...accessOf(flags) }
-  const request = { to: 'create the user', method: 'POST', path: `${tenantPath(tenant)}/users`, body } as const
-  const user = await apiRequest<UserInfo & { active: boolean }>(flags, request)
+  const user = await apiRequest(flags, 'POST /tenants/{tenant}/users', {
+    to: 'create the user',
+    params: { tenant },
+    body: { name, ...password, ...accessOf(flags) },
+  })
   return show(flags, user, () => `created ${tenant}/${name}\n${user.active ? '' : INACTIVE}`)
 }
 
 async function showUser(flags: TenantFlags, login: string): Promise<number> {
-  const user = await apiRequest<UserInfo>(flags, { to: 'show the user', path: await pathOf(login, flags) })
+  const user = await apiRequest(flags, 'GET /tenants/{tenant}/users/{name}', {
+    to: 'show the user',
+    params: await nameOf(login, flags),
+  })
   return show(flags, user, () => formatUsers([user]))
 }
 
@@ -144,19 +156,29 @@ async function setUser(flags: UserFlags, login: string): Promise<number> {
   return await changeUser(flags, login, change)
 }
 
-async function changeUser(flags: TenantFlags, login: string, body: Partial<UserInput>): Promise<number> {
-  const request = { to: 'change the user', method: 'PUT', path: await pathOf(login, flags), body } as const
-  return show(flags, await apiRequest<UserInfo>(flags, request), (user) => formatUsers([user]))
+async function changeUser(flags: TenantFlags, login: string, body: UserChange): Promise<number> {
+  const user = await apiRequest(flags, 'PUT /tenants/{tenant}/users/{name}', {
+    to: 'change the user',
+    params: await nameOf(login, flags),
+    body,
+  })
+  return show(flags, user, () => formatUsers([user]))
 }
 
 async function deleteUser(flags: TenantFlags, login: string): Promise<number> {
-  const request = { to: 'delete the user', method: 'DELETE', path: await pathOf(login, flags) } as const
-  return show(flags, await apiRequest<object>(flags, request), () => `deleted ${login}\n`)
+  const deleted = await apiRequest(flags, 'DELETE /tenants/{tenant}/users/{name}', {
+    to: 'delete the user',
+    params: await nameOf(login, flags),
+  })
+  return show(flags, deleted, () => `deleted ${login}\n`)
 }
 
 async function testUser(flags: UserFlags, login: string, action: string, topic: string): Promise<number> {
-  const path = `${await pathOf(login, flags)}/access${queryOf({ action, topic, clientId: flags.clientId })}`
-  const result = await apiRequest<AccessResult>(flags, { to: 'test access', path })
+  const result = await apiRequest(flags, 'GET /tenants/{tenant}/users/{name}/access', {
+    to: 'test access',
+    params: await nameOf(login, flags),
+    query: { action: action as 'publish' | 'subscribe', topic, clientId: flags.clientId },
+  })
   show(flags, result, ({ allowed, reason, matches }) => {
     const rows = matches.map(({ role, rule, effect, pattern }) => [role, String(rule), effect, markStray(pattern)])
     const table = rows.length > 1 ? formatTable([['ROLE', 'RULE', 'EFFECT', 'PATTERN'], ...rows]) : ''
@@ -170,7 +192,7 @@ async function passwordOf({ stdin = false }: UserFlags): Promise<string> {
   throw new CommandError(EXIT.usage, 'Cannot prompt for a password without a terminal: use --stdin')
 }
 
-function accessOf({ role, clientId }: UserFlags): Partial<UserInput> {
+function accessOf({ role, clientId }: UserFlags): UserChange {
   return { ...(role && { roles: role }), ...(clientId !== undefined && { clientId: clientId || null }) }
 }
 
@@ -178,17 +200,12 @@ function accessOf({ role, clientId }: UserFlags): Partial<UserInput> {
  * Splits a login such as `acme/alice` into tenant and user name. If `--tenant` already names a tenant other than the
  * default, or the node has `plugins.tenantFromUser: false`, nothing is split: the whole login is the user name, even if it contains `/`.
  */
-async function nameOf(login: string, flags: TenantFlags): Promise<{ tenant: string; user: string }> {
+async function nameOf(login: string, flags: TenantFlags): Promise<{ tenant: string; name: string }> {
   const { tenant } = flags
   const isSplit = tenant === DEFAULT_TENANT && login.includes('/') && (await readsTenantFromUser(flags))
   const name = isSplit ? splitUserName(login) : { tenant, user: login }
-  if (name.tenant !== '' && name.user !== '') return name
+  if (name.tenant !== '' && name.user !== '') return { tenant: name.tenant, name: name.user }
   throw new CommandError(EXIT.usage, `"${login}" is not a login name: write NAME or TENANT/NAME`)
-}
-
-async function pathOf(login: string, flags: TenantFlags): Promise<string> {
-  const { tenant, user } = await nameOf(login, flags)
-  return `${tenantPath(tenant)}/users/${encodeURIComponent(user)}`
 }
 
 function formatUsers(users: readonly UserInfo[]): string {

@@ -1,12 +1,8 @@
 /** Calls the public HTTP API. The token is kept for the browser tab only, and is sent only in a header. */
-import { Store } from '../store.ts'
-import type { Operations } from './operations.ts'
 
-export type Operation = keyof Operations
-/** The path parameters, query and body of an operation. */
-export type Input<Name extends Operation> = Operations[Name]['input']
-/** The JSON response of an operation. For an event stream, the data of each event by event name. */
-export type Result<Name extends Operation> = Operations[Name]['result']
+import { type AnyInput, httpCallOf, type Input, type Operation, type Result } from '../../api/client.ts'
+import { Store } from '../store.ts'
+
 /**
  * The argument list for calling an API operation. The `input` argument is optional if the operation has no required
  * fields.
@@ -15,12 +11,6 @@ export type InputArgument<Name extends Operation, Rest extends unknown[], Also =
   Record<never, never> extends Input<Name>
     ? [input?: Input<Name> | Also, ...Rest]
     : [input: Input<Name> | Also, ...Rest]
-
-interface AnyInput {
-  params?: Record<string, string>
-  query?: Record<string, unknown>
-  body?: unknown
-}
 
 const TOKEN_KEY = 'flockmq.token'
 /**
@@ -68,16 +58,18 @@ export async function call<Name extends Operation>(
 
 /** Sends a request and returns the successful response, whose body is not read yet. */
 export async function send(name: Operation, input: object = {}, signal?: AbortSignal): Promise<Response> {
-  const [method, pattern] = name.split(' ') as [string, string]
-  const { body } = input as AnyInput
+  // Browsers remove `.` and `..` from a URL path, so such a value goes in the query.
+  const { method, path, headers, body } = httpCallOf(name, input as AnyInput, (_, value) => /^\.\.?$/.test(value))
   const sentToken = token.value
-  const headers: Record<string, string> = sentToken === null ? {} : { authorization: `Bearer ${sentToken}` }
-  const init: RequestInit = { method, headers, cache: 'no-store', signal: signal ?? null }
-  if (body !== undefined) {
-    headers['content-type'] = body instanceof Blob ? 'application/octet-stream' : 'application/json'
-    init.body = body instanceof Blob ? body : JSON.stringify(body)
+  if (sentToken !== null) headers.authorization = `Bearer ${sentToken}`
+  const init: RequestInit = {
+    method,
+    headers,
+    body: body as BodyInit | null,
+    cache: 'no-store',
+    signal: signal ?? null,
   }
-  const response = await fetch(urlOf(pattern, input), init).catch((cause: Error) => {
+  const response = await fetch(`..${path}`, init).catch((cause: Error) => {
     throw cause.name === 'AbortError' ? cause : unreachable()
   })
   const error = response.ok ? null : await errorOf(response)
@@ -85,22 +77,6 @@ export async function send(name: Operation, input: object = {}, signal?: AbortSi
   if (error === null) return response
   if (error.status === 401 && sentToken === token.value) rejection.set(error)
   throw error
-}
-
-function urlOf(pattern: string, { params = {}, query = {} }: AnyInput): string {
-  const search = new URLSearchParams()
-  for (const [name, value] of Object.entries(query)) {
-    if (value !== undefined && value !== null) search.set(name, String(value))
-  }
-  const path = pattern.replaceAll(/\{(\w+)\}/g, (_, name: string) => {
-    const value = params[name]!
-    if (value !== '.' && value !== '..') return encodeURIComponent(value)
-    // Browsers remove `.` and `..` from a URL path. So pass such a value as a query parameter, and put the placeholder
-    // `-` in the path.
-    search.set(name, value)
-    return '-'
-  })
-  return `../api/v1${path}${search.size === 0 ? '' : `?${search}`}`
 }
 
 async function errorOf(response: Response): Promise<ApiError> {

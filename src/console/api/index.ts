@@ -1,4 +1,5 @@
-export { ApiError, call, download, type Input, type Operation, type Result } from './client.ts'
+export type { Input, Operation, Result, StreamEvent } from '../../api/client.ts'
+export { ApiError, call, download } from './client.ts'
 export { type Resource, refreshAll, useLoad, usePoll } from './poll.ts'
 export { caller, can, useTenant } from './session.ts'
-export { type StreamEvent, type StreamStatus, useStream } from './stream.ts'
+export { type StreamStatus, useStream } from './stream.ts'

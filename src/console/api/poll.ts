@@ -1,6 +1,7 @@
 import { useEffect, useRef, useState } from 'preact/hooks'
+import type { Operation, Result } from '../../api/client.ts'
 import { Store } from '../store.ts'
-import { type ApiError, call, type InputArgument, type Operation, type Result } from './client.ts'
+import { type ApiError, call, type InputArgument } from './client.ts'
 
 const POLL_MS = 3000
 /** Maximum delay before a failed request is retried. */
@@ -58,7 +59,7 @@ export function useLoad<Data>(
   useEffect(() => {
     if (key === null) return
     let pending: AbortController | null = null
-    let timer: number | undefined
+    let timer: ReturnType<typeof setTimeout> | undefined
     let isDue = false
     const stop = () => {
       clearTimeout(timer)

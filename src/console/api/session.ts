@@ -1,8 +1,9 @@
 /** Who is signed in, and what they may do. The console only hides what is not allowed: the server enforces it. */
+
+import type { Operation, Result } from '../../api/client.ts'
+import { accessOf, includesRole } from '../../base/api-roles.ts'
 import { useRoute } from '../router.ts'
 import { Store } from '../store.ts'
-import type { Operation, Result } from './client.ts'
-import { ACCESS, ROLES } from './operations.ts'
 
 export type Caller = Result<'GET /whoami'>
 
@@ -13,8 +14,9 @@ export const caller = new Store<Caller | null>(null)
 export function can(name: Operation): boolean {
   if (caller.value === null) return false
   const { role, tenant } = caller.value
-  const [needed, scope] = ACCESS[name]
-  return ROLES.indexOf(role) >= ROLES.indexOf(needed) && (tenant === null || scope === 'tenant')
+  const { role: required, clusterWide, anyTenant } = accessOf(name)
+  const acceptsTenant = anyTenant || (name.includes(' /tenants/{tenant}') && !clusterWide)
+  return includesRole(role, required) && (tenant === null || acceptsTenant)
 }
 
 /**

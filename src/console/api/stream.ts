@@ -1,13 +1,10 @@
 /** Reads server-sent events with fetch, because EventSource cannot send an Authorization header. */
+
 import { useEffect, useRef, useState } from 'preact/hooks'
-import { ApiError, type Input, type Operation, type Result, send } from './client.ts'
+import { type Input, type Operation, parseEvent, type StreamEvent } from '../../api/client.ts'
+import { ApiError, send } from './client.ts'
 
 const RECONNECT_MS = 2000
-
-/** One server-sent event from the API. The event's name determines the type of its data. */
-export type StreamEvent<Name extends Operation> = {
-  [Event in keyof Result<Name>]-?: { event: Event; data: Result<Name>[Event] }
-}[keyof Result<Name>]
 
 export interface StreamStatus {
   /**
@@ -38,7 +35,7 @@ export function useStream<Name extends Operation>(
     if (input === null) return
     const controller = new AbortController()
     const { signal } = controller
-    let timer: number | undefined
+    let timer: ReturnType<typeof setTimeout> | undefined
     const connect = async () => {
       let error: ApiError | null = null
       try {
@@ -69,10 +66,7 @@ async function readEvents(response: Response, onEvents: (events: unknown[]) => v
   for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
     const blocks = (rest + chunk.value).split('\n\n')
     rest = blocks.pop()!
-    const events = blocks.flatMap((block) => {
-      const match = /^event: ([^\n]+)\ndata: (.*)$/s.exec(block)
-      return match === null ? [] : [{ event: match[1], data: JSON.parse(match[2]!) }]
-    })
+    const events = blocks.flatMap(parseEvent)
     if (events.length > 0) onEvents(events)
   }
 }

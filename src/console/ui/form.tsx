@@ -1,7 +1,7 @@
 import { type ComponentChildren, createContext, type VNode } from 'preact'
 import { useContext, useEffect, useId, useLayoutEffect, useRef, useState } from 'preact/hooks'
+import { findStray, findStrayInPattern } from '../../base/stray-characters.ts'
 import { ApiError } from '../api/index.ts'
-import { findStray, findStrayInPattern } from '../stray-characters.ts'
 import { Icon } from './icon.tsx'
 import { Notice } from './states.tsx'
 import { Text, visible } from './text.tsx'
@@ -241,7 +241,7 @@ export function SearchField({ label, value, onChange, placeholder = label }: Inp
   const type = (text: string) => {
     setDraft(text)
     clearTimeout(timer.current)
-    timer.current = setTimeout(() => {
+    timer.current = window.setTimeout(() => {
       onChange(text)
       setDraft(null)
     }, SEARCH_DELAY_MS)

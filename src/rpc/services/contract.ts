@@ -23,7 +23,7 @@ export interface ProtoService<Server> {
 
 /** The access rules of a gRPC method, and its retry, audit and timeout settings. */
 export interface MethodPolicy<Request = Record<string, unknown>> {
-  /** The minimum API role needed to call this gRPC method, or `node` if only cluster nodes may call it. */
+  /** The role of the matching operation in `base/api-roles.ts`, or `node` if only cluster nodes may call the method. */
   access: ApiRole | 'node'
   /**
    * The request field that names the tenant. If this is unset, an API token that is restricted to one tenant cannot

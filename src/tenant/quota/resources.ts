@@ -68,7 +68,7 @@ export function limitOf(settings: QuotaLimits, resource: Resource): number {
   return limit === 0 && !ZERO_ALLOWS_NOTHING.has(resource) ? Number.POSITIVE_INFINITY : limit
 }
 
-type QuotaOption = IntegerOption & { readonly default: number; readonly live: true }
+type QuotaOption = Omit<IntegerOption, 'keywords' | 'reload'> & { readonly default: number; readonly live: true }
 
 const GIB = 1024 ** 3
 const COUNT_MAX = 1_000_000_000

@@ -160,7 +160,7 @@ test('a backup continues across a split, a leader transfer and the loss of its n
   const retries: string[] = []
   const client = new PageClient({
     targets: [target, ...others.map((api) => ({ ...target, api }))],
-    path: '/backup/pages',
+    tenant: null,
     retryMsMax: 60_000,
     signal: new AbortController().signal,
     onRetry: (message) => retries.push(message),

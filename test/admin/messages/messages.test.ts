@@ -354,10 +354,10 @@ test('retained messages can be set, listed in pages, shown and deleted', async (
     const body = { topic, payload: `of ${topic}`, qos: 1 }
     expect(await node.ask('PUT /retained/message', { body })).toEqual({ result: 'stored' })
   }
-  const first = (await node.ask('GET /retained', { query: { filter: 'a/#', limit: '2' }, role: 'read' })) as Page
+  const first = (await node.ask('GET /retained', { query: { filter: 'a/#', limit: 2 }, role: 'read' })) as Page
   expect(first.messages.map(({ topic }) => topic)).toEqual(['a/1', 'a/2'])
   expect(first.messages[0]).toEqual({ topic: 'a/1', bytes: 6, qos: 1, retain: true, time: expect.any(String) })
-  const query = { filter: 'a/#', after: first.next, payload: 'true' }
+  const query = { filter: 'a/#', after: first.next, payload: true }
   const second = (await node.ask('GET /retained', { query })) as Page
   expect(second).toMatchObject({ messages: [{ topic: 'a/3', payload: 'of a/3' }], next: null })
   expect(await node.ask('GET /retained', { query, role: 'read' })).toMatch(/^NOT_AUTHORIZED/)
@@ -399,7 +399,7 @@ test.each([
 test('a stream can start with the retained messages', async () => {
   const node = await new TestNode().start()
   for (const topic of ['a/1', 'a/2']) await node.ask('PUT /retained/message', { body: { topic, payload: 'old' } })
-  const reader = await node.watch({ filter: ['a/#', 'a/1'], retained: 'true' })
+  const reader = await node.watch({ filter: ['a/#', 'a/1'], retained: true })
   await node.harness.until(() => reader.told.length === 3)
   expect(reader.told).toEqual(['retained a/1 old', 'retained a/2 old', 'retained-end 2'])
 })

@@ -1,9 +1,10 @@
 import { expect, test } from 'vitest'
-import { mergePages, mergeTenants, sessionOf } from '../../../src/admin/sessions/views.ts'
+import { mergeTenants, sessionOf } from '../../../src/admin/sessions/views.ts'
 import { seededRandom } from '../../../src/base/clock.ts'
 import { compareUtf8, TopKStrings } from '../../../src/base/top-k.ts'
 import type { InboxHead } from '../../../src/inbox/index.ts'
 import type { OpenPage, OpenSession } from '../../../src/mqtt/index.ts'
+import { mergePages } from '../../../src/mqtt/merge-pages.ts'
 
 const open = (client: string, fields: Partial<OpenSession> = {}): OpenSession => ({
   client,

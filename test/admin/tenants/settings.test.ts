@@ -4,6 +4,7 @@ import { type SettingList, SettingsAdmin } from '../../../src/admin/tenants/sett
 import { checkAllowed } from '../../../src/api/auth.ts'
 import type { ApiRequest } from '../../../src/api/index.ts'
 import { settingsRoutes } from '../../../src/api/v1/tenants.ts'
+import { Validation } from '../../../src/api/validation.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { formatSettings } from '../../../src/cli/commands/settings.ts'
@@ -46,7 +47,8 @@ function world({ before = () => {}, late = false }: { before?: (meta: LocalMeta)
     if (!('handle' in route)) throw new Error('Settings are no stream')
     const params = { ...(tenant && { tenant }), ...(name && { name }) }
     checkAllowed(request.caller ?? owner, route, params as ApiRequest['params'])
-    return (await route.handle({ params, query: {}, body: null, caller: owner, ...request })) as SettingList
+    const given = { params, query: {}, body: null, caller: owner, ...request } as ApiRequest
+    return (await route.handle(await new Validation(route).check(given))) as SettingList
   }
   const set = (body: object, path = '/tenants/acme/settings') => ask('PUT', path, { body })
   return { meta, settings, ask, set }
@@ -126,8 +128,8 @@ describe('settings over HTTP', () => {
   test.each([
     [{ settings: { maximumQos: 1, packetBytesMax: 1 } }, /"packetBytesMax" must be bytes from 1KiB to 16MiB, not 1/],
     [{ settings: { maximumQos: 1, moon: null } }, /Unknown setting "moon"/],
-    [{ settings: {} }, /must be JSON whose field "settings"/],
-    [{ settings: { maximumQos: 1 }, version: 'x' }, /"version" must be an integer/],
+    [{ settings: {} }, /"settings" in the body must NOT have fewer than 1/],
+    [{ settings: { maximumQos: 1 }, version: 'x' }, /"version" in the body must be integer/],
   ])('%j changes nothing', async (body, problem) => {
     const { set, meta } = world()
     const { revision } = meta.observer.state

@@ -22,6 +22,7 @@ import {
 import type { ClientKey } from './session.tsx'
 
 type Subscription = Result<'POST /tenants/{tenant}/sessions/{client}/subscriptions'>
+type Draft = Subscription & { qos: 0 | 1 | 2; retainHandling: 0 | 2 }
 
 const NEW: Subscription = { filter: '', qos: 1, noLocal: false, retainAsPublished: false, subscriptionId: 0 }
 /** The values of the Retain Handling option (MQTT 5.0 3.8.3.1). */
@@ -110,7 +111,11 @@ function SubscriptionDialog({
   onClose(): void
 }): VNode {
   const isNew = initial === NEW
-  const [draft, setDraft] = useState({ ...initial, retainHandling: isNew ? SEND_RETAINED : SKIP_RETAINED })
+  const [draft, setDraft] = useState<Draft>({
+    ...initial,
+    qos: initial.qos as Draft['qos'],
+    retainHandling: isNew ? SEND_RETAINED : SKIP_RETAINED,
+  })
   const change = (changes: Partial<typeof draft>) => setDraft({ ...draft, ...changes })
   const save = async () => {
     const { qos } = await call('POST /tenants/{tenant}/sessions/{client}/subscriptions', { params: of, body: draft })
@@ -145,7 +150,7 @@ function SubscriptionDialog({
           ['1', '1: at least once'],
           ['2', '2: exactly once'],
         ]}
-        onChange={(qos) => change({ qos: Number(qos) })}
+        onChange={(qos) => change({ qos: Number(qos) as Draft['qos'] })}
       />
       <Checkbox
         label="No Local"

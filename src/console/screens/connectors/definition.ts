@@ -4,10 +4,7 @@ import type { Result } from '../../api/index.ts'
 export type Kind = Result<'GET /connector-types'>['types'][number]
 export type Option = Kind['options'][number]
 
-export interface Definition {
-  type: unknown
-  [key: string]: unknown
-}
+export type Definition = Result<'GET /tenants/{tenant}/connectors/{name}'>['definition']
 
 type Values = Record<string, unknown>
 

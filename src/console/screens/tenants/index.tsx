@@ -100,7 +100,7 @@ function TenantList(): VNode {
   })
   const quotaOf = (tenant: string, name: string) => quotas.data?.get(tenant)?.find((quota) => quota.name === name)
   type Row = NonNullable<typeof page.data>['tenants'][number]
-  const usage = (header: string, name: string, used: (row: Row) => number, wide: boolean): Column<Row> => ({
+  const usage = (header: string, name: Quota['name'], used: (row: Row) => number, wide: boolean): Column<Row> => ({
     header,
     wide,
     kind: 'number',

@@ -1,11 +1,8 @@
-/** Generates the console's API types. Run it with `-u` after changing a route. */
-import { execFileSync } from 'node:child_process'
+/** Checks the routes of a running node against the role table. */
 import { beforeAll, expect, test } from 'vitest'
-import { type Described, eventsOf, fetchOperations, type JsonSchema } from '../api/response-schemas.ts'
+import { ROLE_OF } from '../../src/base/api-roles.ts'
 import { startBroker } from '../support/broker.ts'
-import { sourceOf } from './api-types.ts'
-
-const FILE = 'src/console/api/operations.ts'
+import { type Described, eventsOf, fetchOperations, type JsonSchema } from './response-schemas.ts'
 
 let operations: Map<string, Described>
 
@@ -28,8 +25,8 @@ test('every operation that responds with JSON or events describes their fields',
   expect(undescribed.map(([name]) => name)).toEqual([])
 })
 
-test("the console's API types are current", async () => {
-  const input = sourceOf(operations)
-  const source = execFileSync('node_modules/.bin/biome', ['format', `--stdin-file-path=${FILE}`], { input })
-  await expect(source.toString()).toMatchFileSnapshot(`../../${FILE}`)
+test('a node serves exactly the operations of the role table, with their roles', () => {
+  expect(Object.fromEntries(Array.from(operations, ([name, operation]) => [name, operation['x-role']]))).toEqual(
+    ROLE_OF,
+  )
 })

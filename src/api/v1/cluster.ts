@@ -1,48 +1,52 @@
-import type { ApiRoute } from '../../api/index.ts'
-import { MEMBER_STATUS, MEMBERS, SERVICES, STATUS } from '../../api/v1/cluster-schemas.ts'
 import { BrokerError } from '../../base/errors.ts'
+import type { NodeId } from '../../base/ids.ts'
 import { ROLES, servicesOf } from '../../cluster/roles.ts'
-import type { ClusterNode } from '../cluster-node.ts'
+import type { ServiceRegistry } from '../../rpc/index.ts'
+import { route } from '../define-route.ts'
+import type { Output } from '../schema.ts'
+import { MEMBER_STATUS, MEMBERS, SERVICES, STATUS } from './cluster-schemas.ts'
+
+type Status = Output<typeof STATUS>
+
+export interface ClusterRouteParts {
+  memberList: { list(): Output<typeof MEMBERS> }
+  registry: Pick<ServiceRegistry, 'instances'>
+  nodes: { status(id: NodeId): Promise<Status> }
+}
 
 /** API routes for members and services. `status` returns the status of this node. */
-export function clusterRoutes(cluster: ClusterNode, status: () => object): ApiRoute[] {
-  const { memberList, registry, nodes } = cluster
-  const common = { method: 'GET', role: 'read', tag: 'cluster' } as const
+export function clusterRoutes({ memberList, registry, nodes }: ClusterRouteParts, status: () => Status) {
   return [
-    {
-      ...common,
-      path: '/status',
+    route('GET /status', {
+      tag: 'cluster',
       summary: 'Show the listeners, cluster and health of the responding node.',
       result: STATUS,
       handle: status,
-    },
-    {
-      ...common,
-      path: '/members',
+    }),
+    route('GET /members', {
+      tag: 'cluster',
       summary: 'List the cluster members as the responding node sees them.',
       result: MEMBERS,
       handle: () => memberList.list(),
-    },
-    {
-      ...common,
-      path: '/members/:id',
+    }),
+    route('GET /members/{id}', {
+      tag: 'cluster',
       summary: 'Show one member and the status that it reports.',
       result: MEMBER_STATUS,
       handle: async ({ params }) => {
         const found = memberList.list().members.find(({ id }) => id === params.id)
         if (found === undefined) throw new BrokerError('NOT_FOUND', `There is no node "${params.id}"`)
-        return { ...found, status: await nodes.status(found.id) }
+        return { ...found, status: await nodes.status(found.id as NodeId) }
       },
-    },
-    {
-      ...common,
-      path: '/services',
+    }),
+    route('GET /services', {
+      tag: 'cluster',
       summary: 'List the nodes that run each internal gRPC service.',
       result: SERVICES,
       handle: () => {
         const names = servicesOf(ROLES)
         return { services: Object.fromEntries(names.map((name) => [name, registry.instances(name)])) }
       },
-    },
+    }),
   ]
 }

@@ -1,0 +1,105 @@
+/** The types of every operation, derived from the routes. Clients import only types from here, and so load no server code. */
+import type { Operation, ParamsIn } from '../base/api-roles.ts'
+import type { auditRoutes } from './v1/audit.ts'
+import type { backupRoutes } from './v1/backup.ts'
+import type { banRoutes } from './v1/bans.ts'
+import type { clientSearchRoutes } from './v1/clients.ts'
+import type { clusterRoutes } from './v1/cluster.ts'
+import type { configRoutes } from './v1/config.ts'
+import type { connectorRoutes } from './v1/connectors.ts'
+import type { diagnosticRoutes } from './v1/diagnostics.ts'
+import type { eventRoutes } from './v1/events.ts'
+import type { gateRoutes } from './v1/feature-gates.ts'
+import type { maintenanceRoutes } from './v1/maintenance.ts'
+import type { publishRoutes } from './v1/messages.ts'
+import type { monitorRoutes } from './v1/monitor.ts'
+import type { rangeRoutes } from './v1/ranges.ts'
+import type { rebalanceRoutes } from './v1/rebalance.ts'
+import type { restoreRoute } from './v1/restore.ts'
+import type { retainedRoutes } from './v1/retained.ts'
+import type { clientRoutes, tenantsRoute } from './v1/sessions.ts'
+import type { quotaRoute, settingsRoutes } from './v1/tenants.ts'
+import type { topicRoutes } from './v1/topics.ts'
+import type { trafficRoutes } from './v1/traffic-rules.ts'
+import type { userRoutes } from './v1/users.ts'
+
+type ItemOf<Routes> = Routes extends readonly (infer Route)[] ? Route : Routes
+
+type Route = ItemOf<
+  ReturnType<
+    | typeof auditRoutes
+    | typeof backupRoutes
+    | typeof banRoutes
+    | typeof clientSearchRoutes
+    | typeof clusterRoutes
+    | typeof configRoutes
+    | typeof connectorRoutes
+    | typeof diagnosticRoutes
+    | typeof eventRoutes
+    | typeof gateRoutes
+    | typeof maintenanceRoutes
+    | typeof publishRoutes
+    | typeof monitorRoutes
+    | typeof rangeRoutes
+    | typeof rebalanceRoutes
+    | typeof restoreRoute
+    | typeof retainedRoutes
+    | typeof clientRoutes
+    | typeof tenantsRoute
+    | typeof settingsRoutes
+    | typeof quotaRoute
+    | typeof topicRoutes
+    | typeof trafficRoutes
+    | typeof userRoutes
+  >
+>
+
+type TypesByName = { [Types in NonNullable<Route['types']> as Types['name']]: Types }
+/** This does not compile if an operation in the role table has no route. */
+type TypesOf<Name extends Operation> = TypesByName[Name]
+
+/** The JSON response of an operation. For an event stream, the data of each event by event name. */
+export type Result<Name extends Operation> = TypesOf<Name>['result']
+
+/** One server-sent event. Its name determines the type of its data. */
+export type StreamEvent<Name extends Operation> = {
+  [Event in keyof Result<Name>]-?: { event: Event; data: Result<Name>[Event] }
+}[keyof Result<Name>]
+
+export type Body<Name extends Operation> = Sent<TypesOf<Name>['body']>
+
+export type Query<Name extends Operation> = QueryWith<TypesOf<Name>['query'], TypesOf<Name>['requiredQuery']>
+type QueryWith<All, Names> = { [Key in keyof All]?: Sent<All[Key]> | null | undefined } & {
+  [Key in keyof All & Names]-?: Sent<NonNullable<All[Key]>>
+}
+
+/** The path parameters, query and body of a call. */
+export type Input<Name extends Operation> = Name extends unknown
+  ? Part<'params', Record<ParamsIn<Name>, string>> &
+      Part<'query', Query<Name>> &
+      Part<'body', Body<Name>> &
+      ScopeOf<Name>
+  : never
+
+/** A part of the input is required if one of its fields is, and is not allowed if it has no fields. */
+type Part<Key extends string, Value> = [keyof Value] extends [never]
+  ? { [_ in Key]?: never }
+  : Record<never, never> extends Value
+    ? { [_ in Key]?: Value }
+    : { [_ in Key]: Value }
+
+/** If the operation also exists under `/tenants/{tenant}`, a tenant in `scope` selects that one. */
+type ScopeOf<Name> = Name extends `${infer Method} ${infer Path}`
+  ? `${Method} /tenants/{tenant}${Path}` extends Operation
+    ? { scope?: string | null | undefined }
+    : { scope?: never }
+  : never
+
+/** A value as a client passes it. An optional field may be undefined, because it is then omitted. */
+type Sent<Value> = Value extends Blob | Uint8Array
+  ? Value
+  : Value extends readonly (infer Item)[]
+    ? readonly Sent<Item>[]
+    : Value extends object
+      ? { [Key in keyof Value]: Sent<Value[Key]> | (undefined extends Value[Key] ? undefined : never) }
+      : Value

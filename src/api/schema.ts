@@ -1,0 +1,57 @@
+/**
+ * Shorthands for the API's TypeBox schemas. Choices and nullable values use `enum` and a list of types instead of
+ * TypeBox's `anyOf`, because those give clearer validation errors and simpler generated clients.
+ */
+import {
+  type SchemaOptions,
+  type Static,
+  type TOptional,
+  type TProperties,
+  type TSchema,
+  Type,
+} from '@sinclair/typebox'
+
+interface Scalars {
+  string: string
+  integer: number
+  number: number
+  boolean: boolean
+  null: null
+}
+
+/** What a handler may return for a schema. Its arrays may be read-only, and its optional fields undefined. */
+export type Output<Schema extends TSchema> = DeepReadonly<Static<Schema>>
+type DeepReadonly<Value> = Value extends object
+  ? { readonly [Key in keyof Value]: DeepReadonly<Value[Key]> | (undefined extends Value[Key] ? undefined : never) }
+  : Value
+
+const described = (description?: string): SchemaOptions => (description === undefined ? {} : { description })
+
+export const object = Type.Object
+
+export const field = <Name extends keyof Scalars>(type: Name | readonly Name[], description?: string) =>
+  Type.Unsafe<Scalars[Name]>({ type, ...described(description) })
+
+export const orNull = <Name extends keyof Scalars>(type: Name, description?: string) =>
+  field<Name | 'null'>([type, 'null'], description)
+
+export const nullable = <Schema extends TSchema>(schema: Schema, description?: string) =>
+  Type.Unsafe<Static<Schema> | null>({ ...schema, type: [schema.type, 'null'], ...described(description) })
+
+export const list = <Item extends TSchema>(items: Item, description?: string) =>
+  Type.Array(items, described(description))
+
+export const choice = <const Value>(values: readonly Value[], options: SchemaOptions = {}) =>
+  Type.Unsafe<Value>({ enum: values, ...options })
+
+/** An object with any keys. */
+export const record = <Value extends TSchema>(values: Value, options: SchemaOptions = {}) =>
+  Type.Unsafe<Record<string, Static<Value>>>({ type: 'object', additionalProperties: values, ...options })
+
+/** Marks all of the given fields of an object as optional. */
+export function optional<Fields extends TProperties>(fields: Fields) {
+  const entries = Object.entries(fields).map(([name, schema]) => [name, Type.Optional(schema)])
+  return Object.fromEntries(entries) as { [Name in keyof Fields]: TOptional<Fields[Name]> }
+}
+
+export const TEXT = field('string')
