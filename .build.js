@@ -86,7 +86,7 @@ async function bundle() {
       comments: { jsdoc: false },
       sourcemap: true,
       sourcemapExcludeSources: true,
-      chunkFileNames: ({ facadeModuleId, moduleIds }) => placeOf(facadeModuleId ?? moduleIds.at(-1)),
+      chunkFileNames: ({ facadeModuleId, moduleIds }) => placeOf(facadeModuleId ?? moduleIds.at(-1) ?? '.'),
     },
   })
   chmodSync('build/main.js', 0o755)
