@@ -74,7 +74,7 @@ export const BASE_SERVICES: ReadonlyMap<string, string> = new Map([
 const REQUEST_BYTES_MAX = 4 * 1024 * 1024
 const DRAIN_STEP_MS = 10
 
-/** Opens the RPC port. gRPC is imported lazily here, so that CLI commands do not load it. */
+/** Opens the RPC port. The gRPC modules are imported lazily here, so that CLI commands do not load them. */
 export async function startRpc(options: RpcOptions): Promise<Rpc> {
   const grpc = await import('./grpc/index.ts')
   const { secrets, tls, clock } = options

@@ -83,6 +83,16 @@ test('a start that fails on a port in use leaves nothing running', async () => {
   })
 })
 
+test('a default start loads only the libraries that it needs', async () => {
+  const report = await run(`
+    await (await startBroker()).stop()
+    const { cache } = (await import('node:module')).createRequire(process.cwd() + '/')
+    const libraries = ['fastify', '@grpc/grpc-js/build/src/index.js', 'https-proxy-agent', 'prom-client', 'protobufjs', 'ws', 'yaml']
+    await report({ loaded: libraries.filter((name) => Object.keys(cache).some((path) => path.includes('node_modules/' + name))) })
+  `)
+  expect(report).toMatchObject({ loaded: ['fastify'] })
+})
+
 test('a second worker of node:cluster is refused each port of the first', async () => {
   const report = await run(`
     const { default: cluster } = await import('node:cluster')

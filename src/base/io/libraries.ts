@@ -7,6 +7,7 @@ import { createRequire } from 'node:module'
 
 const require = createRequire(import.meta.url)
 
+export const grpcJs = lazy<typeof import('@grpc/grpc-js')>('@grpc/grpc-js')
 export const httpsProxyAgent = lazy<typeof import('https-proxy-agent')>('https-proxy-agent')
 export const promClient = lazy<typeof import('prom-client')>('prom-client')
 export const protobuf = lazy<typeof import('protobufjs')>('protobufjs')

@@ -1,9 +1,9 @@
-import { status } from '@grpc/grpc-js'
 import type { ApiCaller } from '../../base/api-access.ts'
 import type { AuditedCall } from '../../base/audit.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Method } from '../services/method.ts'
 import { Refusal } from './call-status.ts'
+import { status } from './library.ts'
 
 /**
  * The request fields that the audit log records, because they identify what a call acts on. No other field is recorded.

@@ -1,6 +1,5 @@
 import type { Http2Session, IncomingHttpHeaders } from 'node:http2'
 import { isDeepStrictEqual } from 'node:util'
-import { status } from '@grpc/grpc-js'
 import {
   ANONYMOUS,
   type ApiCaller,
@@ -17,6 +16,7 @@ import { TokenTable } from '../../base/io/token-table.ts'
 import type { Logger } from '../../base/logging.ts'
 import { Refusal } from './call-status.ts'
 import type { TlsOptions } from './credentials.ts'
+import { status } from './library.ts'
 import { NODE_AUTH, type NodeIdentity, newNonce, prove, verify } from './node-proof.ts'
 
 export interface CallAuthenticatorOptions {

@@ -1,7 +1,8 @@
-import { Metadata, type StatusObject, status } from '@grpc/grpc-js'
+import type { Metadata, StatusObject } from '@grpc/grpc-js'
 import { BrokerError, ERRORS, type ErrorCode } from '../../base/errors.ts'
 import { errorCodec } from '../peers/error-codec.ts'
 import { NotExecutedError } from '../services/transport.ts'
+import { grpc, status } from './library.ts'
 
 /** Maximum size of one gRPC response. */
 export const RESPONSE_BYTES_MAX = 64 * 1024 * 1024
@@ -39,7 +40,7 @@ export class Refusal extends Error {
 
 /** Converts the failure of a method to its gRPC status. */
 export function statusOf(error: unknown): StatusObject {
-  const metadata = new Metadata()
+  const metadata = new (grpc().Metadata)()
   if (!(error instanceof BrokerError)) return { code: status.INTERNAL, details: detailsOf(String(error)), metadata }
   const encoded = Buffer.alloc(errorCodec.bytes(error))
   errorCodec.write(encoded, 0, error)

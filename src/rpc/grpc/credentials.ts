@@ -1,6 +1,7 @@
 import type { TlsOptions as ListenerOptions } from 'node:tls'
-import { ChannelCredentials } from '@grpc/grpc-js'
+import type { ChannelCredentials } from '@grpc/grpc-js'
 import { tlsPolicy } from '../../base/tls-policy.ts'
+import { grpc } from './library.ts'
 
 /**
  * PEM files for mutual TLS. The CA must be private to the cluster, because any certificate that it signed grants
@@ -32,8 +33,8 @@ export function listenerTls(tls: TlsOptions): ListenerOptions {
  * nodes are dialled by IP address. The peer's node id is checked instead, in the handshake that follows.
  */
 export function channelCredentials(tls: TlsOptions | null): ChannelCredentials {
-  if (tls === null) return ChannelCredentials.createInsecure()
-  return ChannelCredentials.createSsl(tls.authority, tls.key, tls.certificate, {
+  if (tls === null) return grpc().ChannelCredentials.createInsecure()
+  return grpc().ChannelCredentials.createSsl(tls.authority, tls.key, tls.certificate, {
     checkServerIdentity: () => undefined,
   })
 }

@@ -1,13 +1,9 @@
-import {
-  type ServerDuplexStream,
-  type ServiceDefinition,
-  status,
-  type UntypedServiceImplementation,
-} from '@grpc/grpc-js'
+import type { ServerDuplexStream, ServiceDefinition, UntypedServiceImplementation } from '@grpc/grpc-js'
 import { schemaOf } from '../services/schema.ts'
 import { failStream } from './call-status.ts'
 import { bytesMethod } from './connect.ts'
 import type { ProtoFile } from './descriptors.ts'
+import { status } from './library.ts'
 
 /**
  * Maximum number of responses that the client of one gRPC reflection call may leave unread. Above it, the call fails.

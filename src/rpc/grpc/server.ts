@@ -1,16 +1,13 @@
 import type { Http2Server, IncomingHttpHeaders, ServerHttp2Session, ServerHttp2Stream, Settings } from 'node:http2'
 import { type AddressInfo, createServer, type Server as Listener, type Socket } from 'node:net'
 import { createServer as createTlsServer, Server as TlsServer } from 'node:tls'
-import {
-  type ChannelOptions,
-  type ConnectionInjector,
-  logVerbosity,
+import type {
+  ChannelOptions,
+  ConnectionInjector,
   Server,
-  ServerCredentials,
-  type ServerDuplexStream,
-  type ServiceDefinition,
-  setLogVerbosity,
-  type UntypedServiceImplementation,
+  ServerDuplexStream,
+  ServiceDefinition,
+  UntypedServiceImplementation,
 } from '@grpc/grpc-js'
 import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
@@ -19,6 +16,7 @@ import { logTlsFailures } from '../../base/tls-failure.ts'
 import type { AcceptWire } from '../link/transport.ts'
 import { CHANNEL_OPTIONS, CONNECT, WINDOW_BYTES } from './connect.ts'
 import { listenerTls, type TlsOptions } from './credentials.ts'
+import { grpc } from './library.ts'
 import { UnauthenticatedConnections } from './unauthenticated-connections.ts'
 
 export interface GrpcServerOptions {
@@ -84,7 +82,9 @@ const LINGER_MS = 1_000
  */
 export class GrpcServer {
   readonly #listener: Listener
-  readonly #server = new Server(SERVER_OPTIONS)
+  readonly #options: GrpcServerOptions
+  /** Created by the first connection, so that a node without peers does not load grpc-js. */
+  #grpc: { server: Server; injector: ConnectionInjector } | null = null
   readonly #sockets = new Set<Socket>()
   readonly #unauthenticated: UnauthenticatedConnections
   /** HTTP/2 sessions by remote `address:port`, the form that `call.getPeer()` returns. */
@@ -96,18 +96,10 @@ export class GrpcServer {
   readonly #linked = new WeakSet<ServerHttp2Session>()
 
   private constructor(options: GrpcServerOptions, listener: Listener) {
-    const { tls, accept, methods, connectionsMax, unauthenticatedMax } = options
+    const { tls, connectionsMax, unauthenticatedMax } = options
+    this.#options = options
     this.#listener = listener
     this.#unauthenticated = new UnauthenticatedConnections(unauthenticatedMax)
-    // Disable the logging of grpc-js, which would print data from unauthenticated peers.
-    setLogVerbosity(logVerbosity.NONE)
-    this.#server.addService(
-      { Connect: CONNECT },
-      { Connect: (call: ServerDuplexStream<Buffer, Buffer>) => this.#acceptLink(call, accept) },
-    )
-    for (const [service, implementation] of methods) this.#server.addService(service, implementation)
-    const { injector, http2 } = openInjector(this.#server)
-    this.#tune(http2, options.router)
     listener.maxConnections = connectionsMax
     listener.on('connection', (socket: Socket) => {
       const peer = peerOf(socket)
@@ -119,7 +111,7 @@ export class GrpcServer {
       socket.on('error', () => {})
       this.#unauthenticated.add(peer, socket)
     })
-    listener.on(tls === null ? 'connection' : 'secureConnection', (socket: Socket) => injector.injectConnection(socket))
+    listener.on(tls === null ? 'connection' : 'secureConnection', (socket: Socket) => this.#inject(socket))
     listener.on('error', () => {})
     if (listener instanceof TlsServer && options.handshakeLog) logTlsFailures(listener, 'rpc', options.handshakeLog)
   }
@@ -157,8 +149,31 @@ export class GrpcServer {
   /** Stops listening and closes all connections. */
   close(): void {
     this.#listener.close()
-    this.#server.forceShutdown()
+    this.#grpc?.server.forceShutdown()
     for (const socket of this.#sockets) socket.destroy()
+  }
+
+  #inject(socket: Socket): void {
+    try {
+      this.#grpc ??= this.#createServer()
+    } catch (error) {
+      this.#options.handshakeLog?.error({ err: error }, 'Cannot start the gRPC server: closing an RPC connection')
+      return void socket.destroy()
+    }
+    this.#grpc.injector.injectConnection(socket)
+  }
+
+  #createServer(): { server: Server; injector: ConnectionInjector } {
+    const { accept, methods, router } = this.#options
+    const server = new (grpc().Server)(SERVER_OPTIONS)
+    server.addService(
+      { Connect: CONNECT },
+      { Connect: (call: ServerDuplexStream<Buffer, Buffer>) => this.#acceptLink(call, accept) },
+    )
+    for (const [service, implementation] of methods) server.addService(service, implementation)
+    const { injector, http2 } = openInjector(server)
+    this.#tune(http2, router)
+    return { server, injector }
   }
 
   /** Configures the HTTP/2 behaviour that grpc-js has no options for. */
@@ -245,7 +260,7 @@ function peerOf(socket: Pick<Socket, 'remoteAddress' | 'remotePort'>): string {
  * the injector's HTTP/2 server, which must be read from a private field of grpc-js.
  */
 export function openInjector(server: Server): { injector: ConnectionInjector; http2: Http2Server } {
-  const injector = server.createConnectionInjector(ServerCredentials.createInsecure())
+  const injector = server.createConnectionInjector(grpc().ServerCredentials.createInsecure())
   const { http2Servers } = server as unknown as { http2Servers?: Map<Http2Server, unknown> }
   const http2 = http2Servers?.keys().next().value
   assert(http2 !== undefined, 'Unsupported version of @grpc/grpc-js: its HTTP/2 server was not found')

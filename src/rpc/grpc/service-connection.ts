@@ -1,10 +1,11 @@
 import type { Socket } from 'node:net'
-import { type ChannelOptions, Client, Metadata, type StatusObject, status } from '@grpc/grpc-js'
+import type { ChannelOptions, Client, Metadata, StatusObject } from '@grpc/grpc-js'
 import type { Clock } from '../../base/clock.ts'
 import type { Member } from '../../cluster/member-list.ts'
 import { LegacyNodeError, NotExecutedError, UnreachableError } from '../services/transport.ts'
 import { errorOf, isRefusal, RESPONSE_BYTES_MAX } from './call-status.ts'
 import { channelCredentials, type TlsOptions } from './credentials.ts'
+import { grpc, status } from './library.ts'
 import { type Claim, NODE_AUTH, type NodeIdentity, newNonce, prove, verify } from './node-proof.ts'
 import { captureSocket, DIAL_OPTIONS } from './transport.ts'
 
@@ -58,7 +59,7 @@ export class ServiceConnection {
     })
     // Prefix the peer's address with `dns:///`. Otherwise gRPC would treat an address that starts with `unix:` as a
     // local socket.
-    this.client = new Client(`dns:///${node.rpc}`, credentials, OPTIONS)
+    this.client = new (grpc().Client)(`dns:///${node.rpc}`, credentials, OPTIONS)
   }
 
   acquire(): void {
@@ -92,7 +93,7 @@ export class ServiceConnection {
    */
   metadataFor(path: string): Metadata {
     const { identity } = this.#parts
-    const metadata = new Metadata()
+    const metadata = new (grpc().Metadata)()
     metadata.set(NODE_AUTH.node, identity.node)
     if (this.#challenge === '') return metadata
     metadata.set(NODE_AUTH.challenge, this.#challenge)

@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import type { Http2Server, Http2Session, IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2'
-import { Server, type ServerUnaryCall, type ServerWritableStream, type sendUnaryData, status } from '@grpc/grpc-js'
+import type { Server, ServerUnaryCall, ServerWritableStream, sendUnaryData } from '@grpc/grpc-js'
 import { type ApiCaller, checkRole } from '../../base/api-access.ts'
 import type { AuditSink } from '../../base/audit.ts'
 import type { Clock } from '../../base/clock.ts'
@@ -12,6 +12,7 @@ import { describeCall, isAudited, type OperatorCall } from './call-audit.ts'
 import type { CallAuthenticator } from './call-authenticator.ts'
 import { detailsOf, REFUSED, RESPONSE_BYTES_MAX, Refusal, statusOf } from './call-status.ts'
 import { CONNECT } from './connect.ts'
+import { grpc, status } from './library.ts'
 import { NODE_AUTH } from './node-proof.ts'
 import { openInjector, type StreamRouter } from './server.ts'
 
@@ -54,8 +55,9 @@ type IncomingCall = ServerUnaryCall<Buffer, Buffer> | ServerWritableStream<Buffe
 export class ServiceGateway implements StreamRouter {
   audit: AuditSink = () => {}
   readonly #options: GatewayOptions
-  readonly #server: Server
-  readonly #http2: Http2Server
+  /** Created by the first call, so that a node without peers does not load grpc-js. */
+  #grpc: { server: Server; http2: Http2Server } | null = null
+  readonly #handlers = new Map<Method, Handler>()
   readonly #methods = new Map<string, Method>()
   #nodeCalls = 0
   readonly #operatorCalls = new FairPool({
@@ -77,15 +79,25 @@ export class ServiceGateway implements StreamRouter {
 
   constructor(options: GatewayOptions) {
     this.#options = options
-    this.#server = new Server({
-      'grpc.max_receive_message_length': options.requestBytesMax,
-      'grpc.max_send_message_length': RESPONSE_BYTES_MAX,
-      'grpc.enable_channelz': 0,
-    })
-    this.#http2 = openInjector(this.#server).http2
   }
 
   expose(method: Method, handler: Handler): void {
+    this.#methods.set(method.path, method)
+    this.#handlers.set(method, handler)
+    if (this.#grpc !== null) this.#register(this.#grpc.server, method, handler)
+  }
+
+  #createServer(): { server: Server; http2: Http2Server } {
+    const server = new (grpc().Server)({
+      'grpc.max_receive_message_length': this.#options.requestBytesMax,
+      'grpc.max_send_message_length': RESPONSE_BYTES_MAX,
+      'grpc.enable_channelz': 0,
+    })
+    for (const [method, handler] of this.#handlers) this.#register(server, method, handler)
+    return { server, http2: openInjector(server).http2 }
+  }
+
+  #register(server: Server, method: Method, handler: Handler): void {
     const { path, kind } = method
     const bytes = (value: Buffer) => value
     const unary = (call: ServerUnaryCall<Buffer, Buffer>, respond: sendUnaryData<Buffer>) => {
@@ -100,9 +112,8 @@ export class ServiceGateway implements StreamRouter {
         (error: unknown) => call.emit('error', statusOf(error)),
       )
     }
-    this.#methods.set(path, method)
-    if (kind === 'unary') this.#server.register(path, unary, bytes, bytes, 'unary')
-    else this.#server.register(path, stream, bytes, bytes, 'serverStream')
+    if (kind === 'unary') server.register(path, unary, bytes, bytes, 'unary')
+    else server.register(path, stream, bytes, bytes, 'serverStream')
   }
 
   /**
@@ -125,7 +136,7 @@ export class ServiceGateway implements StreamRouter {
 
   close(): void {
     this.stop()
-    this.#server.forceShutdown()
+    this.#grpc?.server.forceShutdown()
   }
 
   handles(path: string): boolean {
@@ -170,7 +181,8 @@ export class ServiceGateway implements StreamRouter {
     else this.#admitOperator(stream, headers, caller, method)
     if (method.kind === 'unary') headers['grpc-timeout'] ??= `${Math.max(DEADLINE_MS, method.deadlineMs)}m`
     headers[CALLER] = Buffer.from(JSON.stringify(caller)).toString('hex')
-    this.#http2.emit('stream', stream, headers)
+    this.#grpc ??= this.#createServer()
+    this.#grpc.http2.emit('stream', stream, headers)
   }
 
   #admitNode(stream: ServerHttp2Stream): void {

@@ -1,8 +1,9 @@
 import type { Socket } from 'node:net'
-import { type ChannelCredentials, type ChannelOptions, Client, type ClientDuplexStream } from '@grpc/grpc-js'
+import type { ChannelCredentials, ChannelOptions, Client, ClientDuplexStream } from '@grpc/grpc-js'
 import type { DialEvents, DialledWire, DialTarget, LinkTransport } from '../link/transport.ts'
 import { CHANNEL_OPTIONS, CONNECT, WINDOW_BYTES } from './connect.ts'
 import { channelCredentials, type TlsOptions } from './credentials.ts'
+import { grpc } from './library.ts'
 
 /**
  * gRPC options for connecting to another node. Each channel gets its own TCP connection, so that Raft, message delivery
@@ -58,7 +59,7 @@ class ClientWire implements DialledWire {
       if (!this.#open) socket.destroy()
     })
     // Force the dns scheme, so that a peer's address cannot name a Unix socket.
-    this.#client = new Client(`dns:///${address}`, credentials, DIAL_OPTIONS)
+    this.#client = new (grpc().Client)(`dns:///${address}`, credentials, DIAL_OPTIONS)
     this.#events = events
     this.#call = this.#client.makeBidiStreamRequest(CONNECT.path, CONNECT.requestSerialize, CONNECT.responseDeserialize)
     this.#call.on('data', (packet: Buffer) => {
