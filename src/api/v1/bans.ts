@@ -1,3 +1,4 @@
+import { NEXT } from './session-schemas.ts'
 import type { BanAdmin } from '../../admin/bans/ban-admin.ts'
 import { PAGE_DEFAULT } from '../../admin/users/paging.ts'
 import { BAN_KINDS, BAN_LIMITS, type BanKind, type BanTarget } from '../../auth/bans/records.ts'
@@ -25,7 +26,7 @@ const BAN = warned({
 })
 const BANS = object({
   bans: list(BAN),
-  next: orNull('string', 'Pass as `after` to get the next page. null on the last page.'),
+  next: NEXT,
 })
 const TERMS = object(
   optional({

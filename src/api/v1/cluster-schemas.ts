@@ -2,7 +2,7 @@
 import { type TProperties, Type } from '@sinclair/typebox'
 import { HEALTH_LEVELS } from '../../admin/monitor/cluster-health.ts'
 import { choice, field, list, nullable, object, optional, orNull, record, TEXT } from '../schema.ts'
-import { SILENT } from './session-schemas.ts'
+import { NEXT, SILENT } from './session-schemas.ts'
 
 const COUNT = field('integer')
 const FLAG = field('boolean')
@@ -190,7 +190,7 @@ const QUERIED = list(
 export const RANGES = object({
   nodes: QUERIED,
   ranges: list(RANGE),
-  next: orNull('string', 'Pass as `after` to get the next page. null on the last page.'),
+  next: NEXT,
 })
 export const RANGE_EXPLANATION = object({
   range: RANGE,

@@ -14,7 +14,7 @@ import { route, streamRoute } from '../define-route.ts'
 import { field, list, object, orNull, TEXT } from '../schema.ts'
 import { MESSAGE_OUTPUT } from './message-schemas.ts'
 import { withPayload } from './retained.ts'
-import { SILENT } from './session-schemas.ts'
+import { NEXT, SILENT } from './session-schemas.ts'
 import { invalid } from './sessions.ts'
 
 /** Interval at which the API sends a new sample of published messages on a streaming response. */
@@ -126,7 +126,7 @@ export function topicRoutes({ tree, samples, groups, clock }: TopicRouteParts) {
       },
       result: object({
         groups: list(GROUP),
-        next: orNull('string', 'Pass as `after` to get the next page. null on the last page.'),
+        next: NEXT,
         silent: SILENT,
       }),
       handle: (request) => {

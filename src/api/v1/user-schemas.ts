@@ -1,4 +1,5 @@
 /** Schemas of the routes for users, roles and tokens. */
+import { NEXT } from './session-schemas.ts'
 import { type TProperties, Type } from '@sinclair/typebox'
 import { PAGE_DEFAULT } from '../../admin/users/paging.ts'
 import { PASSWORD_CHARS_MAX } from '../../admin/users/user-input.ts'
@@ -7,7 +8,6 @@ import { RECORD_LIMITS } from '../../kv/records/index.ts'
 import { API_ROLES } from '../routes.ts'
 import { choice, field, list, object, optional, orNull, TEXT } from '../schema.ts'
 
-const NEXT = orNull('string', 'Pass as `after` to get the next page. null on the last page.')
 const CREATED = field('integer', 'Time of creation, in milliseconds since 1970.')
 const NAME = Type.String({ minLength: 1, maxLength: USER_LIMITS.nameBytesMax })
 const ACTIVE = field('boolean', 'False if this node ignores these users, because its plugins.auth is not builtin.')
