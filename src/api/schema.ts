@@ -44,6 +44,12 @@ export const list = <Item extends TSchema>(items: Item, description?: string) =>
 export const choice = <const Value>(values: readonly Value[], options: SchemaOptions = {}) =>
   Type.Unsafe<Value>({ enum: values, ...options })
 
+/** Adds keywords to a schema. Use this instead of a spread, whose type cannot be written to a declaration file. */
+export const refine = <Schema extends TSchema>(schema: Schema, options: SchemaOptions): Schema => ({
+  ...schema,
+  ...options,
+})
+
 /** An object with any keys. */
 export const record = <Value extends TSchema>(values: Value, options: SchemaOptions = {}) =>
   Type.Unsafe<Record<string, Static<Value>>>({ type: 'object', additionalProperties: values, ...options })

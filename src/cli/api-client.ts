@@ -29,7 +29,7 @@ export async function getJson(target: Target, path: string): Promise<unknown> {
   return JSON.parse(text)
 }
 
-interface CallOptions {
+export interface CallOptions {
   /** The action as a verb phrase, such as `list sessions`. It completes the error message "Cannot ...". */
   to: string
   /** The timeout of the API request in ms. Default 15,000. */
@@ -38,7 +38,7 @@ interface CallOptions {
   tokenHint?: string
 }
 
-type CliApiRequest<Name extends Operation> = CallOptions & NoInfer<Input<Name>>
+export type CliApiRequest<Name extends Operation> = CallOptions & NoInfer<Input<Name>>
 
 /**
  * Sends an API request to the node that the flags select. An error response fails the command with the API's message.

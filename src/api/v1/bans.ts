@@ -1,10 +1,10 @@
-import { NEXT } from './session-schemas.ts'
 import type { BanAdmin } from '../../admin/bans/ban-admin.ts'
 import { PAGE_DEFAULT } from '../../admin/users/paging.ts'
 import { BAN_KINDS, BAN_LIMITS, type BanKind, type BanTarget } from '../../auth/bans/records.ts'
 import { RECORD_LIMITS } from '../../kv/records/index.ts'
 import { route, type Scope } from '../define-route.ts'
-import { choice, field, list, object, optional, orNull } from '../schema.ts'
+import { choice, field, list, object, optional, orNull, refine } from '../schema.ts'
+import { NEXT } from './session-schemas.ts'
 import { PAGE, warned } from './user-schemas.ts'
 
 const KIND = choice(BAN_KINDS, { type: 'string' })
@@ -12,10 +12,9 @@ const VALUE = field(
   'string',
   'A client id, a user name, an IP address or CIDR range, or the SHA-256 fingerprint of a certificate.',
 )
-const REASON = {
-  ...field('string', 'A note for operators. Clients never see it.'),
+const REASON = refine(field('string', 'A note for operators. Clients never see it.'), {
   maxLength: BAN_LIMITS.reasonCharsMax,
-}
+})
 const BAN = warned({
   tenant: orNull('string', 'The tenant whose clients the ban applies to, or null for all tenants.'),
   kind: KIND,
@@ -31,11 +30,10 @@ const BANS = object({
 const TERMS = object(
   optional({
     reason: REASON,
-    seconds: {
-      ...orNull('integer', 'Duration of the ban. By default, it does not expire.'),
+    seconds: refine(orNull('integer', 'Duration of the ban. By default, it does not expire.'), {
       minimum: 1,
       maximum: BAN_LIMITS.secondsMax,
-    },
+    }),
   }),
 )
 
@@ -47,7 +45,7 @@ export function banRoutes(admin: BanAdmin) {
       route(`GET ${prefix}/bans`, {
         tag: 'bans',
         summary: `List the bans that apply ${scope}, by kind and value.`,
-        query: { kind: KIND, ...PAGE, after: { ...PAGE.after, maxLength: RECORD_LIMITS.nameBytesMax } },
+        query: { kind: KIND, ...PAGE, after: refine(PAGE.after, { maxLength: RECORD_LIMITS.nameBytesMax }) },
         result: BANS,
         handle: ({ params: { tenant = null }, query: { kind, after, limit = PAGE_DEFAULT } }) =>
           admin.list({ tenant, kind, after, limit }),

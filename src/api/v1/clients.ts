@@ -2,7 +2,7 @@ import { Type } from '@sinclair/typebox'
 import { SEARCH_ORDERS, type SearchQuery, type SessionSearch } from '../../admin/sessions/search.ts'
 import type { SessionAdmin } from '../../admin/sessions/sessions.ts'
 import { type QueryOf, route } from '../define-route.ts'
-import { choice, field, list, nullable, object, orNull } from '../schema.ts'
+import { choice, field, list, nullable, object, orNull, refine } from '../schema.ts'
 import { MESSAGE_OUTPUT, PAYLOAD } from './message-schemas.ts'
 import { withPayload } from './retained.ts'
 import { NEXT, SESSION, SILENT } from './session-schemas.ts'
@@ -14,7 +14,7 @@ const SEARCH_LIMIT_MAX = 200
 
 const SEARCH_QUERY = {
   after: PAGE.after,
-  limit: { ...PAGE.limit, maximum: SEARCH_LIMIT_MAX },
+  limit: refine(PAGE.limit, { maximum: SEARCH_LIMIT_MAX }),
   search: Type.String({
     maxLength: 256,
     description: 'Only sessions whose client id, user name or address contains this text, in any case.',

@@ -3,7 +3,7 @@ import { Type } from '@sinclair/typebox'
 import { CONNECTOR_STATES, STALLED_MS } from '../../admin/connectors/views.ts'
 import { CONNECTOR_TYPES } from '../../connectors/kinds.ts'
 import { COMMON_OPTIONS } from '../../connectors/options.ts'
-import { choice, field, list, nullable, object, optional, orNull, record, TEXT } from '../schema.ts'
+import { choice, field, list, nullable, object, optional, orNull, record, refine, TEXT } from '../schema.ts'
 import { optionSchema } from './option-schemas.ts'
 import { SILENT } from './session-schemas.ts'
 
@@ -84,7 +84,7 @@ const INFO = {
   paused: field('boolean'),
   ...PROGRESS,
   partitions: list(PARTITION),
-  definition: { ...DEFINITION, description: 'The definition with all defaults. Secrets are masked.' },
+  definition: refine(DEFINITION, { description: 'The definition with all defaults. Secrets are masked.' }),
 }
 
 export const CONNECTOR = object({ ...INFO, silent: SILENT })

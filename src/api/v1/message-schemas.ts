@@ -1,7 +1,7 @@
 /** Schemas of a message in its JSON form. */
 import { Type } from '@sinclair/typebox'
 import { FIELD_BYTES_MAX } from '../../mqtt/validation.ts'
-import { choice, field, list, object, optional, record, TEXT } from '../schema.ts'
+import { choice, field, list, object, optional, record, refine, TEXT } from '../schema.ts'
 
 const text = (description: string) => Type.String({ maxLength: FIELD_BYTES_MAX, description })
 
@@ -35,12 +35,11 @@ const BASE64 = Type.String({ contentEncoding: 'base64' })
 export const MESSAGE = object({
   topic: Type.String({ minLength: 1, maxLength: FIELD_BYTES_MAX }),
   payload: Type.Optional(field('string', 'A text payload.')),
-  payloadBase64: Type.Optional({ ...BASE64, description: 'A binary payload, instead of `payload`.' }),
+  payloadBase64: Type.Optional(refine(BASE64, { description: 'A binary payload, instead of `payload`.' })),
   ...optional(MESSAGE_OPTIONS),
-  correlationDataBase64: Type.Optional({
-    ...BASE64,
-    description: 'Binary Correlation Data, instead of `correlationData`.',
-  }),
+  correlationDataBase64: Type.Optional(
+    refine(BASE64, { description: 'Binary Correlation Data, instead of `correlationData`.' }),
+  ),
   userProperties: Type.Optional(
     record(Type.Union([field('string'), list(field('string'))]), {
       description: 'User Properties by name. A name that occurs more than once has a list of values.',

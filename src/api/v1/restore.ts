@@ -3,7 +3,7 @@ import { BLOCK_BYTES_MAX, RECORD_TYPES } from '../../admin/backup/format/index.t
 import { OUTCOMES } from '../../admin/backup/restore/report.ts'
 import { BATCH_RECORDS_MAX, type BackupRestoreParts, restoreBatch } from '../../admin/backup/restore/restore.ts'
 import { route } from '../define-route.ts'
-import { choice, field, list, object } from '../schema.ts'
+import { choice, field, list, object, refine } from '../schema.ts'
 
 const flag = (description: string) => choice(['true', 'false'], { type: 'string', description })
 const texts = (description: string) => list(field('string'), description)
@@ -14,10 +14,7 @@ const each = <Key extends string, Value extends TProperties[string]>(keys: reado
 
 const counts = each(RECORD_TYPES, field('integer'))
 const report = object({
-  counts: {
-    ...each(OUTCOMES, counts),
-    description: 'The number of records, by outcome and type.',
-  },
+  counts: refine(each(OUTCOMES, counts), { description: 'The number of records, by outcome and type.' }),
   conflicts: field('integer', 'Number of records that already exist in the cluster with different content.'),
   conflictExamples: texts('The first conflicts.'),
   warnings: texts('The first records that were skipped for another reason, and other side effects.'),

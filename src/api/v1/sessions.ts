@@ -7,7 +7,7 @@ import { isValidTopicFilter } from '../../base/topic.ts'
 import type { RedirectTarget } from '../../mqtt/index.ts'
 import { PAGE_DEFAULT, PAGE_MAX } from '../../mqtt/paging.ts'
 import { type QueryOf, route } from '../define-route.ts'
-import { choice, field, object } from '../schema.ts'
+import { choice, field, object, refine } from '../schema.ts'
 import {
   ENDED,
   EXPIRED,
@@ -54,10 +54,9 @@ const SUBSCRIBE_BODY = object({
   qos: Type.Optional(ZERO_TO_TWO),
   noLocal: Type.Optional(Type.Boolean({ default: false })),
   retainAsPublished: Type.Optional(Type.Boolean({ default: false })),
-  retainHandling: Type.Optional({
-    ...ZERO_TO_TWO,
-    description: 'MQTT 5 Retain Handling option. 2 sends no retained messages.',
-  }),
+  retainHandling: Type.Optional(
+    refine(ZERO_TO_TWO, { description: 'MQTT 5 Retain Handling option. 2 sends no retained messages.' }),
+  ),
   subscriptionId: Type.Optional(
     Type.Integer({ minimum: 0, maximum: 268_435_455, default: 0, description: '0 means none.' }),
   ),

@@ -4,7 +4,7 @@ import type { SettingsAdmin } from '../../admin/tenants/settings-admin.ts'
 import { RESOURCES, type Resource, SETTING_GROUPS, SETTING_SOURCES } from '../../tenant/index.ts'
 import { route } from '../define-route.ts'
 import type { ApiRequest } from '../index.ts'
-import { choice, field, list, object, orNull, record, TEXT } from '../schema.ts'
+import { choice, field, list, object, orNull, record, refine, TEXT } from '../schema.ts'
 import { optionSchema } from './option-schemas.ts'
 import { SILENT } from './session-schemas.ts'
 
@@ -47,10 +47,9 @@ const QUOTAS = object({
       limit: orNull('number', "The tenant's limit for the resource, or null if unlimited."),
     }),
   ),
-  silent: {
-    ...SILENT,
+  silent: refine(SILENT, {
     description: 'Nodes that did not respond, and whose usage is therefore not included in the totals.',
-  },
+  }),
 })
 
 /** Routes for the settings of one tenant and for the defaults of all tenants. */

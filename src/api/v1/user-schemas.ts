@@ -1,12 +1,13 @@
 /** Schemas of the routes for users, roles and tokens. */
-import { NEXT } from './session-schemas.ts'
+
 import { type TProperties, Type } from '@sinclair/typebox'
 import { PAGE_DEFAULT } from '../../admin/users/paging.ts'
 import { PASSWORD_CHARS_MAX } from '../../admin/users/user-input.ts'
 import { USER_LIMITS } from '../../auth/builtin/records.ts'
 import { RECORD_LIMITS } from '../../kv/records/index.ts'
 import { API_ROLES } from '../routes.ts'
-import { choice, field, list, object, optional, orNull, TEXT } from '../schema.ts'
+import { choice, field, list, object, optional, orNull, refine, TEXT } from '../schema.ts'
+import { NEXT } from './session-schemas.ts'
 
 const CREATED = field('integer', 'Time of creation, in milliseconds since 1970.')
 const NAME = Type.String({ minLength: 1, maxLength: USER_LIMITS.nameBytesMax })
@@ -33,11 +34,10 @@ export function warned<Fields extends TProperties>(properties: Fields) {
 }
 
 const SETTABLE = {
-  roles: {
-    ...list(NAME),
+  roles: refine(list(NAME), {
     maxItems: USER_LIMITS.rolesMax,
     description: 'Roles, in the order in which their rules are checked. An empty list stands for the role `default`.',
-  },
+  }),
   disabled: field('boolean', 'A disabled user is disconnected and cannot log in.'),
   clientId: orNull('string', 'The only client id that the user may connect with, or null for any.'),
 }

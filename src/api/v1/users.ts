@@ -18,7 +18,7 @@ import { FairPool } from '../../base/fair-pool.ts'
 import { RECORD_LIMITS, type RecordReader } from '../../kv/records/index.ts'
 import { downloadRoute, type QueryOf, route, type Scope } from '../define-route.ts'
 import type { ApiRequest } from '../routes.ts'
-import { choice, field, list, object } from '../schema.ts'
+import { choice, field, list, object, refine } from '../schema.ts'
 import * as schemas from './user-schemas.ts'
 
 export interface UserServices {
@@ -126,7 +126,7 @@ function bulkRoutes(users: UserAdmin) {
       tag: 'users',
       summary: `Create or update up to ${RECORD_LIMITS.batchMax} users. If one is invalid, nothing is changed.`,
       query: IMPORT_QUERY,
-      body: object({ users: { ...list(schemas.NEW_USER), maxItems: RECORD_LIMITS.batchMax } }),
+      body: object({ users: refine(list(schemas.NEW_USER), { maxItems: RECORD_LIMITS.batchMax }) }),
       bodyBytesMax: 2 * RECORD_LIMITS.batchBytesMax,
       result: schemas.IMPORTED,
       handle: (request) => {
@@ -138,7 +138,7 @@ function bulkRoutes(users: UserAdmin) {
       summary: 'Import a file of users of up to 4 MiB. If it has an error, nothing is changed.',
       query: {
         ...IMPORT_QUERY,
-        format: { ...FORMAT, description: 'Default: detected from the content.' },
+        format: refine(FORMAT, { description: 'Default: detected from the content.' }),
         ignoreUnknown: Type.Boolean({ default: false, description: 'Skip unknown columns and fields.' }),
         saltPosition: choice(SALT_POSITIONS, {
           type: 'string',
@@ -182,7 +182,7 @@ function bulkRoutes(users: UserAdmin) {
     downloadRoute('GET /tenants/{tenant}/user-export', {
       tag: 'users',
       summary: "Download a tenant's users, with their password hashes.",
-      query: { format: { ...FORMAT, default: 'csv' } },
+      query: { format: refine(FORMAT, { default: 'csv' }) },
       result: { description: 'A file for `flockmq users import`.' },
       download: async ({ params, query }) => {
         const format = query.format ?? 'csv'
