@@ -43,6 +43,8 @@ export function formatUnreachableNodes(silent: SessionList['silent']): string {
 export function formatSession(session: SessionInfo, nowMs: number): string {
   const { client, state, node, user, address, protocol, persistent, keepAliveSeconds, expirySeconds } = session
   const { queuedMessages, queuedBytes, inFlight, bytesIn, bytesOut, lost } = session
+  // A node of an earlier release does not report message counts.
+  const { messagesIn = null, messagesOut = null } = session
   const since = sinceOf(session, nowMs)
   const keepAlive = keepAliveSeconds === 0 ? 'none' : `${keepAliveSeconds} s`
   const lines = [
@@ -59,6 +61,7 @@ export function formatSession(session: SessionInfo, nowMs: number): string {
       'traffic',
       `${formatNumber(bytesIn, formatBytes)} in, ${formatNumber(bytesOut, formatBytes)} out, ${formatNumber(lost)} messages lost`,
     ],
+    ['messages', `${formatNumber(messagesIn)} in, ${formatNumber(messagesOut)} out`],
   ]
   return lines.map(([name, value]) => formatLine(`${name!.padEnd(12)}${value}`)).join('')
 }

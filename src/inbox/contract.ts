@@ -134,6 +134,11 @@ export interface Inbox {
   /** Returns a session's subscriptions, or an empty list if the session does not exist. */
   subscriptions(key: InboxKey): Promise<InboxSubscription[]>
   /**
+   * Returns a client's will, or null if it has none. `dueMs` is 0 while its connection is open. The result is `unknown`
+   * if the range's leader runs an earlier release.
+   */
+  will(key: InboxKey): Promise<(Will & { dueMs: number }) | null | 'unknown'>
+  /**
    * Whether a client is connected to the session or, for a shared group's queue, whether any group member is connected.
    */
   isOnline(key: InboxKey, incarnation: number): Promise<boolean>

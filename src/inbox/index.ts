@@ -28,7 +28,7 @@ export type { ExportPosition } from './store/export-types.ts'
 export { encodeEntry, RELEASED_VALUE } from './store/queue-entry-codec.ts'
 export { NO_CONNECTION } from './store/records.ts'
 export { hasExpired } from './store/restore.ts'
-export { groupInbox, inboxStart, ownerNameOf } from './store/schema.ts'
+export { groupInbox, inboxStart, isSessionName, ownerNameOf } from './store/schema.ts'
 export { type SubscriptionCheck, verifyInbox } from './store/verify.ts'
 
 export interface InboxOptions extends Omit<InboxStoreClientOptions, 'ranges' | 'observer' | 'leases'> {

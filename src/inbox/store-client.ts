@@ -56,6 +56,7 @@ import { Qos0Router } from './qos0-router.ts'
 import { SessionOwnership } from './session-ownership.ts'
 import type { Command, Fenced, InboxQueryResult, Response } from './store/command.ts'
 import { decodeEntry } from './store/queue-entry-codec.ts'
+import { decodeWill, type StoredWill } from './store/records.ts'
 import {
   GROUP_MARK,
   groupInbox,
@@ -462,6 +463,14 @@ export class InboxStoreClient implements Inbox {
     const start = startOf(key)
     const response = await this.#ranges.query(start, { type: 'filters', key: start })
     return (response as Extract<InboxQueryResult, { type: 'filters' }>).subscriptions
+  }
+
+  async will(key: InboxKey): Promise<StoredWill | null | 'unknown'> {
+    const start = startOf(key)
+    const response = await this.#ranges.query(start, { type: 'head', key: start, withWill: true })
+    if (response === null) return null
+    if (typeof response !== 'object' || !('value' in response)) return 'unknown'
+    return response.value && decodeWill(response.value)
   }
 
   async isOnline(key: InboxKey, incarnation: number): Promise<boolean> {

@@ -5,11 +5,11 @@
 import { BrokerError, type ErrorCode } from '../base/errors.ts'
 import type { QoS } from '../base/message.ts'
 import type { Message } from '../rpc/generated/message.ts'
-import type { MqttRpc, Subscribers } from '../rpc/generated/mqtt.ts'
+import type { Client, MqttRpc, Subscribers } from '../rpc/generated/mqtt.ts'
 import type { CallContext, LegacyAdapter, Stub } from '../rpc/index.ts'
 import type { ControlRequest, LegacyControl } from '../rpc/legacy-control.ts'
 import { fromClient, fromSample, toClient, toSample, toSubscribeRequest } from './conversions.ts'
-import type { OpenPage, OpenSession, RedirectTarget } from './lifecycle/open-sessions.ts'
+import type { OpenSession, RedirectTarget } from './lifecycle/open-sessions.ts'
 import { type BatchPublishResult, type MessageInput, publishJsonBatch, toMessageJson } from './message-json.ts'
 import type { Busy } from './metrics/top-clients.ts'
 import type { AdminSubscription } from './session/subscriptions.ts'
@@ -29,10 +29,21 @@ interface Fields {
   messages: readonly MessageInput[]
 }
 
+type LegacySession = Omit<OpenSession, 'messagesIn' | 'messagesOut'>
+
+function toLegacySession(client: Client): LegacySession {
+  const { messagesIn: _in, messagesOut: _out, ...session } = fromClient(client)
+  return session
+}
+
+function fromLegacySession(session: LegacySession): Client {
+  return toClient({ messagesIn: null, messagesOut: null, ...session })
+}
+
 /** Maps the name of each legacy JSON request to the type of its response. */
 interface Responses {
-  session: { session: OpenSession | null }
-  sessions: OpenPage
+  session: { session: LegacySession | null }
+  sessions: { sessions: LegacySession[]; until: string | null }
   'session-end': { ended: boolean }
   'session-filters': { page: { subscriptions: Subscribed[]; next: string | null } | null }
   'session-subscribe': { reasonCode: number | null }
@@ -55,11 +66,11 @@ export function legacyMqttAdapter(control: Pick<LegacyControl, 'request'>): Lega
     return {
       async getLocalClient({ tenant, clientId: client }, call) {
         const { session } = await send('session', { tenant, client }, call)
-        return { client: session === null ? null : toClient(session) }
+        return { client: session === null ? null : fromLegacySession(session) }
       },
       async listLocalClients(request, call) {
         const { sessions, until } = await send('sessions', request, call)
-        return { clients: sessions.map((session) => toClient(session)), until }
+        return { clients: sessions.map(fromLegacySession), until }
       },
       disconnectLocalClient: ({ tenant, clientId: client, redirect: elsewhere }, call) =>
         send('session-end', { tenant, client, elsewhere }, call),
@@ -96,11 +107,11 @@ export function serveLegacyMqtt(control: Pick<LegacyControl, 'handle'>, local: S
     control.handle(ask, (request) => handler(request as ControlRequest & Fields))
   on('session', async ({ tenant, client: clientId }) => {
     const { client } = await local.getLocalClient({ tenant, clientId })
-    return { session: client === null ? null : fromClient(client) }
+    return { session: client === null ? null : toLegacySession(client) }
   })
   on('sessions', async (fields) => {
     const { clients, until } = await local.listLocalClients(fields)
-    return { sessions: clients.map(fromClient), until }
+    return { sessions: clients.map(toLegacySession), until }
   })
   on('session-end', ({ tenant, client: clientId, elsewhere: redirect }) =>
     local.disconnectLocalClient({ tenant, clientId, redirect }),

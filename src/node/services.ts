@@ -106,7 +106,10 @@ const SETTLE_MS = 3_000
 export interface Services extends MetricSource {
   /** Statistics of the ranges that this node leads. */
   stored(): StoredTotals
-  storedByTenant(): { sessions: ReadonlyMap<string, InboxUsage>; retained: ReadonlyMap<string, RetainStats> }
+  storedByTenant(scope?: 'led' | 'replicas'): {
+    sessions: ReadonlyMap<string, InboxUsage>
+    retained: ReadonlyMap<string, RetainStats>
+  }
   parts: Pick<
     MqttParts,
     'router' | 'table' | 'inbox' | 'retain' | 'routes' | 'hlc' | 'clients' | 'traffic' | 'delay'
@@ -267,7 +270,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
     health: () => ranges.readiness?.health() ?? standaloneHealth([...ranges.health(), ...loading()]),
     portions,
     stored,
-    storedByTenant: () => storedByTenant(ranges, inbox.stored, retain),
+    storedByTenant: (scope) => storedByTenant(ranges, inbox.stored, retain, scope),
     collect: (sink) => {
       for (const portion of portions()) portion.collect(sink)
     },
@@ -374,9 +377,9 @@ function standaloneHealth(reasons: HealthReason[]): Health {
   return healthFrom(reasons.length === 0, reasons)
 }
 
-function storedByTenant(ranges: RangeLayer, stored: InboxUsageByTenant, retain: Retain) {
-  const sessions = stored.named(Number.POSITIVE_INFINITY, idsOf(ranges, 'inbox'))
-  return { sessions, retained: retain.tenants(idsOf(ranges, 'retain')) }
+function storedByTenant(ranges: RangeLayer, stored: InboxUsageByTenant, retain: Retain, scope = 'led') {
+  const only = (service: ServiceName) => (scope === 'led' ? idsOf(ranges, service) : undefined)
+  return { sessions: stored.named(Number.POSITIVE_INFINITY, only('inbox')), retained: retain.tenants(only('retain')) }
 }
 
 function idsOf(ranges: RangeLayer, service: ServiceName): ReadonlySet<string> | undefined {

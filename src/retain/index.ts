@@ -21,7 +21,7 @@ export type { RetainRestorer } from './restore.ts'
 export { PAGE_MESSAGES_MAX, RetainServer } from './server.ts'
 export { type RetainCoprocessor, retainCoprocessor } from './store/coprocessor.ts'
 export { verifyRetain } from './store/verify.ts'
-export type { RetainedLevels, RetainedTree } from './tree.ts'
+export type { RetainedCount, RetainedLevels, RetainedTree } from './tree.ts'
 
 export interface RetainOptions {
   /**

@@ -3,13 +3,27 @@ import type { Message } from '../base/message.ts'
 import { compareUtf8 } from '../base/top-k.ts'
 import { compareBytes, laterStart } from '../kv/engine/bytes.ts'
 import type { RetainRanges } from './ranges.ts'
-import type { RetainQueryResult } from './store/coprocessor.ts'
+import type { RetainQuery, RetainQueryResult } from './store/coprocessor.ts'
 import { LevelMatcher } from './store/levels.ts'
-import { levelBytes, levelNameAt, topicKey } from './store/schema.ts'
+import { levelBytes, levelNameAt, tenantStart, topicKey } from './store/schema.ts'
 
 /** Maximum storage queries that are made to build one page of the retained topic tree. */
 const QUERIES_MAX = 32
 const QUERY_BYTES_MAX = 1024 * 1024
+/**
+ * Maximum storage queries for one search, and for counting the subtrees of one page beyond a first query for each. A
+ * query examines up to 1,000 topics.
+ */
+const SEARCH_QUERIES_MAX = 250
+const COUNT_QUERIES_MAX = 100
+
+type MatchQuery = Extract<RetainQuery, { type: 'match' }>
+
+export interface RetainedCount {
+  topics: number
+  /** False if the count stopped at its limit, so that there may be more. */
+  complete: boolean
+}
 
 export interface RetainedLevel {
   name: string
@@ -61,9 +75,7 @@ export class RetainedTree {
     for (let queries = 0; queries < QUERIES_MAX; queries++) {
       const messagesMax = 2 * (limit + 1 - levels.length)
       const query = { tenant, filter, from: position, messagesMax, bytesMax: QUERY_BYTES_MAX, levels: true } as const
-      const page = (await this.#ranges.query(position, { type: 'match', ...query })) as RetainQueryResult & {
-        type: 'page'
-      }
+      const page = await this.#match(query)
       for (const message of page.messages) {
         const [name, below] = message.topic.split('/', parents.length + 2).slice(parents.length)
         if (name === undefined) continue
@@ -81,6 +93,65 @@ export class RetainedTree {
       if (compareBytes(position, end) >= 0) return { levels, next: null }
     }
     return cutOff(levels, first, levelNameAt(position, matcher.start.length))
+  }
+
+  /**
+   * Returns the first `limit` messages whose topics contain `text`, in any case. `complete` is false if the scan ended
+   * before the last topic.
+   * @param checkpoint awaited between queries, to let other work run
+   */
+  async search(
+    tenant: TenantId,
+    text: string,
+    limit: number,
+    checkpoint: () => Promise<void>,
+  ): Promise<{ messages: Message[]; complete: boolean }> {
+    const contains = text.toLowerCase()
+    const messages: Message[] = []
+    let from: Uint8Array | null = tenantStart(tenant)
+    for (let queries = 0; from !== null && messages.length <= limit && queries < SEARCH_QUERIES_MAX; queries++) {
+      const page = await this.#match({
+        tenant,
+        filter: '#',
+        from,
+        messagesMax: limit + 1,
+        bytesMax: QUERY_BYTES_MAX,
+        contains,
+      })
+      // A leader of an older release returns every message.
+      messages.push(...page.messages.filter(({ topic }) => topic.toLowerCase().includes(contains)))
+      from = page.next
+      await checkpoint()
+    }
+    return { messages: messages.slice(0, limit), complete: from === null && messages.length <= limit }
+  }
+
+  /**
+   * Counts the retained messages on and below each topic. The subtrees take turns, so that a large one does not use up
+   * the queries of the others.
+   * @param checkpoint awaited between queries, to let other work run
+   */
+  async count(tenant: TenantId, topics: readonly string[], checkpoint: () => Promise<void>): Promise<RetainedCount[]> {
+    const counts = topics.map(() => ({ topics: 0, complete: false }))
+    const turns = topics.map((topic, i) => ({
+      count: counts[i]!,
+      filter: `${topic}/#`,
+      from: topicKey(tenant, topic) as Uint8Array,
+    }))
+    for (let i = 0; i < turns.length && i < topics.length + COUNT_QUERIES_MAX; i++) {
+      const { count, filter, from } = turns[i]!
+      const page = await this.#match({ tenant, filter, from, messagesMax: 500, bytesMax: QUERY_BYTES_MAX, count: true })
+      // A leader of an older release returns the messages instead of their number.
+      count.topics += page.counted ?? page.messages.length
+      if (page.next === null) count.complete = true
+      else turns.push({ count, filter, from: page.next })
+      await checkpoint()
+    }
+    return counts
+  }
+
+  async #match(query: Omit<MatchQuery, 'type'>): Promise<RetainQueryResult & { type: 'page' }> {
+    return (await this.#ranges.query(query.from, { type: 'match', ...query })) as RetainQueryResult & { type: 'page' }
   }
 }
 

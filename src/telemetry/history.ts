@@ -12,28 +12,37 @@ import type { Sample } from '../rpc/generated/monitor.ts'
 /** The sampling interval. Nodes sample at multiples of it on the cluster clock, so their samples can be added up. */
 export const SLOT_MS = 5_000
 export const SLOTS_KEPT = 720
-/** Maximum number of tenants whose traffic history is recorded separately. Each history takes 110 kB of memory. */
+/** Maximum number of tenants whose traffic history is recorded separately. Each history takes 130 kB of memory. */
 export const HISTORY_TENANTS_MAX = 100
 
 const GAUGES = ['connections', 'sessions', 'retained', 'queuedMessages', 'queuedBytes'] as const
 const RATES = ['connects', 'received', 'sent', 'bytesReceived', 'bytesSent'] as const
 export const SAMPLE_FIELDS = [...GAUGES, ...RATES] as const
 export type SampleField = (typeof SAMPLE_FIELDS)[number]
+/** The gauges of replicated data. A sample has each twice: for the ranges that the node leads, and for all its replicas. */
+export const STORED_FIELDS = ['sessions', 'retained', 'queuedMessages', 'queuedBytes'] as const
 
 // A traffic sample is one row of numbers, and these constants are the offsets of its columns. The row holds the gauges,
-// the general counters, the latency histogram and one counter per drop reason, in this order.
+// the general counters, the latency histogram, one counter per drop reason and the gauges of all replicas, in this order.
 const AT = Object.fromEntries(SAMPLE_FIELDS.map((name, i) => [name, i])) as Record<SampleField, number>
 const LATENCY_AT = SAMPLE_FIELDS.length
 const DROPS_AT = LATENCY_AT + ACK_LATENCY_BOUNDS.length + 1
-const WIDTH = DROPS_AT + DROP_REASONS.length
+const REPLICAS_AT = DROPS_AT + DROP_REASONS.length
+const WIDTH = REPLICAS_AT + STORED_FIELDS.length
+const LED_COLUMNS = STORED_FIELDS.map((name) => AT[name])
+const REPLICA_COLUMNS = STORED_FIELDS.map((_, i) => REPLICAS_AT + i)
 
 export interface HistorySources {
   traffic: Pick<TenantTraffic, 'tenants' | 'all'>
   drops: { forEach(callback: (tenant: string, reason: DropReason, count: number) => void): void }
   /**
-   * Returns each tenant's usage of session and retained message storage, counted over the ranges that this node leads.
+   * Returns each tenant's usage of session and retained message storage, counted over the ranges that this node leads
+   * or over all its replicas.
    */
-  storedByTenant(): { sessions: ReadonlyMap<string, InboxUsage>; retained: ReadonlyMap<string, RetainStats> }
+  storedByTenant(scope: 'led' | 'replicas'): {
+    sessions: ReadonlyMap<string, InboxUsage>
+    retained: ReadonlyMap<string, RetainStats>
+  }
   /** Returns the CPU time that the process has used, in ms. */
   cpuMs(): number
   clock: Clock
@@ -150,13 +159,16 @@ export class History {
       const row = rowOf(tenant)
       if (row !== undefined) addTraffic(row, counters)
     }
-    const { sessions, retained } = storedByTenant()
-    for (const [tenant, usage] of sessions) {
-      add(tenant, AT.sessions, usage.sessions)
-      add(tenant, AT.queuedMessages, usage.messages)
-      add(tenant, AT.queuedBytes, usage.bytes)
+    for (const scope of ['led', 'replicas'] as const) {
+      const { sessions, retained } = storedByTenant(scope)
+      const [sessionsAt, retainedAt, messagesAt, bytesAt] = scope === 'led' ? LED_COLUMNS : REPLICA_COLUMNS
+      for (const [tenant, usage] of sessions) {
+        add(tenant, sessionsAt!, usage.sessions)
+        add(tenant, messagesAt!, usage.messages)
+        add(tenant, bytesAt!, usage.bytes)
+      }
+      for (const [tenant, { topics }] of retained) add(tenant, retainedAt!, topics)
     }
-    for (const [tenant, { topics }] of retained) add(tenant, AT.retained, topics)
     drops.forEach((tenant, reason, count) => {
       add(tenant, DROPS_AT + DROP_REASONS.indexOf(reason), count)
     })
@@ -194,7 +206,7 @@ class Series {
     // Convert the counters to rates, and clamp them at 0. A counter can decrease when an idle tenant's metrics are
     // evicted.
     const row = current.map((value, i) =>
-      i < GAUGES.length ? value : (Math.max(0, value - this.#previous[i]!) * 1_000) / elapsedMs,
+      i < GAUGES.length || i >= REPLICAS_AT ? value : (Math.max(0, value - this.#previous[i]!) * 1_000) / elapsedMs,
     )
     this.#previous = current
     if (slot < this.lastSlot) this.#length = 0
@@ -214,7 +226,8 @@ class Series {
       for (const name of SAMPLE_FIELDS) fields[name] = row[AT[name]]!
       const drops: Record<string, number> = {}
       for (const [i, reason] of DROP_REASONS.entries()) if (row[DROPS_AT + i]! > 0) drops[reason] = row[DROPS_AT + i]!
-      samples.push(Object.assign(fields, { slot, latency: [...row.subarray(LATENCY_AT, DROPS_AT)], drops }))
+      const latency = [...row.subarray(LATENCY_AT, DROPS_AT)]
+      samples.push(Object.assign(fields, { slot, latency, drops, replicas: [...row.subarray(REPLICAS_AT)] }))
     }
     return samples
   }

@@ -78,3 +78,43 @@ test('paging advances through a level whose scan never finds a message', async (
   expect(await tree.list(TENANT, [], '', '', 10)).toEqual({ levels: [], next: 'b' })
   expect(await tree.list(TENANT, [], '', 'b', 10)).toMatchObject({ levels: [{ name: 'b' }], next: 'b\x01' })
 })
+
+test.each(['current', 'earlier'])(
+  'searches and counts over several queries to a leader of the %s release',
+  async (release) => {
+    const topics = [
+      'site',
+      'site2/Door',
+      '$x/door',
+      ...Array.from({ length: 1_200 }, (_, i) => `site/${i}/heat`),
+      'z/doors',
+    ]
+    const ranges = await rangesWith(topics, ['site/cleared/door'])
+    const query = (key: Uint8Array, request: RetainQuery) => {
+      const { contains: _, count: __, ...known } = request as RetainQuery & { type: 'match' }
+      return ranges.query(key, release === 'current' ? request : known)
+    }
+    const tree = new RetainedTree({ query })
+    const search = async (text: string, limit: number) => {
+      const { messages, complete } = await tree.search(TENANT, text, limit, async () => {})
+      return [complete, ...messages.map((each) => each.topic)]
+    }
+    expect(await search('dOOr', 100)).toEqual([
+      true,
+      ...(release === 'current' ? ['$x/door'] : []),
+      'site2/Door',
+      'z/doors',
+    ])
+    expect(await search('heat', 2)).toEqual([false, 'site/0/heat', 'site/1/heat'])
+    expect(await tree.count(TENANT, ['site', '$x', 'none'], async () => {})).toEqual(
+      [1_201, 1, 0].map((count) => ({ topics: count, complete: true })),
+    )
+  },
+)
+
+test('a search or count that reaches its limit of queries is incomplete', async () => {
+  const query = async (next: Uint8Array) => ({ type: 'page' as const, messages: [], next, counted: 1 })
+  const tree = new RetainedTree({ query })
+  expect(await tree.search(TENANT, 'a', 10, async () => {})).toEqual({ messages: [], complete: false })
+  expect(await tree.count(TENANT, ['a', 'b'], async () => {})).toEqual(Array(2).fill({ topics: 51, complete: false }))
+})

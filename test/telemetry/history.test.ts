@@ -2,13 +2,14 @@ import { expect, test } from 'vitest'
 import { mergeHistories } from '../../src/admin/monitor/history.ts'
 import type { TenantId } from '../../src/base/ids.ts'
 import { DropCounters } from '../../src/events/drop-counters.ts'
+import { emptyInboxUsage } from '../../src/inbox/tenant-usage.ts'
 import { TenantTraffic } from '../../src/mqtt/index.ts'
 import { HISTORY_TENANTS_MAX, History, SLOT_MS, SLOTS_KEPT } from '../../src/telemetry/history.ts'
 
 const ACME = 'acme' as TenantId
 const FIRST = 1_001
 
-function startNode() {
+function startNode(leads = true) {
   let nowMs = (FIRST - 1) * SLOT_MS
   let timer = () => {}
   const traffic = new TenantTraffic()
@@ -16,7 +17,11 @@ function startNode() {
   const history = new History({
     traffic,
     drops,
-    storedByTenant: () => ({ sessions: new Map(), retained: new Map([[ACME, { topics: 7, bytes: 70 }]]) }),
+    storedByTenant: (scope) => {
+      if (scope === 'led' && !leads) return { sessions: new Map(), retained: new Map() }
+      const usage = { ...emptyInboxUsage(), sessions: 2, messages: 40, bytes: 400 }
+      return { sessions: new Map([[ACME, usage]]), retained: new Map([[ACME, { topics: 7, bytes: 70 }]]) }
+    },
     cpuMs: () => nowMs / 4,
     clock: {
       now: () => nowMs,
@@ -93,3 +98,19 @@ test('merging adds up the nodes, takes quantiles over all of them, and waits for
     drops: [{ reason: 'expired', rates: [1, 0] }],
   })
 })
+
+test.each([null, ACME])(
+  "the history of stored data survives the loss of the leader's samples (tenant %s)",
+  (tenant) => {
+    const [leader, ...followers] = [true, false, false].map((leads) => {
+      const { history, tick } = startNode(leads)
+      tick()
+      return history.read(tenant, 0)
+    })
+    const stored = { sessions: [2], retained: [7], queuedMessages: [40], queuedBytes: [400] }
+    expect(mergeHistories([leader!, ...followers], 0, FIRST)).toMatchObject(stored)
+    expect(mergeHistories(followers, 0, FIRST)).toMatchObject(stored)
+    const ofEarlierRelease = leader!.map((sample) => ({ ...sample, replicas: [] }))
+    expect(mergeHistories([ofEarlierRelease], 0, FIRST)).toMatchObject(stored)
+  },
+)

@@ -15,6 +15,7 @@ export const DIAGNOSTICS_SERVICE: ServiceDefinition<DiagnosticsRpc> = {
     listTraces: BETWEEN_NODES,
     listStoredTenants: BETWEEN_NODES,
     searchClients: BETWEEN_NODES,
+    searchSubscriptions: BETWEEN_NODES,
     describeClients: BETWEEN_NODES,
     listQueueDrops: BETWEEN_NODES,
     listRecentEvents: BETWEEN_NODES,

@@ -65,6 +65,13 @@ export class DiagnosticsServer implements rpc.DiagnosticsRpc {
     return { matches, until: page.length < found.length ? page.at(-1)!.session.client : until }
   }
 
+  async searchSubscriptions(request: rpc.SearchSubscriptionsRequest): Promise<rpc.SearchSubscriptionsResponse> {
+    const { sessions } = this.#parts
+    if (sessions === null) return { subscriptions: [], until: null }
+    const query = { ...request, limit: checkLimit(request.limit) }
+    return await sessions.searchSubscriptions(checkTenant(request.tenant), query)
+  }
+
   async describeClients(request: rpc.DescribeClientsRequest): Promise<rpc.DescribeClientsResponse> {
     const { sessions, queueDrops } = this.#parts
     const { clientIds, withConnections } = request

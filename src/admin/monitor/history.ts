@@ -1,6 +1,6 @@
 import { ACK_LATENCY_BOUNDS } from '../../mqtt/index.ts'
 import type { Sample } from '../../rpc/generated/monitor.ts'
-import { SAMPLE_FIELDS, type SampleField } from '../../telemetry/history.ts'
+import { SAMPLE_FIELDS, type SampleField, STORED_FIELDS } from '../../telemetry/history.ts'
 
 /** The cluster's traffic over time. Each array has one entry per sampling interval (slot). */
 export interface MergedHistory extends Record<SampleField, number[]> {
@@ -32,6 +32,13 @@ export function mergeHistories(nodes: readonly (readonly Sample[])[], fromSlot: 
   const groups = slots.map((slot) => bySlot.get(slot)!)
   const column = (value: (sample: Sample) => number) => groups.map((group) => rounded(sum(group.map(value))))
   const columns = Object.fromEntries(SAMPLE_FIELDS.map((name) => [name, column((sample) => sample[name])]))
+  // A node that fails or restarts loses its samples, and a range has no leader during an election. The sum over leaders
+  // then lacks data that is still stored. The replicas on any one node are a lower bound, and the total if it has all.
+  for (const [at, name] of STORED_FIELDS.entries()) {
+    columns[name] = columns[name]!.map((led, i) =>
+      Math.max(led, ...groups[i]!.map(({ replicas }) => replicas[at] ?? 0)),
+    )
+  }
   const histograms = groups.map((group) =>
     Array.from({ length: ACK_LATENCY_BOUNDS.length + 1 }, (_, i) => sum(group.map(({ latency }) => latency[i] ?? 0))),
   )

@@ -42,6 +42,9 @@ export interface SessionInfo {
    */
   bytesIn: number | null
   bytesOut: number | null
+  /** PUBLISH packets on the current connection. Null like the bytes, or if the node runs an earlier release. */
+  messagesIn: number | null
+  messagesOut: number | null
   /**
    * Messages dropped on the current connection because the client was too slow or they exceeded its packet size limit.
    */
@@ -122,6 +125,8 @@ export function sessionOf(
     inFlight,
     bytesIn: open.bytesIn,
     bytesOut: open.bytesOut,
+    messagesIn: open.messagesIn,
+    messagesOut: open.messagesOut,
     lost: open.lost,
   }
 }
@@ -147,6 +152,8 @@ function storedSession(head: InboxHead, nameOf: (id: string) => string, clock: P
     inFlight: node === null ? 0 : null,
     bytesIn: null,
     bytesOut: null,
+    messagesIn: null,
+    messagesOut: null,
     lost: null,
   }
 }

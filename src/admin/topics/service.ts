@@ -23,6 +23,7 @@ export const TOPICS_SERVICE: ServiceDefinition<TopicsRpc> = {
   role: 'mqtt',
   methods: {
     listLiveTopics: { access: 'node', idempotent: true },
+    searchLiveTopics: { access: 'node', idempotent: true },
     readSample: { access: 'node', idempotent: false },
     listLocalGroups: { access: 'node', idempotent: true },
   },
@@ -62,6 +63,12 @@ export function topicsServer({ sampler, table, queues, clock }: TopicsServerPart
       const { levels, next } = tree.list(...splitPrefix(prefix), from, pageLimit(limit, LEVEL_PAGE_MAX))
       const topics = levels.map(({ latest, ...level }) => ({ ...level, latest: latest && present(latest, payloads) }))
       return { topics, next, complete: tree.complete }
+    },
+    searchLiveTopics: async ({ tenant, text, limit, payloads }) => {
+      const tree = sampler.tree(checkTenant(tenant))
+      const { levels, more } = tree.search(text, pageLimit(limit, LEVEL_PAGE_MAX))
+      const topics = levels.map(({ latest, ...level }) => ({ ...level, latest: latest && present(latest, payloads) }))
+      return { topics, complete: tree.complete && !more }
     },
     readSample: async ({ tenant, id, filter, byTenantToken }) => {
       const sample = sampler.sample(

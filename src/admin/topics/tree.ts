@@ -5,8 +5,9 @@ import type { Message } from '../../base/message.ts'
 import { compareUtf8 } from '../../base/top-k.ts'
 import { truncatePayload } from '../../mqtt/sampling/excerpt.ts'
 import { PREVIEW_BYTES } from '../../mqtt/sampling/live-tree.ts'
-import type { RetainedLevels, RetainedTree } from '../../retain/index.ts'
+import type { RetainedCount, RetainedLevels, RetainedTree } from '../../retain/index.ts'
 import type { StoredMessage } from '../../rpc/generated/message.ts'
+import type { LiveTopic } from '../../rpc/generated/topics.ts'
 import type { UnreachableNode } from '../../rpc/index.ts'
 import type { MessageOutput } from '../messages/dto.ts'
 import { showStoredMessage, toStoredMessage } from '../messages/proto.ts'
@@ -17,15 +18,27 @@ export interface LevelQuery {
   from: string
   limit: number
   payloads: boolean
+  /** Whether to count the retained messages of each subtree, which scans them. */
+  counts: boolean
 }
+
+export interface TopicSearch {
+  text: string
+  limit: number
+  payloads: boolean
+}
+
+type Checkpoint = () => Promise<void>
 
 export interface TopicLevel {
   name: string
   topic: string
   hasChildren: boolean
   retained: boolean
+  /** The retained messages on this topic and below it. Null if they were not counted, or none is below it. */
+  retainedCount: RetainedCount | null
   /** The traffic on this topic and below it, or null if none has been seen. */
-  live: { messages: number; messagesPerSecond: number } | null
+  live: { topics: number; messages: number; messagesPerSecond: number } | null
   /** The newest known message on exactly this topic, with the beginning of its payload. */
   latest: MessageOutput | null
 }
@@ -40,45 +53,41 @@ export interface TopicLevels {
   silent: UnreachableNode[]
 }
 
-/** Lists one level of a tenant's topic tree, merged from the retained messages and the live traffic of all nodes. */
+export interface FoundTopics extends Pick<TopicLevels, 'retainedError' | 'silent'> {
+  topics: Pick<TopicLevel, 'topic' | 'retained' | 'live' | 'latest'>[]
+  /** False if more topics may match. */
+  complete: boolean
+}
+
+/** Lists and searches a tenant's topic tree, merged from the retained messages and the live traffic of all nodes. */
 export class TopicTree {
   readonly #nodes: TopicsClient
-  readonly #retained: Pick<RetainedTree, 'list'>
+  readonly #retained: RetainedTree
   readonly #clock: Clock
 
-  constructor(nodes: TopicsClient, retained: Pick<RetainedTree, 'list'>, clock: Clock) {
+  constructor(nodes: TopicsClient, retained: RetainedTree, clock: Clock) {
     this.#nodes = nodes
     this.#retained = retained
     this.#clock = clock
   }
 
-  async level(tenant: TenantId, query: LevelQuery): Promise<TopicLevels> {
-    const { prefix, limit, payloads } = query
-    const [parents] = splitPrefix(prefix)
+  /** @param checkpoint awaited between storage queries, to let other work run */
+  async level(tenant: TenantId, { counts, ...query }: LevelQuery, checkpoint: Checkpoint): Promise<TopicLevels> {
+    const { prefix, from, limit, payloads } = query
+    const [parents, stem] = splitPrefix(prefix)
+    const topicOf = (name: string) => [...parents, name].join('/')
+    const listRetained = async () => {
+      const page = await this.#retained.list(tenant, parents, stem, from, limit)
+      const branches = counts ? page.levels.filter(({ hasChildren }) => hasChildren).map(({ name }) => name) : []
+      const counted = await this.#retained.count(tenant, branches.map(topicOf), checkpoint)
+      return { ...page, counted: new Map(branches.map((name, i) => [name, counted[i]!])) }
+    }
     const [{ answers, silent }, retained] = await Promise.all([
       this.#nodes.all((stub) => stub.listLiveTopics({ tenant, ...query })),
-      this.#listRetained(tenant, query),
+      orError(listRetained(), { levels: [], next: null, counted: new Map() }),
     ])
-    const merged = new Map<string, TopicLevel>()
-    const add = (name: string, hasChildren: boolean, message: StoredMessage | null): TopicLevel => {
-      const topic = [...parents, name].join('/')
-      const level = merged.get(name) ?? { name, topic, hasChildren, retained: false, live: null, latest: null }
-      merged.set(name, level)
-      level.hasChildren ||= hasChildren
-      if (message !== null && (level.latest === null || message.acceptedAtMs > Date.parse(level.latest.time))) {
-        level.latest = showStoredMessage(message, payloads)
-      }
-      return level
-    }
-    for (const { name, hasChildren, message } of retained.levels) {
-      add(name, hasChildren, message && this.#preview(message)).retained = message !== null
-    }
-    for (const topic of answers.flatMap(({ answer }) => answer.topics)) {
-      const level = add(topic.name, topic.hasChildren, topic.latest)
-      level.live ??= { messages: 0, messagesPerSecond: 0 }
-      level.live.messages += topic.messages
-      level.live.messagesPerSecond += Math.round(topic.messagesPerSecond * 100) / 100
-    }
+    const merged = this.#merge(retained.levels, answers, topicOf, payloads)
+    for (const [name, count] of retained.counted) merged.get(name)!.retainedCount = count
     // This page merges several sorted lists of subtopic names: one from the retained message store, and one from each
     // node. Each list may be truncated. End the page at the earliest truncation, because names after it could be
     // missing.
@@ -94,22 +103,80 @@ export class TopicTree {
     }
   }
 
-  /**
-   * Lists the topic levels that have retained messages. A failure is returned instead of thrown, so that topics with
-   * live traffic can still be shown while the retained store is unavailable.
-   */
-  async #listRetained(tenant: TenantId, query: LevelQuery): Promise<RetainedLevels & { error: string | null }> {
-    try {
-      const page = await this.#retained.list(tenant, ...splitPrefix(query.prefix), query.from, query.limit)
-      return { ...page, error: null }
-    } catch (error) {
-      if (!(error instanceof BrokerError)) throw error
-      return { levels: [], next: null, error: error.message }
+  /** Returns the first topics that contain `text`, in any case. */
+  async search(tenant: TenantId, query: TopicSearch, checkpoint: Checkpoint): Promise<FoundTopics> {
+    const { text, limit, payloads } = query
+    const [{ answers, silent }, retained] = await Promise.all([
+      this.#nodes.all((stub) => stub.searchLiveTopics({ tenant, ...query })),
+      orError(this.#retained.search(tenant, text, limit, checkpoint), { messages: [], complete: false }),
+    ])
+    const levels = retained.messages.map((message) => ({ name: message.topic, hasChildren: false, message }))
+    const merged = [...this.#merge(levels, answers, (topic) => topic, payloads).values()]
+    const topics = merged.sort((a, b) => compareUtf8(a.topic, b.topic)).slice(0, limit)
+    return {
+      topics: topics.map(({ topic, retained, live, latest }) => ({ topic, retained, live, latest })),
+      complete: merged.length <= limit && retained.complete && answers.every(({ answer }) => answer.complete),
+      retainedError: retained.error,
+      silent,
     }
+  }
+
+  /** Merges retained topics with the live topics of each node, by name. */
+  #merge(
+    retained: RetainedLevels['levels'],
+    answers: readonly { answer: { topics: readonly LiveTopic[] } }[],
+    topicOf: (name: string) => string,
+    payloads: boolean,
+  ): Map<string, TopicLevel> {
+    const merged = new Map<string, TopicLevel>()
+    const add = (name: string, hasChildren: boolean, message: StoredMessage | null): TopicLevel => {
+      const topic = topicOf(name)
+      const level = merged.get(name) ?? {
+        name,
+        topic,
+        hasChildren,
+        retained: false,
+        retainedCount: null,
+        live: null,
+        latest: null,
+      }
+      merged.set(name, level)
+      level.hasChildren ||= hasChildren
+      if (message !== null && (level.latest === null || message.acceptedAtMs > Date.parse(level.latest.time))) {
+        level.latest = showStoredMessage(message, payloads)
+      }
+      return level
+    }
+    for (const { name, hasChildren, message } of retained) {
+      add(name, hasChildren, message && this.#preview(message)).retained = message !== null
+    }
+    for (const topic of answers.flatMap(({ answer }) => answer.topics)) {
+      const level = add(topic.name, topic.hasChildren, topic.latest)
+      level.live ??= { topics: 0, messages: 0, messagesPerSecond: 0 }
+      level.live.topics += topic.topics
+      level.live.messages += topic.messages
+      level.live.messagesPerSecond += Math.round(topic.messagesPerSecond * 100) / 100
+    }
+    return merged
   }
 
   #preview(message: Message): StoredMessage {
     const stored = toStoredMessage(message, this.#clock, false)
     return { ...stored, message: { ...stored.message, payload: truncatePayload(message.payload, PREVIEW_BYTES) } }
+  }
+}
+
+/**
+ * Returns a failure of the retained store instead of throwing it, so that topics with live traffic can still be shown.
+ */
+async function orError<Result>(
+  read: Promise<Result>,
+  empty: NoInfer<Result>,
+): Promise<Result & { error: string | null }> {
+  try {
+    return { ...(await read), error: null }
+  } catch (error) {
+    if (!(error instanceof BrokerError)) throw error
+    return { ...empty, error: error.message }
   }
 }

@@ -1,11 +1,13 @@
 import { Type } from '@sinclair/typebox'
 import { SEARCH_ORDERS, type SearchQuery, type SessionSearch } from '../../admin/sessions/search.ts'
-import type { SessionAdmin } from '../../admin/sessions/sessions.ts'
+import { keyOf, type SessionAdmin } from '../../admin/sessions/sessions.ts'
+import type { SubscriptionSearch } from '../../admin/sessions/subscription-search.ts'
+import type { SessionWills } from '../../admin/sessions/will.ts'
 import { type QueryOf, route } from '../define-route.ts'
 import { choice, field, list, nullable, object, orNull, refine } from '../schema.ts'
 import { MESSAGE_OUTPUT, PAYLOAD } from './message-schemas.ts'
 import { withPayload } from './retained.ts'
-import { NEXT, SESSION, SILENT } from './session-schemas.ts'
+import { NEXT, SESSION, SILENT, SUBSCRIPTION } from './session-schemas.ts'
 import { invalid, PAGE, pageOf } from './sessions.ts'
 
 const PROTOCOL_LEVELS = { '3.1': 3, '3.1.1': 4, '5.0': 5 }
@@ -66,8 +68,43 @@ const QUEUED = object({
   next: NEXT,
 })
 
-/** Routes that search the sessions of a tenant and show a session's queue. */
-export function clientSearchRoutes(search: SessionSearch, sessions: SessionAdmin) {
+const ALL_SUBSCRIPTIONS = object({
+  subscriptions: list(
+    object({
+      client: field('string'),
+      node: orNull('string', 'The node that the client is connected to, or null if it is offline.'),
+      ...SUBSCRIPTION.properties,
+    }),
+  ),
+  next: FOUND.properties.next,
+  silent: SILENT,
+})
+
+const WILL = object({
+  known: field(
+    'boolean',
+    'False if the node that stores the session runs an earlier release, which cannot report a will.',
+  ),
+  will: nullable(
+    object({
+      message: MESSAGE_OUTPUT,
+      delaySeconds: field('integer', 'Will Delay Interval.'),
+      dueAt: orNull(
+        'string',
+        'When the will of an offline client is published, in ISO 8601. null while it is connected.',
+      ),
+    }),
+    'null if the client has no will, or it has been published or discarded.',
+  ),
+})
+
+/** Routes that search the sessions and subscriptions of a tenant, and show a session's queue and will. */
+export function clientSearchRoutes(
+  search: SessionSearch,
+  sessions: SessionAdmin,
+  subscriptions: SubscriptionSearch,
+  wills: SessionWills,
+) {
   return [
     route('GET /tenants/{tenant}/clients', {
       tag: 'sessions',
@@ -86,6 +123,31 @@ export function clientSearchRoutes(search: SessionSearch, sessions: SessionAdmin
         const { after, limit } = pageOf(query)
         if (!/^\d{0,15}$/.test(after)) throw invalid('after', 'the `next` cursor of the previous page')
         return sessions.queued(params.tenant, params.client, { after: Number(after), limit }, withPayload(request))
+      },
+    }),
+    route('GET /tenants/{tenant}/sessions/{client}/will', {
+      tag: 'sessions',
+      summary: "Show a client's will. Its payload requires the role `publish`.",
+      query: { payload: PAYLOAD },
+      result: WILL,
+      handle: (request) => wills.show(keyOf(request.params.tenant, request.params.client), withPayload(request)),
+    }),
+    route('GET /tenants/{tenant}/subscriptions', {
+      tag: 'sessions',
+      summary:
+        "List the subscriptions of all of a tenant's online and offline sessions, ordered by client id and filter.",
+      query: {
+        ...PAGE,
+        search: Type.String({
+          maxLength: 256,
+          description: 'Only subscriptions whose filter or client id contains this text, in any case.',
+        }),
+      },
+      result: ALL_SUBSCRIPTIONS,
+      handle: ({ params, query, checkpoint }) => {
+        const page = pageOf(query)
+        if (!/^[\w-]*$/.test(page.after)) throw invalid('after', 'the `next` cursor of the previous page')
+        return subscriptions.list(params.tenant, { text: query.search ?? '', ...page }, checkpoint)
       },
     }),
   ]

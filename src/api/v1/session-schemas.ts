@@ -56,6 +56,11 @@ export const SESSION = object({
   inFlight: orNull('integer', 'Messages sent to the client and not fully acknowledged.'),
   bytesIn: orNull('integer', 'Bytes received on the current connection.'),
   bytesOut: orNull('integer', 'Bytes sent on the current connection.'),
+  messagesIn: orNull(
+    'integer',
+    'Messages received on the current connection. null if its node runs an earlier release.',
+  ),
+  messagesOut: orNull('integer', 'Messages sent on the current connection. null if its node runs an earlier release.'),
   lost: orNull(
     'integer',
     'Messages dropped on the current connection because the client was too slow or they exceeded its packet size limit.',

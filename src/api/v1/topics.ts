@@ -11,7 +11,7 @@ import { PREVIEW_BYTES } from '../../mqtt/sampling/live-tree.ts'
 import { SAMPLE_MESSAGES_MAX, SAMPLE_PAYLOAD_BYTES } from '../../mqtt/sampling/reservoir.ts'
 import type { SinkOf } from '../define-route.ts'
 import { route, streamRoute } from '../define-route.ts'
-import { field, list, object, orNull, TEXT } from '../schema.ts'
+import { field, list, nullable, object, orNull, TEXT } from '../schema.ts'
 import { MESSAGE_OUTPUT } from './message-schemas.ts'
 import { withPayload } from './retained.ts'
 import { NEXT, SILENT } from './session-schemas.ts'
@@ -27,9 +27,29 @@ const LEVEL = object({
   topic: TEXT,
   hasChildren: field('boolean', 'Whether there are topics below this one.'),
   retained: field('boolean', 'Whether this topic has a retained message.'),
-  live: Type.Union([object({ messages: field('integer'), messagesPerSecond: field('number') }), Type.Null()], {
-    description: 'The traffic on this topic and below it since counting began, or null if there was none.',
-  }),
+  retainedCount: nullable(
+    object({
+      topics: field('integer'),
+      complete: field('boolean', 'False if the count stopped at its limit, so that there may be more.'),
+    }),
+    'The retained messages on this topic and below it. null without `counts`, or if there is none below it.',
+  ),
+  live: Type.Union(
+    [
+      object({
+        topics: field(
+          'integer',
+          'Topics with recent traffic. One that is published to on several nodes counts once for each.',
+        ),
+        messages: field('integer'),
+        messagesPerSecond: field('number'),
+      }),
+      Type.Null(),
+    ],
+    {
+      description: 'The traffic on this topic and below it since counting began, or null if there was none.',
+    },
+  ),
   latest: Type.Union([MESSAGE_OUTPUT, Type.Null()], {
     description: `The newest known message on this topic, with at most ${PREVIEW_BYTES} bytes of its payload. On a busy topic it may be a few seconds old.`,
   }),
@@ -44,6 +64,14 @@ const LEVELS = object({
   retainedError: orNull('string', 'Why the retained topics are missing, or null if they are included.'),
   silent: SILENT,
 })
+const FOUND = object({
+  topics: list(Type.Pick(LEVEL, ['topic', 'retained', 'live', 'latest'])),
+  complete: field('boolean', 'False if more topics may match, because the result or the scan reached its limit.'),
+  retainedError: LEVELS.properties.retainedError,
+  silent: SILENT,
+})
+const LIMIT = Type.Integer({ minimum: 1, maximum: LEVEL_PAGE_MAX, default: LEVELS_DEFAULT })
+const PAYLOAD = Type.Boolean({ default: false, description: 'Include payloads. Requires the role `publish`.' })
 const SAMPLE = object({
   messages: list(
     MESSAGE_OUTPUT,
@@ -92,15 +120,36 @@ export function topicRoutes({ tree, samples, groups, clock }: TopicRouteParts) {
           '`a/b/` lists the level below a/b, and `a/b/c` its names that start with c. Default: the top level.',
         ),
         from: field('string', 'The first name to list, such as `next` of the previous page.'),
-        limit: Type.Integer({ minimum: 1, maximum: LEVEL_PAGE_MAX, default: LEVELS_DEFAULT }),
-        payload: Type.Boolean({ default: false, description: 'Include payloads. Requires the role `publish`.' }),
+        limit: LIMIT,
+        payload: PAYLOAD,
+        counts: Type.Boolean({
+          default: false,
+          description: 'Count the retained messages of each subtree, which scans them.',
+        }),
       },
       result: LEVELS,
       handle: (request) => {
-        const { prefix = '', from = '', limit = LEVELS_DEFAULT } = request.query
+        const { prefix = '', from = '', limit = LEVELS_DEFAULT, counts = false } = request.query
         if (hasWildcard(prefix) || prefix.includes('\0')) throw invalid('prefix', 'free of wildcards and U+0000')
         if (/[/\0]/.test(from)) throw invalid('from', 'the name of one topic level')
-        return tree.level(request.params.tenant, { prefix, from, limit, payloads: withPayload(request) })
+        const query = { prefix, from, limit, counts, payloads: withPayload(request) }
+        return tree.level(request.params.tenant, query, request.checkpoint)
+      },
+    }),
+    route('GET /tenants/{tenant}/topics/search', {
+      tag: 'messages',
+      summary: 'Find the topics with retained messages or live traffic whose name contains a text.',
+      query: {
+        text: Type.String({ minLength: 1, maxLength: 256, description: 'Any part of the topic, in any case.' }),
+        limit: LIMIT,
+        payload: PAYLOAD,
+      },
+      requiredQuery: ['text'],
+      result: FOUND,
+      handle: (request) => {
+        const { text, limit = LEVELS_DEFAULT } = request.query
+        if (text === undefined) throw invalid('text', 'given')
+        return tree.search(request.params.tenant, { text, limit, payloads: withPayload(request) }, request.checkpoint)
       },
     }),
     streamRoute('GET /tenants/{tenant}/messages/sample', {

@@ -382,9 +382,10 @@ export type Location = 'absent' | { receivers: Receiver[]; queue: boolean }
 export type Query =
   /**
    * Reads a session's state. If `wills` is set, the response is `will-pending` for as long as the client's will is
-   * being published. Older releases ignore `wills`.
+   * being published. Older releases ignore `wills`. `withWill` changes the response type to `will`, and older
+   * releases ignore it too.
    */
-  | { type: 'head'; key: Uint8Array; wills?: true }
+  | { type: 'head'; key: Uint8Array; wills?: true; withWill?: true }
   | (Fenced & { type: 'open' })
   /** Reads up to `limit` queue entries in [from, to]. The result exceeds `bytesMax` by at most one entry. */
   | { type: 'entries'; key: Uint8Array; incarnation: number; from: number; to: number; limit: number; bytesMax: number }
@@ -438,6 +439,8 @@ export type InboxQueryResult =
    * was none.
    */
   | { type: 'list'; heads: InboxHead[]; next: Uint8Array | null; last: InboxId | null }
+  /** A session's encoded will, or null if it has none. */
+  | { type: 'will'; value: Uint8Array | null }
   | { type: 'filters'; subscriptions: InboxSubscription[] }
   | (QueueSize & { type: 'queue' })
   | (ConnectorBacklog & { type: 'backlog' })

@@ -37,6 +37,7 @@ import {
   KIND_NUMBERS,
   KIND_QUEUE_STATE,
   KIND_SESSION,
+  KIND_WILL,
   PART_ENTRY,
   PART_FILTER,
   parseStart,
@@ -50,7 +51,7 @@ import {
 export function query(request: Query, reader: Reader, context: QueryContext): InboxQueryResult {
   switch (request.type) {
     case 'head':
-      return readHead(request, reader, context.nowMs)
+      return request.withWill ? readWill(request.key, reader) : readHead(request, reader, context.nowMs)
     case 'open': {
       const session = readSession(reader, request.key)
       const owned =
@@ -93,6 +94,11 @@ export function query(request: Query, reader: Reader, context: QueryContext): In
     case 'export':
       return exportPage(request, reader, context)
   }
+}
+
+function readWill(key: Uint8Array, reader: Reader): InboxQueryResult {
+  const stored = reader.get(withKind(key, KIND_WILL))
+  return { type: 'will', value: stored === undefined ? null : Buffer.from(stored) }
 }
 
 function readMembers(key: Uint8Array, reader: Reader, listedMax: number): PersistentMembers {

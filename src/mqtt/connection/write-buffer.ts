@@ -59,6 +59,8 @@ export class WriteBuffer {
   unsentBytes = 0
   /** Bytes handed to the transport since the connection was accepted. */
   writtenBytes = 0
+  /** QoS 0 messages that the router appended directly. `Outbound` counts all other messages. */
+  plainMessages = 0
   /** Bytes appended to this write buffer since the last flush. */
   pendingBytes = 0
   /** The tenant's traffic counters, to which the bytes written to the client are added. */

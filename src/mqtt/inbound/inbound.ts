@@ -81,6 +81,8 @@ interface PublisherLink extends ReadControl, RequestLimit, AckWriter {
 type Publisher = Client & { readonly session: { readonly lastInputAtMs: number } }
 
 export class Inbound implements PublishHandler, PublishOrder {
+  /** PUBLISH packets received on this connection. */
+  receivedMessages = 0
   readonly #client: Publisher
   readonly #link: PublisherLink
   readonly #services: InboundServices
@@ -306,6 +308,7 @@ export class Inbound implements PublishHandler, PublishOrder {
     const count = this.#runCount
     const { traffic, quota } = this.#client
     traffic.receive(0, count, size)
+    this.receivedMessages += count
     quota.receive(count, size)
     const allowed = mayFanOut(fanout, size, count, this.#runSlot!.entry.topic, 0)
     let taken = 0
@@ -546,6 +549,7 @@ export class Inbound implements PublishHandler, PublishOrder {
   #count(): void {
     const size = view.end - view.frameStart
     this.#client.traffic.receive(view.qos, 1, size)
+    this.receivedMessages++
     this.#client.quota.receive(1, size)
   }
 

@@ -1,12 +1,23 @@
 import type { TenantId } from '../../base/ids.ts'
 import { sortsAfter, TopKStrings } from '../../base/top-k.ts'
-import type { SearchClientsRequest } from '../../rpc/generated/diagnostics.ts'
+import type {
+  ClientSubscription,
+  SearchClientsRequest,
+  SearchSubscriptionsResponse,
+} from '../../rpc/generated/diagnostics.ts'
 import type * as proto from '../../rpc/generated/mqtt.ts'
 import { REASON } from '../codec/index.ts'
 import { type Busy, type BusyQuery, findBusy } from '../metrics/top-clients.ts'
 import { SAMPLE_MS } from '../service.ts'
 import type { Services } from '../services.ts'
 import type { AdminSubscription } from '../session/subscriptions.ts'
+import {
+  pageOfSubscriptions,
+  positionAfter,
+  type SubscriptionQuery,
+  subscriptionMatcher,
+  toClientSubscription,
+} from '../subscription-page.ts'
 import type { Subscribed } from '../subscriptions/subscriptions.ts'
 import { clientMatcher, type Ranked, Ranking } from './client-search.ts'
 import type { LocalClients } from './local-clients.ts'
@@ -149,6 +160,30 @@ export class OpenSessions {
     return { found: describe(ranking.finish()), until: null }
   }
 
+  /** Returns one page of the subscriptions of all of a tenant's clients on this node. */
+  async searchSubscriptions(tenant: TenantId, query: SubscriptionQuery): Promise<SearchSubscriptionsResponse> {
+    const matches = subscriptionMatcher(query)
+    const first = new TopKStrings(query.limit)
+    let cost = 0
+    for (const client of this.#clients.clients(tenant)) {
+      const all = this.subscriptions(tenant, client) ?? []
+      if (all.some(({ filter }) => matches(client, filter))) first.add(client)
+      cost += 1 + all.length
+      if (cost < SEARCH_SLICE) continue
+      cost = 0
+      await new Promise<void>((resolve) => this.#services.defer(resolve))
+    }
+    const { texts, more } = first.finish()
+    const found: ClientSubscription[] = []
+    for (const client of texts) {
+      for (const each of this.subscriptions(tenant, client) ?? []) {
+        if (matches(client, each.filter)) found.push(toClientSubscription(client, each))
+      }
+      if (found.length > query.limit) break
+    }
+    return pageOfSubscriptions(found, query.limit, more ? positionAfter(texts.at(-1)!) : null)
+  }
+
   async #inSlices<Item>(items: Iterable<Item>, visit: (item: Item) => void): Promise<void> {
     let seen = 0
     for (const item of items) {
@@ -227,6 +262,8 @@ export class OpenSessions {
       inFlight: outbound.inFlight,
       bytesIn: driver.readBytes,
       bytesOut: driver.writtenBytes,
+      messagesIn: driver.receivedMessages,
+      messagesOut: driver.sentMessages,
       lost: driver.lostMessages,
     }
   }

@@ -182,6 +182,14 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     return this.#connection.output.writtenBytes
   }
 
+  get receivedMessages(): number {
+    return this.#inbound?.receivedMessages ?? 0
+  }
+
+  get sentMessages(): number {
+    return this.#connection.output.plainMessages + (this.#sender?.outbound.sentMessages ?? 0)
+  }
+
   get lostMessages(): number {
     return this.#sender?.lostMessages ?? 0
   }

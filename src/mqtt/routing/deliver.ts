@@ -78,5 +78,6 @@ export function sendQos0(
     return 0
   }
   output.append(buffer, start, start + size)
+  output.plainMessages += count
   return 1
 }

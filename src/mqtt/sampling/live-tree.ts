@@ -154,12 +154,22 @@ export class LiveTree {
     const first = new TopKStrings(limit + 1)
     for (const name of children.keys()) if (name.startsWith(stem) && compareUtf8(name, from) >= 0) first.add(name)
     const { texts } = first.finish()
-    const levels = texts.slice(0, limit).map((name): LiveLevel => {
-      const { children: below, topics, messages, rate, latest } = children.get(name)!
-      const messagesPerSecond = this.#weight === 0 ? 0 : rate / this.#weight
-      return { name, hasChildren: (below?.size ?? 0) > 0, topics, messages, messagesPerSecond, latest }
-    })
+    const levels = texts.slice(0, limit).map((name) => this.#describe(name, children.get(name)!))
     return { levels, next: texts[limit] ?? null }
+  }
+
+  /** Returns the first `limit` topics that contain `text`, in any case. Each `name` is a whole topic. */
+  search(text: string, limit: number): { levels: LiveLevel[]; more: boolean } {
+    const wanted = text.toLowerCase()
+    const first = new TopKStrings(limit)
+    for (const topic of this.#byTopic.keys()) if (topic.toLowerCase().includes(wanted)) first.add(topic)
+    const { texts, more } = first.finish()
+    return { levels: texts.map((topic) => this.#describe(topic, this.#byTopic.get(topic)!)), more }
+  }
+
+  #describe(name: string, { children, topics, messages, rate, latest }: Level): LiveLevel {
+    const messagesPerSecond = this.#weight === 0 ? 0 : rate / this.#weight
+    return { name, hasChildren: (children?.size ?? 0) > 0, topics, messages, messagesPerSecond, latest }
   }
 
   #countNew(topic: string, source: PublicationSource): void {

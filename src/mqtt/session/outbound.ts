@@ -129,6 +129,8 @@ const scratch = new Publication()
 const copier = new BurstCopier()
 
 export class Outbound {
+  /** PUBLISH packets written, including retransmissions. */
+  sentMessages = 0
   readonly #options: OutboundOptions
   readonly #ids: PacketIds
   readonly #aliases: OutboundAliases | null
@@ -498,6 +500,7 @@ export class Outbound {
       if (this.#timedId === 0) this.#time(id)
     }
     options.traffic.send(qos, 1, size)
+    this.sentMessages++
     if (options.watch?.messages) {
       options.sent?.({ topic: publication.topic, qos, packetId: id, bytes: size, retained: false, again: false })
     }
@@ -545,6 +548,7 @@ export class Outbound {
     writePublish(output.buffer!, at, out)
     if (qos > 0 && this.#timedId === 0) this.#time(out.packetId)
     options.traffic.send(qos, 1, size)
+    this.sentMessages++
     if (options.watch?.messages) {
       const packetId = qos === 0 ? 0 : out.packetId
       options.sent?.({ topic: publication.topic, qos, packetId, bytes: size, retained: retain, again: dup })

@@ -12,10 +12,12 @@ import { LocalTraces } from '../../admin/sessions/local-traces.ts'
 import { RecentEvents } from '../../admin/sessions/recent-events.ts'
 import { SessionSearch } from '../../admin/sessions/search.ts'
 import { SessionAdmin } from '../../admin/sessions/sessions.ts'
+import { SubscriptionSearch } from '../../admin/sessions/subscription-search.ts'
 import { SessionSubscriptions } from '../../admin/sessions/subscriptions.ts'
 import { TenantLister } from '../../admin/sessions/tenant-list.ts'
 import { TopClients } from '../../admin/sessions/top.ts'
 import { Traces } from '../../admin/sessions/traces.ts'
+import { SessionWills } from '../../admin/sessions/will.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { clientSearchRoutes } from '../../api/v1/clients.ts'
 import { diagnosticRoutes } from '../../api/v1/diagnostics.ts'
@@ -52,10 +54,16 @@ export function sessionRoutes(parts: SessionParts): ApiRoute[] {
   const traces = new Traces({ nodes, clock, random: systemRandom })
   const top = new TopClients(mqtt)
   const tenants = new TenantLister(mqtt, nodes)
+  const store = parts.services.parts.inbox
   return [
     tenantsRoute(tenants),
     ...clientRoutes(sessions, subscriptions),
-    ...clientSearchRoutes(new SessionSearch({ sessions, nodes, inbox, names, clock }), sessions),
+    ...clientSearchRoutes(
+      new SessionSearch({ sessions, nodes, inbox, names, clock }),
+      sessions,
+      new SubscriptionSearch(nodes, store),
+      new SessionWills(store, clock),
+    ),
     ...eventRoutes(new EventHistory(nodes, clock)),
     ...diagnosticRoutes({ explain, traces, top, clock }),
   ]

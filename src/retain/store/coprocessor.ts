@@ -41,6 +41,7 @@ import {
   tombstoneSlot,
   usageIndexStart,
 } from './schema.ts'
+import { TextMatcher } from './text-matcher.ts'
 import { needsRebuild, readUsage, type Usage, UsageIndex, type UsageUpdate } from './usage-index.ts'
 
 export type RetainQuery =
@@ -57,6 +58,13 @@ export type RetainQuery =
        * LevelMatcher}. Nodes of earlier releases ignore this field.
        */
       levels?: true
+      /**
+       * If set, the scan returns only the topics that contain this lower-case text in any case, including those that
+       * begin with `$`. The filter must be `#`. Nodes of earlier releases ignore this field.
+       */
+      contains?: string
+      /** If set, the response has `counted` instead of messages. Nodes of earlier releases ignore this field. */
+      count?: true
     }
   | { type: 'usage'; tenant: TenantId }
   /**
@@ -71,7 +79,7 @@ export type RetainQueryResult =
    * The result of a query for retained messages or for their usage. In a page of messages, `next` is the key to
    * continue from, which may be in the next range, or null if no further topic can match the filter.
    */
-  | { type: 'page'; messages: Message[]; next: Uint8Array | null }
+  | { type: 'page'; messages: Message[]; next: Uint8Array | null; counted?: number }
   | { type: 'usage'; usage: Usage }
   | { type: 'digests'; digests: (string | null)[] }
   | ExportResult
@@ -349,11 +357,15 @@ function match(
   context: QueryContext,
 ): RetainQueryResult {
   const levels = request.levels ? new LevelMatcher(request.tenant, request.filter) : null
-  const matcher = levels ?? new TopicMatcher(request.tenant, request.filter)
+  const { tenant, filter, contains, count } = request
+  const matcher =
+    levels ?? (contains === undefined ? new TopicMatcher(tenant, filter) : new TextMatcher(tenant, contains))
   const from = laterStart(laterStart(request.from, matcher.start), context.boundary.start)!
   const end = earlierEnd(matcher.end, context.boundary.end)!
   const messages: Message[] = []
-  const page = (next: Uint8Array | null): RetainQueryResult => ({ type: 'page', messages, next })
+  let counted = 0
+  const page = (next: Uint8Array | null): RetainQueryResult =>
+    count ? { type: 'page', messages, next, counted } : { type: 'page', messages, next }
   const messagesMax = Math.min(request.messagesMax, ANSWER_MESSAGES_MAX)
   const bytesMax = Math.min(request.bytesMax, ANSWER_BYTES_MAX)
   let bytes = 0
@@ -372,7 +384,9 @@ function match(
           cost += SEEK_COST
           continue
         }
-        if (verdict === 'match' && isLive(cursor.value, context.nowMs)) {
+        const isMatch = verdict === 'match' && isLive(cursor.value, context.nowMs)
+        if (isMatch && count) counted++
+        else if (isMatch) {
           bytes += slotBytes(key, cursor.value)
           if (messages.length > 0 && bytes > bytesMax) return page(key.slice())
           messages.push(readSlotMessage(key, cursor.value))

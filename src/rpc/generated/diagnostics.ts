@@ -1,7 +1,7 @@
 // Generated from proto/flockmq/node/v1/diagnostics.proto by `npm run proto`. Do not edit.
 
 import type { CallContext, ProtoService } from '../services/contract.ts'
-import type { Client } from './mqtt.ts'
+import type { Client, Subscription } from './mqtt.ts'
 
 /**
  * Gives access to the client traces and the tenants stored on one node. Every node serves it, because any node may emit
@@ -20,6 +20,8 @@ export interface DiagnosticsRpc {
   listStoredTenants(request: ListStoredTenantsRequest, call: CallContext): Promise<ListStoredTenantsResponse>
   /** Filters and ranks a tenant's clients on this node. */
   searchClients(request: SearchClientsRequest, call: CallContext): Promise<SearchClientsResponse>
+  /** Lists the subscriptions of a tenant's clients on this node, ordered by client id and filter. */
+  searchSubscriptions(request: SearchSubscriptionsRequest, call: CallContext): Promise<SearchSubscriptionsResponse>
   /** Returns what this node knows of the given clients. */
   describeClients(request: DescribeClientsRequest, call: CallContext): Promise<DescribeClientsResponse>
   /** Lists up to 1,000 sessions for which this node dropped the most messages because their queues were full. */
@@ -38,6 +40,7 @@ export const DIAGNOSTICS_PROTO: ProtoService<DiagnosticsRpc> = {
     listTraces: 'unary',
     listStoredTenants: 'unary',
     searchClients: 'unary',
+    searchSubscriptions: 'unary',
     describeClients: 'unary',
     listQueueDrops: 'unary',
     listRecentEvents: 'unary',
@@ -248,4 +251,26 @@ export interface TenantEvent {
   /** Empty if the client did not authenticate. */
   tenant: string
   event: TraceEvent
+}
+
+export interface SearchSubscriptionsRequest {
+  tenant: string
+  /** Selects the subscriptions whose client id or filter contains this text, in any case. */
+  text: string
+  /** The position after which the page starts. Empty for the first page. */
+  after: string
+  /** The page size, at most 1,000. The default is 100. A page also ends at about 1 MiB. */
+  limit: number
+}
+
+export interface SearchSubscriptionsResponse {
+  subscriptions: readonly ClientSubscription[]
+  /** The position at which this page ends. Present only if more pages may follow. */
+  until: string | null
+}
+
+/** A subscription and the client that has it. */
+export interface ClientSubscription {
+  clientId: string
+  subscription: Subscription
 }

@@ -106,6 +106,10 @@ export interface Client {
   lost: number
   /** The name of the node that the client is connected to. The `Local` methods leave it empty. */
   node: string
+  /** PUBLISH packets received on this connection. Absent if the client's node runs an earlier release. */
+  messagesIn: number | null
+  /** PUBLISH packets sent on this connection. Absent if the client's node runs an earlier release. */
+  messagesOut: number | null
 }
 
 export interface GetClientRequest {

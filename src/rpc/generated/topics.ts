@@ -13,6 +13,8 @@ export interface TopicsRpc {
    * messages, and counting stops a minute after the last call.
    */
   listLiveTopics(request: ListLiveTopicsRequest, call: CallContext): Promise<ListLiveTopicsResponse>
+  /** Lists the topics that were published to on this node and contain a text. It starts counting like ListLiveTopics. */
+  searchLiveTopics(request: SearchLiveTopicsRequest, call: CallContext): Promise<SearchLiveTopicsResponse>
   /**
    * Returns a random sample of the matching messages that were published on this node since the previous call with the
    * same id. The first call starts sampling, and sampling stops 5 s after the last call.
@@ -27,6 +29,7 @@ export const TOPICS_PROTO: ProtoService<TopicsRpc> = {
   file: 'flockmq/node/v1/topics.proto',
   methods: {
     listLiveTopics: 'unary',
+    searchLiveTopics: 'unary',
     readSample: 'unary',
     listLocalGroups: 'unary',
   },
@@ -49,6 +52,23 @@ export interface ListLiveTopicsResponse {
   /** The first name of the next page. Absent after the last page. */
   next: string | null
   /** False if the node has left out topics, because they are too many or too long. */
+  complete: boolean
+}
+
+export interface SearchLiveTopicsRequest {
+  tenant: string
+  /** The text that a topic must contain, in any case. */
+  text: string
+  /** The maximum number of topics, at most 500. The default is 100. */
+  limit: number
+  /** Whether to include the beginning of each topic's latest payload. */
+  payloads: boolean
+}
+
+export interface SearchLiveTopicsResponse {
+  /** Each name is a whole topic. */
+  topics: readonly LiveTopic[]
+  /** False if more topics match, or the node has left out topics because they are too many or too long. */
   complete: boolean
 }
 

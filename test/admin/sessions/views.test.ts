@@ -22,6 +22,8 @@ const open = (client: string, fields: Partial<OpenSession> = {}): OpenSession =>
   inFlight: 5,
   bytesIn: 6,
   bytesOut: 7,
+  messagesIn: 8,
+  messagesOut: 9,
   lost: 0,
   ...fields,
 })

@@ -62,6 +62,50 @@ export function clientsTests(harness: Harness): void {
     await page.getByText('no session is stored').waitFor()
   })
 
+  test("shows a client's message counts and will, and the will's payload only to roles that may read it", async () => {
+    const tenant = 'client-will'
+    const will = { topic: `gone/${MARKUP}`, payload: Buffer.from('last words'), qos: 1, retain: true } as const
+    const [token, client, remote] = await Promise.all([
+      cluster.createToken('will-reader', 'read', tenant),
+      cluster.connect('meter', { tenant, node: 1, will }),
+      cluster.connect('remote', {
+        tenant,
+        node: 2,
+        ...PERSISTENT,
+        will: { ...will, properties: { willDelayInterval: 300 } },
+      }),
+    ])
+    await client.subscribeAsync('echo', { qos: 1 })
+    for (const qos of [0, 0, 1] as const) await client.publishAsync('echo', 'x', { qos })
+    for (const qos of [0, 1] as const) await remote.publishAsync('echo', 'x', { qos })
+
+    const page = await harness.open(`/clients/meter/will?tenant=${tenant}`)
+    await page
+      .locator('.stat', { hasText: 'Received from it' })
+      .getByText(/^3 messages/)
+      .waitFor()
+    await page
+      .locator('.stat', { hasText: 'Sent to it' })
+      .getByText(/^5 messages/)
+      .waitFor()
+    await page.getByText('last words').waitFor()
+    await page.getByText(will.topic).waitFor()
+    await harness.checkAccessibility(page)
+
+    const path = `/tenants/${tenant}/sessions/remote/will`
+    remote.stream.destroy()
+    await expect
+      .poll(() => cluster.api('GET', path), WAIT)
+      .toMatchObject({ will: { delaySeconds: 300, dueAt: expect.any(String) } })
+    const read = (query: string) =>
+      fetch(`${cluster.nodes[0]!.api}/api/v1${path}${query}`, { headers: { authorization: `Bearer ${token}` } })
+    expect((await read('?payload=true')).status).toBe(403)
+    const shown = await (await read('')).text()
+    expect(shown).toContain('"bytes":10')
+    expect(shown).not.toContain('payload')
+    expect(await cluster.api('GET', `/tenants/${tenant}/sessions/absent/will`)).toEqual({ known: true, will: null })
+  })
+
   test('edits subscriptions, traces, disconnects and bans a client', async () => {
     const tenant = 'client-page'
     const client = await cluster.connect('valve/1', { tenant, node: 1, ...PERSISTENT })

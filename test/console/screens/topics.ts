@@ -111,6 +111,51 @@ export function topicsTests(harness: Harness): void {
     await harness.checkAccessibility(page)
   })
 
+  test('searches topics, counts subtrees and lists all subscriptions', async () => {
+    const tenant = 'topics-search'
+    const [offline, online, other] = await Promise.all([
+      cluster.connect(MARKUP, { tenant, node: 2, clean: false, properties: { sessionExpiryInterval: 600 } }),
+      cluster.connect('pump', { tenant, node: 1 }),
+      cluster.connect('valve', { tenant }),
+      ...['site/a/Boiler/heat', 'site/b/boiler', 'site/b/door'].map((topic) => retain(tenant, topic, { payload: '1' })),
+    ])
+    await Promise.all([
+      offline.subscribeAsync(['a/#', 'b/+'], { qos: 1 }),
+      online.subscribeAsync(['a/1', '$share/g/c']),
+      other.subscribeAsync('z'),
+    ])
+    await offline.endAsync()
+
+    const page = await harness.open(`/topics?tenant=${tenant}`)
+    await rowOf(page, 'site').getByText('3 retained').waitFor()
+    await online.publishAsync('site/c/boilers', '2', { qos: 1 })
+    await rowOf(page, 'site').getByText('3 retained · ~1 live · 1 message').waitFor()
+    await page.getByRole('searchbox').fill('OILE')
+    await expect
+      .poll(() => page.locator('.topics-name').allTextContents(), WAIT)
+      .toEqual(['site/a/Boiler/heat', 'site/b/boiler', 'site/c/boilers'])
+
+    await page.getByRole('link', { name: 'Subscriptions' }).click()
+    const filters = () => expect.poll(() => page.locator('tbody td:nth-child(2)').allTextContents(), WAIT)
+    const all = ['a/#', 'b/+', '$share/g/c', 'a/1', 'z']
+    await filters().toEqual(all)
+    await page.getByRole('row', { name: `${MARKUP} a/# 1 Offline` }).waitFor()
+    await page.getByRole('searchbox').fill('A/')
+    await filters().toEqual(['a/#', 'a/1'])
+    await harness.checkAccessibility(page)
+
+    const paged: string[] = []
+    for (let after: string | null = ''; after !== null; ) {
+      const { subscriptions, next }: { subscriptions: { filter: string }[]; next: string | null } = await cluster.api(
+        'GET',
+        `/tenants/${tenant}/subscriptions?limit=1&after=${after}`,
+      )
+      paged.push(...subscriptions.map(({ filter }) => filter))
+      after = next
+    }
+    expect(paged).toEqual(all)
+  })
+
   test('shows the role read the topics, but no payloads and no actions', async () => {
     const tenant = 'topics-read'
     const [token] = await Promise.all([

@@ -173,6 +173,10 @@ export class FakeInbox implements Inbox {
     return [...(this.sessions.get(`${tenant}/${inbox}`)?.subscriptions.values() ?? [])]
   }
 
+  async will(): Promise<null> {
+    return null
+  }
+
   async isOnline(): Promise<boolean> {
     return this.online
   }

@@ -113,9 +113,11 @@ function twoNodes() {
 /** Like {@link twoNodes}, with the service on n2. */
 function currentNodes() {
   const { n1, n2, mqtt } = twoNodes()
+  // The JSON requests carry no message counts.
+  const open = { ...session, messagesIn: null, messagesOut: null }
   const sessions = {
-    find: () => session,
-    page: async () => ({ sessions: [session], until: client }),
+    find: () => open,
+    page: async () => ({ sessions: [open], until: client }),
     end: vi.fn(async () => true),
     subscriptions: () => [{ filter: 'a/#', options }],
     subscribe: vi.fn(async () => 1),

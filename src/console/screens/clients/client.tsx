@@ -1,6 +1,6 @@
 import type { VNode } from 'preact'
 import { can, usePoll, useTenant } from '../../api/index.ts'
-import { formatBytes, formatCount, formatDuration, UNKNOWN } from '../../format.ts'
+import { formatBytes, formatCount, formatDuration, plural, UNKNOWN } from '../../format.ts'
 import { href, useRoute } from '../../router.ts'
 import {
   Card,
@@ -23,6 +23,7 @@ import { Queue } from './queue.tsx'
 import { type ClientKey, formatTraffic, type Rate, type Session, StateBadge, useRates } from './session.tsx'
 import { Subscriptions } from './subscriptions.tsx'
 import { Trace } from './trace.tsx'
+import { Will } from './will.tsx'
 
 const NEVER_EXPIRES = 0xffff_ffff
 
@@ -56,6 +57,7 @@ export function ClientPage({ client }: { client: string }): VNode {
               tabs={[
                 session !== undefined && link('subscriptions', 'Subscriptions'),
                 session !== undefined && link('queue', 'Queue'),
+                session !== undefined && link('will', 'Will'),
                 link('events', 'Events'),
                 can('POST /tenants/{tenant}/traces') && link('trace', 'Trace'),
               ]}
@@ -66,6 +68,8 @@ export function ClientPage({ client }: { client: string }): VNode {
               <Subscriptions of={of} />
             ) : session !== undefined && tab === 'queue' ? (
               <Queue of={of} session={session} />
+            ) : session !== undefined && tab === 'will' ? (
+              <Will of={of} />
             ) : (
               <ClientEvents of={of} />
             )}
@@ -98,7 +102,10 @@ function Absence({ of: { tenant, client }, hasSession }: { of: ClientKey; hasSes
 function Summary({ session, rate }: { session: Session; rate: Rate | undefined }): VNode {
   const { user, address, node, protocol, persistent, keepAliveSeconds, expirySeconds, connectedAt, disconnectedAt } =
     session
-  const total = (bytes: number | null) => (bytes === null ? 'Not connected' : `${formatBytes(bytes)} in total`)
+  const total = (bytes: number | null, messages: number | null) => {
+    if (bytes === null) return 'Not connected'
+    return `${messages === null ? '' : `${plural(messages, 'message')}, `}${formatBytes(bytes)} in total`
+  }
   const expiry =
     expirySeconds === NEVER_EXPIRES ? (
       'Never'
@@ -117,8 +124,12 @@ function Summary({ session, rate }: { session: Session; rate: Rate | undefined }
           value={formatCount(session.queuedMessages)}
           hint={`${formatBytes(session.queuedBytes)}, ${formatCount(session.inFlight)} in flight`}
         />
-        <Stat label="Received from it" value={formatTraffic(rate?.in)} hint={total(session.bytesIn)} />
-        <Stat label="Sent to it" value={formatTraffic(rate?.out)} hint={total(session.bytesOut)} />
+        <Stat
+          label="Received from it"
+          value={formatTraffic(rate?.in)}
+          hint={total(session.bytesIn, session.messagesIn)}
+        />
+        <Stat label="Sent to it" value={formatTraffic(rate?.out)} hint={total(session.bytesOut, session.messagesOut)} />
         <Stat
           label="Dropped"
           value={formatCount(session.dropped)}

@@ -1,20 +1,38 @@
 import type { VNode } from 'preact'
-import { useQueryParam } from '../../router.ts'
-import { Card, Empty, SearchField } from '../../ui/index.ts'
+import { useState } from 'preact/hooks'
+import { setQuery, useQueryParam } from '../../router.ts'
+import { Card, Empty, SearchField, Segmented } from '../../ui/index.ts'
 import { TopicDetails } from './details.tsx'
+import { FoundTopics } from './search.tsx'
 import { Tree } from './tree.tsx'
 
+const MODES = [
+  ['search', 'Contains'],
+  ['prefix', 'Starts with'],
+] as const
+
 export function Browse(): VNode {
-  const [prefix, setPrefix] = useQueryParam('prefix')
+  const [prefix] = useQueryParam('prefix')
+  const [search] = useQueryParam('search')
+  const [chosen, choose] = useState<'search' | 'prefix'>('search')
+  const mode = search !== '' ? 'search' : prefix !== '' ? 'prefix' : chosen
+  const text = search || prefix
+  const find = (by: typeof mode, value: string) => {
+    choose(by)
+    setQuery({ search: null, prefix: null, [by]: value || null })
+  }
   const [topic, select] = useQueryParam('topic')
   return (
     <div class="topics-browse">
       <Card flush>
         <div class="toolbar">
-          <SearchField label="Topic prefix" placeholder="Topics that start with…" value={prefix} onChange={setPrefix} />
+          <SearchField label="Search topics" value={text} onChange={(value) => find(mode, value)} />
+          <Segmented label="Match" value={mode} onChange={(by) => find(by, text)} options={MODES} />
         </div>
-        {/[#+]/.test(prefix) ? (
-          <Empty title="A prefix cannot contain wildcards">Remove + and #, or use the filter under Subscribe.</Empty>
+        {/[#+]/.test(text) ? (
+          <Empty title="A search cannot contain wildcards">Remove + and #, or use the filter under Subscribe.</Empty>
+        ) : search !== '' ? (
+          <FoundTopics text={search} selected={topic} onSelect={select} />
         ) : (
           <Tree key={prefix} prefix={prefix} selected={topic} onSelect={select} />
         )}

@@ -8,8 +8,15 @@ import { Groups } from './groups.tsx'
 import { PublishDialog } from './publish.tsx'
 import { ReceiverSearch } from './receivers.tsx'
 import { Subscribe } from './subscribe.tsx'
+import { AllSubscriptions } from './subscriptions.tsx'
 
-const VIEWS = { browse: Browse, subscribe: Subscribe, receivers: ReceiverSearch, groups: Groups }
+const VIEWS = {
+  browse: Browse,
+  subscribe: Subscribe,
+  subscriptions: AllSubscriptions,
+  receivers: ReceiverSearch,
+  groups: Groups,
+}
 
 export function TopicsScreen(): VNode {
   const { path, query } = useRoute()
@@ -33,6 +40,7 @@ export function TopicsScreen(): VNode {
         tabs={[
           { id: 'browse', label: 'Browse', href: href(['topics'], { topic }) },
           canSubscribe && { id: 'subscribe', label: 'Subscribe', href: href(['topics', 'subscribe']) },
+          { id: 'subscriptions', label: 'Subscriptions', href: href(['topics', 'subscriptions']) },
           { id: 'receivers', label: 'Receivers', href: href(['topics', 'receivers'], { topic }) },
           { id: 'groups', label: 'Shared groups', href: href(['topics', 'groups']) },
         ]}

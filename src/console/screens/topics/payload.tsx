@@ -1,4 +1,4 @@
-import type { VNode } from 'preact'
+import type { ComponentChildren, VNode } from 'preact'
 import { useMemo } from 'preact/hooks'
 import { formatBytes, formatDuration } from '../../format.ts'
 import { href, useQueryParam } from '../../router.ts'
@@ -21,8 +21,14 @@ export function Preview({ message }: { message: Message }): VNode {
   return <span class="mono">{`0x ${hexOf(start)}${bytes > start.length ? ' …' : ''}`}</span>
 }
 
+interface MessageViewProps {
+  message: Message
+  /** Shown instead of the time and the publisher, for a message that is not published yet. */
+  origin?: [string, ComponentChildren][]
+}
+
 /** A message's payload as text, JSON or hex, followed by its properties. */
-export function MessageView({ message }: { message: Message }): VNode {
+export function MessageView({ message, origin }: MessageViewProps): VNode {
   const hasPayload = message.payload !== undefined || message.payloadBase64 !== undefined
   const { clientId, contentType, responseTopic, expirySeconds, userProperties = {} } = message
   const correlation = message.correlationData ?? message.correlationDataBase64
@@ -34,15 +40,21 @@ export function MessageView({ message }: { message: Message }): VNode {
       <Text mono value={clientId} />
     </a>
   )
+  const published: MessageViewProps['origin'] = [
+    ['Published', <Time key="time" at={message.time} />],
+    ['Publisher', publisher || 'Broker or API'],
+  ]
   return (
     <>
       {hasPayload ? <Payload message={message} /> : <p class="muted">Reading payloads requires the role “publish”.</p>}
       <Details
         items={[
-          ['Published', <Time key="time" at={message.time} />],
-          ['Publisher', publisher || 'Broker or API'],
+          ...(origin ?? published),
           ['Delivery', `QoS ${message.qos}${message.retain ? ', retain' : ''}`],
-          expirySeconds !== undefined && ['Expires in', formatDuration(expirySeconds * 1000)],
+          expirySeconds !== undefined && [
+            origin ? 'Message expiry' : 'Expires in',
+            formatDuration(expirySeconds * 1000),
+          ],
           contentType !== undefined && ['Content type', <Text key="type" value={contentType} />],
           responseTopic !== undefined && ['Response topic', <Text key="response" mono value={responseTopic} />],
           correlation !== undefined && ['Correlation data', <Text key="correlation" mono value={correlation} />],

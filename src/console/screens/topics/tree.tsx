@@ -1,7 +1,7 @@
 import type { VNode } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import { can, type Resource, type Result, usePoll, useTenant } from '../../api/index.ts'
-import { formatRate } from '../../format.ts'
+import { formatCount, formatRate, plural } from '../../format.ts'
 import { Button, Empty, Icon, Loaded, Notice, SilentNodes, Text } from '../../ui/index.ts'
 import { Preview } from './payload.tsx'
 
@@ -9,6 +9,8 @@ type Levels = Result<'GET /tenants/{tenant}/topics'>
 export type Level = Levels['levels'][number]
 
 const POLL_MS = 2000
+/** Counting retained messages and searching scan the stored topics, so they are repeated less often. */
+export const SCAN_POLL_MS = 30_000
 const PAGE_SIZE = 100
 /**
  * Maximum number of expanded topics in the tree, because the console polls each one. Expanding a further topic
@@ -63,12 +65,17 @@ function Branch(props: BranchProps): VNode {
   const { prefix, depth } = props
   const [starts, setStarts] = useState<readonly string[]>([])
   const page = useLevels(prefix, starts.at(-1) ?? '', PAGE_SIZE)
+  const query = { prefix, from: starts.at(-1) ?? '', limit: PAGE_SIZE, counts: true }
+  const input = { params: { tenant: useTenant() }, query }
+  const hasBranches = page.data?.levels.some(({ hasChildren }) => hasChildren)
+  const counted = usePoll('GET /tenants/{tenant}/topics', hasBranches ? input : null, { everyMs: SCAN_POLL_MS })
+  const counts = new Map(counted.data?.levels.map(({ name, retainedCount }) => [name, retainedCount]))
   const indent = { '--depth': depth }
   const content = ({ levels, next }: Levels) => (
     <>
       <ul>
         {levels.map((level) => (
-          <Row key={level.name} {...props} level={level} />
+          <Row key={level.name} {...props} level={{ ...level, retainedCount: counts.get(level.name) ?? null }} />
         ))}
       </ul>
       {(next !== null || starts.length > 0) && (
@@ -99,7 +106,10 @@ function Branch(props: BranchProps): VNode {
     <Loaded resource={page}>
       {(data) => (
         <>
-          <Warnings levels={data} />
+          <Warnings {...data} />
+          {!data.complete && (
+            <Notice>There are too many live topics to list them all. Subscribe to a filter to find others.</Notice>
+          )}
           {content(data)}
           {data.levels.length === 0 && data.next === null && (
             <Empty icon="topics" title={prefix === '' ? 'No topics yet' : 'No topic starts with this prefix'}>
@@ -113,7 +123,7 @@ function Branch(props: BranchProps): VNode {
   )
 }
 
-function Warnings({ levels: { silent, retainedError, complete } }: { levels: Levels }): VNode {
+export function Warnings({ silent, retainedError }: Pick<Levels, 'silent' | 'retainedError'>): VNode {
   return (
     <>
       <SilentNodes nodes={silent} />
@@ -122,16 +132,13 @@ function Warnings({ levels: { silent, retainedError, complete } }: { levels: Lev
           <Text value={retainedError} max={1000} />
         </Notice>
       )}
-      {!complete && (
-        <Notice>There are too many live topics to list them all. Subscribe to a filter to find others.</Notice>
-      )}
     </>
   )
 }
 
 function Row(props: BranchProps & { level: Level }): VNode {
   const { level, depth, selected, open, setOpen, onSelect } = props
-  const { topic, hasChildren, latest, live, retained } = level
+  const { topic, hasChildren } = level
   const isOpen = hasChildren && open.includes(topic)
   const name = depth === 0 ? topic : level.name
   // A click on the arrow only expands or collapses the topic. A click elsewhere in the row selects and expands it, or
@@ -168,11 +175,30 @@ function Row(props: BranchProps & { level: Level }): VNode {
       >
         <span class="topics-toggle">{hasChildren && <Icon name={isOpen ? 'down' : 'right'} />}</span>
         <span class="topics-name">{name === '' ? <i class="muted">(empty)</i> : <Text value={name} max={80} />}</span>
-        <span class="topics-value">{latest && <Preview message={latest} />}</span>
-        {retained && <span class="topics-retained">retained</span>}
-        <span class="topics-rate">{live && live.messagesPerSecond > 0 && formatRate(live.messagesPerSecond)}</span>
+        {hasChildren && <span class="topics-count">{describeSubtree(level)}</span>}
+        <RowValues {...level} />
       </button>
       {isOpen && <Branch {...props} prefix={`${topic}/`} depth={depth + 1} />}
     </li>
   )
+}
+
+export function RowValues({ latest, retained, live }: Pick<Level, 'latest' | 'retained' | 'live'>): VNode {
+  return (
+    <>
+      <span class="topics-value">{latest && <Preview message={latest} />}</span>
+      {retained && <span class="topics-retained">retained</span>}
+      <span class="topics-rate">{live && live.messagesPerSecond > 0 && formatRate(live.messagesPerSecond)}</span>
+    </>
+  )
+}
+
+/** The number of live topics is approximate, because each node counts those that are published to on it. */
+function describeSubtree({ retainedCount: stored, live }: Level): string {
+  const parts = [
+    stored && `${formatCount(stored.topics)}${stored.complete ? '' : '+'} retained`,
+    live?.topics && `~${formatCount(live.topics)} live`,
+    live?.messages && plural(live.messages, 'message'),
+  ]
+  return parts.filter(Boolean).join(' · ')
 }

@@ -1,0 +1,33 @@
+import { type Clock, toWallMs } from '../../base/clock.ts'
+import { NO_EXPIRY } from '../../base/message.ts'
+import { type Inbox, type InboxKey, isSessionName } from '../../inbox/index.ts'
+import type { MessageOutput } from '../messages/dto.ts'
+import { showStoredMessage, toStoredMessage } from '../messages/proto.ts'
+
+export interface WillView {
+  /** False if the node that stores the session runs an earlier release, which cannot report a will. */
+  known: boolean
+  will: { message: MessageOutput; delaySeconds: number; dueAt: string | null } | null
+}
+
+/** Reads the wills of clients, which the session store keeps for clean sessions too. */
+export class SessionWills {
+  readonly #inbox: Pick<Inbox, 'will'>
+  readonly #clock: Clock
+
+  constructor(inbox: Pick<Inbox, 'will'>, clock: Clock) {
+    this.#inbox = inbox
+    this.#clock = clock
+  }
+
+  /** Without `payload`, the payload and the properties are omitted. */
+  async show(key: InboxKey, payload: boolean): Promise<WillView> {
+    const will = isSessionName(key.inbox) ? await this.#inbox.will(key) : null
+    if (will === null || will === 'unknown') return { known: will === null, will: null }
+    const message = showStoredMessage(toStoredMessage(will.message, this.#clock, payload), payload)
+    // A will's expiry interval starts only when it is published.
+    if (will.message.expirySeconds !== NO_EXPIRY) message.expirySeconds = will.message.expirySeconds
+    const dueAt = will.dueMs === 0 ? null : new Date(toWallMs(this.#clock, will.dueMs)).toISOString()
+    return { known: true, will: { message, delaySeconds: will.delaySeconds, dueAt } }
+  }
+}
