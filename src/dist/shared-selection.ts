@@ -12,6 +12,8 @@ export interface PickOptions {
   publisherKey: string
   random: Random
   localNode: string
+  /** The other processes of the local node (`node.workers`). Their members count as local. */
+  siblings?: ReadonlySet<string> | undefined
   /**
    * Returns how many more messages of a shared subscription the node can accept; 0 or less means none. Ordered shared
    * subscriptions (`$oshare`) ignore this limit.
@@ -28,9 +30,9 @@ const INBOX_WEIGHT = 1
 /**
  * Selects the receiver of a shared subscription's message. Returns null if no member can accept another message.
  *
- * For `$share`, the choice is random, weighted by member count. The candidates are this node and the queue of the
- * members with persistent sessions. If this node has no member or cannot accept more, the other nodes that can accept a
- * message take its place.
+ * For `$share`, the choice is random, weighted by member count. The candidates are this node's processes and the queue
+ * of the members with persistent sessions. If this node has no member or cannot accept more, the other nodes that can
+ * accept a message take its place.
  *
  * For `$oshare` (ordered), the choice is made by rendezvous hashing of the publisher. It ignores flow control, because
  * switching members would reorder messages. A member that joins or leaves moves only the publishers that it gains or
@@ -42,13 +44,16 @@ export function pickMember(members: readonly GroupMember[], options: PickOptions
 }
 
 function pickByCredit(members: readonly GroupMember[], options: PickOptions): GroupMember | null {
-  const { localNode, creditOf } = options
-  const local = members.find((member) => member.kind === 'node' && member.node === localNode)
-  const localOnly = local !== undefined && creditOf(localNode) > 0
+  const { creditOf } = options
+  let localOnly = false
+  for (const member of members) {
+    localOnly ||= member.kind === 'node' && isLocal(member.node, options) && creditOf(member.node) > 0
+  }
   let total = 0
   let picked: GroupMember | null = null
   for (const member of members) {
-    if (member.kind === 'node' && (localOnly ? member !== local : creditOf(member.node) <= 0)) continue
+    if (member.kind === 'node' && ((localOnly && !isLocal(member.node, options)) || creditOf(member.node) <= 0))
+      continue
     const weight = weightOf(member)
     if (weight <= 0) continue
     total += weight
@@ -57,6 +62,10 @@ function pickByCredit(members: readonly GroupMember[], options: PickOptions): Gr
     if (total === weight || options.random.float() * total < weight) picked = member
   }
   return picked
+}
+
+function isLocal(node: string, { localNode, siblings }: PickOptions): boolean {
+  return node === localNode || siblings?.has(node) === true
 }
 
 function scoreOf(member: GroupMember, publisherHash: number): number {

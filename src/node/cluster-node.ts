@@ -209,6 +209,13 @@ export class ClusterNode {
     return record !== null && parentOf(record) !== undefined
   }
 
+  /** Whether another member is a process of the same node as this one: its main process, or one of its workers. */
+  isSibling(id: string): boolean {
+    const { self } = this.underlay
+    const record = this.underlay.member(id as NodeId)
+    return record !== null && (parentOf(record) ?? id) === (parentOf(self) ?? self.id)
+  }
+
   get peers(): Peers {
     return this.#rpc.peers
   }

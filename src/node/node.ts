@@ -334,6 +334,7 @@ function startNodeServices(
       watchAlive: (listener) => cluster.watchAlive('mqtt', listener),
       led: () => ranges.led('inbox'),
       hasClients: config.node.roles.includes('mqtt'),
+      isSibling: (member) => cluster.isSibling(member),
     },
   })
 }

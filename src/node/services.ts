@@ -129,6 +129,8 @@ export interface RemoteMqttServers {
   incarnation: number
   /** Whether this node accepts MQTT clients. */
   hasClients: boolean
+  /** Whether a member is another process of this node (`node.workers`). */
+  isSibling?: (member: string) => boolean
   /** The ranges of the persistent session store (`inbox`) that this node leads. */
   led: () => readonly RangeDescriptor[]
   /**
@@ -310,7 +312,7 @@ interface ConnectedMqttServers extends MetricSource {
  * Connects this node to the other MQTT servers, to forward messages and to keep each client id unique in the cluster.
  */
 function connectMqttServers(
-  { peers, incarnation: run, watchAlive, hasClients, led }: RemoteMqttServers,
+  { peers, incarnation: run, watchAlive, hasClients, isSibling, led }: RemoteMqttServers,
   {
     dist,
     inbox,
@@ -353,7 +355,7 @@ function connectMqttServers(
   const unwatch = watchAlive((nodes) => {
     const alive = new Set(nodes.filter((other) => other !== node))
     clients?.setMembers(nodes)
-    for (const other of alive) if (!known.has(other)) deliveries.joined(other)
+    for (const other of alive) if (!known.has(other)) deliveries.joined(other, isSibling?.(other))
     for (const other of known) if (!alive.has(other)) deliveries.left(other)
     known = alive
     plugins.quotas?.setOthers([...alive])

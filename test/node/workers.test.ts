@@ -118,6 +118,33 @@ test('a client id is unique across workers', async () => {
   await vi.waitFor(() => expect(first).toEqual(['disconnect 0x8e']), WAIT)
 })
 
+test.each([
+  ['clean', 0, {}],
+  ['clean', 1, {}],
+  ['clean', 2, {}],
+  ['persistent', 0, PERSISTENT],
+  ['persistent', 1, PERSISTENT],
+] as const)(
+  'the %s members of a $share group on two workers all get messages at QoS %i',
+  async (kind, qos, session) => {
+    await vi.waitFor(async () => expect(await a.metric('worker_connections')).toEqual([0, 0]), WAIT)
+    const topic = `jobs/${kind}/${qos}`
+    const texts: string[][] = []
+    for (let i = 0; i < 4; i++) {
+      const member = await a.client(`${topic}/${i}`, session)
+      texts.push(received(member))
+      await member.subscribeAsync(`$share/g/${topic}`, { qos })
+    }
+    await vi.waitFor(async () => expect(await a.metric('worker_connections')).toEqual([2, 2]), WAIT)
+    const publisher = await a.client('dispatcher')
+    const sent = Array.from({ length: 400 }, (_, i) => String(i))
+    for (const text of sent) await publisher.publishAsync(topic, text, { qos })
+    await vi.waitFor(() => expect(texts.flat().sort()).toEqual(sent.sort()), WAIT)
+    // The choice is random. 40 is seven standard deviations below an equal share.
+    for (const { length } of texts) expect(length).toBeGreaterThan(40)
+  },
+)
+
 test('a reload reaches the workers, and the connection limit counts the whole node', async () => {
   await vi.waitFor(async () => expect(await a.metric('listener_sockets')).toEqual([0, 0, 0, 0]), WAIT)
   writeFileSync(a.file, 'mqtt: { limits: { connectionsMax: 2 } }\ntenants: { default: { maximumQos: 1 } }\n')

@@ -73,6 +73,7 @@ export interface ForwarderOptions {
  */
 export class Forwarder implements OtherNodes, MetricSource {
   readonly receipts: Receipts
+  readonly siblings = new Set<string>()
   readonly #options: ForwarderOptions
   readonly #limits: NodeLimits
   readonly #senders = new Map<string, PeerSender>()
@@ -105,11 +106,14 @@ export class Forwarder implements OtherNodes, MetricSource {
     )
   }
 
-  joined(node: string): void {
+  /** @param isSibling true if `node` is another process of this node */
+  joined(node: string, isSibling = false): void {
+    if (isSibling) this.siblings.add(node)
     this.#sender(node).joined()
   }
 
   left(node: string): void {
+    this.siblings.delete(node)
     this.#sender(node).gone()
     this.#dispatcher.forget(node)
     this.receipts.forget(node)

@@ -154,16 +154,20 @@ export class SharedDispatcher {
 
   #next(offer: Offer): void {
     const { groupMessage, tried } = offer
+    const { siblings, message } = groupMessage
+    // A sibling declined the message. This process comes before other nodes, because it is part of the same node.
+    if (tried.length > 0 && siblings?.has(tried.at(-1)!) && groupMessage.takeHere(message, false)) return this.#done(offer)
     const member = pickMember(groupMessage.group.members, {
       ordered: false,
       publisherKey: '',
       random: this.#random,
       localNode: '',
+      siblings,
       creditOf: (node) => (tried.includes(node) ? 0 : this.credit(node, groupMessage.group)),
     })
     if (member?.kind === 'node') return this.#add(member.node, offer)
     this.#done(offer)
-    if (groupMessage.takeHere(groupMessage.message)) return
+    if (groupMessage.takeHere(message, true)) return
     const fullNode = this.#findFullNode(offer)
     if (fullNode === null) return this.#link.lost('unroutable', groupMessage)
     this.#messages++

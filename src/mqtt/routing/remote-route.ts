@@ -44,16 +44,20 @@ export interface GroupMessage {
   tenant: TenantId
   group: MatchedGroup
   message: Message
+  /** The processes to offer the message to first: see {@link OtherNodes.siblings}. */
+  siblings: ReadonlySet<string> | undefined
   /**
-   * Delivers a shared subscription's message to a member on this node, even if that member's send buffer or in-flight
-   * window is full. This is the last resort when no member in the cluster has capacity. Returns false if this node has
-   * no member.
+   * Delivers a shared subscription's message to a member of this process. Returns false if none takes it.
+   * @param ignoreCapacity true to deliver even if the member's send buffer or in-flight window is full. This is the last
+   * resort when no member in the cluster has capacity.
    */
-  takeHere(message: Message): boolean
+  takeHere(message: Message, ignoreCapacity: boolean): boolean
 }
 
 /** The interface through which routing reaches subscribers on other nodes. */
 export interface OtherNodes {
+  /** The other live processes of this node (`node.workers`). Routing addresses each of them like a node. */
+  readonly siblings: ReadonlySet<string>
   route(node: string, tenant: TenantId, topic: string, filters: readonly string[]): NodeRoute
   /**
    * Returns an object that forwards a topic's messages to `node`, for the members of a shared subscription that are

@@ -2,7 +2,7 @@ import type { Random } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
-import { type GroupMember, type MatchedGroup, pickMember } from '../../dist/index.ts'
+import { type GroupMember, type MatchedGroup, type PickOptions, pickMember } from '../../dist/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import { deliverTo } from './deliver.ts'
 import { activeMemberCount, type LocalGroup, type LocalTable } from './local-table.ts'
@@ -48,8 +48,9 @@ const late = new Publication()
  * applies once all nodes run a release in which clean sessions can read such a queue. In all other cases:
  * - An ordered group (`$oshare`) chooses by rendezvous hashing of the publisher over all members, regardless of
  *   capacity.
- * - An unordered group (`$share`) first tries a local member that has capacity. It does so for every message with
- *   `groupStrategy: local`, and otherwise in proportion to this node's share of the members.
+ * - An unordered group (`$share`) first tries a member of this process that has capacity, in proportion to this
+ *   process's share of the members. With `groupStrategy: local`, only the members on this node count, on whichever of
+ *   its workers, and they are preferred in the next two steps.
  * - A remaining QoS 0 message goes to a node chosen by its last known capacity.
  * - A remaining QoS 1 or 2 message goes to the group's queue if there is one, or else is offered to each node in turn.
  */
@@ -57,10 +58,19 @@ export class GroupDelivery {
   readonly #parts: GroupDeliveryParts
   readonly #routes = new WeakMap<MatchedGroup, Map<string, NodeRoute>>()
   #pickedGroup: MatchedGroup | null = null
-  readonly #creditOf = (node: string) => (node === this.#parts.node ? 0 : this.#othersCredit(node))
+  /** Reused for every message. */
+  readonly #pickOptions: PickOptions
 
   constructor(parts: GroupDeliveryParts) {
     this.#parts = parts
+    this.#pickOptions = {
+      ordered: false,
+      publisherKey: '',
+      random: parts.random,
+      localNode: parts.node,
+      siblings: undefined,
+      creditOf: (node) => (node === parts.node ? 0 : parts.others!.groupCredit(node, this.#pickedGroup!)),
+    }
   }
 
   /**
@@ -85,18 +95,20 @@ export class GroupDelivery {
       // stored queue, if it has one.
       return deliverToLocalMember(local, publication, rest === 'nobody') ? 'taken' : rest
     }
-    const isTurn = this.#parts.settings.of(tenant).groupStrategy === 'local' || this.#isLocalTurn(group)
+    const siblings = this.#parts.settings.of(tenant).groupStrategy === 'local' ? others.siblings : undefined
+    const isTurn = siblings?.size === 0 || this.#isLocalTurn(group, siblings)
     if (isTurn && deliverToLocalMember(local, publication, false)) return 'taken'
-    if (publication.qos === 0) return this.#deliverQos0(tenant, publication, group, local)
+    if (publication.qos === 0) return this.#deliverQos0(tenant, publication, group, local, siblings)
     if (rest === 'inbox') return rest
     const message = publication.message()
     const taken = others.dispatchShared({
       tenant,
       group,
       message,
-      takeHere: (late) => this.#takeHere(tenant, group, late),
+      siblings,
+      takeHere: (late, ignoreCapacity) => this.#takeHere(tenant, group, late, ignoreCapacity),
     })
-    if (!taken) {
+    if (!taken && !deliverToLocalMember(local, publication, false)) {
       const text = `Cannot send to shared group "${group.group}": too many messages are pending; try again later`
       expect()(new BrokerError('OVERLOADED', text))
     }
@@ -104,17 +116,22 @@ export class GroupDelivery {
   }
 
   /**
-   * Decides at random whether a member on this node should get the next message of a shared subscription. The
-   * probability is the fraction of the group's members that are on this node.
+   * Decides at random whether a member of this process should get the next message of a shared subscription. The
+   * probability is this process's fraction of the competing members.
+   * @param siblings if given, only the members of these processes compete, and only while they have capacity
    */
-  #isLocalTurn({ members }: MatchedGroup): boolean {
-    let [here, all] = [0, 0]
-    for (const member of members) {
-      const count = member.kind === 'node' ? member.count : 1
-      all += count
-      if (member.kind === 'node' && member.node === this.#parts.node) here = count
+  #isLocalTurn(group: MatchedGroup, siblings: ReadonlySet<string> | undefined): boolean {
+    const { node, others, random } = this.#parts
+    let here = 0
+    let rivals = 0
+    for (const member of group.members) {
+      if (member.kind !== 'node') rivals += siblings === undefined ? 1 : 0
+      else if (member.node === node) here = member.count
+      else if (siblings === undefined || (siblings.has(member.node) && others!.groupCredit(member.node, group) > 0)) {
+        rivals += member.count
+      }
     }
-    return this.#parts.random.float() * all < here
+    return random.float() * (here + rivals) < here
   }
 
   #deliverOrdered(
@@ -155,29 +172,28 @@ export class GroupDelivery {
     publication: Publication,
     group: MatchedGroup,
     local: LocalGroup | undefined,
+    siblings: ReadonlySet<string> | undefined,
   ): GroupOutcome {
-    const member = this.#pick(group, publication.publisher)
+    const member = this.#pick(group, publication.publisher, siblings)
     if (member?.kind === 'inbox') return 'inbox'
     if (member === null) return deliverToLocalMember(local, publication, true) ? 'taken' : 'nobody'
     this.#route(member.node, tenant, publication.topic, group).send(publication)
     return 'taken'
   }
 
-  #takeHere(tenant: TenantId, group: MatchedGroup, message: Message): boolean {
+  #takeHere(tenant: TenantId, group: MatchedGroup, message: Message, ignoreCapacity: boolean): boolean {
     const local = this.#parts.table.group(tenant, group.group, group.filter, group.ordered)
     late.fromMessage(message)
-    return deliverToLocalMember(local, late, true)
+    return deliverToLocalMember(local, late, ignoreCapacity)
   }
 
-  #pick(group: MatchedGroup, publisherKey: string): GroupMember | null {
-    const { random, node } = this.#parts
+  #pick(group: MatchedGroup, publisherKey: string, siblings?: ReadonlySet<string>): GroupMember | null {
+    const options = this.#pickOptions
+    options.ordered = group.ordered
+    options.publisherKey = publisherKey
+    options.siblings = siblings
     this.#pickedGroup = group
-    const options = { ordered: group.ordered, publisherKey, random, localNode: node, creditOf: this.#creditOf }
     return pickMember(group.members, options)
-  }
-
-  #othersCredit(node: string): number {
-    return this.#parts.others!.groupCredit(node, this.#pickedGroup!)
   }
 
   #route(node: string, tenant: TenantId, topic: string, group: MatchedGroup): NodeRoute {

@@ -7,6 +7,7 @@ import { Harness } from './harness.ts'
 
 /** A fake remote node that records what is sent to it. */
 class FakeOtherNodes implements OtherNodes {
+  readonly siblings = new Set<string>()
   readonly sent: string[] = []
   answer: Sent = 'accepted'
   readonly waiting: ((error: Error | null) => void)[] = []

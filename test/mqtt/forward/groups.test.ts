@@ -50,6 +50,38 @@ test('members on all nodes get an equal share if the tenant has that strategy', 
   for (const count of [after[0]! - 400, ...after.slice(1)]) expect(Math.abs(count - 100)).toBeLessThan(40)
 })
 
+test.each([0, 1, 2] as const)('at QoS %i, the members on all workers of a node count as local', (qos) => {
+  const { nodes, a, b, c } = three()
+  a.deliveries.joined(b.name, true)
+  const members = [a.join('g', 't/1', 'a1'), ...['b1', 'b2', 'b3'].map((id) => b.join('g', 't/1', id))]
+  const remote = c.join('g', 't/1', 'c1')
+  for (let i = 0; i < 400; i++) a.publish('t/1', 'x', { qos })
+  nodes.run(100)
+  expect(counts(...members).reduce((sum, count) => sum + count, 0)).toBe(400)
+  for (const count of counts(...members)) expect(Math.abs(count - 100)).toBeLessThan(30)
+
+  members[0]!.capacity = 0
+  for (let i = 0; i < 90; i++) a.publish('t/1', 'x', { qos })
+  nodes.run(100)
+  expect(counts(...members).reduce((sum, count) => sum + count, 0)).toBe(490)
+  expect(counts(remote)).toEqual([0])
+})
+
+test('another node gets messages only when no worker of this node has capacity', () => {
+  const { nodes, a, b, c } = three()
+  a.deliveries.joined(b.name, true)
+  const members = [a.join('g', 't/1', 'a1'), b.join('g', 't/1', 'b1'), c.join('g', 't/1', 'c1')]
+  const send = () => {
+    for (let i = 0; i < 20; i++) a.publish('t/1', 'x', { qos: 1 })
+    nodes.run(500)
+    return counts(...members)
+  }
+  members[0]!.capacity = members[1]!.capacity = 0
+  expect(send()).toEqual([0, 0, 20])
+  members[0]!.capacity = 100
+  expect(send()).toEqual([20, 0, 20])
+})
+
 test('if a node has no capacity, the message is offered to another', () => {
   const { nodes, a, b, c } = three()
   const full = b.join('g', 't/1', 'full')
