@@ -1,14 +1,19 @@
+import { spawnSync } from 'node:child_process'
 import { X509Certificate } from 'node:crypto'
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterAll, expect, test, vi } from 'vitest'
+import { afterAll, afterEach, expect, test, vi } from 'vitest'
 import { parseStoredPassword, verifyPassword } from '../../src/auth/password.ts'
 import { type InitFlags, init } from '../../src/cli/init/init.ts'
 import { loadFlags } from '../../src/cli/load-config.ts'
 import { checkFiles } from '../../src/node/check-files.ts'
+import { endAll, runCli } from './run-cli.ts'
+import { flockmqOnPath, spawnShell } from './shell.ts'
 
+const WAIT = { timeout: 45_000, interval: 200 }
 const root = mkdtempSync(join(tmpdir(), 'flockmq-init-'))
+afterEach(endAll)
 afterAll(() => rmSync(root, { recursive: true }))
 
 async function run(directory: string, flags: Partial<InitFlags>): Promise<{ password: string; files: string[] }> {
@@ -37,8 +42,87 @@ test('writes a valid cluster configuration with TLS, and private secrets', async
   expect([certificate.checkHost('mqtt.example'), certificate.checkIP('10.0.0.2')]).toEqual(['mqtt.example', '10.0.0.2'])
   const secrets = files.filter((file) => !file.endsWith('tls-cert.pem'))
   if (process.platform !== 'win32')
-    expect(secrets.map((file) => statSync(file).mode & 0o777)).toEqual([0o600, 0o600, 0o600, 0o600])
+    expect(secrets.map((file) => statSync(file).mode & 0o777)).toEqual(Array(6).fill(0o600))
 })
+
+test.each([
+  ['a,b', [[7946, 7947, 1883, 8083, 8091]]],
+  ['a:7947,b:7947', [[7947, 7948, 1883, 8083, 8091]]],
+  [
+    'a,a:7947,b:7000',
+    [
+      [7946, 7948, 1883, 8083, 8091],
+      [7947, 7949, 1884, 8084, 8092],
+      [7000, 7947, 1883, 8083, 8091],
+    ],
+  ],
+  [
+    '127.0.0.1,127.0.0.2',
+    [
+      [7946, 7947, 1883, 8083, 8091],
+      [7946, 7948, 1884, 8084, 8092],
+    ],
+  ],
+])('--cluster %s gives each node its listed gossip port, and no port twice on a machine', async (hosts, expected) => {
+  const { files } = await run(mkdtempSync(join(root, 'ports-')), { cluster: [hosts] })
+  const configs = files.filter((file) => file.endsWith('.yml')).map((config) => loadFlags({ config }).config)
+  const ports = configs.map(({ cluster, rpc, mqtt: { listeners }, api }) =>
+    [cluster, rpc, listeners.tcp!, listeners.ws!, api].map(({ port }) => port),
+  )
+  expect(ports).toEqual(expected)
+  expect(new Set(configs.map(({ node }) => node.data)).size).toBe(expected.length)
+})
+
+/** The printed commands use the default ports, so they run in a network namespace that has only loopback. */
+const OWN_NETWORK = [
+  'unshare',
+  '--user',
+  '--map-root-user',
+  '--net',
+  'sh',
+  '-c',
+  'ip link set lo up && exec "$@"',
+  'sh',
+]
+const hasNamespaces = spawnSync(OWN_NETWORK[0]!, [...OWN_NETWORK.slice(1), 'true']).status === 0
+
+test.skipIf(!hasNamespaces && !process.env.CI).each([
+  [1, []],
+  [3, ['--cluster', '127.0.0.1:7946,127.0.0.1:7947,127.0.0.1:7948']],
+  [3, ['--cluster', 'localhost:7001,localhost:7002,localhost:7003', '--tls']],
+])(
+  'the printed commands start %i nodes with %j (skipped without network namespaces)',
+  async (count, flags) => {
+    const directory = mkdtempSync(join(root, 'first steps '))
+    const { stdout } = await runCli(['init', directory, ...flags])
+    const printed = (pattern: RegExp) => Array.from(stdout.matchAll(pattern), ([, text]) => text!)
+    const network = spawnShell('echo up; exec sleep 600', {}, OWN_NETWORK)
+    await network.waitFor(/up/)
+    const inside = ['nsenter', `--target=${network.child.pid}`, '--user', '--net', '--preserve-credentials']
+    const env = { PATH: await flockmqOnPath(directory), NODE_EXTRA_CA_CERTS: join(directory, 'tls-cert.pem') }
+    const shell = (command: string) => spawnShell(`exec ${command}`, env, inside)
+
+    const nodes = printed(/^ {2}(flockmq start .*)$/gm).map(shell)
+    expect(nodes).toHaveLength(count)
+    for (const node of nodes) await node.waitFor(/^ready /m)
+    // Without a terminal, -P cannot prompt for the password.
+    const publish = `${printed(/^ {2}(flockmq pub .*)$/gm)} ${printed(/^password +(\S+)/gm)}`
+    await vi.waitFor(async () => expect(await shell(publish).finished).toMatchObject({ code: 0 }), WAIT)
+
+    const [page] = printed(/^ {2}(http\S+)$/gm)
+    const token = readFileSync(printed(/^Sign in .*\n {2}(.*)$/gm)[0]!, 'utf8').trim()
+    const get = async (url: string) => {
+      const script = `fetch("${url}", { headers: { authorization: "Bearer ${token}" } }).then((r) => r.text()).then(console.log)`
+      return (await shell(`'${process.execPath}' -e '${script}'`).finished).stdout
+    }
+    expect(await get(page!)).toContain('<title>FlockMQ')
+    await vi.waitFor(async () => {
+      const { members } = JSON.parse(await get(new URL('/api/v1/members', page).href))
+      expect(members).toMatchObject(Array(count).fill({ state: 'alive' }))
+    }, WAIT)
+  },
+  120_000,
+)
 
 test('writes nothing if one of its files exists, even as a dangling link', async () => {
   const directory = mkdtempSync(join(root, 'used-'))
@@ -50,6 +134,7 @@ test('writes nothing if one of its files exists, even as a dangling link', async
 test.each<[Partial<InitFlags>, RegExp]>([
   [{ cluster: ['3'] }, /list 2 to 256 hosts/],
   [{ cluster: ['a,A:7946'] }, /listed twice/],
+  [{ cluster: ['localhost,127.0.0.1'] }, /listed twice/],
   [{ cluster: ['a,mqtt://b'] }, /"mqtt:\/\/b" is not allowed/],
   [{ tlsName: ['a'] }, /needs --tls/],
   [{ user: 'bad tenant/a' }, /^--user: /],

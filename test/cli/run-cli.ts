@@ -48,8 +48,13 @@ export async function spawnCli(args: readonly string[], options: RunOptions = {}
 
 /** Spawns Node.js with the given arguments. */
 export function spawnProgram(args: readonly string[], options: Omit<RunOptions, 'preload'> = {}): CliProcess {
+  return spawnCommand([process.execPath, ...args], options)
+}
+
+/** Spawns any command, without the caller's FLOCKMQ_ variables. */
+export function spawnCommand(words: readonly string[], options: Omit<RunOptions, 'preload'> = {}): CliProcess {
   const clean = Object.entries(process.env).filter(([name]) => !name.startsWith('FLOCKMQ_'))
-  const command = [...(options.prefix ?? []), process.execPath, ...args]
+  const command = [...(options.prefix ?? []), ...words]
   const child = spawn(command[0]!, command.slice(1), {
     env: { ...Object.fromEntries(clean), ...options.env },
     stdio: ['pipe', 'pipe', 'pipe'],

@@ -17,6 +17,7 @@ export function addInit(program: Command, finish: (exitCode: number) => void): v
       examples(
         'flockmq init',
         'flockmq init broker --tls --tls-name mqtt.example.net',
+        'flockmq init demo --cluster 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003',
         'flockmq init /srv/flockmq --cluster 10.0.0.1,10.0.0.2,10.0.0.3 --tls',
       ),
     )

@@ -1,8 +1,8 @@
 import { join } from 'node:path'
 import { Document, isMap, isScalar } from 'yaml'
+import { type ConfigPlan, DEFAULT_PORTS, type Ports } from './plan.ts'
 
 export const FILE_NAMES = {
-  config: 'flockmq.yml',
   token: 'api-token',
   secret: 'cluster-secret',
   cert: 'tls-cert.pem',
@@ -25,21 +25,30 @@ export interface InitialSettings {
 const EVERY_ADDRESS = '0.0.0.0'
 
 /** Returns the text of the configuration file that `flockmq init` writes. */
-export function configText({ directory, seeds, tls, user, passwordHash }: InitialSettings): string {
+export function configText(
+  { directory, seeds, tls, user, passwordHash }: InitialSettings,
+  { node, data, gossipHost, ports }: ConfigPlan,
+): string {
+  const port = (name: keyof Ports) => (node === null && ports[name] === DEFAULT_PORTS[name] ? undefined : ports[name])
+  const onlyPort = (name: keyof Ports) => (port(name) === undefined ? undefined : { port: port(name) })
   const pathOf = (name: string) => literal(join(directory, name))
   const pem = () => ({ cert: pathOf(FILE_NAMES.cert), key: pathOf(FILE_NAMES.key) })
   const isCluster = seeds.length > 0
   const document = new Document({
-    node: { data: pathOf('data') },
+    node: { name: node?.name, data: pathOf(data) },
     cluster: {
       secretFile: pathOf(FILE_NAMES.secret),
-      ...(isCluster && { host: EVERY_ADDRESS, seeds, expect: seeds.length }),
+      ...(isCluster && { host: gossipHost, port: port('gossip'), seeds, expect: seeds.length }),
     },
-    ...(isCluster && tls && { rpc: { tls: { ...pem(), ca: pathOf(FILE_NAMES.cert) } } }),
+    rpc: isCluster && tls ? { port: port('rpc'), tls: { ...pem(), ca: pathOf(FILE_NAMES.cert) } } : onlyPort('rpc'),
     mqtt: {
-      listeners: tls ? { tls: { type: 'tls', host: EVERY_ADDRESS, tls: pem() } } : { tcp: { host: EVERY_ADDRESS } },
+      listeners: {
+        tls: tls ? { type: 'tls', host: EVERY_ADDRESS, port: port('tls'), tls: pem() } : undefined,
+        tcp: tls ? onlyPort('tcp') : { host: EVERY_ADDRESS, port: port('tcp') },
+        ws: onlyPort('ws'),
+      },
     },
-    api: { tokenFile: pathOf(FILE_NAMES.token), ...(tls && { host: EVERY_ADDRESS, tls: pem() }) },
+    api: { port: port('api'), tokenFile: pathOf(FILE_NAMES.token), ...(tls && { host: EVERY_ADDRESS, tls: pem() }) },
     plugins: { auth: 'builtin', authBuiltin: { firstUser: { name: literal(user), passwordHash } } },
   })
   document.commentBefore =
@@ -48,7 +57,10 @@ export function configText({ directory, seeds, tls, user, passwordHash }: Initia
   const comments = {
     'cluster.expect':
       'The cluster first forms when this many nodes see each other. Do not change the number when you add nodes.',
-    'mqtt.listeners.tcp': 'Passwords travel in clear text on this listener. On an untrusted network, use TLS instead.',
+    ...(!tls && {
+      'mqtt.listeners.tcp':
+        'Passwords travel in clear text on this listener. On an untrusted network, use TLS instead.',
+    }),
     'mqtt.listeners.tls': 'The default listeners without TLS stay open too, on loopback only.',
     'plugins.authBuiltin.firstUser': 'Created once, at the first start. From then on, use `flockmq users`.',
   }

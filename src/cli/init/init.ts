@@ -13,6 +13,7 @@ import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
 import { readLineFromStdin } from '../prompt.ts'
 import { configText, FILE_NAMES } from './config-text.ts'
+import { DEFAULT_PORTS, type Endpoint, ipOf, isAllLoopback, planConfigs } from './plan.ts'
 
 export interface InitFlags {
   cluster?: string[]
@@ -29,7 +30,13 @@ interface InitResult {
   /** The password that `flockmq init` generated, or null if the caller supplied one. */
   password: string | null
   seeds: string[]
-  /** The commands that start the node and publish a first message. */
+  /** The address of the web console, on the machine of the first node. */
+  console: string
+  /** The file with the API token, which the console asks for. */
+  tokenFile: string
+  /** The nodes that have their own configuration file. Empty if all nodes use the same one. */
+  nodes: { name: string; host: string; start: string }[]
+  /** The commands that start the first node and publish a first message. */
   next: { start: string; publish: string }
 }
 
@@ -49,8 +56,9 @@ export async function init(given: string, flags: InitFlags): Promise<number> {
   const [problem] = checkFirstUser({ name: user, passwordHash })
   if (problem !== undefined) throw usage(`--user: ${problem}`)
 
+  const plans = planConfigs(nodes)
   const files = new Map<string, string>([
-    [FILE_NAMES.config, configText({ directory, seeds, tls, user, passwordHash })],
+    ...plans.map((plan) => [plan.file, configText({ directory, seeds, tls, user, passwordHash }, plan)] as const),
     [FILE_NAMES.token, `${randomBytes(24).toString('hex')}\n`],
     [FILE_NAMES.secret, `${randomBytes(32).toString('hex')}\n`],
   ])
@@ -60,23 +68,32 @@ export async function init(given: string, flags: InitFlags): Promise<number> {
     files.set(FILE_NAMES.cert, cert).set(FILE_NAMES.key, key)
   }
   const pathOf = (name: string) => shellWord(join(directory, name))
-  const overTls = tls ? ` --url mqtts://localhost:8883 --ca ${pathOf(FILE_NAMES.cert)}` : ''
-  const next = {
-    start: `flockmq start -c ${pathOf(FILE_NAMES.config)}`,
-    publish: `flockmq pub${overTls} -u ${shellWord(user)} -t hello -m world -P`,
+  const start = (file: string) => `flockmq start -c ${pathOf(file)}`
+  const { file, ports } = plans[0]!
+  const hasDefaults = ports.tcp === DEFAULT_PORTS.tcp && ports.api === DEFAULT_PORTS.api
+  const plain = hasDefaults ? '' : ` --url mqtt://127.0.0.1:${ports.tcp}`
+  const broker = tls ? ` --url mqtts://localhost:${ports.tls} --ca ${pathOf(FILE_NAMES.cert)}` : plain
+  const result: InitResult = {
+    files: createFiles(directory, files),
+    user,
+    password: flags.stdin ? null : password,
+    seeds,
+    console: `${tls ? 'https://localhost' : 'http://127.0.0.1'}:${ports.api}/console/`,
+    tokenFile: join(directory, FILE_NAMES.token),
+    nodes: plans.flatMap(({ node, file }) => (node ? { name: node.name, host: node.host, start: start(file) } : [])),
+    next: { start: start(file), publish: `flockmq pub${broker} -u ${shellWord(user)} -t hello -m world -P` },
   }
-  const result = { files: createFiles(directory, files), user, password: flags.stdin ? null : password, seeds, next }
-  return show({ json: flags.json === true }, result, formatResult)
+  return show({ json: flags.json === true }, result, () => formatResult(result, isAllLoopback(nodes)))
 }
 
-function parseNodes(lists: readonly string[] | undefined): { host: string; port: number }[] {
+function parseNodes(lists: readonly string[] | undefined): Endpoint[] {
   if (lists === undefined) return []
-  const nodes = new Map<string, { host: string; port: number }>()
+  const nodes = new Map<string, Endpoint>()
   for (const text of lists.flatMap((list) => list.split(/[\s,]+/)).filter((each) => each !== '')) {
     const endpoint = parseEndpoint(text, CLUSTER_OPTIONS.port.default)
     if (endpoint === null) throw usage(`--cluster: "${text}" is not allowed; must be host, host:port or [ip6]:port`)
     const node = { host: checkedHost('--cluster', endpoint.host), port: endpoint.port }
-    const address = addressOf(node.host, node.port)
+    const address = addressOf(ipOf(node.host), node.port)
     // A new cluster forms only when as many nodes have started as `--cluster` lists. With a duplicate address it would
     // wait forever, so reject that.
     if (nodes.has(address)) throw usage(`--cluster: "${text}" is listed twice`)
@@ -143,18 +160,28 @@ function createFiles(directory: string, files: ReadonlyMap<string, string>): str
   }
 }
 
-function formatResult({ files, user, password, seeds, next }: InitResult): string {
-  const start =
-    seeds.length === 0
-      ? 'Start the node:'
-      : `Before the first start, copy these files to the same path on each node (${seeds.join(', ')}).\nThen start each node:`
+/** @param isLocal true if all nodes run on this machine */
+function formatResult(result: InitResult, isLocal: boolean): string {
+  const { files, user, password, seeds, tokenFile, next } = result
   return [
     ...files.map((file) => `created   ${file}`),
     `user      ${user}`,
     ...(password === null ? [] : [`password  ${password}   (shown only now)`]),
-    `\n${start}\n  ${next.start}`,
-    `Then publish a message from another terminal:\n  ${next.publish}\n`,
+    '',
+    ...(isLocal
+      ? []
+      : [`Before the first start, copy these files to the same path on each node (${seeds.join(', ')}).`]),
+    ...formatStart(result, isLocal),
+    `Then publish a message from another terminal:\n  ${next.publish}`,
+    `Open the console${isLocal ? '' : " on the first node's machine"}:\n  ${result.console}`,
+    `Sign in with the API token in this file:\n  ${tokenFile}\n`,
   ].join('\n')
+}
+
+function formatStart({ seeds, nodes, next }: InitResult, isLocal: boolean): string[] {
+  if (nodes.length === 0) return [seeds.length === 0 ? 'Start the node:' : 'Then start each node:', `  ${next.start}`]
+  if (isLocal) return ['Start each node in its own terminal:', ...nodes.map(({ start }) => `  ${start}`)]
+  return nodes.map(({ name, host, start }) => `Start ${name} on ${host}, in its own terminal:\n  ${start}`)
 }
 
 /** Quotes text for the shell, so that a printed command works when pasted. */

@@ -37,8 +37,9 @@ export function SignIn({ reason }: { reason: string | null }): VNode {
           </Button>
         </Form>
         <p class="muted">
-          Use <code>api.token</code> from the node’s configuration, or a token that an administrator created for you. It
-          is kept until you close this tab.
+          After <code>flockmq init</code>, the token is in the file <code>api-token</code>, next to{' '}
+          <code>flockmq.yml</code>. Otherwise use <code>api.token</code> from the node’s configuration, or a token that
+          an administrator created for you. It is kept until you close this tab.
         </p>
       </div>
     </main>
