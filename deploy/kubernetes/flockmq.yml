@@ -24,6 +24,7 @@ data:
       authFile: { path: /etc/flockmq/secret/users.yml }
     node:
       stopSecondsMax: 30
+      workerPortsFrom: 7800
     log:
       format: json
 ---
@@ -40,6 +41,18 @@ spec:
   ports:
     - { name: gossip-udp, port: 7946, targetPort: gossip-udp, protocol: UDP }
     - { name: gossip-tcp, port: 7946, targetPort: gossip-tcp, protocol: TCP }
+    - { name: rpc, port: 7947, targetPort: rpc, protocol: TCP }
+---
+# Resolves to the pods that are ready and not terminating. Without any, a terminating pod stops waiting for the others.
+apiVersion: v1
+kind: Service
+metadata:
+  name: flockmq-ready
+  labels: { app.kubernetes.io/name: flockmq }
+spec:
+  clusterIP: None
+  selector: { app.kubernetes.io/name: flockmq }
+  ports:
     - { name: rpc, port: 7947, targetPort: rpc, protocol: TCP }
 ---
 # Clients connect to ready nodes through this service. Use `type: LoadBalancer` to expose it outside Kubernetes.
@@ -95,6 +108,9 @@ spec:
         - { port: 7946, protocol: UDP }
         - { port: 7946, protocol: TCP }
         - { port: 7947, protocol: TCP }
+        # Two ports for each of up to 32 workers.
+        - { port: 7800, endPort: 7863, protocol: UDP }
+        - { port: 7800, endPort: 7863, protocol: TCP }
     - ports:
         - { port: 1883, protocol: TCP }
         - { port: 8083, protocol: TCP }
@@ -108,10 +124,13 @@ metadata:
 spec:
   serviceName: flockmq-nodes
   replicas: 3
-  # Start all pods together, because none can become ready before it sees the others.
+  # Start all pods together, because none can become ready before it sees the others. With this policy, a rolling
+  # update deletes a pod even while a lower one is down, so the preStop hook protects the quorum.
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate
+    # Without this, a broken pod that is deleted during an update can come back with the old revision.
+    rollingUpdate: { partition: 0 }
   # Gives a restarted node time to catch up before the next one is stopped.
   minReadySeconds: 15
   selector:
@@ -123,8 +142,8 @@ spec:
       # Service link variables would start with FLOCKMQ_, and the node would reject them as unknown settings.
       enableServiceLinks: false
       automountServiceAccountToken: false
-      # Must exceed the preStop hook (25 s) plus node.stopSecondsMax.
-      terminationGracePeriodSeconds: 60
+      # Must exceed the preStop hook (one day and 25 s) plus node.stopSecondsMax.
+      terminationGracePeriodSeconds: 86460
       securityContext:
         runAsNonRoot: true
         runAsUser: 1000
@@ -172,12 +191,14 @@ spec:
             httpGet: { path: /healthz, port: api }
             periodSeconds: 5
             failureThreshold: 60
+            terminationGracePeriodSeconds: 60
           # Checks only that the process responds. Never use /readyz here: a restart cannot restore a lost quorum.
           livenessProbe:
             httpGet: { path: /healthz, port: api }
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 60
           readinessProbe:
             httpGet: { path: /readyz, port: api }
             periodSeconds: 2
@@ -185,9 +206,15 @@ spec:
             failureThreshold: 2
           lifecycle:
             preStop:
-              # Waits for the services to remove the pod, then moves leaders and clients to other nodes at a limited rate. SIGTERM
-              # closes the remaining connections. A failed drain, as when all pods stop together, does not block termination.
-              exec: { command: [ sh, -c, "sleep 5; timeout 20 flockmq drain -c /etc/flockmq/flockmq.yml; true" ] }
+              # Keeps the node running while a quorum needs it. Then waits for the services to remove the pod, and moves leaders and
+              # clients to other nodes at a limited rate. SIGTERM closes the remaining connections. A failed step does not block it.
+              exec:
+                command:
+                  - sh
+                  - -c
+                  - >-
+                    timeout 86400 flockmq safe-to-stop --wait --while-resolves flockmq-ready -c /etc/flockmq/flockmq.yml;
+                    sleep 5; timeout 20 flockmq drain -c /etc/flockmq/flockmq.yml; true
           resources:
             requests: { cpu: "1", memory: 2Gi }
             # The node refuses new connections above 75 % of this limit.

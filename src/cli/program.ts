@@ -41,11 +41,12 @@ Exit codes:
   2  invalid command line or configuration; nothing was done
   3  no running node was found
   4  status: the node is not ready; members: it is not in a cluster yet;
-     ranges: a range has no leader, or none exists yet; explain: the list may be incomplete`
+     ranges: a range has no leader, or none exists yet; explain: the list may be incomplete;
+     safe-to-stop: a quorum needs the node`
 
 /** The headings of `flockmq --help` with their commands, in display order. */
 const COMMAND_GROUPS = {
-  'Node:': ['init', 'start', 'stop', 'status', 'log-level', 'drain'],
+  'Node:': ['init', 'start', 'stop', 'status', 'log-level', 'drain', 'safe-to-stop'],
   'Messages:': ['pub', 'sub', 'retained', 'connectors', 'bench'],
   'Clients:': ['sessions', 'subs', 'kick', 'explain', 'trace', 'traces', 'top'],
   'Tenants and users:': [

@@ -2,6 +2,7 @@ import { spawnSync } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import { afterAll, afterEach, describe, expect, test } from 'vitest'
+import { WORKERS_MAX } from '../../src/config/schema.ts'
 import { endAll, runCli } from '../cli/run-cli.ts'
 import {
   configOf,
@@ -174,7 +175,12 @@ describe('kubernetes', () => {
     const allowed = all.get('NetworkPolicy/flockmq').spec.ingress.flatMap(({ ports }: Document) => ports)
     const both = ({ port, protocol }: Document) => `${port}/${protocol}`
     const open = ports.map(({ containerPort: port, protocol }) => ({ port, protocol }))
-    expect(allowed.map(both).sort()).toEqual(open.map(both).sort())
+    const workers = ['UDP', 'TCP'].map((protocol) => ({ port: config.node.workerPortsFrom, protocol }))
+    expect(allowed.map(both).sort()).toEqual([...open, ...workers].map(both).sort())
+    const ends = all
+      .get('NetworkPolicy/flockmq')
+      .spec.ingress[0].ports.flatMap(({ endPort }: Document) => endPort ?? [])
+    expect(ends).toEqual(workers.map(({ port }) => port! + 2 * WORKERS_MAX - 1))
   })
 
   test('the nodes find each other by the headless service, before they are ready', () => {
@@ -204,10 +210,14 @@ describe('kubernetes', () => {
   })
 
   test('the grace period covers the drain and the stop, service links are off, and the probes use the right paths', () => {
-    const script = /^sleep (\d+); timeout (\d+) flockmq drain -c (\S+); true$/
-    const [, sleep, drain, file] = script.exec(container.lifecycle.preStop.exec.command[2])!
+    const script =
+      /^timeout (\d+) flockmq safe-to-stop --wait --while-resolves (\S+) -c (\S+); sleep (\d+); timeout (\d+) flockmq drain -c \3; true$/
+    const [, wait, service, file, sleep, drain] = script.exec(container.lifecycle.preStop.exec.command[2])!
     expect(file).toBe(container.args[2])
-    const before = Number(sleep) + Number(drain)
+    expect(all.get(`Service/${service}`).spec.clusterIP).toBe('None')
+    expect(all.get(`Service/${service}`).spec.publishNotReadyAddresses).toBeUndefined()
+    expect(container.livenessProbe.terminationGracePeriodSeconds).toBe(pod.terminationGracePeriodSeconds - Number(wait))
+    const before = Number(wait) + Number(sleep) + Number(drain)
     expect(pod.terminationGracePeriodSeconds).toBeGreaterThan(before + config.node.stopSecondsMax)
     expect(pod.enableServiceLinks).toBe(false)
     for (const probe of ['startupProbe', 'livenessProbe', 'readinessProbe']) {

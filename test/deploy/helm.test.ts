@@ -1,11 +1,10 @@
 /** Renders the Helm chart with `helm`, and loads the result with the broker's configuration loader. */
-import { execFile, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { dirname } from 'node:path'
-import { promisify } from 'node:util'
+import { isDeepStrictEqual } from 'node:util'
 import { afterAll, describe, expect, test } from 'vitest'
 import { runCli } from '../cli/run-cli.ts'
 import {
@@ -19,10 +18,10 @@ import {
   writtenAs,
   yamlOf,
 } from './examples.ts'
+import { CHART, hasHelm, helm, render } from './helm.ts'
 
 type Manifests = Map<string, Document>
 
-const CHART = 'deploy/helm/flockmq'
 const FILLED = {
   'metadata.name': 'flockmq-0',
   'status.podIP': '10.1.2.3',
@@ -55,25 +54,20 @@ const EVERYTHING = {
   extraVolumeMounts: [{ name: 'scratch', mountPath: '/tmp' }],
 }
 
-const hasHelm = spawnSync('helm', ['version']).status === 0
+const SPLIT = {
+  nodeSelector: { disk: 'ssd' },
+  persistence: { storageClass: 'fast' },
+  config: { node: { workers: 4, workerPortsFrom: 9000 } },
+  clientNodes: {
+    replicaCount: 2,
+    nodeSelector: {},
+    persistence: { size: '2Gi' },
+    resources: { limits: { memory: '8Gi' } },
+  },
+}
 
 afterAll(removeWritten)
 
-/** Runs helm without the user's Kubernetes configuration. `server` is the URL of a mock API server. */
-async function helm(args: readonly string[], values: object = {}, server?: string): Promise<string> {
-  const kubeconfig = server && {
-    clusters: [{ name: 'mock', cluster: { server } }],
-    contexts: [{ name: 'mock', context: { cluster: 'mock' } }],
-    'current-context': 'mock',
-  }
-  const file = writtenAs('kubeconfig', JSON.stringify({ apiVersion: 'v1', kind: 'Config', ...kubeconfig }))
-  const env = { PATH: process.env.PATH, HOME: dirname(file), KUBECONFIG: file }
-  const valuesFile = writtenAs('values.json', JSON.stringify(values))
-  return (await promisify(execFile)('helm', [...args, '-f', valuesFile], { env })).stdout
-}
-
-const render = async (values: object = {}, release = 'flockmq') =>
-  manifests(await helm(['template', release, CHART], values))
 const configIn = (all: Manifests) => configOf(kubernetesFile(all), podEnvironment(FILLED, all))
 const podOf = (all: Manifests) => all.get('StatefulSet/flockmq').spec.template
 const secretOf = (all: Manifests): Record<string, string> =>
@@ -81,7 +75,7 @@ const secretOf = (all: Manifests): Record<string, string> =>
 
 describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without helm)', () => {
   test('passes helm lint, and has the version of the package', async () => {
-    for (const values of [{}, EVERYTHING]) {
+    for (const values of [{}, EVERYTHING, SPLIT]) {
       expect(await helm(['lint', '--strict', CHART], values)).toContain('0 chart(s) failed')
     }
     expect(yamlOf('helm/flockmq/Chart.yaml').appVersion).toBe(JSON.parse(readFileSync('package.json', 'utf8')).version)
@@ -123,7 +117,7 @@ describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without he
     expect(ports(all.get('Service/flockmq').spec.ports)).toEqual(enabled)
     expect(ports(container.ports)).toEqual([1884, 7000, 7000, 7947, 8091, 8883])
     const allowed = all.get('NetworkPolicy/flockmq').spec.ingress.flatMap((rule: Document) => rule.ports)
-    expect(ports(allowed)).toEqual(ports(container.ports))
+    expect(ports(allowed)).toEqual([...ports(container.ports), 7800, 7800].sort())
 
     const secretAt = (path: string | null) => {
       const mount = container.volumeMounts.find(({ mountPath }: Document) => mountPath === dirname(path!))
@@ -131,7 +125,7 @@ describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without he
     }
     const files = [mqtt.listeners.tls!.tls.key, mqtt.listeners.tls!.tls.ca, rpc.tls.ca, plugins.authFile.path]
     expect(files.map(secretAt)).toEqual(['server', 'server', 'nodes', 'mine'])
-    expect(pod.terminationGracePeriodSeconds).toBeGreaterThan(5 + 100 + 45)
+    expect(pod.terminationGracePeriodSeconds).toBeGreaterThan(86_400 + 5 + 100 + 45)
     expect(container.lifecycle.preStop.exec.command[2]).toContain('timeout 100 ')
     expect(container.image).toBe('registry.example/flockmq:1.2')
     expect(pod).toMatchObject({ nodeSelector: { disk: 'ssd' }, imagePullSecrets: [{ name: 'pull' }] })
@@ -159,22 +153,89 @@ describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without he
 
   test('an upgrade keeps the stored secrets, and the stored users unless it has new ones', async () => {
     const stored = (await render({ auth: { users: 'anonymous: allow' } })).get('Secret/flockmq')
-    const server = await mockApiServer([...manifests().values()], stored)
-    const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
-    const args = ['template', 'flockmq', CHART, '--is-upgrade', '--dry-run=server', '--disable-openapi-validation']
-    const upgraded = async (values: object) => manifests(await helm(args, values, url)).get('Secret/flockmq').data
-    try {
-      expect(await upgraded({})).toEqual(stored.data)
-      expect(await upgraded({ auth: { users: 'users: []' } })).toEqual({
-        ...stored.data,
-        'users.yml': btoa('users: []'),
-      })
-    } finally {
-      server.close()
+    const upgraded = async (values: object) => (await upgradeOver(stored, values)).get('Secret/flockmq').data
+    expect(await upgraded({})).toEqual(stored.data)
+    expect(await upgraded({ auth: { users: 'users: []' } })).toEqual({ ...stored.data, 'users.yml': btoa('users: []') })
+  })
+
+  test('client-facing nodes get their own StatefulSet, budget and values, and the services lead to them', async () => {
+    const all = await render(SPLIT)
+    expect(manifestErrors([...all.values()])).toBe('')
+    const [storage, clients] = ['flockmq', 'flockmq-clients'].map((name) => all.get(`StatefulSet/${name}`).spec)
+    const selected = (labels: Document) =>
+      [storage, clients].filter(({ template }) => isDeepStrictEqual(template.metadata.labels, labels))
+    for (const name of ['flockmq', 'flockmq-api', clients.serviceName]) {
+      expect(selected(all.get(`Service/${name}`).spec.selector)).toEqual([clients])
+    }
+    for (const name of ['flockmq-ready', storage.serviceName]) {
+      expect(selected(all.get(`Service/${name}`).spec.selector)).toEqual([storage])
+    }
+    expect(selected(all.get('PodDisruptionBudget/flockmq').spec.selector.matchLabels)).toEqual([storage])
+    expect(selected(all.get('PodDisruptionBudget/flockmq-clients').spec.selector.matchLabels)).toEqual([clients])
+
+    const { podSelector, ingress } = all.get('NetworkPolicy/flockmq').spec
+    const names = [storage, clients].map(({ selector }) => selector.matchLabels['app.kubernetes.io/name'])
+    expect(podSelector.matchExpressions).toEqual([{ key: 'app.kubernetes.io/name', operator: 'In', values: names }])
+    expect(ingress[0].from).toEqual([{ podSelector }])
+    expect(ingress[0].ports).toContainEqual({ port: 9000, endPort: 9063, protocol: 'UDP' })
+
+    expect([storage, clients].map(({ template }) => template.spec.nodeSelector)).toEqual([{ disk: 'ssd' }, undefined])
+    expect(clients.template.spec.containers[0].resources).toEqual(SPLIT.clientNodes.resources)
+    expect(clients.volumeClaimTemplates[0].spec).toMatchObject({
+      storageClassName: 'fast',
+      resources: { requests: { storage: '2Gi' } },
+    })
+    const more = await render({ ...SPLIT, clientNodes: { ...SPLIT.clientNodes, replicaCount: 9 } })
+    expect(more.get('StatefulSet/flockmq').spec).toEqual(storage)
+    expect(more.get('StatefulSet/flockmq-clients').spec).toEqual({ ...clients, replicas: 9 })
+  })
+
+  test('an upgrade from the first chart changes no immutable field, and works with --reuse-values', async () => {
+    const first = {
+      serviceName: 'flockmq-nodes',
+      podManagementPolicy: 'Parallel',
+      selector: { matchLabels: { 'app.kubernetes.io/name': 'flockmq', 'app.kubernetes.io/instance': 'flockmq' } },
+      volumeClaimTemplates: [
+        {
+          metadata: { name: 'data' },
+          spec: { accessModes: ['ReadWriteOnce'], resources: { requests: { storage: '20Gi' } } },
+        },
+      ],
+    }
+    for (const values of [{}, { clientNodes: SPLIT.clientNodes }]) {
+      const { replicas, template, updateStrategy, minReadySeconds, ...immutable } = (await render(values)).get(
+        'StatefulSet/flockmq',
+      ).spec
+      expect(immutable).toEqual(first)
+    }
+    // --reuse-values leaves out the defaults of newer values, as null does.
+    expect(podOf(await render({ clientNodes: null, quorumWaitSeconds: null }))).toEqual(podOf(await render()))
+  })
+
+  test('pods without the quorum wait are not upgraded while another pod is down', async () => {
+    const current = (await render()).get('StatefulSet/flockmq')
+    const old = (await render({ quorumWaitSeconds: 0 })).get('StatefulSet/flockmq')
+    const upgrade = (live: Document, readyReplicas?: number, values = {}) =>
+      upgradeOver({ ...live, status: { readyReplicas } }, values)
+    await expect(upgrade(old, 2)).rejects.toMatchObject({
+      stderr: expect.stringContaining('Only 2 of 3 pods are ready'),
+    })
+    for (const all of [
+      await upgrade(old, 3),
+      await upgrade(old),
+      await upgrade(old, 2, { quorumWaitSeconds: 0 }),
+      await upgrade(current, 2),
+    ]) {
+      expect(all.has('StatefulSet/flockmq')).toBe(true)
     }
   })
 
   test.each([
+    [{ clientNodes: { replicas: 2 } }, 'replicas'],
+    [
+      { clientNodes: { replicaCount: 2 }, config: { node: { roles: ['mqtt'] } } },
+      'cannot be combined with clientNodes',
+    ],
     [{ replicaCount: 0 }, 'replicaCount'],
     [{ replicas: 5 }, 'replicas'],
     [{ tls: { requireClientCert: true } }, 'tls.requireClientCert needs tls.secretName'],
@@ -186,15 +247,28 @@ describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without he
   })
 })
 
-/** Starts a Kubernetes API server that knows the kinds of `documents`, and stores only `secret`. */
-async function mockApiServer(documents: readonly Document[], secret: Document) {
+/** Renders an upgrade in a Kubernetes cluster that holds only `stored`. */
+async function upgradeOver(stored: Document, values: object): Promise<Manifests> {
+  const server = await mockApiServer([...manifests().values(), { apiVersion: 'v1', kind: 'Secret' }], stored)
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+  const args = ['template', 'flockmq', CHART, '--is-upgrade', '--dry-run=server', '--disable-openapi-validation']
+  try {
+    return manifests(await helm(args, values, url))
+  } finally {
+    server.close()
+  }
+}
+
+/** Starts a Kubernetes API server that knows the kinds of `documents`, and holds only `stored`. */
+async function mockApiServer(documents: readonly Document[], stored: Document) {
+  const api = stored.apiVersion === 'v1' ? '/api/v1' : `/apis/${stored.apiVersion}`
   const pages = new Map<string, Document>([
     ['/version', { major: '1', minor: '30', gitVersion: 'v1.30.0' }],
     ['/api', { kind: 'APIVersions', versions: ['v1'] }],
     ['/apis', { kind: 'APIGroupList', groups: [] }],
-    [`/api/v1/namespaces/default/secrets/${secret.metadata.name}`, secret],
+    [`${api}/namespaces/default/${stored.kind.toLowerCase()}s/${stored.metadata.name}`, stored],
   ])
-  const kinds = new Map([...documents, secret].map(({ kind, apiVersion }) => [kind, apiVersion]))
+  const kinds = new Map(documents.map(({ kind, apiVersion }) => [kind, apiVersion]))
   for (const [kind, groupVersion] of kinds) {
     const [name, version] = groupVersion.split('/')
     const path = version === undefined ? '/api/v1' : `/apis/${groupVersion}`

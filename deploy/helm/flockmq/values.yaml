@@ -1,6 +1,12 @@
 # Number of nodes. Decommission a node before you lower it: see docs/deployment.md.
 replicaCount: 3
 
+# Separate nodes that accept the clients. With one or more, the nodes of replicaCount only store data.
+clientNodes:
+  replicaCount: 0
+  # These keys may be set here too, and default to the top-level values:
+  # resources, persistence, antiAffinity, nodeSelector, tolerations, podAnnotations, drainSeconds.
+
 image:
   # Build the image from deploy/docker/Dockerfile, and push it to your registry.
   repository: flockmq
@@ -52,6 +58,9 @@ resources:
   # The node refuses new connections above 75 % of this limit.
   limits: { memory: 2Gi }
 
+# Maximum time that a terminating pod keeps running because a quorum needs it, as when another pod is down. 0 never waits.
+quorumWaitSeconds: 86400
+
 # Time that a terminating pod has to move its leaders and clients to other nodes.
 drainSeconds: 20
 
@@ -65,7 +74,7 @@ podAnnotations: {}
 podDisruptionBudget:
   enabled: true
 
-# Allows only the nodes to reach the gossip and RPC ports.
+# Allows only the nodes to reach the gossip and RPC ports, including those of workers.
 networkPolicy:
   enabled: true
 

@@ -17,7 +17,7 @@ type LevelFlags = ShowFlags & { node?: string }
 const POLL_MS = 1_000
 const AS_CONFIGURED = 'configured'
 
-/** Adds the maintenance commands `drain` and `log-level`. */
+/** Adds the maintenance commands `drain`, `safe-to-stop` and `log-level`. */
 export function addMaintenanceCommands(program: Command, finish: (exitCode: number) => void): void {
   withNode(program.command('drain'))
     .description('Move Raft leaderships and clients off a node before maintenance, and wait for completion.')
@@ -30,6 +30,13 @@ export function addMaintenanceCommands(program: Command, finish: (exitCode: numb
       examples('flockmq drain && flockmq stop', 'flockmq drain n2 --rate 200', 'flockmq drain n2 --cancel'),
     )
     .action(async (node, flags) => finish(await drain(node, flags)))
+  withNode(program.command('safe-to-stop'))
+    .description('Check that no range with three or more voters loses its quorum if this node stops.')
+    .option('--wait', 'wait until the node can be stopped')
+    .option('--while-resolves <name>', 'with --wait: stop waiting when this DNS name has had no address for 8 s')
+    .option('--json', 'print JSON')
+    .addHelpText('after', examples('flockmq safe-to-stop --wait && flockmq drain && flockmq stop'))
+    .action(async (flags) => finish(await (await import('./safe-to-stop.ts')).safeToStop(flags)))
   withNode(program.command('log-level'))
     .description('Show or change the log level of running nodes. A change lasts until the node restarts.')
     .addArgument(new Argument('[level]', 'new log level').choices([...LOG_LEVELS, AS_CONFIGURED]))

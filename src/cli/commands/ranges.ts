@@ -21,7 +21,7 @@ const HEADER_END = ['SIZE', 'WRITES/S', 'QUERIES/S', 'NOTE']
 /** Prints the ranges of the cluster with their replicas. */
 export async function ranges(flags: WatchFlags & { service?: Service }): Promise<number> {
   const { service = null } = flags
-  const { ranges: found } = await watch(flags, { query: () => fetchAll(flags, service), format: formatRanges })
+  const { ranges: found } = await watch(flags, { query: () => fetchRanges(flags, service), format: formatRanges })
   return found.length > 0 && found.every(({ leader }) => leader !== null) ? EXIT.ok : EXIT.notReady
 }
 
@@ -48,7 +48,7 @@ export async function actOnRange(
   return show(flags, done, ({ message }) => `${message}\n`)
 }
 
-async function fetchAll(flags: ConfigFlags, service: Service): Promise<Omit<RangeList, 'next'>> {
+export async function fetchRanges(flags: ConfigFlags, service: Service): Promise<Omit<RangeList, 'next'>> {
   const found: RangeInfo[] = []
   let nodes: QueriedNode[] = []
   let after: string | null = ''

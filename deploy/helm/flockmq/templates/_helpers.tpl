@@ -12,6 +12,42 @@
 { app.kubernetes.io/name: flockmq, app.kubernetes.io/instance: {{ quote .Release.Name }} }
 {{- end -}}
 
+{{/*
+The values below are newer than the first chart. Their defaults are repeated here, because `helm upgrade --reuse-values`
+does not read values.yaml.
+*/}}
+{{- define "flockmq.quorumWaitSeconds" -}}
+{{- dig "quorumWaitSeconds" 86400 .Values.AsMap | int -}}
+{{- end -}}
+
+{{/* The number of client-facing nodes. Empty if every node has all roles. */}}
+{{- define "flockmq.clientCount" -}}
+{{- with dig "clientNodes" "replicaCount" 0 .Values.AsMap }}{{ int . }}{{ end -}}
+{{- end -}}
+
+{{- define "flockmq.clientsName" -}}
+{{- include "flockmq.name" . | trunc 44 | trimSuffix "-" }}-clients
+{{- end -}}
+
+{{/* Selects the pods that accept clients. The selector of the storage nodes is immutable, and must not match these. */}}
+{{- define "flockmq.clientSelector" -}}
+{{- if include "flockmq.clientCount" . -}}
+{ app.kubernetes.io/name: flockmq-clients, app.kubernetes.io/instance: {{ quote .Release.Name }} }
+{{- else -}}
+{{- include "flockmq.selector" . -}}
+{{- end -}}
+{{- end -}}
+
+{{/* A label selector for all pods of the release. */}}
+{{- define "flockmq.allPods" -}}
+{{- if include "flockmq.clientCount" . -}}
+matchLabels: { app.kubernetes.io/instance: {{ quote .Release.Name }} }
+matchExpressions: [ { key: app.kubernetes.io/name, operator: In, values: [ flockmq, flockmq-clients ] } ]
+{{- else -}}
+matchLabels: {{ include "flockmq.selector" . }}
+{{- end -}}
+{{- end -}}
+
 {{- define "flockmq.labels" -}}
 {{- $more := dict "app.kubernetes.io/managed-by" .Release.Service "app.kubernetes.io/version" .Chart.AppVersion -}}
 {{- include "flockmq.selector" . | fromYaml | merge $more | toJson -}}
@@ -25,8 +61,14 @@
 cluster:
   host: 0.0.0.0
   port: 7946
-  seeds: [ "{{ include "flockmq.name" . }}-nodes:{{ dig "cluster" "port" 7946 .Values.config }}" ]
-  expect: {{ .Values.replicaCount }}
+  {{- $port := dig "cluster" "port" 7946 .Values.config }}
+  seeds:
+    - "{{ include "flockmq.name" . }}-nodes:{{ $port }}"
+    {{- if include "flockmq.clientCount" . }}
+    - "{{ include "flockmq.clientsName" . }}:{{ $port }}"
+    {{- end }}
+  # Nodes of any role count towards this number. With a lower one, two groups of pods could each form a cluster.
+  expect: {{ add .Values.replicaCount (include "flockmq.clientCount" .) }}
 rpc:
   port: 7947
   {{- if .Values.rpcTls.secretName }}
@@ -61,6 +103,7 @@ plugins:
 {{- end }}
 node:
   stopSecondsMax: 30
+  workerPortsFrom: 7800
 log:
   format: json
 {{- end -}}

@@ -8,16 +8,21 @@ metadata:
   labels: {{ include "flockmq.labels" . }}
 spec:
   podSelector:
-    matchLabels: {{ include "flockmq.selector" . }}
+    {{- include "flockmq.allPods" . | nindent 4 }}
   policyTypes: [ Ingress ]
   ingress:
     - from:
         - podSelector:
-            matchLabels: {{ include "flockmq.selector" . }}
+            {{- include "flockmq.allPods" . | nindent 12 }}
       ports:
         - { port: {{ $config.cluster.port }}, protocol: UDP }
         - { port: {{ $config.cluster.port }}, protocol: TCP }
         - { port: {{ $config.rpc.port }}, protocol: TCP }
+        {{- with $config.node.workerPortsFrom }}
+        # Two ports for each of up to 32 workers.
+        - { port: {{ . }}, endPort: {{ add . 63 }}, protocol: UDP }
+        - { port: {{ . }}, endPort: {{ add . 63 }}, protocol: TCP }
+        {{- end }}
     - ports:
         {{- range include "flockmq.clientPorts" . | fromYaml }}
         - { port: {{ . }}, protocol: TCP }

@@ -15,6 +15,34 @@ spec:
     - { name: gossip-tcp, port: {{ $config.cluster.port }}, targetPort: gossip-tcp, protocol: TCP }
     - { name: rpc, port: {{ $config.rpc.port }}, targetPort: rpc, protocol: TCP }
 ---
+# Resolves to the pods that are ready and not terminating. Without any, a terminating pod stops waiting for the others.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-ready
+  labels: {{ include "flockmq.labels" . }}
+spec:
+  clusterIP: None
+  selector: {{ include "flockmq.selector" . }}
+  ports:
+    - { name: rpc, port: {{ $config.rpc.port }}, targetPort: rpc, protocol: TCP }
+{{- if include "flockmq.clientCount" . }}
+---
+# Nodes discover the client-facing nodes through this service.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "flockmq.clientsName" . }}
+  labels: {{ include "flockmq.labels" . }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {{ include "flockmq.clientSelector" . }}
+  ports:
+    - { name: gossip-udp, port: {{ $config.cluster.port }}, targetPort: gossip-udp, protocol: UDP }
+    - { name: gossip-tcp, port: {{ $config.cluster.port }}, targetPort: gossip-tcp, protocol: TCP }
+{{- end }}
+---
 # Clients connect to ready nodes through this service.
 apiVersion: v1
 kind: Service
@@ -29,7 +57,7 @@ spec:
   {{- if ne .Values.service.type "ClusterIP" }}
   externalTrafficPolicy: {{ .Values.service.externalTrafficPolicy }}
   {{- end }}
-  selector: {{ include "flockmq.selector" . }}
+  selector: {{ include "flockmq.clientSelector" . }}
   ports:
     {{- range $portName, $port := include "flockmq.clientPorts" . | fromYaml }}
     - { name: {{ $portName }}, port: {{ $port }}, targetPort: {{ $portName }}, protocol: TCP }
@@ -42,6 +70,6 @@ metadata:
   name: {{ $name }}-api
   labels: {{ include "flockmq.labels" . }}
 spec:
-  selector: {{ include "flockmq.selector" . }}
+  selector: {{ include "flockmq.clientSelector" . }}
   ports:
     - { name: api, port: {{ $config.api.port }}, targetPort: api, protocol: TCP }

@@ -7,29 +7,50 @@
 {{- if not $stopSeconds }}{{ fail "config.node.stopSecondsMax must be a number of seconds, without a unit" }}{{ end }}
 {{- /* cluster.expect matters only until the cluster has formed, so a change of replicaCount restarts no pod. */}}
 {{- $_ := unset $config.cluster "expect" }}
+{{- $main := dict "name" $name "service" (print $name "-nodes") "selector" (include "flockmq.selector" .) "env" dict }}
+{{- $_ = merge $main (dict "values" .Values.AsMap "waitSeconds" (include "flockmq.quorumWaitSeconds" . | int)) }}
+{{- $sets := list $main }}
+{{- if include "flockmq.clientCount" . }}
+{{- if $config.node.roles }}{{ fail "config.node.roles cannot be combined with clientNodes, which sets the roles" }}{{ end }}
+{{- /* The storage nodes keep the api role, because the preStop hook uses it. */}}
+{{- $_ = set $main "env" (dict "FLOCKMQ_NODE_ROLES" "dist,inbox,retain,api" "FLOCKMQ_NODE_WORKERS" "1") }}
+{{- $values := deepCopy .Values.AsMap }}
+{{- range $key, $value := .Values.clientNodes }}{{ $_ = set $values $key $value }}{{ end }}
+{{- $_ = set $values "persistence" (merge (dict) (.Values.clientNodes.persistence | default dict) .Values.persistence) }}
+{{- $clients := dict "name" (include "flockmq.clientsName" .) "service" (include "flockmq.clientsName" .) "values" $values "waitSeconds" 0 }}
+{{- $_ = merge $clients (dict "selector" (include "flockmq.clientSelector" .) "env" (dict "FLOCKMQ_NODE_ROLES" "mqtt,api")) }}
+{{- $sets = append $sets $clients }}
+{{- end }}
+{{- range $set := $sets }}
+{{- $values := $set.values }}
+{{- $shutdownSeconds := add 5 $values.drainSeconds $stopSeconds 5 }}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ $name }}
-  labels: {{ include "flockmq.labels" . }}
+  name: {{ $set.name }}
+  labels: {{ include "flockmq.labels" $ }}
 spec:
-  serviceName: {{ $name }}-nodes
-  replicas: {{ .Values.replicaCount }}
-  # Start all pods together, because none can become ready before it sees the others.
+  serviceName: {{ $set.service }}
+  replicas: {{ $values.replicaCount }}
+  # Start all pods together, because none can become ready before it sees the others. With this policy, a rolling
+  # update deletes a pod even while a lower one is down, so the preStop hook protects the quorum.
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate
+    # Without this, a broken pod that is deleted during an update can come back with the old revision.
+    rollingUpdate: { partition: 0 }
   # Gives a restarted node time to catch up before the next one is stopped.
   minReadySeconds: 15
   selector:
-    matchLabels: {{ include "flockmq.selector" . }}
+    matchLabels: {{ $set.selector }}
   template:
     metadata:
-      labels: {{ include "flockmq.selector" . }}
+      labels: {{ $set.selector }}
       annotations:
         # A node reads its configuration at start-up, so a change to it must restart the pods.
         checksum/config: {{ toYaml $config | sha256sum | quote }}
-        {{- with .Values.podAnnotations }}
+        {{- with $values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
@@ -37,8 +58,8 @@ spec:
       enableServiceLinks: false
       automountServiceAccountToken: false
       # Must exceed the preStop hook plus node.stopSecondsMax.
-      terminationGracePeriodSeconds: {{ add 5 .Values.drainSeconds $stopSeconds 5 }}
-      {{- range $key, $value := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" }}
+      terminationGracePeriodSeconds: {{ add $set.waitSeconds $shutdownSeconds }}
+      {{- range $key, $value := pick $values "imagePullSecrets" "nodeSelector" "tolerations" }}
       {{- if $value }}
       {{ $key }}: {{ toJson $value }}
       {{- end }}
@@ -52,30 +73,30 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       affinity:
         podAntiAffinity:
-          {{- if eq .Values.antiAffinity "required" }}
+          {{- if eq $values.antiAffinity "required" }}
           # One pod per machine. Otherwise a single machine failure could take two replicas, and with them the quorum.
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
-                matchLabels: {{ include "flockmq.selector" . }}
+                matchLabels: {{ $set.selector }}
           {{- else }}
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
               podAffinityTerm:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
-                  matchLabels: {{ include "flockmq.selector" . }}
+                  matchLabels: {{ $set.selector }}
           {{- end }}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
-            matchLabels: {{ include "flockmq.selector" . }}
+            matchLabels: {{ $set.selector }}
       containers:
         - name: flockmq
-          image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          image: {{ printf "%s:%s" $values.image.repository ($values.image.tag | default $.Chart.AppVersion) | quote }}
+          imagePullPolicy: {{ $values.image.pullPolicy }}
           args: [ start, -c, /etc/flockmq/flockmq.yml ]
           env:
             - name: FLOCKMQ_NODE_NAME
@@ -88,11 +109,14 @@ spec:
               valueFrom: { secretKeyRef: { name: {{ quote $secret }}, key: cluster-secret } }
             - name: FLOCKMQ_API_TOKEN
               valueFrom: { secretKeyRef: { name: {{ quote $secret }}, key: api-token } }
-            {{- range .Values.extraEnv }}
+            {{- range $variable, $value := $set.env }}
+            - { name: {{ $variable }}, value: {{ quote $value }} }
+            {{- end }}
+            {{- range $values.extraEnv }}
             - {{ toJson . }}
             {{- end }}
           ports:
-            {{- range $portName, $port := include "flockmq.clientPorts" . | fromYaml }}
+            {{- range $portName, $port := include "flockmq.clientPorts" $ | fromYaml }}
             - { name: {{ $portName }}, containerPort: {{ $port }}, protocol: TCP }
             {{- end }}
             - { name: api, containerPort: {{ $config.api.port }}, protocol: TCP }
@@ -104,12 +128,14 @@ spec:
             httpGet: { path: /healthz, port: api }
             periodSeconds: 5
             failureThreshold: 60
+            terminationGracePeriodSeconds: {{ $shutdownSeconds }}
           # Checks only that the process responds. Never use /readyz here: a restart cannot restore a lost quorum.
           livenessProbe:
             httpGet: { path: /healthz, port: api }
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: {{ $shutdownSeconds }}
           readinessProbe:
             httpGet: { path: /readyz, port: api }
             periodSeconds: 2
@@ -117,10 +143,18 @@ spec:
             failureThreshold: 2
           lifecycle:
             preStop:
-              # Waits for the services to remove the pod, then moves leaders and clients to other nodes at a limited rate. SIGTERM
-              # closes the remaining connections. A failed drain, as when all pods stop together, does not block termination.
-              exec: { command: [ sh, -c, "sleep 5; timeout {{ .Values.drainSeconds }} flockmq drain -c /etc/flockmq/flockmq.yml; true" ] }
-          resources: {{ .Values.resources | default dict | toJson }}
+              # Keeps the node running while a quorum needs it. Then waits for the services to remove the pod, and moves leaders and
+              # clients to other nodes at a limited rate. SIGTERM closes the remaining connections. A failed step does not block it.
+              exec:
+                command:
+                  - sh
+                  - -c
+                  - >-
+                    {{- with $set.waitSeconds }}
+                    timeout {{ . }} flockmq safe-to-stop --wait --while-resolves {{ $name }}-ready -c /etc/flockmq/flockmq.yml;
+                    {{- end }}
+                    sleep 5; timeout {{ $values.drainSeconds }} flockmq drain -c /etc/flockmq/flockmq.yml; true
+          resources: {{ $values.resources | default dict | toJson }}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -137,7 +171,7 @@ spec:
             - { name: {{ $volume }}, mountPath: /etc/flockmq/{{ $volume }}, readOnly: true }
             {{- end }}
             {{- end }}
-            {{- range .Values.extraVolumeMounts }}
+            {{- range $values.extraVolumeMounts }}
             - {{ toJson . }}
             {{- end }}
       volumes:
@@ -155,7 +189,7 @@ spec:
           secret: { secretName: {{ quote $secretName }} }
         {{- end }}
         {{- end }}
-        {{- range .Values.extraVolumes }}
+        {{- range $values.extraVolumes }}
         - {{ toJson . }}
         {{- end }}
   volumeClaimTemplates:
@@ -163,8 +197,9 @@ spec:
         name: data
       spec:
         accessModes: [ ReadWriteOnce ]
-        {{- with .Values.persistence.storageClass }}
+        {{- with $values.persistence.storageClass }}
         storageClassName: {{ quote . }}
         {{- end }}
         resources:
-          requests: { storage: {{ .Values.persistence.size }} }
+          requests: { storage: {{ $values.persistence.size }} }
+{{- end }}
