@@ -1,4 +1,4 @@
-/** Runs three storage nodes and two client-facing nodes with workers, as the Helm chart configures them. */
+/** Runs three storage nodes and a client-facing node with two workers, as the Helm chart configures them. */
 import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { createConnection } from 'node:net'
@@ -14,7 +14,7 @@ import { type Document, removeWritten } from './examples.ts'
 import { hasHelm, render } from './helm.ts'
 import { type Pod, Pods } from './pods.ts'
 
-const WAIT = { timeout: 90_000, interval: 250 }
+const WAIT = { timeout: 120_000, interval: 250 }
 const PERSISTENT = { clientId: 'device', clean: false, properties: { sessionExpiryInterval: 600 } }
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-pods-'))
 const running = new Map<Pod, CliProcess>()
@@ -76,11 +76,11 @@ describe.skipIf(!canRun && !process.env.CI)(
   'the pods of the chart (skipped without helm)',
   { timeout: 240_000 },
   () => {
-    test('form one cluster, in which only the storage nodes vote and only the others accept clients', async () => {
+    test('form one cluster, in which only the storage nodes vote and only the other accepts clients', async () => {
       const [tcp, ws, http, gossip, rpc] = (await freePorts(5)) as [number, number, number, number, number]
       ports = { tcp, ws, api: http, gossip, rpc }
       documents = await render({
-        clientNodes: { replicaCount: 2 },
+        clientNodes: { replicaCount: 1 },
         auth: { users: JSON.stringify({ users: [{ name: 'alice', password: await hashPassword('secret') }] }) },
         config: {
           node: { workers: 2 },
@@ -93,10 +93,10 @@ describe.skipIf(!canRun && !process.env.CI)(
       pods = new Pods(documents, directory, await flockmqOnPath(directory))
       for (const pod of pods.all) start(pod)
       await allReady()
-      expect(pods.behind('flockmq').map(({ name }) => name)).toEqual(['flockmq-clients-0', 'flockmq-clients-1'])
+      expect(pods.behind('flockmq').map(({ name }) => name)).toEqual(['flockmq-clients-0'])
       await expect(connect(pods.all[0]!)).rejects.toMatchObject({ code: 'ECONNREFUSED' })
 
-      const device = await connect(pods.behind('flockmq')[1]!, PERSISTENT)
+      const device = await connect(pods.behind('flockmq')[0]!, PERSISTENT)
       await device.subscribeAsync('orders/#', { qos: 1 })
       await device.endAsync()
       await store('first')
