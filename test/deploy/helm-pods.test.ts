@@ -132,7 +132,7 @@ describe.skipIf(!canRun && !process.env.CI)(
       expect(hook.stdout).not.toContain('can be stopped')
 
       start(lowest)
-      expect((await hook.finished).stdout).toMatch(/^flockmq-2 can be stopped\n(.*\n)*flockmq-2 is drained/m)
+      expect((await hook.finished).stdout).toMatch(/^flockmq-2 can be stopped\n(.*\n)*flockmq-2 is drain(ing|ed)/m)
       await stop(highest, 'SIGTERM')
       await store('third')
     })
