@@ -156,7 +156,8 @@ export class SharedDispatcher {
     const { groupMessage, tried } = offer
     const { siblings, message } = groupMessage
     // A sibling declined the message. This process comes before other nodes, because it is part of the same node.
-    if (tried.length > 0 && siblings?.has(tried.at(-1)!) && groupMessage.takeHere(message, false)) return this.#done(offer)
+    if (tried.length > 0 && siblings?.has(tried.at(-1)!) && groupMessage.takeHere(message, false))
+      return this.#done(offer)
     const member = pickMember(groupMessage.group.members, {
       ordered: false,
       publisherKey: '',
