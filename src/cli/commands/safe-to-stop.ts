@@ -1,6 +1,5 @@
 import { lookup } from 'node:dns/promises'
 import { setTimeout as delay } from 'node:timers/promises'
-import type { DrainInfo } from '../../admin/maintenance/drain.ts'
 import type { RangeInfo } from '../../admin/ranges/views.ts'
 import { apiRequest } from '../api-client.ts'
 import { CommandError, EXIT } from '../exit.ts'
@@ -59,7 +58,7 @@ async function check(flags: ShowFlags): Promise<StopCheck> {
  * True if the range has a quorum, but its other voters do not form one: too many are down, behind or draining. Waiting
  * cannot help a range that has already lost its quorum, or that has fewer than three voters, so those do not count.
  */
-function needsNode({ id, replicas }: RangeInfo, node: Pick<DrainInfo, 'id' | 'quorumAtRisk'>): boolean {
+function needsNode({ id, replicas }: RangeInfo, node: { id: string; quorumAtRisk?: readonly string[] }): boolean {
   const voters = replicas.filter(({ kind }) => kind === 'voter')
   const quorum = Math.floor(voters.length / 2) + 1
   const running = voters.filter(({ role, halted }) => role !== null && halted === null)
