@@ -30,5 +30,5 @@ test('if the validator fails to load, the next request tries again', async () =>
   const request = { params: {}, query: {}, body: null }
   await expect(validation.check(request)).rejects.toThrow()
   vi.doUnmock(LIBRARY)
-  await expect(validation.check(request)).resolves.toBeUndefined()
+  await expect(validation.check(request)).resolves.toEqual({ params: {}, query: {}, body: null })
 })
