@@ -51,7 +51,7 @@ beforeAll(async () => {
   for (const tenant of ['acme', 'other']) {
     const options = { clientId: 'c1', username: `${tenant}/u`, clean: false, protocolVersion: 4 } as const
     const client = await connectAsync(`mqtt://127.0.0.1:${broker.port}`, options)
-    await client.subscribeAsync(`${MARK}/+`, { qos: 1 })
+    await client.subscribeAsync(tenant === 'other' ? `${MARK}/+` : 'own/+', { qos: 1 })
     await client.endAsync()
   }
   const body = JSON.stringify({ topic: `${MARK}/kept`, payload: MARK })
@@ -99,9 +99,7 @@ test("a token restricted to a tenant can neither read nor change another tenant'
   expect(before.map(({ text }) => text.includes(MARK))).toEqual([true, false, true, false])
   await askAll(ACME, ({ status, text }, { path }) => {
     if (path.startsWith('/api/v1/tenants/other/')) expect(status).toBe(403)
-    // The tenant's own subscription also contains the marker, and occurs once in its backup.
-    const rest = path.startsWith('/api/v1/tenants/acme/backup') ? text.replace(`${MARK}/+`, '') : text
-    if (!path.startsWith('/api/v1/tenants/acme/sessions')) expect(rest).not.toContain(MARK)
+    expect(text).not.toContain(MARK)
   })
   expect(await state()).toEqual(before)
 })

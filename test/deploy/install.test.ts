@@ -265,6 +265,8 @@ describe.concurrent('the other ways to install', { timeout: INSTALL_MS_MAX }, ()
     writeFileSync(join(project, 'package.json'), JSON.stringify({ type: 'module' }))
     await run(project, 'npm', 'install', `--prefix=${project}`, repository)
     for (const name of ['vitest', 'mqtt', '@types']) {
+      // A dependency installs @types/node too, in its newest version.
+      rmSync(join(project, 'node_modules', name), { recursive: true, force: true })
       symlinkSync(resolve('node_modules', name), join(project, 'node_modules', name))
     }
     const [, example] = /```ts\n(\/\/ broker\.test\.ts\n[\s\S]*?)```/.exec(readFileSync('docs/embedding.md', 'utf8'))!
