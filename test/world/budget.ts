@@ -58,6 +58,8 @@ export function slowedBy(slowdown: number): Costs {
 export class Budget {
   /** The units of work done so far, by kind. */
   readonly units = Object.fromEntries(Object.keys(CPU_MS).map((work) => [work, 0])) as Record<Work, number>
+  /** The number of write batches so far that were synced. */
+  syncs = 0
   /** A test may change the costs at any time. */
   readonly costs: Costs
   readonly #world: World
@@ -149,6 +151,7 @@ export class Budget {
       write: (batch) => {
         this.charge('batch')
         this.charge('key', batch.writes.length)
+        if (batch.sync) this.syncs++
         const { syncMs, diskKibMs } = this.costs
         const startMs = Math.max(freeAtMs, this.#process.loop!.nowMs())
         freeAtMs = startMs + (batch.sync ? syncMs : 0) + (bytesOf(batch) / 1_024) * diskKibMs

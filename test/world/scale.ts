@@ -1,129 +1,127 @@
 /**
- * `npm run sim -- scale`: grows a simulated cluster of complete brokers from three nodes under persistent QoS 1 pairs,
- * with the default balancer rules, and reports each node's share of the inbox writes.
+ * `npm run sim -- scale`: saturates a cluster whose nodes have a finite CPU and disk, and counts its work for each
+ * persistent message and for each arriving device.
  */
-import { type WriteCounters, type WriteShare, writeShares } from '../../bench/cluster/write-shares.ts'
 import { table } from '../../bench/report.ts'
-import { PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
-import { led, until, votersOf } from './spread-cluster.ts'
+import { RULES } from '../../src/kv/balance/rules.ts'
+import { slowedBy } from './budget.ts'
+import { Fleet } from './fleet.ts'
+import { LivenessWatch } from './liveness.ts'
+import { Pairs } from './pairs.ts'
+import { type Counts, per, ScaleCounts } from './scale-counts.ts'
+import { settle } from './settled-cluster.ts'
+import { balancerAdminOf, led, setRule, until } from './spread-cluster.ts'
 import { BrokerWorld } from './world.ts'
 
 export interface ScaleOptions {
   seed: number
   nodes: number
   pairs: number
-  /** Total messages per simulated second. */
-  rate: number
-  /** Simulated time from adding the nodes to the end of the load. */
+  devices: number
+  /** See `Costs.slowdown`. */
+  slowdown: number
+  /** The simulated time for which the pairs publish before the counts are taken, so that the balancers can act. */
   seconds: number
 }
 
-export const SCALE_DEFAULTS: ScaleOptions = { seed: 1, nodes: 32, pairs: 600, rate: 2_000, seconds: 60 }
+export const SCALE_DEFAULTS: ScaleOptions = { seed: 1, nodes: 6, pairs: 120, devices: 300, slowdown: 40, seconds: 50 }
 
-const FIRST_NODES = 3
-const TICK_MS = 10
-/** The shares are computed over windows of this length. */
-const WINDOW_SECONDS = 10
-const DRAIN_SECONDS_MAX = 10
+/** The messages are counted in one final window of this length. */
+const WINDOW_MS = 10_000
+const IDLE_MS = 3_000
+/** The number of devices that arrive at the same time. */
+const ARRIVING = 100
+const ARRIVAL_MS_MAX = 300_000
 
-interface Pair {
-  topic: string
-  publisher: ScriptedClient
-  subscriber: ScriptedClient
-  sent: number
+export interface ScaleResult {
+  /** The work of one node in one second, before any client has connected. */
+  idle: Counts
+  message: Counts
+  arrival: Counts
+  messagesPerSecond: number
+  arrivalsPerSecond: number
+  /** The CPU use of the busiest node in the final window. */
+  busiestPercent: number
+  inboxRanges: number
+  /** The balancer actions in the final window. A balancer that has come to rest has none. */
+  lateActions: string[]
+  /** Lost messages, disconnected clients, and live nodes that were treated as failed. */
+  faults: string[]
 }
 
-/** Returns the report, and whether every message arrived once and in order, without a disconnect. */
-export async function simulateScale(
-  { seed, nodes, pairs: pairCount, rate, seconds }: ScaleOptions,
-  log: (line: string) => void,
-): Promise<{ text: string; passed: boolean }> {
-  const it = new BrokerWorld({ seed, nodes })
-  const { world, machines } = it
-  const first = machines.slice(0, FIRST_NODES)
-  for (const machine of first) it.start(machine)
-  await it.untilReady()
-  await until(it, () => led(it).every((range) => votersOf(range).length === first.length))
-  it.hasUserData = true
-  const pairs = await world.resolve(Promise.all(Array.from({ length: pairCount }, (_, i) => connectPair(it, i))))
+type Log = (line: string) => void
 
-  let sent = 0
-  let refused = 0
-  const beganMs = world.elapsedMs
-  const runWindow = async (): Promise<WriteShare[]> => {
-    const before = readCounters(it)
-    for (let ms = 0; ms < WINDOW_SECONDS * 1_000; ms += TICK_MS) {
-      for (; sent < ((world.elapsedMs - beganMs) * rate) / 1_000; sent++) {
-        const pair = pairs[sent % pairs.length]!
-        const messageId = 1 + (pair.sent % 65_535)
-        void pair.publisher.publish(pair.topic, String(pair.sent++), { messageId }).then(({ code }) => {
-          if (code >= 0x80) refused++
-        })
-      }
-      await world.run(TICK_MS)
-    }
-    return writeShares(before, readCounters(it))
+export async function simulateScale(options: ScaleOptions, log: Log = () => {}): Promise<ScaleResult> {
+  const { seed, nodes, slowdown } = options
+  const it = await settle(new BrokerWorld({ seed, nodes, costs: slowedBy(0) }))
+  await it.world.resolve(balancerAdminOf(it.machines[0]!.node!).unset('coolDownMs'))
+  // Each simulated write stands for `slowdown` real ones. All other rules keep their defaults.
+  await setRule(it, 'spreadLoad', String(Math.ceil(RULES.spreadLoad / slowdown)))
+  const counts = new ScaleCounts(it)
+  const liveness = new LivenessWatch(it)
+  const idleWork = counts.begin()
+  await it.world.run(IDLE_MS)
+  const idle = per(idleWork(), (nodes * IDLE_MS) / 1_000)
+
+  const pairs = await Pairs.connect(it, options.pairs)
+  for (const { budget } of it.machines) Object.assign(budget!.costs, slowedBy(slowdown))
+  pairs.start()
+  for (let leftMs = options.seconds * 1_000; leftMs > 0; leftMs -= WINDOW_MS) {
+    await measureMessages(it, counts, pairs, Math.min(leftMs, WINDOW_MS), log)
   }
-
-  let shares = await runWindow()
-  log(`before: ${summary(it, shares)}`)
-  for (const machine of machines) it.start(machine)
-  for (let passed = WINDOW_SECONDS; passed < seconds + WINDOW_SECONDS; passed += WINDOW_SECONDS) {
-    shares = await runWindow()
-    log(`${String(passed).padStart(4)} s: ${summary(it, shares)}`)
-  }
-  for (let i = 0; i < DRAIN_SECONDS_MAX && account(pairs).lost > 0; i++) await world.run(1_000)
-
-  const totals = { ...account(pairs), refused }
-  const rows = shares.map(({ node, replicas, led, applied }) => [node, `${replicas}`, percent(led), percent(applied)])
-  const even = `even shares: ${percent(1 / nodes)} led, ${percent(first.length / nodes)} applied`
-  const counts = Object.entries({ sent, ...totals }).map(([name, count]) => `${count} ${name}`)
-  const lines = [table(['node', 'inbox replicas', 'led', 'applied'], rows), '', summary(it, shares), even]
-  return { text: [...lines, counts.join(', ')].join('\n'), passed: Object.values(totals).every((count) => count === 0) }
+  const messages = await measureMessages(it, counts, pairs, WINDOW_MS, log)
+  const messageFaults = await pairs.stop()
+  const { faults: arrivalFaults, ...arrivals } = await measureArrivals(it, counts, options.devices)
+  return { idle, ...messages, ...arrivals, faults: [...messageFaults, ...arrivalFaults, ...liveness.incidents] }
 }
 
-/** Connects a publisher to one of the first nodes, and its persistent subscriber to the next. */
-async function connectPair(it: BrokerWorld, i: number): Promise<Pair> {
-  const { up } = it
-  const topic = `scale/${i}`
-  const publisher = new ScriptedClient(it, up[i % up.length]!)
-  const subscriber = new ScriptedClient(it, up[(i + 1) % up.length]!)
-  const answers = [
-    await publisher.connect(`p${i}`),
-    await subscriber.connect(`s${i}`, PERSISTENT_SESSION),
-    await subscriber.subscribe(topic),
+async function measureMessages(it: BrokerWorld, counts: ScaleCounts, pairs: Pairs, ms: number, log: Log) {
+  const busyMs = () => it.machines.map(({ process }) => process.loop!.busyMs)
+  const before = { delivered: pairs.delivered, actions: counts.actions.length, busyMs: busyMs() }
+  const work = counts.begin()
+  await it.world.run(ms)
+  const delivered = pairs.delivered - before.delivered
+  const percents = busyMs().map((busy, i) => Math.round(((busy - before.busyMs[i]!) / ms) * 100))
+  const messagesPerSecond = (delivered / ms) * 1_000
+  const inboxRanges = led(it).filter(({ service }) => service === 'inbox').length
+  const lateActions = counts.actions.slice(before.actions)
+  const state = `messages/s=${Math.round(messagesPerSecond)} inboxRanges=${inboxRanges} actions=${lateActions.length}`
+  log(`${Math.round(it.world.elapsedMs / 1_000)} s: ${state} cpu=${percents.join('/')}%`)
+  const busiestPercent = Math.max(...percents)
+  return { message: per(work(), delivered), messagesPerSecond, busiestPercent, inboxRanges, lateActions }
+}
+
+async function measureArrivals(it: BrokerWorld, counts: ScaleCounts, devices: number) {
+  const fleet = new Fleet(it, { devices, intervalMs: 1_000 * ARRIVAL_MS_MAX })
+  const startMs = it.world.elapsedMs
+  const work = counts.begin()
+  fleet.arriveInTurn(ARRIVING)
+  await until(it, () => fleet.allOnline, ARRIVAL_MS_MAX)
+  const failures = fleet.counts.attempts - devices
+  return {
+    arrival: per(work(), devices),
+    arrivalsPerSecond: (devices / (it.world.elapsedMs - startMs)) * 1_000,
+    faults: failures === 0 ? [] : [`${failures} failed connection attempts`],
+  }
+}
+
+export function formatScale(result: ScaleResult): string {
+  const { idle, message, arrival, messagesPerSecond, arrivalsPerSecond, inboxRanges, lateActions, faults } = result
+  const row = (name: string, { frames, entries, syncs, cpuMs }: Counts, rate?: number) => [
+    name,
+    ...[frames, entries, syncs, cpuMs].map((count) => count.toPrecision(3)),
+    rate?.toFixed(0) ?? '',
   ]
-  if (answers.some(({ code }) => code >= 0x80)) throw new Error(`Pair ${i} was refused: ${JSON.stringify(answers)}`)
-  return { topic, publisher, subscriber, sent: 0 }
-}
-
-function readCounters({ up }: BrokerWorld): WriteCounters {
-  return new Map(
-    up.map(({ name, node }) => {
-      const inbox = node!.ranges.store.ranges().filter(({ descriptor }) => descriptor.service === 'inbox')
-      return [name, new Map(inbox.map(({ descriptor, taken }) => [descriptor.id, taken.commands]))]
-    }),
-  )
-}
-
-function account(pairs: readonly Pair[]) {
-  const totals = { lost: 0, duplicated: 0, reordered: 0, disconnects: 0 }
-  for (const { publisher, subscriber, sent } of pairs) {
-    const distinct = [...new Set(subscriber.got)].map(Number)
-    totals.lost += sent - distinct.length
-    totals.duplicated += subscriber.got.length - distinct.length
-    totals.reordered += distinct.filter((sequence, i) => i > 0 && sequence < distinct[i - 1]!).length
-    totals.disconnects += Number(publisher.closed) + Number(subscriber.closed)
-  }
-  return totals
-}
-
-function summary(it: BrokerWorld, shares: readonly WriteShare[]): string {
-  const ranges = led(it).filter(({ service }) => service === 'inbox').length
-  const most = (key: 'led' | 'applied') => percent(Math.max(...shares.map((share) => share[key])))
-  return `${shares.length} nodes, ${ranges} inbox ranges, max led ${most('led')}, max applied ${most('applied')}`
-}
-
-function percent(share: number): string {
-  return `${(share * 100).toFixed(1)} %`
+  const rows = [
+    row('idle node and second', idle),
+    row('persistent message', message, messagesPerSecond),
+    row('arrival', arrival, arrivalsPerSecond),
+  ]
+  return [
+    table(['for each', 'RPC frames', 'Raft entries', 'syncs', 'simulated CPU ms', 'per second'], rows),
+    '',
+    `inbox ranges: ${inboxRanges}`,
+    `balancer actions in the final window: ${lateActions.join(', ') || 'none'}`,
+    `faults: ${faults.join(', ') || 'none'}`,
+  ].join('\n')
 }

@@ -14,7 +14,6 @@ interface Given {
   nodes?: number
   long?: true
   pairs?: number
-  rate?: number
   seconds?: number
   scenario?: string
   devices?: number
@@ -40,7 +39,7 @@ const command = new Command('sim')
   .description('Simulate stores or whole brokers under faults. Exits with 1 if a seed fails; replay it with --seed.')
   .addHelpText(
     'after',
-    '\nThe world "scale" runs one seed without faults, and reports how a growing cluster spreads its writes.' +
+    '\nThe world "scale" runs one seed of a saturated cluster, and counts its work per message and per arrival.' +
       '\nThe world "overload" runs one seed of a fleet of devices on nodes with a finite CPU, and prints a timeline.',
   )
   .addArgument(
@@ -51,14 +50,13 @@ const command = new Command('sim')
   .option('--seeds <count>', 'number of seeds to run', integer, 100)
   .option('--from <seed>', 'first seed', integer, 1)
   .option('--seed <seed>', 'run only this seed', integer)
-  .option('--nodes <count>', 'stores or nodes per run (default: derived from the seed; for scale, 32)', integer)
+  .option('--nodes <count>', 'stores or nodes per run (default: derived from the seed; for scale, 6)', integer)
   .option('--long', 'broker and streams only: keep nodes offline for longer than a node lease')
-  .option('--pairs <count>', 'scale only: publishers, each with a persistent subscriber (default: 600)', integer)
-  .option('--rate <count>', 'scale only: messages per simulated second (default: 2000)', integer)
-  .option('--seconds <count>', 'scale only: simulated time after the nodes are added (default: 60)', integer)
+  .option('--pairs <count>', 'scale only: publishers, each with a persistent subscriber', integer)
+  .option('--seconds <count>', 'scale only: simulated time under load before the counts are taken', integer)
   .option('--scenario <name>', 'overload only: what happens to the fleet (default: arrival)')
-  .option('--devices <count>', 'overload only: size of the fleet', integer)
-  .option('--slowdown <factor>', 'overload only: number of real devices that each one stands for', integer)
+  .option('--devices <count>', 'overload and scale only: size of the fleet', integer)
+  .option('--slowdown <factor>', 'overload and scale only: number of real clients that each one stands for', integer)
   .option('--presence', 'overload only: turn presence on')
   .option('--without-admission', 'overload only: remove admission control')
   .option('--workers <count>', 'processes', integer, WORKERS)
@@ -70,19 +68,19 @@ if (long && world !== 'broker' && world !== 'streams')
   command.error('error: --long is for the worlds "broker" and "streams"')
 for (const [name, value] of Object.entries({
   scenario,
-  devices,
-  slowdown,
   presence,
   'without-admission': withoutAdmission,
 })) {
   if (value !== undefined && world !== 'overload') command.error(`error: --${name} is for the world "overload"`)
 }
+const sizes = { ...(devices && { devices }), ...(slowdown && { slowdown }) }
 if (world === 'scale') {
-  const { SCALE_DEFAULTS, simulateScale } = await import('../../world/scale.ts')
-  const given = { ...SCALE_DEFAULTS, ...load, ...(seed && { seed }), ...(nodes && { nodes }) }
-  const { text, passed } = await simulateScale(given, (line) => process.stderr.write(`${line}\n`))
-  await new Promise((resolve) => process.stdout.write(`${text}\n`, resolve))
-  process.exit(passed ? 0 : 1)
+  const { formatScale, SCALE_DEFAULTS, simulateScale } = await import('../../world/scale.ts')
+  const given = { ...SCALE_DEFAULTS, ...load, ...sizes, ...(seed && { seed }), ...(nodes && { nodes }) }
+  if (given.nodes < 3) command.error('error: the world "scale" needs at least three nodes')
+  const result = await simulateScale(given, (line) => process.stderr.write(`${line}\n`))
+  await new Promise((resolve) => process.stdout.write(`${formatScale(result)}\n`, resolve))
+  process.exit(result.faults.length + result.lateActions.length === 0 ? 0 : 1)
 }
 for (const name of Object.keys(load)) command.error(`error: --${name} is for the world "scale"`)
 if (world === 'overload') {
@@ -95,14 +93,14 @@ if (world === 'overload') {
     ...OVERLOAD_DEFAULTS,
     admission: !withoutAdmission,
     ...(seed && { seed }),
-    ...(devices && { devices }),
-    ...(slowdown && { slowdown }),
+    ...sizes,
     ...(presence && { presence }),
   }
   const missed = await simulateOverload(name!, given, (line) => process.stderr.write(`${line}\n`))
   await new Promise((resolve) => process.stdout.write(`${missed.join('\n') || 'All goals are met.'}\n`, resolve))
   process.exit(missed.length === 0 ? 0 : 1)
 }
+for (const name of Object.keys(sizes)) command.error(`error: --${name} is for the worlds "overload" and "scale"`)
 
 const options = { ...(long && LONG), ...(nodes !== undefined && { stores: nodes, nodes }) }
 const todo = seed === undefined ? Array.from({ length: seeds }, (_, i) => from + i) : [seed]
