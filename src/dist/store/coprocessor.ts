@@ -48,6 +48,7 @@ const ANSWER_BYTES_MAX = 256 * 1024
 export const routeCoprocessor: RouteCoprocessor = {
   service: 'dist',
   version: 1,
+  lazyLearners: true,
   encode: encodeCommands,
   decode: decodeCommands,
   // Route changes are accepted even when the disk is almost full, because they are small and a subscriber needs its

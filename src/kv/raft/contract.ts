@@ -101,7 +101,8 @@ export interface AppendMessage extends Envelope {
    *
    * - `stored`: respond when the entries are on disk.
    * - `received`: respond immediately on receipt, and again when the entries are on disk.
-   * - `none`: do not respond, because the message only carries the commit index.
+   * - `none`: do not respond, because the message only carries the commit index, or committed entries for a lazy
+   *   learner.
    */
   answer: 'stored' | 'received' | 'none'
 }

@@ -20,6 +20,11 @@ export interface RaftLimits {
   /** Maximum unacknowledged AppendEntries messages per follower. */
   inflightCountMax: number
   inflightBytesMax: number
+  /**
+   * A learner is asked to acknowledge one append in this many, and after a heartbeat. Above 1, learners are *lazy*: they
+   * are sent only committed entries, which they can apply immediately and persist later.
+   */
+  learnerAppendsPerAck: number
   /** Maximum bytes of a leader's entries that are uncommitted or not on its disk. Further proposals are rejected. */
   uncommittedBytesMax: number
   /** Maximum bytes of committed entries in one Ready, the batch of work that Raft hands to its driver. */
@@ -39,6 +44,7 @@ export const RAFT_LIMITS: RaftLimits = {
   appendBytesMax: 1 << 20,
   inflightCountMax: 64,
   inflightBytesMax: 2 << 20,
+  learnerAppendsPerAck: 1,
   uncommittedBytesMax: 16 << 20,
   committedBytesMax: 4 << 20,
   committedCountMax: 8,

@@ -2,12 +2,21 @@ import { Fifo } from '../../base/fifo.ts'
 import type { Entry, ProgressState } from './contract.ts'
 import { entryBytes } from './log.ts'
 
-/** The unacknowledged appends sent to one replica, bounded by count and bytes. */
+/** Appends that ask for no acknowledgement may fill at most this share of the in-flight bytes. */
+const UNASKED_SHARE = 0.25
+
+/**
+ * The unacknowledged appends sent to one replica, bounded by count and bytes. An append that asks for no acknowledgement
+ * is counted as a part of the next one that does.
+ */
 export class Inflights {
   readonly #countMax: number
   readonly #bytesMax: number
   #sent = new Fifo<{ lastIndex: number; bytes: number }>()
   #bytes = 0
+  /** The number and size of the appends since the last one that asked for an acknowledgement. */
+  #unasked = 0
+  #unaskedBytes = 0
 
   constructor(countMax: number, bytesMax: number) {
     this.#countMax = countMax
@@ -18,9 +27,23 @@ export class Inflights {
     return this.#sent.length >= this.#countMax || this.#bytes >= this.#bytesMax
   }
 
-  add(lastIndex: number, bytes: number): void {
-    this.#sent.push({ lastIndex, bytes })
-    this.#bytes += bytes
+  /** Whether an append of `entries` must ask for an acknowledgement, if one append in `appendsPerAck` does. */
+  needsAck(entries: readonly Entry[], appendsPerAck: number): boolean {
+    return this.#unasked + 1 >= appendsPerAck || this.#unaskedBytes + bytesOf(entries) >= this.#bytesMax * UNASKED_SHARE
+  }
+
+  /** Records an append that ends at `lastIndex`. `asks` is true if it asks for an acknowledgement. */
+  add(lastIndex: number, entries: readonly Entry[], asks: boolean): void {
+    if (entries.length > 0) {
+      const bytes = bytesOf(entries)
+      this.#bytes += bytes
+      this.#unaskedBytes += bytes
+      this.#unasked++
+    }
+    if (!asks || this.#unasked === 0) return
+    this.#sent.push({ lastIndex, bytes: this.#unaskedBytes })
+    this.#unasked = 0
+    this.#unaskedBytes = 0
   }
 
   /**
@@ -37,7 +60,13 @@ export class Inflights {
   clear(): void {
     this.#sent = new Fifo()
     this.#bytes = 0
+    this.#unasked = 0
+    this.#unaskedBytes = 0
   }
+}
+
+function bytesOf(entries: readonly Entry[]): number {
+  return entries.reduce((bytes, entry) => bytes + entryBytes(entry), 0)
 }
 
 /**
@@ -92,7 +121,8 @@ export class Progress {
     return this.state === 'probe' && !this.waiting
   }
 
-  sent(entries: readonly Entry[], commit: number): void {
+  /** Records an append. `asks` is true if it asks for an acknowledgement. */
+  sent(entries: readonly Entry[], commit: number, asks: boolean): void {
     const last = entries.at(-1)
     this.due = false
     this.sentCommit = Math.min(commit, last?.index ?? this.next - 1)
@@ -100,12 +130,8 @@ export class Progress {
       this.waiting = true
       return
     }
-    if (last === undefined) return
-    this.next = last.index + 1
-    this.inflights.add(
-      last.index,
-      entries.reduce((bytes, entry) => bytes + entryBytes(entry), 0),
-    )
+    if (last !== undefined) this.next = last.index + 1
+    this.inflights.add(this.next - 1, entries, asks)
   }
 
   /** Handles a follower's acknowledgement of the log up to `index`. Returns true if its match index advanced. */

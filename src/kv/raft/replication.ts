@@ -209,14 +209,26 @@ export class Replication {
   }
 
   #fill(id: ReplicaId, peer: Progress, deferCommitBroadcast: boolean): void {
-    const { log } = this.#replica
     if (peer.state === 'snapshot') return
-    while (peer.canSend() && peer.next <= log.lastIndex) if (!this.#append(id, peer)) return
-    if (peer.next > log.lastIndex) peer.catchingUp = false
+    const last = this.#lastToSend(id)
+    while (peer.canSend() && peer.next <= last) if (!this.#append(id, peer)) return
+    if (peer.next > last) peer.catchingUp = false
     if (!peer.canSend() && peer.state !== 'replicate') return
     const probes = peer.state === 'probe'
     const sendsCommit = !deferCommitBroadcast && this.#needsCommitUpdate(peer)
     if (probes || sendsCommit || peer.due) this.#append(id, peer)
+  }
+
+  /** Whether `id` is a lazy learner: see {@link RaftLimits.learnerAppendsPerAck}. */
+  #isLazy(id: ReplicaId): boolean {
+    const { limits, membership } = this.#replica
+    return limits.learnerAppendsPerAck > 1 && !membership.isVoter(id)
+  }
+
+  /** Returns the last index that may be sent to `id`. No commit waits for a lazy learner, so it can wait for the commit. */
+  #lastToSend(id: ReplicaId): number {
+    const { log } = this.#replica
+    return this.#isLazy(id) ? log.commit : log.lastIndex
   }
 
   /** Sends one AppendEntries message to a follower. Returns false if none could be sent. */
@@ -228,17 +240,22 @@ export class Replication {
       this.#snapshot(id, peer)
       return false
     }
-    const entries = peer.canSend() ? log.slice(peer.next, log.lastIndex, limits.appendBytesMax) : []
-    if (entries.length === 0 && peer.canSend() && peer.next <= log.lastIndex) return false
+    const last = this.#lastToSend(id)
+    const entries = peer.canSend() ? log.slice(peer.next, last, limits.appendBytesMax) : []
+    if (entries.length === 0 && peer.canSend() && peer.next <= last) return false
     const { commit } = log
-    const answer = this.#answerTo(entries, peer)
+    const answer = this.#answerTo(id, entries, peer)
     out.send({ type: 'append', from, to: id, term, previousIndex, previousTerm, entries, commit, answer })
-    peer.sent(entries, commit)
+    peer.sent(entries, commit, answer !== 'none')
     return true
   }
 
-  #answerTo(entries: readonly Entry[], { state, due }: Progress): AppendMessage['answer'] {
-    if (entries.length === 0) return state === 'replicate' && !due ? 'none' : 'stored'
+  #answerTo(id: ReplicaId, entries: readonly Entry[], { state, due, inflights }: Progress): AppendMessage['answer'] {
+    const isRoutine = state === 'replicate' && !due
+    if (entries.length === 0) return isRoutine ? 'none' : 'stored'
+    if (this.#isLazy(id)) {
+      return isRoutine && !inflights.needsAck(entries, this.#replica.limits.learnerAppendsPerAck) ? 'none' : 'stored'
+    }
     return this.receipts.needsReceipt(entries[0]!.index, entries.at(-1)!.index) ? 'received' : 'stored'
   }
 

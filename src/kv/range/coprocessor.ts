@@ -19,6 +19,11 @@ export interface Coprocessor<Command, Response, Query, QueryResult, Effect> {
   readonly service: ServiceName
   /** Version of this service's state machine logic. Every Raft log entry records it. */
   readonly version: number
+  /**
+   * True if the service's learners are read caches. They are then sent only committed entries, apply those on arrival,
+   * and persist them a few times a second.
+   */
+  readonly lazyLearners?: boolean
   /** Encodes a batch of commands for the log. Data that several commands share, such as a payload, is written once. */
   encode(commands: readonly Command[]): Uint8Array
   /** Decodes a batch of commands. Throws a BrokerError if the bytes are corrupt. */

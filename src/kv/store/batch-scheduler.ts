@@ -4,13 +4,7 @@ import type { Engine } from '../engine/engine.ts'
 import type { FamilyWrite } from '../snapshot/index.ts'
 import { BatchMeter } from './health/batch-metrics.ts'
 import type { RunQueue } from './run-queue.ts'
-import { emptyWriteBatch, hasWrites, mayWait, type WriteBatch } from './write-batch.ts'
-
-/**
- * The results of applying committed log entries need not reach the disk immediately, because readers already see them
- * in memory. They can wait this many ms to share a disk write with more urgent data.
- */
-const LAZY_MS = 20
+import { emptyWriteBatch, hasWrites, mayWait, type WriteBatch, waitMsMax } from './write-batch.ts'
 
 /** Is notified when a batch of storage writes has reached the disk or failed. */
 export interface BatchListener {
@@ -145,7 +139,8 @@ export class BatchScheduler {
   }
 
   #lazyWaitMs(nowMs: number): number {
-    if (this.#lazyMs === 0) this.#lazyMs = nowMs + LAZY_MS
+    const dueMs = nowMs + waitMsMax(this.writeBatch)
+    if (this.#lazyMs === 0 || dueMs < this.#lazyMs) this.#lazyMs = dueMs
     return Math.max(0, this.#lazyMs - nowMs)
   }
 

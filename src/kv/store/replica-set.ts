@@ -3,7 +3,7 @@ import { BrokerError } from '../../base/errors.ts'
 import { isKeySpace } from '../../base/key-spaces.ts'
 import { FIRST_KEY, overlaps, subtract } from '../engine/bytes.ts'
 import type { Bounds, Write } from '../engine/engine.ts'
-import { NO_CONFIG, type ReplicaId } from '../raft/index.ts'
+import { NO_CONFIG, type RaftLimits, type ReplicaId } from '../raft/index.ts'
 import type { RangeChild } from '../range/apply-result.ts'
 import { engineReader } from '../range/boundary.ts'
 import type { RangeDescriptor, RangeObserver } from '../range/coprocessor.ts'
@@ -54,6 +54,8 @@ const FULL: Bounds = {}
  * install to clear. The limit is low because the on-disk record that lists them has little space.
  */
 const BOUNDARIES_KEPT_MAX = 3
+/** The Raft limits of a service with lazy learners. Such a learner's lag stays far below what counts as caught up. */
+const LAZY_LEARNERS: Partial<RaftLimits> = { learnerAppendsPerAck: 128 }
 
 /**
  * Opens, creates and destroys this node's replicas of one service's ranges, and ensures that their keys never overlap.
@@ -386,7 +388,7 @@ export class ReplicaSet implements ReplicaOwner {
       nextReplica: next,
       applied: applied.index,
       random,
-      limits: raftLimits,
+      limits: this.coprocessor.lazyLearners ? { ...LAZY_LEARNERS, ...raftLimits } : raftLimits,
     })
     const localReplica = new Replica(range, group, this, this.#context)
     this.#initialized.set(id, localReplica)

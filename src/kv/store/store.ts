@@ -195,7 +195,11 @@ export class Store implements MetricSource {
   async close(): Promise<void> {
     if (this.#context.state.phase === 'closed') return
     const drained = this.#loop.drain()
-    if (drained !== null) await drained
+    if (drained !== null) {
+      // The next iteration starts the writes that were being deferred.
+      this.#context.runQueue.schedule()
+      await drained
+    }
     this.#loop.stop()
     for (const client of this.#clients) await client.close()
     for (const service of this.#registry.services.values()) service.close()

@@ -6,6 +6,13 @@ import type { FamilyWrite } from '../snapshot/index.ts'
  * data writes, it is no longer deferred.
  */
 const LAZY_WRITES_MAX = 4_096
+/**
+ * The results of applying committed log entries need not reach the disk immediately, because readers already see them
+ * in memory. They can wait this many ms to share a disk write with more urgent data.
+ */
+const LAZY_MS = 20
+/** A lazy learner's log entries and their results can wait this many ms. It is well below Raft's limit for a slow disk. */
+const LAZY_SYNC_MS = 500
 
 /** The writes collected for the storage engine's next batch, and the callbacks that wait for that batch. */
 export interface WriteBatch {
@@ -21,6 +28,11 @@ export interface WriteBatch {
   last: FamilyWrite[]
   /** Whether the batch must be synced, because a vote, an acknowledgement or a client response depends on it. */
   sync: boolean
+  /**
+   * The number of `onPersisted` callbacks that need a sync, but no prompt one, because no acknowledgement waits for
+   * their log entries. A lazy learner makes such writes.
+   */
+  lazySyncs: number
   /**
    * Whether the batch must be written without delay, because something waits to read its writes from the storage
    * engine.
@@ -50,6 +62,7 @@ export function emptyWriteBatch(): WriteBatch {
     families: [],
     last: [],
     sync: false,
+    lazySyncs: 0,
     urgent: false,
     batchFull: false,
     onPersisted: [],
@@ -62,11 +75,16 @@ export function hasWrites({ raft, meta, data, last, onPersisted }: WriteBatch): 
 }
 
 /**
- * Whether writing this batch to disk can be deferred. That is allowed if it holds only the results of committed Raft
- * entries, because reads already see those in memory.
+ * Whether writing this batch to disk can be deferred. That is allowed if it holds only committed Raft entries and their
+ * results, because reads already see those in memory.
  */
 export function mayWait({ sync, urgent, last, data }: WriteBatch): boolean {
   return !sync && !urgent && last.length === 0 && data.length < LAZY_WRITES_MAX
+}
+
+/** Returns for how many ms a batch that {@link mayWait} can be deferred. */
+export function waitMsMax({ lazySyncs, onPersisted }: WriteBatch): number {
+  return lazySyncs > 0 && lazySyncs === onPersisted.length ? LAZY_SYNC_MS : LAZY_MS
 }
 
 /** Flattens the batch into engine writes, with the Raft log first. */

@@ -630,6 +630,7 @@ export function optionsOf(seed: number): RaftWorldOptions {
       appendBytesMax: seed % 2 === 1 ? 1 : 150,
       inflightCountMax: 1 + (seed % 6),
       inflightBytesMax: 400,
+      learnerAppendsPerAck: seed % 7 < 3 ? 3 : 1,
       uncommittedBytesMax: 2_000,
       committedBytesMax: 300,
       readsMax: 20,

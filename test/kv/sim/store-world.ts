@@ -92,6 +92,7 @@ export class StoreWorld {
         limits: { logBytesGroup: logBytes, logBytesMax: logBytes * 4, ...(seed % 3 === 0 ? { applyMsMax: 0 } : {}) },
         raftLimits: {
           appendBytesMax: plan.appendBytesMax,
+          learnerAppendsPerAck: seed % 5 < 2 ? 8 : 1,
           ...(electionTicks === null ? {} : { electionTicks, quiesceTicks: electionTicks * 1.5 }),
         },
         decodeAlways: seed % 2 === 0,

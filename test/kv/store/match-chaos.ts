@@ -3,6 +3,7 @@ import { CLIENT_LIMITS } from '../../../src/kv/client/routed-client.ts'
 import { within } from '../../../src/kv/engine/bytes.ts'
 import { leasesCover } from '../../../src/kv/lease/index.ts'
 import type { Store } from '../../../src/kv/store/store.ts'
+import type { Packet } from '../../../src/kv/store/transport/packet.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
 import { World } from '../../sim/world.ts'
 import { bytes, Toy, type ToyCommand, ToyObserver } from '../toy.ts'
@@ -16,6 +17,11 @@ class KeepingObserver extends ToyObserver {
   merged(left: { id: string }, right: { id: string }): void {
     this.log.push(`merged ${right.id} into ${left.id}`)
   }
+}
+
+/** Stands for the coprocessor of `dist`, whose learners are lazy. */
+class ToyRoutes extends Toy {
+  readonly lazyLearners = true
 }
 
 export interface MatchSetup {
@@ -38,6 +44,8 @@ export class MatchRig {
   loses: { range: string; store: string } | null = null
   /** Response times at the client, in ms. */
   readonly waits: number[] = []
+  /** Receives every packet between stores. */
+  onPacket: (from: string, to: string, packet: Packet) => void = ignore
   matched = 0
   refused = 0
   /** How long each store was suspended with its monotonic clock stopped, in ms. */
@@ -53,7 +61,7 @@ export class MatchRig {
       stores,
       voters: voters ?? stores.length,
       splits: splits.map((each) => bytes(each)),
-      coprocessor: () => new Toy() as never,
+      coprocessor: () => new ToyRoutes() as never,
       makeObserver: () => (keeps ? new KeepingObserver() : new ToyObserver()) as never,
       leases: {
         clock: (clock, store) => ({
@@ -62,6 +70,9 @@ export class MatchRig {
           suspendedMs: () => this.#slept.get(store) ?? 0,
         }),
         loses: (from, to, range) => this.loses?.range === range && [from, to].includes(this.loses.store),
+      },
+      sending: (from, to, packets) => {
+        for (const packet of packets) this.onPacket(from, to, packet)
       },
       answers: (_store, batch, error) => {
         if (error !== null) return
@@ -79,6 +90,16 @@ export class MatchRig {
     const done = this.#clients[this.#words % 2]!.mutate(bytes(`k${key}`), command)
     done.then(() => this.waits.push(this.world.elapsedMs - elapsedMs), ignore)
     return done
+  }
+
+  /** Gives each of `stores` a learner of every range, and waits until they can match. */
+  async addLearners(stores: readonly string[]): Promise<void> {
+    const { world, cluster } = this
+    await world.resolve(Promise.all(KEYS.map((key) => this.add(key))))
+    const changes = stores.map((store) => ({ store, role: 'learner' as const }))
+    for (const { descriptor } of cluster.store(this.stores[0]!).ranges())
+      await world.resolve(cluster.store(cluster.leader(descriptor.id)!).change(descriptor.id, changes))
+    await world.runUntil(() => stores.every((store) => KEYS.every((key) => this.hasLease(store, key))))
   }
 
   /** Whether the store may match the key's routes now. */
@@ -142,16 +163,19 @@ export class MatchRig {
 /** Runs random faults, splits, merges and replica moves, then heals everything. */
 export async function matchChaos(seed: number, forMs = 20_000): Promise<MatchRig> {
   const moves = seed % 3 === 0
-  const stores = moves ? ALL : ALL.slice(0, 3)
+  // A third of the seeds have permanent learners: one beside three voters, or three beside one.
+  const voters = seed % 6 === 4 ? 1 : 3
+  const stores = seed % 3 === 2 ? ALL.slice(0, 3) : ALL
   const rig = new MatchRig({
     seed,
     stores,
-    voters: 3,
+    voters,
     keeps: seed % 5 !== 0,
     delayMsMax: seed % 2 === 0 ? 2 : 40,
     splits: ['kd', 'kh', 'kp'],
   })
   const { world, cluster } = rig
+  if (seed % 3 === 1) await rig.addLearners(ALL.slice(voters))
   world.network.options.lossPercent = 2
   world.network.options.duplicatePercent = 3
   let calm = false

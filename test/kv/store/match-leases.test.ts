@@ -26,6 +26,75 @@ test('waiting for the lease holders adds little latency to a route change', asyn
   expect(Math.max(...rig.waits)).toBeLessThan(30)
 })
 
+describe('a lazy learner', () => {
+  async function withLearner(voters: number): Promise<MatchRig> {
+    const rig = new MatchRig({ stores: ['s1', 's2', 's3', 's4'], voters })
+    await rig.addLearners(['s4'])
+    await rig.world.run(2_000)
+    rig.waits.length = 0
+    return rig
+  }
+
+  async function addAndMatch(rig: MatchRig, count: number): Promise<void> {
+    for (let i = 0; i < count; i++) {
+      await rig.world.resolve(rig.add('a'))
+      rig.match('s4', 'a')
+    }
+    await rig.world.run(1)
+    expect(rig.refused).toBe(0)
+  }
+
+  test.each([1, 3])('gets one append per entry, and rarely acknowledges or syncs, voters=%i', async (voters) => {
+    const rig = await withLearner(voters)
+    const counts = new Map<string, number>()
+    rig.onPacket = (from, to, packet) => {
+      if (packet.type !== 'raft' || (from !== 's4' && to !== 's4')) return
+      counts.set(packet.message.type, (counts.get(packet.message.type) ?? 0) + 1)
+    }
+    const before = rig.cluster.engine('s4').stats().batches
+    await addAndMatch(rig, 300)
+    const heartbeats = counts.get('heartbeat')!
+    expect(heartbeats).toBeLessThan(30)
+    expect(counts.get('append')).toBeLessThanOrEqual(300 + heartbeats)
+    expect(counts.get('append-answer')).toBeLessThanOrEqual(heartbeats + 1)
+    expect(rig.cluster.engine('s4').stats().batches - before).toBeLessThanOrEqual(heartbeats + 1)
+  })
+
+  test('delays no response while its disk hangs', async () => {
+    const rig = await withLearner(3)
+    rig.cluster.engine('s4').hang()
+    await addAndMatch(rig, 300)
+    expect(Math.max(...rig.waits)).toBeLessThan(30)
+  })
+
+  test('gets the entries that it lost in a crash again before it matches', async () => {
+    const rig = await withLearner(3)
+    const { world, cluster } = rig
+    const applied = () => cluster.store('s4').ranges()[0]!.index
+    cluster.engine('s4').hang()
+    await addAndMatch(rig, 20)
+    const before = applied()
+    cluster.crash('s4')
+    cluster.start('s4')
+    expect(applied()).toBeLessThan(before)
+    await world.runUntil(() => rig.hasLease('s4', 'a'))
+    rig.match('s4', 'a')
+    await addAndMatch(rig, 1)
+  })
+
+  test('has persisted its log by the time that it counts towards a quorum', async () => {
+    const rig = await withLearner(1)
+    const { world, cluster } = rig
+    await addAndMatch(rig, 20)
+    await world.resolve(cluster.store('s1').change('inbox-1', [{ store: 's4', role: 'voter' }]))
+    await addAndMatch(rig, 1)
+    const { lastIndex } = cluster.store('s1').ranges()[0]!
+    cluster.crash('s4')
+    cluster.start('s4')
+    expect(cluster.store('s4').ranges()[0]!.lastIndex).toBe(lastIndex)
+  })
+})
+
 test('a single replica matches and responds immediately, without a timer, until another replica joins', async () => {
   const rig = new MatchRig({ stores: ['s1', 's2'], voters: 1 })
   const { world, cluster } = rig

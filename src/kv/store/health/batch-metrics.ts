@@ -22,8 +22,8 @@ export class BatchMeter {
     const writes = inFamilies(writeBatch)
     this.#writes.observe(writes.length)
     this.#beganMs = nowMs
-    this.#synced = writeBatch.sync
-    return { writes, sync: writeBatch.sync }
+    this.#synced = writeBatch.sync || writeBatch.lazySyncs > 0
+    return { writes, sync: this.#synced }
   }
 
   persisted(nowMs: number): void {

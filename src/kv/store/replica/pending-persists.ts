@@ -28,6 +28,8 @@ export class PendingPersists {
   readonly #replica: PersistingReplica
   /** The latest write of Raft log entries or hard state that is not on disk yet. */
   #lastWrite: PendingPersist | null = null
+  /** The write batch that contains that write. */
+  #lastBatch: WriteBatch | null = null
   #closed = false
 
   constructor(replica: PersistingReplica) {
@@ -37,8 +39,16 @@ export class PendingPersists {
   /** Records that `writeBatch` contains Raft log entries or hard state, and marks it to be synced to disk. */
   write(writeBatch: WriteBatch, persisted: Persisted, messages: readonly Message[], applied: number): void {
     writeBatch.sync = true
-    this.#lastWrite = { persisted, messages: [...messages], applied }
-    this.#register(writeBatch, this.#lastWrite)
+    this.#registerWrite(writeBatch, { persisted, messages: [...messages], applied })
+  }
+
+  /**
+   * Like {@link write}, for log entries that the leader sent without asking for an acknowledgement. The batch may wait
+   * until a message depends on it.
+   */
+  writeLazily(writeBatch: WriteBatch, persisted: Persisted, applied: number): void {
+    writeBatch.lazySyncs++
+    this.#registerWrite(writeBatch, { persisted, messages: [], applied })
   }
 
   /**
@@ -51,8 +61,11 @@ export class PendingPersists {
 
   /** Sends Raft messages after the latest pending log write is durable, or immediately if no log write is pending. */
   sendWhenDurable(messages: readonly Message[]): void {
-    if (this.#lastWrite !== null) this.#lastWrite.messages.push(...messages)
-    else for (const message of messages) this.#replica.send(message)
+    if (this.#lastWrite === null) for (const message of messages) this.#replica.send(message)
+    else if (messages.length > 0) {
+      this.#lastWrite.messages.push(...messages)
+      this.#lastBatch!.sync = true
+    }
   }
 
   /** Ignores all write batches that complete from now on, because the replica is closed. */
@@ -60,9 +73,18 @@ export class PendingPersists {
     this.#closed = true
   }
 
+  #registerWrite(writeBatch: WriteBatch, pending: PendingPersist): void {
+    this.#lastWrite = pending
+    this.#lastBatch = writeBatch
+    this.#register(writeBatch, pending)
+  }
+
   #register(writeBatch: WriteBatch, pending: PendingPersist): void {
     writeBatch.onPersisted.push(() => {
-      if (this.#lastWrite === pending) this.#lastWrite = null
+      if (this.#lastWrite === pending) {
+        this.#lastWrite = null
+        this.#lastBatch = null
+      }
       if (this.#closed) return
       this.#replica.onPersisted(pending.persisted, pending.applied)
       for (const message of pending.messages) this.#replica.send(message)

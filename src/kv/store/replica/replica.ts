@@ -328,6 +328,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     const { persisted, afterPersist } = ready
     const applied = this.checkpointer.batchedIndex
     if (applied > before && this.#awaitsStoredWrites) writeBatch.urgent = true
+    const isUnawaited = ready.entries.length > 0 && afterPersist.length === 0 && !this.group.leads
+    if (persisted !== null && isUnawaited) return this.#pendingPersists.writeLazily(writeBatch, persisted, applied)
     if (persisted !== null) return this.#pendingPersists.write(writeBatch, persisted, afterPersist, applied)
     this.#pendingPersists.sendWhenDurable(afterPersist)
     if (applied > before) this.#pendingPersists.appliedOnly(writeBatch, applied)
