@@ -29,6 +29,7 @@ import { rangesCommands } from './kv/commands.ts'
 import { overheadCommand } from './overhead.ts'
 import { describeSpec, progressLine, resultText } from './report.ts'
 import { runOnce } from './run.ts'
+import { scaleModelCommand } from './scale-model/command.ts'
 import { streamsCommands } from './streams/commands.ts'
 import { workersCommand } from './workers.ts'
 
@@ -155,6 +156,7 @@ usersCommand(program)
 isolationCommand(program)
 overheadCommand(program)
 workersCommand(program)
+scaleModelCommand(program)
 connectorCommands(program)
 backupCommand(program)
 delayedCommand(program)

@@ -1,0 +1,58 @@
+/** Gives each process a CPU cgroup of its own, so that a few cores can imitate many small machines. Requires root. */
+import { existsSync, mkdirSync, rmdirSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+
+const V1_ROOT = '/sys/fs/cgroup/cpu'
+const V2_ROOT = '/sys/fs/cgroup'
+const PERIOD_MICROS = 20_000
+
+export class CpuQuotas {
+  readonly #isV1 = existsSync(join(V1_ROOT, 'cpu.cfs_quota_us'))
+  readonly #root = this.#isV1 ? V1_ROOT : V2_ROOT
+  /** The cgroup directory of each process. */
+  readonly #groups = new Map<number, string>()
+
+  /** Moves each process, with all its threads, into a new cgroup without a limit. */
+  constructor(pids: readonly number[]) {
+    process.on('exit', this.remove)
+    try {
+      for (const pid of pids) {
+        const group = join(this.#root, `flockmq-bench-${process.pid}-${pid}`)
+        mkdirSync(group)
+        this.#groups.set(pid, group)
+        writeFileSync(join(group, 'cgroup.procs'), String(pid))
+      }
+      this.limit(null)
+    } catch (cause) {
+      this.remove()
+      throw new Error(`Cannot create CPU cgroups in ${this.#root} (${String(cause)}): run this as root on Linux`, {
+        cause,
+      })
+    }
+  }
+
+  /** Limits each process to this many cores. Null removes the limit. */
+  limit(cores: number | null): void {
+    const quota = cores === null ? null : Math.round(cores * PERIOD_MICROS)
+    for (const group of this.#groups.values()) {
+      if (this.#isV1) {
+        writeFileSync(join(group, 'cpu.cfs_period_us'), String(PERIOD_MICROS))
+        writeFileSync(join(group, 'cpu.cfs_quota_us'), String(quota ?? -1))
+      } else writeFileSync(join(group, 'cpu.max'), `${quota ?? 'max'} ${PERIOD_MICROS}`)
+    }
+  }
+
+  /** Moves the processes to the root cgroup, and deletes their cgroups. */
+  readonly remove = (): void => {
+    process.off('exit', this.remove)
+    for (const [pid, group] of this.#groups) {
+      try {
+        writeFileSync(join(this.#root, 'cgroup.procs'), String(pid))
+      } catch {
+        // The process has exited, so its cgroup is empty.
+      }
+      rmdirSync(group)
+    }
+    this.#groups.clear()
+  }
+}

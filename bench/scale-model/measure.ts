@@ -1,0 +1,147 @@
+/** Runs the workloads of the scale model on one cluster, whose processes each have the same CPU quota. */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { childrenOf, parseCpuMicros } from '../../src/loadgen/proc.ts'
+import { LocalCluster } from '../cluster/local-cluster.ts'
+import { until } from '../cluster/until.ts'
+import { log, sum } from '../streams/load.ts'
+import { CpuQuotas } from './cpu-quotas.ts'
+import { WORKLOADS, type Workload, type WorkloadName, type WorkloadOptions } from './workloads.ts'
+
+export interface Shape {
+  nodes: number
+  /** Worker processes per node, or 0 if the main process serves the clients. */
+  workers: number
+}
+
+export interface MeasureOptions extends WorkloadOptions {
+  /** The CPU quota of each process, in cores. 0 sets none. */
+  cores: number
+  /** Seconds of load without the quota. */
+  warmup: number
+  /** Seconds of load with the quota before the measurement, in which the balancers can act. */
+  settle: number
+  seconds: number
+  set: string[]
+  /** The directory for the output of `perf record`. */
+  profile?: string
+}
+
+const COUNTERS = {
+  frames: 'flockmq_rpc_frames_sent_total',
+  entries: 'flockmq_range_entries_total',
+  commands: 'flockmq_range_commands_total',
+  refused: 'flockmq_range_commands_refused_total',
+  syncs: 'flockmq_store_syncs_total',
+} as const
+type Counts = Record<keyof typeof COUNTERS, number>
+
+export interface Measurement {
+  perSecond: number
+  /** The CPU time of all processes per operation. */
+  cpuMicros: number
+  /** The cores that each process used. Each node's main process precedes its workers. */
+  cores: number[]
+  /** The counts per operation. They leave out the workers, whose RPC and storage metrics are not exported. */
+  counts: Counts
+  /** Each range with its leader, at the end. */
+  ranges: string[]
+}
+
+/** Starts a cluster, and yields the measurement of each workload in turn. */
+export async function* measureShape(
+  { nodes, workers }: Shape,
+  names: readonly WorkloadName[],
+  checkout: string | undefined,
+  options: MeasureOptions,
+): AsyncGenerator<[WorkloadName, Measurement]> {
+  const set = [...(workers > 0 ? [`node.workers=${workers}`] : []), ...options.set]
+  const { profile } = options
+  const nodeOptions =
+    profile === undefined ? [] : ['--perf-basic-prof', '--no-logfile-per-isolate', '--logfile=/dev/null']
+  const cluster = await LocalCluster.start({ nodes, set, nodeOptions, checkout })
+  let quotas: CpuQuotas | undefined
+  try {
+    const processes = () => cluster.nodes.flatMap(({ child }) => [child.pid, ...childrenOf(child.pid)])
+    await until('all workers run', async () => processes().length === nodes * (1 + workers))
+    const pids = processes()
+    quotas = new CpuQuotas(pids)
+    for (const name of names) {
+      const workload = await WORKLOADS[name](cluster, options)
+      await workload.run(options.warmup)
+      quotas.limit(options.cores || null)
+      if (options.settle > 0 && name !== 'arrivals') await workload.run(options.settle)
+      const stopProfile = profile === undefined ? null : startProfile(pids, profile, `${nodes}-${workers}-${name}`)
+      const measurement = await measure(cluster, pids, workload, options.seconds)
+      await stopProfile?.()
+      quotas.limit(null)
+      await workload.stop()
+      yield [name, measurement]
+    }
+  } finally {
+    quotas?.remove()
+    for (const { name, child } of cluster.nodes) {
+      for (const line of child.output().split('\n')) {
+        if (/ (WARN|ERROR) /.test(line) && !line.includes('root')) log(`${name}: ${line}`)
+      }
+    }
+    await cluster.stop()
+  }
+}
+
+async function measure(
+  cluster: LocalCluster,
+  pids: readonly number[],
+  workload: Workload,
+  seconds: number,
+): Promise<Measurement> {
+  const sample = () => ({
+    ms: performance.now(),
+    completed: workload.completed(),
+    cpu: pids.map((pid) => parseCpuMicros(readFileSync(`/proc/${pid}/stat`, 'latin1'))),
+  })
+  // The metrics are read outside the timed samples, so that the scrapes do not count as work.
+  const before = { counts: await readCounts(cluster), completed: workload.completed() }
+  const first = sample()
+  await workload.run(seconds)
+  const last = sample()
+  const after = { counts: await readCounts(cluster), completed: workload.completed() }
+  const completed = last.completed - first.completed
+  const cpu = last.cpu.map((micros, i) => micros - first.cpu[i]!)
+  const elapsedMs = last.ms - first.ms
+  return {
+    perSecond: (completed * 1_000) / elapsedMs,
+    cpuMicros: sum(cpu) / completed,
+    cores: cpu.map((micros) => micros / 1_000 / elapsedMs),
+    counts: countsOf((key) => (after.counts[key] - before.counts[key]) / (after.completed - before.completed)),
+    ranges: (await cluster.ranges.list()).map(({ id, leader }) => `${id}@${leader}`),
+  }
+}
+
+async function readCounts(cluster: LocalCluster): Promise<Counts> {
+  const lines = (await cluster.metricPages()).flatMap((page) => page.split('\n'))
+  return countsOf((key) =>
+    sum(lines.filter((line) => line.startsWith(COUNTERS[key])).map((line) => Number(line.split(' ').at(-1)))),
+  )
+}
+
+function countsOf(value: (key: keyof Counts) => number): Counts {
+  return Object.fromEntries((Object.keys(COUNTERS) as (keyof Counts)[]).map((key) => [key, value(key)])) as Counts
+}
+
+/** Starts `perf record` for the processes. Returns a function that stops it. */
+function startProfile(pids: readonly number[], directory: string, name: string): () => Promise<void> {
+  mkdirSync(directory, { recursive: true })
+  const file = join(directory, `${name}.perf`)
+  const perf = spawn('perf', ['record', '-q', '-g', '-F', '999', '-o', file, '-p', pids.join(',')], {
+    stdio: 'inherit',
+  })
+  const exited = once(perf, 'exit')
+  log(`profile of the processes ${pids.join(', ')}: ${file}`)
+  return async () => {
+    perf.kill('SIGINT')
+    await exited
+  }
+}
