@@ -1,3 +1,4 @@
+import { performance } from 'node:perf_hooks'
 import { BanAdmin } from '../admin/bans/ban-admin.ts'
 import { followRecords } from '../admin/tenants/records.ts'
 import { Tokens } from '../admin/users/tokens.ts'
@@ -34,7 +35,7 @@ import { connectionsBeside, openFilesMax, storeFilesWithin } from './fd-limit.ts
 import { hasStoredData } from './has-data.ts'
 import { apiTokens, mqttOptions } from './options.ts'
 import type { startPlugins } from './plugins.ts'
-import { RangeNode } from './range-node.ts'
+import { RangeNode, type RangeNodeOptions } from './range-node.ts'
 import { type Services, startServices } from './services.ts'
 import { followSplitPoints } from './split-points.ts'
 import { type NodeAudit, openAudit } from './wiring/audit.ts'
@@ -142,6 +143,7 @@ export async function assemble(assembly: Assembly): Promise<RunningNode> {
   const ranges = openRanges(config, context, cluster, served, {
     clock,
     filesMax: () => storeFilesWithin(filesMax, ownConnections()),
+    usage: () => ({ busyMs: performance.eventLoopUtilization().active, connections: connections() }),
   })
   connectPlugins(plugins, ranges, log)
   const core = { config, context, plugins, cluster, ranges, clock }
@@ -303,7 +305,7 @@ function openRanges(
   context: ServingContext,
   cluster: ClusterNode,
   { engine, lossy }: OpenedEngine,
-  { clock, filesMax }: { clock: ClusterClock; filesMax: () => number },
+  { clock, filesMax, usage }: Required<Pick<RangeNodeOptions, 'clock' | 'filesMax' | 'usage'>>,
 ): RangeNode {
   const { log } = context
   const fatal = (error: Error) => exitOnDiskFailure(error, context)
@@ -317,6 +319,7 @@ function openRanges(
     fatal,
     hangMs: config.store.hangMs,
     filesMax,
+    usage,
     clusterName: config.cluster.name,
     banned: (error) => exitOnClusterRejection(error, context),
     replication: replicationOf(config),

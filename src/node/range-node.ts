@@ -11,7 +11,7 @@ import { isStateful, STATEFUL_ROLES } from '../cluster/roles.ts'
 import type { MemberRecord, MemberState, UnderlayDriver, UnderlayPort } from '../cluster/underlay/index.ts'
 import { BRIDGE_STATE_GATE, CONNECTORS_GATE, KIND_GATES } from '../connectors/manager/index.ts'
 import { INBOX_FEATURES, type LeasePorts } from '../inbox/index.ts'
-import { LOAD_BALANCING, type Rules } from '../kv/balance/index.ts'
+import { CPU_BALANCING, LOAD_BALANCING, type Rules } from '../kv/balance/index.ts'
 import type { RangeClient } from '../kv/client/client.ts'
 import type { KeySpace } from '../kv/client/key-space.ts'
 import type { RecordStore } from '../kv/client/record-store.ts'
@@ -20,6 +20,7 @@ import { MetaBootstrap, type MetaRanges } from '../kv/controller/bootstrap.ts'
 import { RangeCatalog } from '../kv/controller/catalog.ts'
 import { MetaKeySpace } from '../kv/controller/key-space.ts'
 import { MetadataCopy } from '../kv/controller/metadata-copy.ts'
+import type { NodeUsage } from '../kv/controller/pressure-meter.ts'
 import { hasMajority } from '../kv/controller/quorum-check.ts'
 import { Readiness } from '../kv/controller/readiness.ts'
 import { MetaRecordStore } from '../kv/controller/record-store.ts'
@@ -61,6 +62,8 @@ export interface RangeNodeOptions {
   hangMs: number
   /** Returns how many data files the engine may keep open. Default: no limit. */
   filesMax?: () => number
+  /** Returns how busy the node has been, for the balancers. */
+  usage: () => NodeUsage
   clock: ClusterClock
   random: Random
   log: Logger
@@ -76,6 +79,7 @@ export interface RangeNodeOptions {
 const FEATURES: readonly string[] = [
   SHORT_LOGS,
   LOAD_BALANCING,
+  CPU_BALANCING,
   ...INBOX_FEATURES,
   CONNECTORS_GATE,
   BRIDGE_STATE_GATE,
@@ -464,6 +468,7 @@ export class RangeNode implements MetricSource {
       meta: () => this.meta.state,
       zoneOf: (host) => identityOf(host).zone ?? '',
       rolesOf,
+      usage: this.#options.usage,
       sizeOf: ({ descriptor }) => this.#sizes.upperBoundOf(descriptor),
       storeReport: () => ({
         freeBytes: engine.stats().freeBytes,

@@ -52,7 +52,10 @@ const store = { freeBytes: 2 ** 40, diskBytes: 2 ** 41, full: true, draining: tr
 frozen<reportCodec.StoreStateReport>(
   'store report',
   { encode: reportCodec.encodeStoreReport, decode: reportCodec.decodeStoreReport },
-  { store: [store, '0180808080802003808080808040'] },
+  {
+    store: [store, '0180808080802003808080808040'],
+    'with pressure': [{ ...store, pressure: { cpuPercent: 90, storm: true } }, '01808080808020038080808080405a01'],
+  },
 )
 frozen<reportCodec.StoreStateReport>(
   'store report of an older version, without the disk size',

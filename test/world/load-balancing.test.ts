@@ -46,7 +46,8 @@ for (const seed of seeds(1)) {
     const before = commandsOf(it)
     await publish(5, 50)
     const shares = writeShares(before, commandsOf(it))
-    expect(Math.max(...shares.map((share) => share.led))).toBeLessThanOrEqual(0.3)
+    expect(ranges()).toBe(2)
+    expect(Math.max(...shares.map((share) => share.led))).toBeLessThanOrEqual(0.65)
     expect(Math.max(...shares.map((share) => share.applied))).toBeLessThanOrEqual(0.65)
 
     await setRule(it, 'coolDownMs', '2000')

@@ -194,6 +194,8 @@ export class Node {
       engine,
       lossy: false,
       hangMs: HANG_MS,
+      // The balancers start before the MQTT server exists.
+      usage: () => ({ busyMs: process.loop?.busyMs ?? 0, connections: this.mqtt?.connections ?? 0 }),
       clock,
       random,
       log,

@@ -1,10 +1,11 @@
 import { ClusterView } from './cluster-view.ts'
 import type { BalancerName, ClusterState, Proposal, RangeView } from './contract.ts'
 import { drainStep, leaderStep } from './leader-balancer.ts'
+import { copysetStep, leaderLoadStep, loadSplitStep, reliefSplitStep } from './load-balancer.ts'
 import { rightNeighbours } from './neighbours.ts'
 import { membershipStep, responsibleBalancer, type Step } from './replica-balancer.ts'
 import { isEnabled, type Rules } from './rules.ts'
-import { colocateStep, loadSplitStep, mergeStep, preSplitStep, sizeSplitStep } from './split-merge-balancer.ts'
+import { colocateStep, mergeStep, preSplitStep, sizeSplitStep } from './split-merge-balancer.ts'
 import { fullestFirst, spreadStep, zoneStep } from './spread-balancer.ts'
 
 /**
@@ -35,7 +36,7 @@ export function balance(state: ClusterState, nowMs: number, rules: Rules): Propo
   const taken = new Set<string>()
   const plan: Proposal[] = []
   let count = 0
-  for (const balancer of ALL) {
+  for (const balancer of view.inStorm ? REQUIRED : [...REQUIRED, ...OPTIONAL]) {
     if (!isEnabled(rules, balancer.name)) continue
     const free = ranges.filter((range) => !taken.has(range.descriptor.id))
     for (const proposal of balancer.propose(view, free)) {
@@ -98,19 +99,24 @@ const merge: Balancer = {
   },
 }
 
-const ALL: readonly Balancer[] = [
+const REQUIRED: readonly Balancer[] = [
   balancer('drain', drainStep),
   membership('replacement'),
   membership('decommission'),
   membership('replica-count'),
   membership('catch-up'),
   balancer('pre-split', preSplitStep),
+]
+
+/** These balancers wait during a storm of connections, because each change delays or refuses some commands. */
+const OPTIONAL: readonly Balancer[] = [
   balancer('size-split', sizeSplitStep),
   balancer('load-split', loadSplitStep),
+  balancer('load-split', reliefSplitStep),
   balancer('zones', zoneStep),
-  // Balance load by transferring leadership before moving replicas, because a transfer is cheap. Also, a range is left
-  // alone for a while after a replica move (the cool-down), which would delay its transfer.
-  balancer('leader-spread', (view, range) => (view.weight(range) > 0 ? leaderStep(view, range) : null)),
+  // Replicas move before leaders, because a move may take the leadership with it.
+  balancer('range-spread', copysetStep),
+  balancer('leader-spread', leaderLoadStep),
   balancer('range-spread', spreadStep, (view, ranges) => fullestFirst(view, ranges, false)),
   balancer('leader-spread', leaderStep, (view, ranges) => fullestFirst(view, ranges, true)),
   balancer('merge', colocateStep),

@@ -1,7 +1,7 @@
 import { roleOf } from '../../base/key-spaces.ts'
 import type { ClusterState, RangeView, StoreView } from './contract.ts'
-import { type MergeView, mergePairs, votersTowards } from './merge-pairs.ts'
-import { chooseVoters, type VoterTarget } from './placement.ts'
+import { type MergeView, mergePairs, peakWrites, votersTowards } from './merge-pairs.ts'
+import { chooseVoters, swapped, type VoterTarget } from './placement.ts'
 import { CopyLimiter, holds, oddAtMost, ReplicaCounts, storesOf } from './replica-counts.ts'
 import { isEnabled, type Rules, type ServiceRules, serviceRules } from './rules.ts'
 import { ServiceLoads } from './service-loads.ts'
@@ -20,6 +20,8 @@ export class ClusterView implements MergeView {
   /** All known stores, sorted by id. */
   readonly stores: readonly StoreView[]
   readonly ranges: readonly RangeView[]
+  /** The ranges that are placed by their write load. */
+  readonly weighted: readonly RangeView[]
   readonly voters = new ReplicaCounts()
   readonly leaders = new ReplicaCounts()
   /**
@@ -29,7 +31,7 @@ export class ClusterView implements MergeView {
   readonly voterLoads = new ReplicaCounts()
   /**
    * For each store, the total writes per second of the ranges that it leads. Only the ranges that the balancer
-   * distributes by write load are included.
+   * distributes by write load are included, and none that is about to leave the store.
    */
   readonly leaderLoads = new ReplicaCounts()
   readonly loads: ServiceLoads
@@ -43,6 +45,9 @@ export class ClusterView implements MergeView {
   readonly #merging = new Set<string>()
   readonly #stores = new Map<string, StoreView>()
   readonly #goals = new Map<string, VoterTarget>()
+  /** The planned voters of each range that is placed by load. */
+  readonly #copysets = new Map<RangeView, readonly string[]>()
+  readonly #evenShares = new Map<string, { peak: number; now: number }>()
   readonly #services = new Map<string, ServiceRules>()
   readonly #supplied: ClusterState['supplied']
   readonly #targets = new Map<string, readonly string[]>()
@@ -60,13 +65,12 @@ export class ClusterView implements MergeView {
     this.stores = [...state.stores].sort((a, b) => (a.id < b.id ? -1 : 1))
     this.ranges = [...state.ranges].sort((a, b) => (a.descriptor.id < b.descriptor.id ? -1 : 1))
     this.loads = new ServiceLoads(this.ranges, rules)
+    this.weighted = this.ranges.filter((range) => this.weight(range) > 0)
     for (const store of this.stores) this.#stores.set(store.id, store)
     for (const range of this.ranges) {
       const { service } = range.descriptor
       this.#ranges.set(service, (this.#ranges.get(service) ?? 0) + 1)
-      if (range.leaderStore === null) continue
-      this.leaders.add(range.leaderStore, service, 1)
-      this.leaderLoads.add(range.leaderStore, service, this.weight(range))
+      if (range.leaderStore !== null) this.leaders.add(range.leaderStore, service, 1)
     }
     this.copies = new CopyLimiter(rules.copiesMax, rules.copiesPerStoreMax)
     for (const range of this.ranges) {
@@ -77,6 +81,10 @@ export class ClusterView implements MergeView {
     this.#mergeTargets = mergePairs(this)
     for (const [right, left] of this.#mergeTargets) this.#merging.add(right).add(left.descriptor.id)
     this.#setGoals()
+    for (const range of this.weighted) {
+      this.#copysets.set(range, this.goal(range).voters)
+      this.#countLeaderLoad(range, range.leaderStore, 1)
+    }
   }
 
   store(id: string): StoreView | undefined {
@@ -147,6 +155,15 @@ export class ClusterView implements MergeView {
 
   hasRole(id: string, role: string): boolean {
     return this.#stores.get(id)?.roles.includes(role) === true
+  }
+
+  cpuPercent(id: string): number {
+    return this.#stores.get(id)?.cpuPercent ?? 0
+  }
+
+  /** True if a live node is in a storm of connections. */
+  get inStorm(): boolean {
+    return this.rules.cpuAware && this.stores.some(({ alive, storm }) => alive && storm === true)
   }
 
   zone(id: string): string {
@@ -257,17 +274,43 @@ export class ClusterView implements MergeView {
     return this.loads.weight(range)
   }
 
-  /**
-   * True if a busy range should be split to spread its writes over more nodes. That helps only if the cluster has more
-   * nodes than a range has voters. Otherwise every node applies every write anyway, and more Raft groups would only
-   * make the batches smaller.
-   */
-  splitsByNodes(range: RangeView): boolean {
+  /** Returns a store's replica work in writes per second. Leading a write costs about as much again as applying it. */
+  work(id: string): number {
+    return this.voterLoads.of(id) + this.leaderLoads.of(id)
+  }
+
+  /** Returns the distinct sets of voters that the ranges which are placed by load have, or are moving to. */
+  copysets(): (readonly string[])[] {
+    return [...new Map([...this.#copysets.values()].map((voters) => [voters.toSorted().join(), voters])).values()]
+  }
+
+  /** Returns the writes per second of the range's service that each node would apply if they were spread evenly. */
+  evenShare(range: RangeView): { peak: number; now: number } {
     const { service } = range.descriptor
+    let share = this.#evenShares.get(service)
+    if (share === undefined) {
+      const own = this.ranges.filter(({ descriptor }) => descriptor.service === service)
+      const fraction = Math.min(1, this.service(range).voters / this.#live(service))
+      const peak = own.reduce((sum, each) => sum + peakWrites(each), 0)
+      this.#evenShares.set(service, (share = { peak: peak * fraction, now: this.loads.total(service) * fraction }))
+    }
+    return share
+  }
+
+  /** True if an operator has set `splitLoad` for the range's service. */
+  hasSplitLoad({ descriptor: { service } }: RangeView): boolean {
     const { services } = this.rules
-    const splitLoad = services[service]?.splitLoad ?? services[roleOf(service)]?.splitLoad
-    if (!this.loads.covers(service) || splitLoad !== undefined) return false
-    return this.#live(service) > this.service(range).voters
+    return (services[service]?.splitLoad ?? services[roleOf(service)]?.splitLoad) !== undefined
+  }
+
+  /**
+   * True if the range is split when that relieves a node, instead of at a fixed load. Older releases do that only with
+   * more nodes than voters.
+   */
+  splitsForRelief(range: RangeView): boolean {
+    const { service } = range.descriptor
+    if (!this.loads.covers(service) || this.hasSplitLoad(range)) return false
+    return this.#live(service) > (this.rules.cpuAware ? 1 : this.service(range).voters)
   }
 
   /** Returns the left neighbour that the range is about to be merged into, if any. */
@@ -275,26 +318,36 @@ export class ClusterView implements MergeView {
     return this.#mergeTargets.get(range.descriptor.id)
   }
 
-  /**
-   * Returns the range's cool-down in ms: how long after its last change the balancer must wait before moving the range
-   * to another store. Returns null if the range must not be moved.
-   */
-  moveCoolDownMs(range: RangeView): number | null {
-    if (this.#merging.has(range.descriptor.id)) return null
-    if (this.weight(range) === 0) return this.rules.coolDownMs
-    return this.loads.isBusy(range.descriptor.service) ? this.rules.loadCoolDownMs : null
+  /** True if the range is on either side of a planned merge. No other optional move touches it then. */
+  isMerging(range: RangeView): boolean {
+    return this.#merging.has(range.descriptor.id)
+  }
+
+  /** True if the range is placed by count, and may be moved now. */
+  movesByCount(range: RangeView): boolean {
+    return this.weight(range) === 0 && !this.isMerging(range) && this.isStable(range)
   }
 
   /** Updates the per-store voter counts and loads as if a planned move of a voter had already happened. */
   moveVoter(range: RangeView, from: string, to: string): void {
     this.voters.move(from, to, range.descriptor.service)
     this.voterLoads.move(from, to, range.descriptor.service, this.weight(range))
+    const copyset = this.#copysets.get(range)
+    if (copyset === undefined) return
+    if (from === range.leaderStore) this.#countLeaderLoad(range, from, -1)
+    this.#copysets.set(range, swapped(copyset, from, to))
   }
 
   /** Updates the per-store leader counts and loads as if a planned leadership transfer had already happened. */
   moveLeader(range: RangeView, to: string): void {
     this.leaders.move(range.leaderStore!, to, range.descriptor.service)
-    this.leaderLoads.move(range.leaderStore!, to, range.descriptor.service, this.weight(range))
+    this.#countLeaderLoad(range, range.leaderStore, -1)
+    this.#countLeaderLoad(range, to, 1)
+  }
+
+  #countLeaderLoad(range: RangeView, leader: string | null, by: 1 | -1): void {
+    if (leader === null || !this.#copysets.get(range)?.includes(leader)) return
+    this.leaderLoads.add(leader, range.descriptor.service, by * this.weight(range))
   }
 
   /**
@@ -335,15 +388,12 @@ export class ClusterView implements MergeView {
   }
 
   /**
-   * True if the store `from` is so much busier than the store `to` that the range should move from `from` to `to`. Such
-   * a move always evens out the load: it lowers the sum of the stores' squared loads. A safety margin keeps measurement
-   * noise from moving the range back.
+   * True if the range should move from a store with the load `from` to one with the load `to`. Such a move lowers the sum
+   * of the stores' squared loads. A safety margin keeps measurement noise from moving the range back.
    */
-  unevenLoad(loads: ReplicaCounts, range: RangeView, from: string, to: string): boolean {
-    const { service } = range.descriptor
+  unevenLoad(range: RangeView, from: number, to: number): boolean {
     const weight = this.weight(range)
-    const margin = Math.max(weight / 3, (loads.of(to, service) * this.rules.slackPercent) / 100)
-    return loads.of(from, service) - weight > loads.of(to, service) + margin
+    return from - weight > to + Math.max(weight / 3, (to * this.rules.slackPercent) / 100)
   }
 
   #slackOf(replicaCounts: ReplicaCounts, service: string): number {

@@ -58,6 +58,10 @@ export interface StoreView {
    * hysteresis to this flag.
    */
   full: boolean
+  /** The node's CPU pressure: the percentage of the last seconds for which its event loop was busy. Default: 0. */
+  cpuPercent?: number
+  /** True while many clients connect to the node or leave it. The balancers then start no optional change. */
+  storm?: boolean
 }
 
 /** The state of a range, as its leader reports it for balancing. */

@@ -6,6 +6,7 @@ export { firstVoters } from './first-voters.ts'
 export { type BalancingProgress, balancingProgress } from './progress.ts'
 export { canonicalRuleText, type RuleText, rulesFrom, textsFrom } from './rule-parser.ts'
 export {
+  CPU_BALANCING,
   checkRules,
   isEnabled,
   LOAD_BALANCING,

@@ -12,9 +12,18 @@ export interface MergeView extends PlacementView {
   readonly ranges: readonly RangeView[]
   readonly loads: ServiceLoads
   service(range: RangeView): ServiceRules
-  splitsByNodes(range: RangeView): boolean
+  splitsForRelief(range: RangeView): boolean
+  evenShare(range: RangeView): { peak: number; now: number }
   isSettled(range: RangeView): boolean
 }
+
+/**
+ * Two busy ranges merge if together they have less than this fraction of one node's even share of the writes. The halves
+ * of a split for load have more, so the merge undoes only splits that balance does not need.
+ */
+const SURPLUS_PEAK_SHARE = 0.6
+/** The same for the current loads, because peaks expire at different times. It is higher, so that noise does not decide. */
+const SURPLUS_SHARE = 0.75
 
 /**
  * True if two adjacent ranges are small enough to merge and have had little load for long enough. The location of their
@@ -29,11 +38,20 @@ export function isMergeable(view: MergeView, left: RangeView, right: RangeView):
   if (Math.min(ageMs(left), ageMs(right)) < mergeCoolDownMs) return false
   if (left.sizeBytes + right.sizeBytes >= mergeBytes) return false
   const writes = peakWrites(left) + peakWrites(right)
-  if (view.splitsByNodes(left) && writes >= view.loads.coldLoad) return false
-  return writes + left.queryLoad + right.queryLoad < splitLoad / 4
+  const queries = left.queryLoad + right.queryLoad
+  if (!view.splitsForRelief(left) || writes < view.loads.coldLoad) return writes + queries < splitLoad / 4
+  return isSurplus(view, left, right) && queries < splitLoad / 4
 }
 
-function peakWrites({ writeLoad, peakWriteLoad = 0 }: RangeView): number {
+/** True if two neighbours have so small a part of their service's writes that one range balances as well as two. */
+function isSurplus(view: MergeView, left: RangeView, right: RangeView): boolean {
+  if (!view.rules.cpuAware || !view.splitsForRelief(left)) return false
+  const { peak, now } = view.evenShare(left)
+  if (left.writeLoad + right.writeLoad >= now * SURPLUS_SHARE) return false
+  return peakWrites(left) + peakWrites(right) < peak * SURPLUS_PEAK_SHARE
+}
+
+export function peakWrites({ writeLoad, peakWriteLoad = 0 }: RangeView): number {
   return Math.max(writeLoad, peakWriteLoad)
 }
 
@@ -59,7 +77,7 @@ export function mergePairs(view: MergeView): Map<string, RangeView> {
 
 function canFollow(view: MergeView, left: RangeView, right: RangeView): boolean {
   if (left.leaderStore === null || right.leaderStore === null || !view.isSettled(left)) return false
-  if (view.weight(left) > 0 || view.weight(right) > 0) return false
+  if (view.weight(left) + view.weight(right) > 0 && !isSurplus(view, left, right)) return false
   const [target, now] = [storesOf(left, 'voter'), storesOf(right, 'voter')]
   if (now.length !== target.length || !now.every((id) => view.alive(id) && view.keeps(id, right))) return false
   return target.every((id) => view.usable(id))

@@ -33,7 +33,7 @@ export interface VoterTarget {
 /** The most by which a range's number of voters may grow or shrink in one Raft configuration change. */
 const SIZE_STEP_MAX = 2
 /** The maximum number of new voters in one configuration change. */
-const ADDED_VOTERS_MAX = 3
+export const ADDED_VOTERS_MAX = 3
 
 /**
  * Measures how concentrated a range's voters are, as the sum of the squared voter counts per zone. Lower is better,
@@ -147,15 +147,16 @@ function fill(view: PlacementView, range: RangeView, kept: readonly string[], si
 /**
  * A replica is moved to another store by first adding a learner there. This function takes the second step: it picks
  * the voter that the learner replaces. The swap happens only if that voter is dead or the balance improves. Unused
- * learners are removed later.
+ * learners are removed later. A range that is placed by load can move several replicas in one step.
  */
-function exchange(view: PlacementView, range: RangeView, chosen: readonly string[]): readonly string[] {
+function exchange(view: PlacementView, range: RangeView, kept: readonly string[]): readonly string[] {
   const { service } = range.descriptor
-  const before = crowding(view, chosen)
+  const now = storesOf(range, 'voter')
+  let chosen = kept
   for (const learner of storesOf(range, 'learner')) {
     if (chosen.includes(learner) || view.wanted(range, learner)) continue
     if (!view.hasRole(learner, service) || !view.usable(learner)) continue
-    const swaps = chosen.map((voter) => ({ voter, voters: chosen.map((id) => (id === voter ? learner : id)) }))
+    const swaps = chosen.map((voter) => ({ voter, voters: swapped(chosen, voter, learner) }))
     const { voter, voters } = least(swaps, (swap) => [
       crowding(view, swap.voters),
       Number(view.alive(swap.voter)),
@@ -164,23 +165,29 @@ function exchange(view: PlacementView, range: RangeView, chosen: readonly string
       -view.voters.of(swap.voter),
       Number(swap.voter === range.leaderStore),
     ])!
-    const gain = before - crowding(view, voters)
-    if (gain > 0 || (gain === 0 && (!view.alive(voter) || isFuller(view, range, voter, learner)))) return voters
+    const gain = crowding(view, chosen) - crowding(view, voters)
+    if (gain < 0 || (gain === 0 && view.alive(voter) && !isFuller(view, range, voter, learner))) continue
+    chosen = voters
+    if (view.weight(range) === 0 || chosen.filter((id) => !now.includes(id)).length >= ADDED_VOTERS_MAX) break
   }
   return chosen
 }
 
+export function swapped(voters: readonly string[], from: string, to: string): string[] {
+  return voters.map((id) => (id === from ? to : id))
+}
+
 /**
- * Returns the write load that other ranges of the same service put on `store`, for deciding whether to place `range`
+ * Returns the write load that other ranges put on `store`, for deciding whether to place `range`
  * there. Returns 0 if `range` is placed by voter counts instead of by load.
  */
 function competingLoad(view: PlacementView, range: RangeView, store: string): number {
-  return view.weight(range) > 0 ? view.voterLoads.of(store, range.descriptor.service) : 0
+  return view.weight(range) > 0 ? view.voterLoads.of(store) : 0
 }
 
 /**
  * True if `store` is more loaded than `other`, not counting `range` itself. For a range that is balanced by write load,
- * only the load of the same service counts. Otherwise the store with more voters is fuller: first within that service,
+ * only the load counts. Otherwise the store with more voters is fuller: first within that service,
  * then in total.
  */
 function isFuller(view: PlacementView, range: RangeView, store: string, other: string): boolean {

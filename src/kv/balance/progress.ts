@@ -20,11 +20,12 @@ const LISTED_MAX = 10
 
 /**
  * Reports the progress of balancing, as the ranges that still have to be moved, split or otherwise changed. A range
- * counts even if its next change must first wait for a cool-down period to end.
+ * counts even if its next change must first wait for a cool-down period or a storm to end.
  */
 export function balancingProgress(state: ClusterState, nowMs: number, rules: Rules): BalancingProgress {
   const unlimited: Rules = { ...rules, coolDownMs: 0, loadCoolDownMs: 0, proposalsMax: Number.POSITIVE_INFINITY }
-  const pending = new Set(balance({ ...state, self: null }, nowMs, unlimited).map(({ range }) => range))
+  const stores = state.stores.map((store) => ({ ...store, storm: false }))
+  const pending = new Set(balance({ ...state, stores, self: null }, nowMs, unlimited).map(({ range }) => range))
   const view = new ClusterView(state, nowMs, rules)
   for (const range of view.ranges) {
     // Right after a range was split, merged or otherwise changed, its load is only an estimate. Count the range as

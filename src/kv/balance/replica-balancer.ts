@@ -79,9 +79,13 @@ function exchangeVoters(
   view: ClusterView,
   range: RangeView,
   now: readonly string[],
-  goal: readonly string[],
+  target: readonly string[],
 ): Step | null {
   const leader = range.leaderStore!
+  // A busy range that replaces all its voters keeps its leader for one more change. The leader then has a successor,
+  // and the range needs no election.
+  const keepsLeader = view.weight(range) > 0 && target.length > 1 && !target.some((id) => now.includes(id))
+  const goal = keepsLeader ? [leader, ...target.slice(1)] : target
   if (!goal.includes(leader)) {
     const successor = goal.find((id) => now.includes(id) && view.usable(id) && view.caughtUp(range, id))
     const reason = `${leader} is about to lose its replica: transferring leadership to ${successor}`
@@ -95,7 +99,7 @@ function exchangeVoters(
     changes.push({ store, to: view.isTransitionalLearner(range, store) ? 'none' : 'learner' })
   }
   for (const store of storesOf(range, 'learner')) {
-    if (!goal.includes(store) && view.isTransitionalLearner(range, store)) changes.push({ store, to: 'none' })
+    if (!target.includes(store) && view.isTransitionalLearner(range, store)) changes.push({ store, to: 'none' })
   }
   return { action: { type: 'change', changes }, reason: describe(view, range, changes, goal) }
 }

@@ -31,6 +31,7 @@ export function rulesFrom(texts: Iterable<RuleText>): Rules {
     names.add(name)
   }
   if (names.has('coolDownMs') && !names.has('loadCoolDownMs')) rules.loadCoolDownMs = rules.coolDownMs
+  rules.spreadsWithoutPressure = names.has('spreadLoad')
   const result = { ...rules, services }
   checkRules(result)
   return result

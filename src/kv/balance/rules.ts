@@ -9,6 +9,13 @@ import { BALANCERS, type BalancerName } from './contract.ts'
 export const LOAD_BALANCING = 'load-balancing'
 
 /**
+ * Feature gate for splitting by CPU pressure and placing on copysets. Older nodes split and place busy ranges for an even
+ * share of the writes. Until the gate opens, this release leaves busy ranges where they are, so that neither undoes the
+ * other's changes.
+ */
+export const CPU_BALANCING = 'cpu-balancing'
+
+/**
  * The names of the balancing rules that older nodes cannot parse. They can be set only once all nodes support the
  * feature {@link LOAD_BALANCING}.
  */
@@ -27,12 +34,15 @@ export interface Rules {
    * rules, it cannot be set by operators.
    */
   loadAware: boolean
+  /** True once the feature gate {@link CPU_BALANCING} is open. It cannot be set by operators either. */
+  cpuAware: boolean
   /**
-   * The writes per second at which the storage of sessions (`inbox`) or retained messages (`retain`) is spread across
-   * the nodes. That storage is then split into more ranges, depending on the number of nodes, and these are placed by
-   * load. 0 disables spreading.
+   * The writes per second from which a service other than `dist` counts as busy. Its ranges are then placed by load, and
+   * split if a node is short of CPU. 0 disables both.
    */
   spreadLoad: number
+  /** True if an operator has set `spreadLoad`. A busy service is then spread even if no node is short of CPU. */
+  spreadsWithoutPressure: boolean
   /** Per-service overrides of the default rules for replication, splits and merges ({@link SERVICE_RULES}). */
   services: Readonly<Record<string, Partial<ServiceRules>>>
   /** Time in ms that a store must be dead before its replicas are replaced on other stores. */
@@ -83,7 +93,7 @@ export interface ServiceRules {
   splitBytes: number
   /**
    * Load threshold, in commands and queries per second. A busier range is split at the key that halves its load.
-   * Setting this rule turns off the default policy, which derives the number of ranges from the number of nodes.
+   * Setting this rule turns off splitting by CPU pressure. The default applies only to a saturated leader.
    */
   splitLoad: number
   /** Maximum number of ranges of this service, regardless of size and load. 1 disables splitting. */
@@ -113,7 +123,9 @@ export const SERVICE_RULES: ServiceRules = {
 export const RULES: Rules = {
   enabled: {},
   loadAware: true,
+  cpuAware: true,
   spreadLoad: 1_000,
+  spreadsWithoutPressure: false,
   // The `cluster` service, which stores the cluster's metadata, gets five voters. That is more than other services get,
   // but costs almost nothing because it has only one small range.
   services: { dist: { learnersOn: ['mqtt'] }, cluster: { voters: 5, rangesMax: 1 } },

@@ -10,18 +10,13 @@ import type { Rules } from './rules.ts'
 const SPREAD_SERVICES: readonly string[] = withKeySpaces(['inbox', 'retain'])
 
 /**
- * A range is split if its write load exceeds this fraction of the average load per node. Even a node that leads two
- * ranges at this limit then has only 1.7 times the average load.
+ * A range is never split for load while its write rate is below this fraction of `spreadLoad`, however many nodes the
+ * cluster has. A node that is short of CPU has other reasons than such a range.
  */
-const RANGE_SHARE_MAX = 0.85
-/**
- * A range is never split for load while its write rate is below this fraction of `spreadLoad`, the rate at which a
- * service counts as busy. This holds however many nodes the cluster has.
- */
-const SPLIT_FRACTION_MIN = 1 / 8
+const SPLIT_FRACTION_MIN = 1 / 4
 /**
  * A range may be merged if its write rate is below this fraction of `spreadLoad`, the rate at which a service counts as
- * busy. The threshold for a split is at least four times as high, so that splits and merges do not undo each other.
+ * busy. The threshold for a split is at least eight times as high, so that splits and merges do not undo each other.
  */
 const COLD_FRACTION = 1 / 32
 
@@ -83,12 +78,8 @@ export class ServiceLoads {
     return writeLoad < this.coldLoad ? 0 : Math.round(writeLoad)
   }
 
-  /**
-   * Returns the write load above which one of the service's ranges should be split. The limit keeps ranges small enough
-   * for the service's writes to be spread evenly.
-   * @param nodes the number of nodes over which to spread them
-   */
-  rangeLoadMax(service: string, nodes: number): number {
-    return Math.max((this.total(service) * RANGE_SHARE_MAX) / nodes, this.#spreadLoad * SPLIT_FRACTION_MIN)
+  /** True if the range belongs to a busy service, and has so many writes that half of them are worth moving. */
+  isWorthSplitting(range: RangeView): boolean {
+    return this.isBusy(range.descriptor.service) && range.writeLoad >= this.#spreadLoad * SPLIT_FRACTION_MIN
   }
 }

@@ -23,35 +23,6 @@ export function sizeSplitStep(view: ClusterView, range: RangeView): Step | null 
   return { action: { type: 'split', key }, reason }
 }
 
-/** Plans the split of an overloaded range. The split key is chosen so that each half gets half of the requests. */
-export function loadSplitStep(view: ClusterView, range: RangeView): Step | null {
-  const { splitLoad } = view.service(range)
-  const key = range.splitHint
-  const load = range.writeLoad + range.queryLoad
-  // Splitting a range because of its load gains nothing if only one node can lead the resulting ranges.
-  if (load <= splitLoad || !canShare(view, range) || !maySplit(view, range, key)) return shareSplitStep(view, range)
-  const reason = `splitting because its load of ${Math.round(load)} requests per second exceeds ${splitLoad}`
-  return { action: { type: 'split', key }, reason }
-}
-
-/**
- * Plans to split a range that takes too large a share of a busy service's writes, so that they can be spread over more
- * nodes.
- */
-function shareSplitStep(view: ClusterView, range: RangeView): Step | null {
-  const { service } = range.descriptor
-  const nodes = view.targets(service).length
-  if (!view.splitsByNodes(range) || !view.loads.isBusy(service) || nodes <= view.service(range).voters) return null
-  const key = range.splitHint
-  if (range.writeLoad <= view.loads.rangeLoadMax(service, nodes)) return null
-  if (!maySplit(view, range, key, view.rules.loadCoolDownMs)) return null
-  const share = `${Math.round(range.writeLoad)} of the ${view.loads.total(service)} writes per second of "${service}"`
-  return {
-    action: { type: 'split', key },
-    reason: `splitting to spread the load over ${nodes} nodes: this range receives ${share}`,
-  }
-}
-
 /**
  * Two ranges can merge only if their replicas are on the same stores. To prepare a range for merging into its left
  * neighbour, this plans the move of one of its replicas to a store that the neighbour uses.
@@ -62,7 +33,7 @@ export function colocateStep(view: ClusterView, range: RangeView): Step | null {
   return { ...step, reason: `preparing to merge into range ${view.mergeTarget(range)!.descriptor.id}: ${step.reason}` }
 }
 
-/** Merges a small, idle range with its right neighbour, if that is also idle and has the same replicas. */
+/** Merges a range with its right neighbour, if they are small, have little load and have the same replicas. */
 export function mergeStep(view: ClusterView, range: RangeView, right: RangeView | undefined): Step | null {
   if (right === undefined || !view.isStable(range) || !view.isStable(right)) return null
   if (!isMergeable(view, range, right) || membersOf(range) !== membersOf(right)) return null
@@ -76,15 +47,13 @@ export function mergeStep(view: ClusterView, range: RangeView, right: RangeView 
   return { action: { type: 'merge', right: right.descriptor.id }, reason }
 }
 
-/**
- * True if splitting the range could spread its load, because more than one live node runs its service and could lead
- * one of the halves.
- */
-function canShare(view: ClusterView, { descriptor }: RangeView): boolean {
-  return view.stores.filter(({ id, roles }) => view.alive(id) && roles.includes(descriptor.service)).length > 1
-}
-
-function maySplit(view: ClusterView, range: RangeView, key: Uint8Array | null, coolDownMs?: number): key is Uint8Array {
+/** True if the range may be split at `key` now. It then counts the new range against `rangesMax`. */
+export function maySplit(
+  view: ClusterView,
+  range: RangeView,
+  key: Uint8Array | null,
+  coolDownMs?: number,
+): key is Uint8Array {
   const { service } = range.descriptor
   return key !== null && view.isStable(range, coolDownMs) && isInside(range, key) && view.takeRange(service)
 }

@@ -1,6 +1,6 @@
 import type { ClusterView } from './cluster-view.ts'
 import type { RangeView, ReplicaChange } from './contract.ts'
-import { crowding, least, leastCrowding } from './placement.ts'
+import { crowding, least, leastCrowding, swapped } from './placement.ts'
 import type { Step } from './replica-balancer.ts'
 import { holds, storesOf } from './replica-counts.ts'
 
@@ -25,40 +25,11 @@ export function zoneStep(view: ClusterView, range: RangeView): Step | null {
 }
 
 /**
- * Plans the next move of one of the range's voters, to balance the stores. For a range with significant write load, the
- * move evens out the stores' writes per second. For any other range, it evens out their numbers of voters: first among
- * ranges of the same service, then in total. No move worsens the spread over zones.
+ * Plans to move a voter of a range without significant write load, to even out the stores' numbers of voters: first
+ * among ranges of the same service, then in total. No move worsens the spread over zones.
  */
 export function spreadStep(view: ClusterView, range: RangeView): Step | null {
-  const coolDownMs = view.moveCoolDownMs(range)
-  if (coolDownMs === null || !view.isStable(range, coolDownMs)) return null
-  return view.weight(range) > 0 ? spreadByLoad(view, range) : spreadByCount(view, range)
-}
-
-function spreadByLoad(view: ClusterView, range: RangeView): Step | null {
-  const { service } = range.descriptor
-  const voters = storesOf(range, 'voter')
-  const before = crowding(view, voters)
-  const load = (id: string) => view.voterLoads.of(id, service)
-  const better = (from: string, to: string) =>
-    view.unevenLoad(view.voterLoads, range, from, to) && crowding(view, swapped(voters, from, to)) <= before
-  const best = least(swapsOf(view, range, better), ({ from, to }) => [
-    load(to) - load(from),
-    Number(from === range.leaderStore),
-  ])
-  if (best === undefined) return null
-  const { from, to } = best
-  const loads = `${from} applies ${load(from)} writes per second of "${service}", ${to} only ${load(to)}`
-  return swapStep(
-    view,
-    range,
-    from,
-    to,
-    `${loads}: moving a replica of this range (${view.weight(range)} writes per second)`,
-  )
-}
-
-function spreadByCount(view: ClusterView, range: RangeView): Step | null {
+  if (!view.movesByCount(range)) return null
   const { service } = range.descriptor
   const voters = storesOf(range, 'voter')
   const before = crowding(view, voters)
@@ -100,7 +71,7 @@ function swapsOf(
  * Returns the next step in moving a voter between stores. The target store first gets a learner, which is promoted once
  * it has caught up.
  */
-function swapStep(view: ClusterView, range: RangeView, from: string, to: string, reason: string): Step | null {
+export function swapStep(view: ClusterView, range: RangeView, from: string, to: string, reason: string): Step | null {
   const { service } = range.descriptor
   if (!holds(range, to)) {
     if (!view.copies.take(to)) return null
@@ -123,10 +94,6 @@ function swapStep(view: ClusterView, range: RangeView, from: string, to: string,
     { store: from, to: view.wanted(range, from) ? 'learner' : 'none' },
   ]
   return { reason, action: { type: 'change', changes } }
-}
-
-function swapped(voters: readonly string[], from: string, to: string): string[] {
-  return voters.map((id) => (id === from ? to : id))
 }
 
 /**

@@ -22,6 +22,7 @@ import type { RangeStats } from '../store/health/metrics.ts'
 import type { Store } from '../store/store.ts'
 import type { Leaderless } from './catalog.ts'
 import { LoadMeter } from './load-meter.ts'
+import { type NodeUsage, PressureMeter } from './pressure-meter.ts'
 import type { RangeLeaderReport, StoreStateReport } from './store-report-codec.ts'
 import type { StoreReports } from './store-reports.ts'
 import { UnknownStores } from './unknown-stores.ts'
@@ -45,6 +46,7 @@ export interface BalanceControllerOptions {
   /** Returns the range's size and the key that splits it in half. */
   sizeOf(range: RangeStats): { bytes: number; middle: Uint8Array | null }
   storeReport(): StoreStateReport
+  usage(): NodeUsage
 }
 
 const ROUND_MS = 1_000
@@ -68,6 +70,7 @@ const DRAIN_POLL_MS = 20
 export class BalanceController {
   readonly #options: BalanceControllerOptions
   readonly #loads = new LoadMeter()
+  readonly #pressure = new PressureMeter()
   /** The start time of each range's balancing action in flight. */
   readonly #acting = new Map<string, number>()
   readonly #unknownStores = new UnknownStores()
@@ -198,9 +201,9 @@ export class BalanceController {
   }
 
   #storeView({ record, state, ageMs }: { record: MemberRecord; state: string; ageMs: number }): StoreView {
-    const { storeReports, underlay, zoneOf, rolesOf, storeReport, meta, hasClockSkew } = this.#options
+    const { storeReports, underlay, zoneOf, rolesOf, meta, hasClockSkew } = this.#options
     const alive = state === 'alive' || state === 'suspect'
-    const report = record.id === underlay.self.id ? storeReport() : storeReports.store(record.id)
+    const report = record.id === underlay.self.id ? this.#ownReport() : storeReports.store(record.id)
     return {
       id: record.id,
       zone: zoneOf(record),
@@ -215,7 +218,13 @@ export class BalanceController {
       freeBytes: report?.freeBytes ?? 0,
       diskBytes: report?.diskBytes ?? 0,
       full: report?.full ?? false,
+      ...report?.pressure,
     }
+  }
+
+  #ownReport(): StoreStateReport {
+    const report = { ...this.#options.storeReport(), draining: this.#draining }
+    return this.#options.rules().cpuAware ? { ...report, pressure: this.#pressure.pressure } : report
   }
 
   /** Returns the stores that hold replicas or are being decommissioned. */
@@ -259,8 +268,9 @@ export class BalanceController {
   }
 
   #publishReports(): void {
-    const { storeReports, storeReport, clock } = this.#options
-    storeReports.publishStore({ ...storeReport(), draining: this.#draining })
+    const { storeReports, usage, clock } = this.#options
+    this.#pressure.sample(usage(), clock.monotonic())
+    storeReports.publishStore(this.#ownReport())
     const led = this.#led()
     this.#loads.prune(new Set(led.map(({ descriptor }) => descriptor.id)), clock.monotonic())
     storeReports.publishRanges(led.map((range) => this.#reportOf(range)))

@@ -1,5 +1,5 @@
 import { MATCHING, ROLES } from '../../cluster/roles.ts'
-import { checkRules, LOAD_BALANCING, type Rules, type RuleText, rulesFrom } from '../balance/index.ts'
+import { CPU_BALANCING, checkRules, LOAD_BALANCING, type Rules, type RuleText, rulesFrom } from '../balance/index.ts'
 import type { MetaState } from '../meta/index.ts'
 
 /**
@@ -37,7 +37,8 @@ export function defaultRules(state: MetaState): Rules {
 
 function gatedRules(replication: Replication | null, texts: readonly RuleText[], state: MetaState): Rules {
   const loadAware = state.isOpen(LOAD_BALANCING)
-  return { ...rulesFromTexts(replication, [...(loadAware ? [] : OLDER_DEFAULTS), ...texts]), loadAware }
+  const cpuAware = state.isOpen(CPU_BALANCING)
+  return { ...rulesFromTexts(replication, [...(loadAware ? [] : OLDER_DEFAULTS), ...texts]), loadAware, cpuAware }
 }
 
 /**

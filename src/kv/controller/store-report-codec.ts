@@ -3,6 +3,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { RangeView } from '../balance/index.ts'
 import { decodeDescriptor, encodeDescriptor } from '../range/schema.ts'
 import { createEntryReader, createEntryWriter } from '../range/wire.ts'
+import type { Pressure } from './pressure-meter.ts'
 
 /**
  * What a range's Raft leader gossips about the range: its descriptor, size, load, possible split keys and replica lag.
@@ -22,6 +23,8 @@ export interface StoreStateReport {
   diskBytes: number
   full: boolean
   draining: boolean
+  /** Absent until the feature gate `cpu-balancing` is open. */
+  pressure?: Pressure
 }
 
 const VERSION = 1
@@ -62,12 +65,16 @@ export function decodeRangeReport(bytes: Uint8Array): RangeLeaderReport | null {
   })
 }
 
-export function encodeStoreReport({ freeBytes, diskBytes, full, draining }: StoreStateReport): Uint8Array {
+export function encodeStoreReport({ freeBytes, diskBytes, full, draining, pressure }: StoreStateReport): Uint8Array {
   const writer = createEntryWriter(64)
   writer.u8(VERSION)
   writer.varint(Math.min(Number.MAX_SAFE_INTEGER, Math.floor(freeBytes)))
   writer.u8((full ? 1 : 0) | (draining ? 2 : 0))
   writer.varint(diskBytes)
+  if (pressure !== undefined) {
+    writer.u8(pressure.cpuPercent)
+    writer.u8(pressure.storm ? 1 : 0)
+  }
   return writer.view()
 }
 
@@ -80,7 +87,9 @@ export function decodeStoreReport(bytes: Uint8Array): StoreStateReport | null {
     const freeBytes = reader.varint()
     const flags = reader.u8()
     const diskBytes = reader.done ? 0 : reader.varint()
-    return { freeBytes, diskBytes, full: (flags & 1) !== 0, draining: (flags & 2) !== 0 }
+    const report: StoreStateReport = { freeBytes, diskBytes, full: (flags & 1) !== 0, draining: (flags & 2) !== 0 }
+    if (!reader.done) report.pressure = { cpuPercent: reader.u8(), storm: (reader.u8() & 1) !== 0 }
+    return report
   })
 }
 

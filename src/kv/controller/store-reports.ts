@@ -51,6 +51,8 @@ const REPORT_INTERVAL_MS = 10_000
  */
 const MEASURING_MS = 10_000
 const MEASURING_INTERVAL_MS = 1_000
+/** A write load that changes by half, and by this many writes per second, is gossiped at the shorter interval too. */
+const SURGE_WRITES = 250
 /** In status reports, a replica counts as caught up if it is at most this many Raft log entries behind its leader. */
 export const LAG_SMALL = 1_000
 
@@ -211,7 +213,8 @@ function needsPublishing(published: PublishedReport, now: RangeLeaderReport, now
   const epoch = ({ descriptor: { epoch } }: RangeLeaderReport) => `${epoch.version}/${epoch.confVersion}`
   if (epoch(before) !== epoch(now) || before.term !== now.term || before.busy !== now.busy) return true
   if (caughtUp(before) !== caughtUp(now)) return true
-  if (nowMs - publishedMs < (nowMs - sinceMs < MEASURING_MS ? MEASURING_INTERVAL_MS : REPORT_INTERVAL_MS)) return false
+  const isUrgent = nowMs - sinceMs < MEASURING_MS || differs(before.writeLoad, now.writeLoad, SURGE_WRITES, 0.5)
+  if (nowMs - publishedMs < (isUrgent ? MEASURING_INTERVAL_MS : REPORT_INTERVAL_MS)) return false
   return (
     differs(before.sizeBytes, now.sizeBytes, 2 ** 20, 0.25) ||
     differs(before.writeLoad, now.writeLoad, 10, 0.05) ||

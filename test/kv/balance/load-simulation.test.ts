@@ -1,29 +1,50 @@
 import { describe, expect, test } from 'vitest'
 import { type Random, seededRandom } from '../../../src/base/clock.ts'
-import { balance, balancingProgress, type Proposal, RULES } from '../../../src/kv/balance/index.ts'
+import { balance, balancingProgress, type Proposal, RULES, type Rules } from '../../../src/kv/balance/index.ts'
+import { LoadMeter } from '../../../src/kv/controller/load-meter.ts'
 import { seeds } from '../../sim/seeds.ts'
 import { Cluster, type ModelRange, votersOf } from './model.ts'
 
 const SESSIONS = 600
+/** The writes per second that saturate a follower. A leader does twice the work. */
+const CAPACITY = 10_000
+const SATURATING = 200_000
+/** The split, the four steps of a move, and a leadership transfer. */
+const STEPS_PER_SPLIT = 6
 
-describe('a busy service follows the number of nodes', () => {
-  for (const seed of seeds(10)) {
-    test(`from three nodes to six and back to idle, seed=${seed}`, { timeout: 30_000 }, () => {
-      const world = new LoadedWorld(seed, 4_000, () => 1)
-      world.grow(3)
-      expect(world.run(60, 10)).toEqual([])
-      world.grow(6)
-      world.run(75)
-      expect(world.largestShare((range) => [range.leaderStore!])).toBeLessThanOrEqual(0.3)
-      expect(world.largestShare(votersOf)).toBeLessThanOrEqual(0.65)
+describe.each([
+  { nodes: 3, rangesMin: 1, rangesMax: 1, seconds: 0 },
+  { nodes: 6, rangesMin: 2, rangesMax: 2, seconds: 20 },
+  { nodes: 12, rangesMin: 4, rangesMax: 5, seconds: 60 },
+  { nodes: 32, rangesMin: 8, rangesMax: 16, seconds: 150 },
+])('$nodes saturated nodes', ({ nodes, rangesMin, rangesMax, seconds }) => {
+  for (const seed of seeds(4)) {
+    test(`get few ranges and come to rest, seed=${seed}`, { timeout: 30_000 }, () => {
+      const world = new LoadedWorld(seed, SATURATING, () => 1)
+      world.grow(nodes, seed % 2 === 0 ? 3 : 1)
+      world.run(seconds, 1)
+      expect(world.largestShare(votersOf)).toBeLessThanOrEqual((1.6 * 3) / nodes)
       // Measurement noise may still split a range that is close to the limit, but it moves nothing back and forth.
       world.run(1_200, 10)
-      expect(world.run(1_200, 10).length).toBeLessThan(10)
+      const late = world.run(1_200, 10)
+      const splits = late.filter(({ action }) => action.type === 'split')
+      expect(late.length).toBeLessThanOrEqual(nodes <= 6 ? 0 : splits.length * STEPS_PER_SPLIT)
+      expect(world.ranges.length).toBeGreaterThanOrEqual(rangesMin)
+      expect(world.ranges.length).toBeLessThanOrEqual(rangesMax)
+      if (nodes <= 12) expect(world.copysets.size).toBe(nodes / 3)
+      for (const range of world.ranges) expect(world.zonesOf(range)).toBe(seed % 2 === 0 ? 3 : 1)
 
+      // Neither less load nor a pause undoes a split.
+      world.total = 2_000
+      expect(world.run(1_200, 60)).toEqual([])
+      const count = world.ranges.length
       world.total = 0
+      world.run(120, 10)
+      expect(world.ranges).toHaveLength(count)
+
       const cooling = world.run(3 * 3_600, 60)
       expect(cooling.filter(({ action }) => action.type === 'split')).toEqual([])
-      expect(world.cluster.ranges.size).toBe(1)
+      expect(world.ranges).toHaveLength(1)
       expect(world.finished).toBe(true)
     })
   }
@@ -36,7 +57,7 @@ describe('balancing terminates under any steady load', () => {
       const zones = 1 + world.random.below(3)
       for (let nodes = 3; nodes <= 12; nodes += 1 + world.random.below(5)) {
         world.grow(nodes, zones)
-        world.total = [0, 300, 700, 1_100, 4_000, 15_000][world.random.below(6)]!
+        world.total = [0, 300, 700, 1_100, 4_000, 4_600, 15_000, SATURATING][world.random.below(8)]!
         world.run(3 * 3_600, 120)
         expect(world.run(1_800, 600)).toEqual([])
         expect(world.finished).toBe(true)
@@ -45,10 +66,41 @@ describe('balancing terminates under any steady load', () => {
   }
 })
 
-test('a lightly loaded service is neither split nor moved', () => {
-  const world = new LoadedWorld(1, 900, () => 1)
-  world.grow(6)
+test('a service is neither split nor moved while its nodes have CPU to spare', () => {
+  const world = new LoadedWorld(1, 3_000, () => 1)
+  world.grow(12)
   expect(world.run(600, 10)).toEqual([])
+})
+
+test('splitting stops as soon as no node is short of CPU', () => {
+  const world = new LoadedWorld(1, 5_000, () => 1)
+  world.grow(32)
+  world.run(600, 1)
+  expect(world.ranges).toHaveLength(2)
+})
+
+test('a seventh node takes over some writes', () => {
+  const world = new LoadedWorld(1, SATURATING, () => 1)
+  world.grow(6)
+  world.run(60)
+  world.grow(7)
+  world.run(120)
+  expect(world.ranges.length).toBeLessThanOrEqual(4)
+  expect(world.ranges.some((range) => votersOf(range).includes('n7'))).toBe(true)
+  expect(world.run(600, 10)).toEqual([])
+})
+
+test('busy ranges that balance does not need are merged', () => {
+  const world = new LoadedWorld(1, SATURATING, () => 1)
+  world.grow(6)
+  world.rules = { ...RULES, services: { inbox: { splitLoad: SATURATING / 20 } } }
+  world.run(1_200, 10)
+  expect(world.ranges.length).toBeGreaterThan(20)
+  world.rules = RULES
+  world.run(3 * 3_600, 30)
+  expect(world.ranges.length).toBeLessThanOrEqual(6)
+  expect(world.largestShare(votersOf)).toBeLessThanOrEqual(0.7)
+  expect(world.run(1_200, 10)).toEqual([])
 })
 
 /** One `inbox` service whose sessions have fixed shares of the load. Its reports have random measurement errors. */
@@ -57,8 +109,10 @@ class LoadedWorld {
   readonly random: Random
   /** The service's writes per second. */
   total: number
+  rules: Rules = RULES
   readonly #shares: number[]
   readonly #noise: number
+  readonly #meter = new LoadMeter()
 
   constructor(seed: number, total: number, weight: (random: Random) => number, noise = 0.05) {
     this.random = seededRandom(seed)
@@ -71,7 +125,19 @@ class LoadedWorld {
   }
 
   get finished(): boolean {
-    return balancingProgress(this.cluster.clusterState(), this.cluster.nowMs, RULES).finished
+    return balancingProgress(this.cluster.clusterState(), this.cluster.nowMs, this.rules).finished
+  }
+
+  get ranges(): ModelRange[] {
+    return [...this.cluster.ranges.values()]
+  }
+
+  get copysets(): Set<string> {
+    return new Set(this.ranges.map((range) => votersOf(range).sort().join()))
+  }
+
+  zonesOf(range: ModelRange): number {
+    return new Set(votersOf(range).map((id) => this.cluster.stores.get(id)!.zone)).size
   }
 
   grow(nodes: number, zones = 1): void {
@@ -84,7 +150,8 @@ class LoadedWorld {
     const all: Proposal[] = []
     for (let passed = 0; passed < seconds; passed += stepSeconds) {
       for (const range of this.cluster.ranges.values()) this.#report(range)
-      const plan = balance(this.cluster.clusterState(), this.cluster.nowMs, RULES)
+      this.#reportPressure()
+      const plan = balance(this.cluster.clusterState(), this.cluster.nowMs, this.rules)
       for (const proposal of plan) this.cluster.apply(proposal)
       all.push(...plan)
       this.cluster.pass(stepSeconds * 1_000)
@@ -94,7 +161,7 @@ class LoadedWorld {
 
   /** Returns the largest share of the writes on one store, given the stores that each range counts for. */
   largestShare(storesOf: (range: ModelRange) => string[]): number {
-    const ranges = [...this.cluster.ranges.values()]
+    const { ranges } = this
     const shareOf = (id: string) =>
       ranges.filter((range) => storesOf(range).includes(id)).reduce((sum, range) => sum + this.#shareOf(range), 0)
     return Math.max(...[...this.cluster.stores.keys()].map(shareOf))
@@ -104,10 +171,20 @@ class LoadedWorld {
     return this.#shares.slice(...sessionsOf(range)).reduce((a, b) => a + b, 0)
   }
 
+  #reportPressure(): void {
+    const work = new Map<string, number>()
+    for (const range of this.ranges) {
+      for (const id of [...votersOf(range), range.leaderStore!]) work.set(id, (work.get(id) ?? 0) + range.writeLoad)
+    }
+    for (const [id, store] of this.cluster.stores)
+      store.cpuPercent = Math.min(100, (100 * (work.get(id) ?? 0)) / CAPACITY)
+  }
+
   #report(range: ModelRange): void {
     const error = () => 1 + this.#noise * (2 * this.random.float() - 1)
     const share = this.#shareOf(range)
     range.writeLoad = this.total * share * error()
+    range.peakWriteLoad = this.#meter.observe(range, this.cluster.nowMs, this.rules.mergeCoolDownMs).peakWriteLoad
     const [start, end] = sessionsOf(range)
     let median = start
     for (let left = (share / 2) * error() * error(); median < end - 1 && left > this.#shares[median]!; median++) {

@@ -59,7 +59,11 @@ export class ScriptedCluster {
       case 'explain':
         return explain(this.#cluster.clusterState(), this.#cluster.nowMs, this.#rules, id)
       case 'gate':
-        this.#rules = { ...this.#rules, loadAware: options.open === true }
+        this.#rules = {
+          ...this.#rules,
+          loadAware: options.open === true || options.older === true,
+          cpuAware: options.open === true,
+        }
         return []
       case 'progress':
         return [JSON.stringify(balancingProgress(this.#cluster.clusterState(), this.#cluster.nowMs, this.#rules))]
@@ -100,6 +104,8 @@ export class ScriptedCluster {
       if (options.decommissioning) store.decommissioning = true
       if (options.roles !== undefined) store.roles = String(options.roles).split(',')
       if (options.full !== undefined) store.full = options.full !== 'no'
+      if (options.cpu !== undefined) store.cpuPercent = Number(options.cpu)
+      if (options.storm !== undefined) store.storm = options.storm !== 'no'
       if (options.diskMiB !== undefined) store.diskBytes = Number(options.diskMiB) * 2 ** 20
       if (options.freeMiB !== undefined) store.freeBytes = Number(options.freeMiB) * 2 ** 20
       this.#cluster.pass(0, false)

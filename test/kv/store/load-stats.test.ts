@@ -27,10 +27,15 @@ test('a large batch is sampled throughout', () => {
 test('there is no split key for few commands or a single key', () => {
   expect(after(100, ['a', 'b']).middle({})).toBeNull()
   expect(after(6_400, ['a']).middle({})).toBeNull()
-  // A key with more than half of the load cannot be divided. If it is the first key, there is nothing before it to
-  // split off.
-  expect(after(6_400, ['a', 'a', 'b']).middle({})).toBeNull()
-  expect(text(after(6_400, ['a', 'b', 'b']).middle({})!)).toBe('b')
+  // Splitting off a small part of the load would relieve nothing.
+  expect(after(6_400, [...'aaaaaaaaab']).middle({})).toBeNull()
+  expect(after(6_400, [...'abbbbbbbbb']).middle({})).toBeNull()
+})
+
+test('a few keys are divided as evenly as possible', () => {
+  const middleOf = (keys: string, start?: Uint8Array) => text(after(6_400, [...keys]).middle({ start })!)
+  expect(['aab', 'abb', 'abcdef', 'fedcba'].map((keys) => middleOf(keys))).toEqual(['b', 'b', 'd', 'd'])
+  expect(middleOf('ab', bytes('a'))).toBe('b')
 })
 
 test('the start key of the range is not a valid split key', () => {

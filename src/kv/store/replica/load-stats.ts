@@ -11,6 +11,8 @@ const KEYS_KEPT = 256
 const COMMANDS_PER_KEY = 32
 /** Minimum number of sampled command keys needed to suggest a key at which to split a busy range. */
 const KEYS_MIN = 16
+/** A split must leave at least this fraction of the load on each side. */
+const SIDE_FRACTION_MIN = 0.2
 
 /** Counts a range's requests and samples their keys, for load-based splitting. */
 export class LoadStats {
@@ -54,12 +56,15 @@ export class LoadStats {
 
   #median({ start, end }: Bounds): Uint8Array | null {
     const inside = (key: Uint8Array) =>
-      (start === undefined || compareBytes(key, start) > 0) && (end === undefined || compareBytes(key, end) < 0)
+      (start === undefined || compareBytes(key, start) >= 0) && (end === undefined || compareBytes(key, end) < 0)
     const keys = this.#keys.filter(inside).sort(compareBytes)
     if (keys.length < KEYS_MIN) return null
-    const middle = keys[keys.length >>> 1]!
-    // Do not split a busy range if the median of its sampled keys is also the smallest. That one key then gets at least
-    // half of the load, and the left half would get none.
-    return compareBytes(middle, keys[0]!) <= 0 ? null : middle
+    // A few keys may get all commands, as the partitions of a stream do. Split before or after the run of samples that
+    // equal the median, whichever is nearer to the middle.
+    const median = keys[keys.length >>> 1]!
+    const before = keys.findIndex((key) => compareBytes(key, median) === 0)
+    const after = keys.findLastIndex((key) => compareBytes(key, median) === 0) + 1
+    const at = before >= keys.length - after ? before : after
+    return Math.min(at, keys.length - at) < keys.length * SIDE_FRACTION_MIN ? null : keys[at]!
   }
 }
