@@ -11,6 +11,7 @@ const SAMPLES = [
   'http://127.0.0.1:1/',
   'Name:value',
   '/sample',
+  'sha256:4096',
 ]
 /** The value for a key such as `api.tokenFile`, which names a file with the value of `api.token`. */
 const SECRET_FILE = 'test/compat/sample-secret.txt'

@@ -20,6 +20,7 @@ import {
   ENGINES,
   FAN_OUT,
   GROUPS,
+  HISTORY,
   IN_FLIGHT,
   JOBS,
   numbered,
@@ -30,7 +31,7 @@ import {
   UNRELEASED,
 } from './data-directory.ts'
 import { Installation, killAll, type RunningNode, until } from './installation.ts'
-import { isFirst, RELEASES } from './release.ts'
+import { hasStreams, isFirst, RELEASES } from './release.ts'
 
 const text = ({ payload }: IPublishPacket) => payload.toString()
 
@@ -199,6 +200,27 @@ describe.each(FIXTURES)('the %s of release %s', (kind, release, engine) => {
       expect(messages.slice(2)).toMatchObject([{ topic: 'wills/delayed', qos: 1 }])
     },
   )
+
+  test.runIf(hasStreams(release))(
+    'a stream keeps its messages and the position of its reader, and records',
+    async () => {
+      await publisher.publish('history/a', 'new')
+      const replay = await Client.connect(node.mqttPort, 'replay', { clean: true })
+      const all = consume(replay)
+      await replay.subscribe('$stream/history@earliest', 1)
+      const unread = consume(await resume('stream-reader'))
+      for (const messages of [all, unread]) await received(messages, 'new')
+      expect(all.map(text)).toEqual([...HISTORY.payloads, 'new'])
+      expect(unread.map(text)).toEqual([...HISTORY.payloads.slice(HISTORY.read), 'new'])
+    },
+  )
+
+  // A new cluster starts at today's time, so a restore leaves the message out as overdue.
+  test.runIf(hasStreams(release) && !isBackup)('a delayed message is still pending', async () => {
+    const { messages } = await node.call<{ messages: { id: string }[] }>('GET', '/tenants/default/delayed')
+    expect(messages).toMatchObject([{ topic: 'later', qos: 1 }])
+    expect(await node.call('GET', `/tenants/default/delayed/${messages[0]!.id}`)).toMatchObject({ payload: 'pending' })
+  })
 
   describe.skipIf(isFirst(release))('administration', () => {
     const reasonCode = async (clientId: string, options?: ConnectOptions) =>

@@ -5,7 +5,7 @@ import { dirname, join } from 'node:path'
 import { type Command, writeAdministration } from './administration.ts'
 import { Client, type ConnectOptions, NEVER } from './client.ts'
 import { type Installation, type RunningNode, until } from './installation.ts'
-import { fixtureOf, isFirst, type Release } from './release.ts'
+import { fixtureOf, hasStreams, isFirst, type Release } from './release.ts'
 
 export const ENGINES = ['rocksdb', 'lmdb'] as const
 export const archiveOf = (release: Release, engine: string): string => fixtureOf(release, `${engine}.tar.gz`)
@@ -34,6 +34,8 @@ export const TENANT_SETTINGS = { maximumQos: 1, queueMessagesMax: 123, connectio
 export const IN_FLIGHT = { released: 2, unreceived: 3, unacknowledged: 4 }
 /** Packet id of the QoS 2 publish for which `qos2-sender` has the PUBREC and has not sent PUBREL. */
 export const UNRELEASED = 7
+/** The messages in the stream `history`. The session `stream-reader` has acknowledged the first `read` of them. */
+export const HISTORY = { payloads: numbered('reading-', 6), read: 3 }
 const CENTURY_SECONDS = 100 * 365 * 86_400
 
 /**
@@ -62,6 +64,7 @@ export async function recordDataDirectory(
   const first = await start()
   await writeSessions(first, flockmq)
   if (!isFirst(name)) writeFileSync(tokenFileOf(name, engine), `${await writeAdministration(first, flockmq)}\n`)
+  if (hasStreams(name)) await writeStreamAndDelayed(first, flockmq)
   await first.process.stop('SIGTERM')
   const second = await start()
   await writeInFlightState(second)
@@ -106,6 +109,22 @@ async function writeSessions(node: RunningNode, flockmq: Command): Promise<void>
   const properties = { ...PROPERTIES, messageExpiryInterval: CENTURY_SECONDS }
   await publisher.publish('retained/binary', BINARY, { retain: true, qos: 2, properties })
   for (const name of ['plain', 'deleted']) await publisher.publish(`retained/${name}`, 'old', { retain: true })
+  await publisher.disconnect()
+}
+
+async function writeStreamAndDelayed(node: RunningNode, flockmq: Command): Promise<void> {
+  await flockmq(['streams', 'create', 'history', '--filter', 'history/#', '--retention', '36500d', '--partitions', '2'])
+  const publisher = await Client.connect(node.mqttPort, 'publisher', { clean: true })
+  for (const payload of HISTORY.payloads.slice(0, HISTORY.read)) await publisher.publish('history/a', payload)
+  const reader = await Client.connect(node.mqttPort, 'stream-reader')
+  await reader.subscribe('$stream/history@earliest', 1)
+  for (let left = HISTORY.read; left > 0; left--) {
+    reader.send({ cmd: 'puback', messageId: (await reader.next('publish')).messageId! })
+  }
+  await reader.disconnect()
+  for (const payload of HISTORY.payloads.slice(HISTORY.read)) await publisher.publish('history/a', payload)
+  // This is the longest delay. Time between two boots does not count towards it, so the message stays pending.
+  await publisher.publish('$delayed/42949669/later', 'pending')
   await publisher.disconnect()
 }
 

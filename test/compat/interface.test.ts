@@ -53,7 +53,7 @@ test('every configuration key is in the schema, and its environment variable acc
 
 test('every type of connector has its configuration keys', async () => {
   const released = ofKind(recorded, 'connector-config')
-  expect(released.size).toBe(3)
+  expect(released.size).toBe(4)
   expect(missingFacts(released, ofKind(connectorKeys(await schemaKeys(current))!, 'connector-config'))).toEqual([])
 })
 

@@ -4,11 +4,14 @@ import { join } from 'node:path'
 import { Installation } from './installation.ts'
 
 /** The released commits, oldest first. */
-export const RELEASES = ['a8d99db', '50485092'] as const
+export const RELEASES = ['a8d99db', '50485092', 'fa4c17ad'] as const
 export type Release = (typeof RELEASES)[number]
 
 /** The first release has no stored users, tokens or bans, no connectors, no backups and no library entry. */
 export const isFirst = (release: Release): boolean => release === RELEASES[0]
+
+/** Streams and delayed messages came with the third release. */
+export const hasStreams = (release: Release): boolean => RELEASES.indexOf(release) >= 2
 
 /** The path of a file that was recorded from a release. */
 export const fixtureOf = (release: Release, name: string): string => `test/compat/released/${release}/${name}`
