@@ -30,6 +30,11 @@ export class LeaseGrants {
    */
   #othersMs: number
   readonly #byHolder = new Map<string, Grant[]>()
+  /**
+   * The earliest expiry in `#byHolder`, or a past time if it must be computed again. A leader needs it after every
+   * report from every holder.
+   */
+  #firstEndMs = Number.NEGATIVE_INFINITY
   #confirmedMs = Number.NEGATIVE_INFINITY
   #stalledMs = Number.NEGATIVE_INFINITY
   #ready = false
@@ -88,6 +93,7 @@ export class LeaseGrants {
     // than the new one, and take effect no earlier in the Raft log.
     const kept = grants.filter((other) => other.index < index || other.endMs > grant.endMs)
     this.#byHolder.set(holder, bounded([...kept, grant]))
+    this.#firstEndMs = Number.NEGATIVE_INFINITY
     return forMs
   }
 
@@ -101,7 +107,9 @@ export class LeaseGrants {
    * among the unexpired leases of the node `holder`, or Infinity if it has none.
    */
   countsFrom(holder: string, nowMs: number): number {
-    return this.#unexpired(holder, nowMs).reduce((least, { index }) => Math.min(least, index), Number.POSITIVE_INFINITY)
+    let least = Number.POSITIVE_INFINITY
+    for (const { index } of this.#unexpired(holder, nowMs)) least = Math.min(least, index)
+    return least
   }
 
   /**
@@ -118,9 +126,14 @@ export class LeaseGrants {
    * earlier Raft leaders are unknown, so they count as expiring at the latest possible time.
    */
   nextMs(nowMs: number): number | null {
-    const ends = this.holders(nowMs).flatMap((holder) => this.#unexpired(holder, nowMs).map(({ endMs }) => endMs))
-    if (this.mayHaveEarlierLeases(nowMs)) ends.push(this.oldEndMs)
-    return ends.length === 0 ? null : Math.min(...ends)
+    if (nowMs >= this.#firstEndMs) {
+      this.#firstEndMs = Number.POSITIVE_INFINITY
+      for (const holder of this.#byHolder.keys()) {
+        for (const { endMs } of this.#unexpired(holder, nowMs)) this.#firstEndMs = Math.min(this.#firstEndMs, endMs)
+      }
+    }
+    if (this.mayHaveEarlierLeases(nowMs)) return Math.min(this.#firstEndMs, this.oldEndMs)
+    return this.#byHolder.size === 0 ? null : this.#firstEndMs
   }
 
   /**
@@ -147,9 +160,10 @@ export class LeaseGrants {
   #unexpired(holder: string, nowMs: number): Grant[] {
     const grants = this.#byHolder.get(holder)
     if (grants === undefined) return []
+    if (grants.every(({ endMs }) => endMs > nowMs)) return grants
     const running = grants.filter(({ endMs }) => endMs > nowMs)
     if (running.length === 0) this.#byHolder.delete(holder)
-    else if (running.length < grants.length) this.#byHolder.set(holder, running)
+    else this.#byHolder.set(holder, running)
     return running
   }
 }
