@@ -1,5 +1,5 @@
 /** Gives each process a CPU cgroup of its own, so that a few cores can imitate many small machines. Requires root. */
-import { existsSync, mkdirSync, rmdirSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 
 const V1_ROOT = '/sys/fs/cgroup/cpu'
@@ -8,7 +8,8 @@ const PERIOD_MICROS = 20_000
 
 export class CpuQuotas {
   readonly #isV1 = existsSync(join(V1_ROOT, 'cpu.cfs_quota_us'))
-  readonly #root = this.#isV1 ? V1_ROOT : V2_ROOT
+  /** The parent of the new cgroups. With cgroup v2 it is the root, because no other cgroup may have both processes and limited children. */
+  readonly #parent = this.#isV1 ? join(V1_ROOT, ownV1Group()) : V2_ROOT
   /** The cgroup directory of each process. */
   readonly #groups = new Map<number, string>()
 
@@ -17,7 +18,7 @@ export class CpuQuotas {
     process.on('exit', this.remove)
     try {
       for (const pid of pids) {
-        const group = join(this.#root, `flockmq-bench-${process.pid}-${pid}`)
+        const group = join(this.#parent, `flockmq-bench-${process.pid}-${pid}`)
         mkdirSync(group)
         this.#groups.set(pid, group)
         writeFileSync(join(group, 'cgroup.procs'), String(pid))
@@ -25,7 +26,7 @@ export class CpuQuotas {
       this.limit(null)
     } catch (cause) {
       this.remove()
-      throw new Error(`Cannot create CPU cgroups in ${this.#root} (${String(cause)}): run this as root on Linux`, {
+      throw new Error(`Cannot create CPU cgroups in ${this.#parent} (${String(cause)}): run this as root on Linux`, {
         cause,
       })
     }
@@ -42,12 +43,12 @@ export class CpuQuotas {
     }
   }
 
-  /** Moves the processes to the root cgroup, and deletes their cgroups. */
+  /** Moves the processes to the parent cgroup, and deletes their cgroups. */
   readonly remove = (): void => {
     process.off('exit', this.remove)
     for (const [pid, group] of this.#groups) {
       try {
-        writeFileSync(join(this.#root, 'cgroup.procs'), String(pid))
+        writeFileSync(join(this.#parent, 'cgroup.procs'), String(pid))
       } catch {
         // The process has exited, so its cgroup is empty.
       }
@@ -55,4 +56,10 @@ export class CpuQuotas {
     }
     this.#groups.clear()
   }
+}
+
+/** Returns the path of this process's CPU cgroup, if it is visible under the mount point. */
+function ownV1Group(): string {
+  const path = /^\d+:(?:[^:]*,)?cpu(?:,[^:]*)?:(.*)$/m.exec(readFileSync('/proc/self/cgroup', 'latin1'))?.[1] ?? ''
+  return existsSync(join(V1_ROOT, path)) ? path : ''
 }

@@ -29,6 +29,7 @@ export interface MeasureOptions extends WorkloadOptions {
   profile?: string
 }
 
+const START_MS_MAX = 120_000
 const COUNTERS = {
   frames: 'flockmq_rpc_frames_sent_total',
   entries: 'flockmq_range_entries_total',
@@ -59,9 +60,8 @@ export async function* measureShape(
 ): AsyncGenerator<[WorkloadName, Measurement]> {
   const set = [...(workers > 0 ? [`node.workers=${workers}`] : []), ...options.set]
   const { profile } = options
-  const nodeOptions =
-    profile === undefined ? [] : ['--perf-basic-prof', '--no-logfile-per-isolate', '--logfile=/dev/null']
-  const cluster = await LocalCluster.start({ nodes, set, nodeOptions, checkout })
+  const nodeOptions = profile === undefined ? [] : ['--perf-basic-prof', '--no-logfile-per-isolate', '--logfile=+']
+  const cluster = await LocalCluster.start({ nodes, set, nodeOptions, checkout, msMax: START_MS_MAX })
   let quotas: CpuQuotas | undefined
   try {
     const processes = () => cluster.nodes.flatMap(({ child }) => [child.pid, ...childrenOf(child.pid)])
