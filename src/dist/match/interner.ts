@@ -7,6 +7,8 @@ const CHAIN = 2
 const TEXT_CHUNK_BITS = 12
 const TEXT_CHUNK_MASK = (1 << TEXT_CHUNK_BITS) - 1
 const SLASH = 0x2f
+/** V8 copies a shorter substring, and represents one of this length or more as a slice of its source. */
+const SLICED_LENGTH_MIN = 13
 /** Estimated memory that each interned string uses beyond its characters: object header, pointer and alignment. */
 const TEXT_OVERHEAD_BYTES = 32
 
@@ -142,8 +144,7 @@ export class LevelBuffer {
   }
 }
 
-/** Copies a string, because a V8 sliced string would keep the whole topic in memory. */
+/** Copies a string, because a V8 sliced string would keep the whole topic in memory. Joining two parts makes a copy. */
 function copyOf(text: string): string {
-  const copy = Buffer.from(text).toString()
-  return copy === text ? copy : text
+  return text.length < SLICED_LENGTH_MIN ? text : [text.slice(0, 1), text.slice(1)].join('')
 }

@@ -79,10 +79,11 @@ export function decodeCommands(entry: Uint8Array): RouteCommand[] {
     if (shared > last.length)
       throw reader.malformed('a key claims to share more bytes with the previous key than that key has')
     const rest = reader.bytes()
-    const key = new Uint8Array(shared + rest.length)
-    key.set(last.subarray(0, shared))
+    // Pooled buffers need no memory block of their own. The storage engines copy what they keep.
+    const key = Buffer.allocUnsafe(shared + rest.length)
+    for (let at = 0; at < shared; at++) key[at] = last[at]!
     key.set(rest, shared)
-    const value = reader.raw(reader.u8()).slice()
+    const value = Buffer.from(reader.raw(reader.u8()))
     commands.push({ op: op === OP_ADD ? 'add' : 'remove', route: readRoute(key, value), key, value })
     last = key
   }

@@ -2,7 +2,9 @@ import type { TenantId } from '../../base/ids.ts'
 import { compareBytes, earlierEnd, keyAfter, laterStart } from '../../kv/engine/bytes.ts'
 import type { Write } from '../../kv/engine/engine.ts'
 import { rowsOf } from '../../kv/engine/scan.ts'
+import { getMany } from '../../kv/range/boundary.ts'
 import type { Coprocessor, Mutation, QueryContext, Reader } from '../../kv/range/coprocessor.ts'
+import { type KeyWrite, WriteSet } from '../../kv/range/write-set.ts'
 import type { Route, RouteChange } from '../contract.ts'
 import { decodeCommands, encodeCommands, type RouteCommand } from './codec.ts'
 import { incarnationOf, readRoute, tenantEnd, tenantStart } from './schema.ts'
@@ -64,23 +66,28 @@ function mutate(commands: readonly RouteCommand[], reader: Reader): Mutation<Rou
   const writes: Write[] = []
   const responses: RouteOutcome[] = []
   const effects: RouteChange[] = []
-  // The subscription routes written so far by the current batch of commands, which storage reads do not see yet. Null
-  // marks a deleted route.
-  const written = new Map<string, Uint8Array | null>()
-  for (const command of commands) {
-    const name = commands.length === 1 ? '' : Buffer.from(command.key).toString('latin1')
-    const earlier = written.get(name)
-    const stored = earlier === undefined ? reader.get(command.key) : (earlier ?? undefined)
-    const outcome = decide(command, stored)
+  const keys = commands.map(({ key }) => key)
+  const stored = getMany(reader, keys)
+  // The writes of this batch's earlier commands, which `stored` does not show.
+  const written = new WriteSet()
+  for (let i = 0; i < commands.length; i++) {
+    const command = commands[i]!
+    const earlier = written.get(command.key)
+    const outcome = decide(command, earlier === undefined ? stored[i] : valueAfter(earlier))
     responses.push(outcome)
     if (outcome !== 'applied') continue
     const { key, value, route } = command
-    writes.push(command.op === 'add' ? { type: 'put', key, value } : { type: 'delete', key })
-    written.set(name, command.op === 'add' ? value : null)
+    const write: KeyWrite = command.op === 'add' ? { type: 'put', key, value } : { type: 'delete', key }
+    writes.push(write)
+    written.add(write)
     const { tenant, filter, receiver, incarnation } = route
     effects.push({ tenant, filter, receiver, incarnation, op: command.op })
   }
   return { writes, responses, effects }
+}
+
+function valueAfter(write: KeyWrite): Uint8Array | undefined {
+  return write.type === 'put' ? write.value : undefined
 }
 
 function decide(command: RouteCommand, stored: Uint8Array | undefined): RouteOutcome {

@@ -61,7 +61,7 @@ export function routeKey(route: Route): Uint8Array {
 
 export function routeValue(route: Route): Uint8Array {
   const detail = detailOf(route.receiver)
-  const value = Buffer.allocUnsafeSlow(detail === null ? HEAD_BYTES : HEAD_BYTES + 4)
+  const value = Buffer.allocUnsafe(detail === null ? HEAD_BYTES : HEAD_BYTES + 4)
   value[0] = VALUE_VERSION
   value.writeDoubleBE(route.incarnation, 1)
   if (detail !== null) value.writeUInt32BE(detail, HEAD_BYTES)
@@ -75,18 +75,19 @@ export function incarnationOf(value: Uint8Array): number {
 
 /** Decodes a stored route. Throws STORAGE_FAILED if the bytes are invalid. */
 export function readRoute(keyBytes: Uint8Array, valueBytes: Uint8Array): Route {
-  const key = asBuffer(keyBytes)
+  // One decoding of the whole key is much cheaper than one for each part.
+  const key = asBuffer(keyBytes).toString()
   const value = asBuffer(valueBytes)
-  const tenantEndAt = key.indexOf(0)
-  const filterEndAt = key.indexOf(0, tenantEndAt + 1)
+  const tenantEndAt = key.indexOf('\0')
+  const filterEndAt = key.indexOf('\0', tenantEndAt + 1)
   if (tenantEndAt <= 0 || filterEndAt <= tenantEndAt + 1) throw damaged('its key has no tenant or no filter')
   if (value.length < HEAD_BYTES || value[0] !== VALUE_VERSION)
     throw damaged(`its value is truncated or has an unsupported format version (${value[0]})`)
   const incarnation = value.readDoubleBE(1)
   if (!Number.isSafeInteger(incarnation) || incarnation < 0) throw damaged(`its incarnation is ${incarnation}`)
   return {
-    tenant: key.toString('utf8', 0, tenantEndAt) as TenantId,
-    filter: key.toString('utf8', tenantEndAt + 1, filterEndAt),
+    tenant: key.slice(0, tenantEndAt) as TenantId,
+    filter: key.slice(tenantEndAt + 1, filterEndAt),
     receiver: readReceiver(key, filterEndAt + 1, value, incarnation),
     incarnation,
   }
@@ -120,8 +121,8 @@ export function detailOf(receiver: Receiver): number | null {
   return receiver.kind === 'group' && receiver.member.kind === 'node' ? receiver.member.count : null
 }
 
-function readReceiver(key: Buffer, at: number, value: Buffer, incarnation: number): Receiver {
-  const kind = key[at]
+function readReceiver(key: string, at: number, value: Buffer, incarnation: number): Receiver {
+  const kind = key.charCodeAt(at)
   const name = at + 1
   switch (kind) {
     case KIND_NODE:
@@ -130,12 +131,12 @@ function readReceiver(key: Buffer, at: number, value: Buffer, incarnation: numbe
       return { kind: 'inbox', inbox: readName(key, name) as InboxId, options: unpackOptions(readDetail(value)) }
     case KIND_PLUGIN: {
       const end = readPart(key, name)
-      return { kind: 'plugin', broker: key.toString('utf8', name, end), receiver: readName(key, end + 1) }
+      return { kind: 'plugin', broker: key.slice(name, end), receiver: readName(key, end + 1) }
     }
     case KIND_GROUP:
     case KIND_ORDERED_GROUP: {
       const end = readPart(key, name)
-      const group = key.toString('utf8', name, end)
+      const group = key.slice(name, end)
       const member = readMember(key, end + 1, value, incarnation)
       return { kind: 'group', group, ordered: kind === KIND_ORDERED_GROUP, member }
     }
@@ -144,23 +145,24 @@ function readReceiver(key: Buffer, at: number, value: Buffer, incarnation: numbe
   }
 }
 
-function readMember(key: Buffer, at: number, value: Buffer, incarnation: number): GroupMember {
+function readMember(key: string, at: number, value: Buffer, incarnation: number): GroupMember {
   const name = readName(key, at + 1)
-  if (key[at] === MEMBER_NODE) return { kind: 'node', node: name, count: readDetail(value) }
-  if (key[at] === MEMBER_INBOX) return { kind: 'inbox', inbox: name as InboxId, incarnation }
-  throw damaged(`its shared subscription member has the unknown type ${key[at]}`)
+  const kind = key.charCodeAt(at)
+  if (kind === MEMBER_NODE) return { kind: 'node', node: name, count: readDetail(value) }
+  if (kind === MEMBER_INBOX) return { kind: 'inbox', inbox: name as InboxId, incarnation }
+  throw damaged(`its shared subscription member has the unknown type ${kind}`)
 }
 
 /** Returns the offset of the 0x00 that terminates a non-empty key part. */
-function readPart(key: Buffer, at: number): number {
-  const end = key.indexOf(0, at)
+function readPart(key: string, at: number): number {
+  const end = key.indexOf('\0', at)
   if (end <= at) throw damaged('a part of its key is empty or unterminated')
   return end
 }
 
-function readName(key: Buffer, at: number): string {
+function readName(key: string, at: number): string {
   if (at >= key.length) throw damaged('its key ends before the name of the receiver')
-  return key.toString('utf8', at)
+  return key.slice(at)
 }
 
 function readDetail(value: Buffer): number {
