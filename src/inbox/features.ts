@@ -26,6 +26,12 @@ export const RECENT_PUBLISHERS = 'recent-publishers'
 /** Feature gate that stores the name of a listener with a will. It extends the command `attach` and the will's record. */
 export const WILL_LISTENER = 'will-listener'
 
+/**
+ * Feature gate that lets a leader name the sessions of a fenced node, so that no replica scans for them. It adds the
+ * commands `sweep-inbox` and `swept`.
+ */
+export const INDEXED_SWEEP = 'indexed-sweep'
+
 export const INBOX_FEATURES: readonly string[] = [
   QOS0_ORDER,
   TRANSIENT_MEMBERS,
@@ -34,4 +40,5 @@ export const INBOX_FEATURES: readonly string[] = [
   RECENT_PUBLISHERS,
   WILL_LISTENER,
   PRESENCE_GATE,
+  INDEXED_SWEEP,
 ]

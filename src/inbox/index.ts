@@ -2,7 +2,9 @@ import type { RangeObserver } from '../kv/range/coprocessor.ts'
 import type { WatchReplicas } from '../kv/store/replica-observer.ts'
 import type { Inbox, InboxUsageByTenant } from './contract.ts'
 import { InboxExporter } from './export.ts'
+import { INDEXED_SWEEP } from './features.ts'
 import type { InboxRanges } from './feed/types.ts'
+import { withIndexedSweep } from './indexed-sweep.ts'
 import type { Incarnations, LeasePorts } from './leases/contract.ts'
 import { NodeLeases } from './leases/node-leases.ts'
 import { InboxObserver } from './observer.ts'
@@ -78,7 +80,8 @@ export function createInbox(
     nodeGone: (gone, incarnation) => client.nodeGone(gone, incarnation),
   })
   const { watch } = leases.leaders
-  const coprocessor = withPacedTimers(inboxCoprocessor, () => observer.wills.size, clock)
+  const sweeping = withIndexedSweep(inboxCoprocessor, observer, () => options.isOpen?.(INDEXED_SWEEP) === true)
+  const coprocessor = withPacedTimers(sweeping, () => observer.wills.size, clock)
   const ranges = options.serve(coprocessor, observer, { commandBytes: commandBytesOf(), watch })
   const client: InboxStoreClient = new InboxStoreClient({ ...options, ranges, observer, leases })
   leases.holder.renew = (incarnation) => client.renewed(incarnation)

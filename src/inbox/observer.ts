@@ -1,7 +1,8 @@
 import type { Logger } from '../base/logging.ts'
 import { TaskTracker } from '../base/task-tracker.ts'
 import { parseSharedFilter } from '../base/topic.ts'
-import { within } from '../kv/engine/bytes.ts'
+import { equalKeys, subtract, within } from '../kv/engine/bytes.ts'
+import type { Bounds } from '../kv/engine/engine.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../kv/range/coprocessor.ts'
 import type { GroupKey, InboxKey, InboxStats, InboxSubscription, SessionHandle, WillPublisher } from './contract.ts'
 import type { GroupFeed } from './feed/group-feed.ts'
@@ -10,6 +11,8 @@ import type { FeedUpdate } from './feed/remote/codec.ts'
 import type { FeedWatchServer, ForwardedEffect } from './feed/remote/watch-server.ts'
 import type { FeedScheduler } from './feed/scheduler.ts'
 import type { Grown, SessionFeed } from './feed/session-feed.ts'
+import { HolderIndex } from './holder-index.ts'
+import type { ObservedHolders } from './indexed-sweep.ts'
 import type { ContendedEffect, CountEffect, Effect, EndedEffect, NodeEffect, WillEffect } from './store/command.ts'
 import { inboxStart, nameOf, parseStart } from './store/schema.ts'
 import { InboxUsageScan, InboxUsageTracker } from './tenant-usage.ts'
@@ -34,7 +37,7 @@ type LeaderEffect = Extract<Effect, { type: 'will' | 'ended' | 'dropped' | 'pres
  * Reacts to changes of persistent sessions as their Raft log entries are applied. It triggers the delivery of queued
  * messages to this node's clients and, on the leader, the publishing of wills.
  */
-export class InboxObserver implements RangeObserver<Effect> {
+export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
   /** The readers that deliver stored queues to the persistent sessions on this node, by queue name. */
   readonly feeds = new Map<string, SessionFeed>()
   /** The readers that deliver a shared subscription's stored queue to its members on this node, by group name. */
@@ -42,6 +45,7 @@ export class InboxObserver implements RangeObserver<Effect> {
   /** For each session on this node, the readers that deliver the stored queues of its shared subscriptions. */
   readonly members = new Map<string, PacketIdBarrier<GroupFeed>>()
   readonly stored = new InboxUsageTracker()
+  readonly holders = new HolderIndex()
   /**
    * The publications of will messages that are in flight. If a publication is never recorded as complete, the will is
    * published again.
@@ -49,6 +53,10 @@ export class InboxObserver implements RangeObserver<Effect> {
   readonly wills = new TaskTracker()
   /** The running background scans that count each tenant's stored sessions and messages. */
   #counts: InboxUsageScan[] = []
+  /** Those of the scans that may find inboxes which `holders` lacks. A split alone adds none. */
+  #filling: InboxUsageScan[] = []
+  /** For each range, the fenced incarnations that it has reported since its bounds last changed, by node. */
+  readonly #fences = new Map<string, Map<string, number>>()
   #inserts = 0
   #drops = 0
   #wills = 0
@@ -88,6 +96,18 @@ export class InboxObserver implements RangeObserver<Effect> {
     return this.#replicated.size === 0
   }
 
+  get isScanning(): boolean {
+    return this.#filling.some(({ ended }) => !ended)
+  }
+
+  reportedFence(boundary: Bounds, node: string): number {
+    for (const range of this.#open.values()) {
+      if (isSameBound(range.start, boundary.start) && isSameBound(range.end, boundary.end))
+        return this.#fences.get(range.id)?.get(node) ?? 0
+    }
+    return 0
+  }
+
   /**
    * Returns the object that delivers a persistent session's queued messages to the connection `owner.connection`, or
    * undefined if there is none.
@@ -121,7 +141,7 @@ export class InboxObserver implements RangeObserver<Effect> {
    * its sessions and messages are recounted, and their delivery is resynchronized.
    */
   opened(range: RangeDescriptor, reader: Reader): void {
-    this.#open.set(range.id, range)
+    this.#setBounds(range)
     this.#recordReplicas(range)
     this.#readers.set(range.id, reader)
     this.#countStored(range, reader)
@@ -133,8 +153,8 @@ export class InboxObserver implements RangeObserver<Effect> {
    * new range.
    */
   split(parent: RangeDescriptor, child: RangeDescriptor, reader: Reader): void {
-    this.#open.set(parent.id, parent)
-    this.#open.set(child.id, child)
+    this.#setBounds(parent)
+    this.#setBounds(child)
     this.#recordReplicas(child)
     this.#readers.set(child.id, reader)
     this.#countStored(child, reader, parent.id)
@@ -149,13 +169,14 @@ export class InboxObserver implements RangeObserver<Effect> {
     this.stored.join(left.id, right.id)
     for (const count of this.#counts) count.moved(right.id, left.id)
     this.#forget(right)
-    this.#open.set(left.id, left)
+    this.#setBounds(left)
     this.#readers.set(left.id, reader)
     this.#watchServer?.merged(left, right)
   }
 
   closed(range: RangeDescriptor): void {
     this.#forget(range)
+    for (const bounds of subtract(range, [...this.#open.values()])) this.holders.deleteWithin(bounds)
     this.#watchServer?.follows(range)
     this.#resubscribe(range)
   }
@@ -166,7 +187,8 @@ export class InboxObserver implements RangeObserver<Effect> {
     this.#recordReplicas(range)
     for (const effect of effects) {
       if (effect.type === 'count') this.#count(range.id, effect, leader)
-      else if (effect.type === 'node') this.nodeChanged(range.id, effect)
+      else if (effect.type === 'holders') this.holders.set(effect.name, effect.holders)
+      else if (effect.type === 'node') this.#recordNode(range.id, effect)
       else if (effect.type === 'contended') this.contended(range.id, effect)
       else {
         this.#apply(effect, leader)
@@ -239,7 +261,18 @@ export class InboxObserver implements RangeObserver<Effect> {
     else this.#replicated.delete(id)
   }
 
+  #setBounds(range: RangeDescriptor): void {
+    this.#open.set(range.id, range)
+    this.#fences.set(range.id, new Map())
+  }
+
+  #recordNode(range: string, effect: NodeEffect): void {
+    this.#fences.get(range)?.set(effect.node, effect.fenced)
+    this.nodeChanged(range, effect)
+  }
+
   #forget(range: RangeDescriptor): void {
+    this.#fences.delete(range.id)
     this.#replicated.delete(range.id)
     this.#open.delete(range.id)
     this.#readers.delete(range.id)
@@ -264,11 +297,15 @@ export class InboxObserver implements RangeObserver<Effect> {
    */
   #countStored({ id: range }: RangeDescriptor, reader: Reader, from: string | null = null): void {
     this.stored.open(range)
-    const count = new InboxUsageScan(reader, { tracker: this.stored, range, from }, this.#defer)
+    const count = new InboxUsageScan(reader, { tracker: this.stored, holders: this.holders, range, from }, this.#defer)
+    if (from === null || this.isScanning) this.#filling = [...this.#filling, count].filter(({ ended }) => !ended)
     this.#counts = [...this.#counts, count].filter(({ ended }) => !ended)
   }
 
-  #apply(effect: Exclude<Effect, CountEffect | NodeEffect | ContendedEffect> | Grown | Claim, leader: boolean): void {
+  #apply(
+    effect: Exclude<Effect, CountEffect | NodeEffect | ContendedEffect | { type: 'holders' }> | Grown | Claim,
+    leader: boolean,
+  ): void {
     switch (effect.type) {
       case 'freed':
         return this.freed(effect.name)
@@ -357,6 +394,10 @@ function displaces({ connection, incarnation, attachment }: Claim, owner: Sessio
   if (connection === owner.connection) return false
   if (incarnation !== owner.incarnation) return incarnation > owner.incarnation
   return attachment === undefined || attachment >= (owner.attachment ?? 0)
+}
+
+function isSameBound(a: Uint8Array | undefined, b: Uint8Array | undefined): boolean {
+  return a === undefined || b === undefined ? a === b : equalKeys(a, b)
 }
 
 /** Whether this kind of session event must be forwarded to other nodes that deliver the session's queued messages. */

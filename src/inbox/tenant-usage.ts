@@ -4,7 +4,9 @@ import { OTHER_TENANTS } from '../events/index.ts'
 import type { Cursor } from '../kv/engine/engine.ts'
 import type { Reader } from '../kv/range/coprocessor.ts'
 import type { InboxUsage, InboxUsageByTenant } from './contract.ts'
+import type { HolderIndex } from './holder-index.ts'
 import { decodeGroup } from './store/group-record.ts'
+import { groupHolders, sessionHolders } from './store/holders.ts'
 import { countSession, decodeQueueState, decodeSession } from './store/records.ts'
 import { skipInbox } from './store/scan.ts'
 import {
@@ -14,6 +16,7 @@ import {
   KIND_INDEX,
   KIND_QUEUE_STATE,
   KIND_SESSION,
+  nameOf,
   parseStart,
   rangeMetadataEnd,
   startOf,
@@ -140,9 +143,10 @@ export class InboxUsageTracker implements InboxUsageByTenant {
 /**
  * Counts each tenant's sessions and queued messages in a newly opened range, in background steps so that startup does
  * not wait. The scan reads a snapshot, and later changes are added as they are applied. Individual queue entries are
- * not read.
+ * not read. The same pass fills the holder index.
  */
 export class InboxUsageScan {
+  readonly #holders: HolderIndex
   readonly #cursor: Cursor
   readonly #usage: InboxUsageTracker
   readonly #defer: (callback: () => void) => void
@@ -161,10 +165,16 @@ export class InboxUsageScan {
 
   constructor(
     reader: Reader,
-    { tracker, range, from }: { tracker: InboxUsageTracker; range: string; from: string | null },
+    {
+      tracker,
+      holders,
+      range,
+      from,
+    }: { tracker: InboxUsageTracker; holders: HolderIndex; range: string; from: string | null },
     defer: (callback: () => void) => void,
   ) {
     this.#usage = tracker
+    this.#holders = holders
     this.#range = range
     this.#from = from
     this.#defer = defer
@@ -228,6 +238,7 @@ export class InboxUsageScan {
       const session = decodeSession(cursor.value)
       countSession(stored, session, 1)
       stored.subscriptions += session.filters
+      if (session.attached) this.#holders.add(nameOf(start), sessionHolders(session))
       this.#more = cursor.next()
     }
     if (this.#more && isAt(KIND_QUEUE_STATE)) {
@@ -236,7 +247,9 @@ export class InboxUsageScan {
       stored.bytes += bytes
     }
     if (this.#more && inbox.startsWith(GROUP_MARK) && cursor.seek(withKind(start, KIND_GROUP)) && isAt(KIND_GROUP)) {
-      stored.members += decodeGroup(cursor.value).members.filter((member) => !isTransientMember(member)).length
+      const group = decodeGroup(cursor.value)
+      stored.members += group.members.filter((member) => !isTransientMember(member)).length
+      this.#holders.add(nameOf(start), groupHolders(group))
     }
     if (!isConnectorInbox(inbox)) this.#found(tenant, stored)
     this.#more = skipInbox(cursor, start)

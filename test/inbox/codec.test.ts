@@ -126,9 +126,9 @@ const command = fc.oneof(
   fc.record({ ...of('member-trim'), ...member, sequences: fc.array(count) }),
   fc.record({ ...of('member-bind'), ...member, sequence: count, packetId: fc.nat(65_535), released: bool }),
   fc.record({ ...of('due'), key: bytes, kind: fc.constantFrom(...TIMERS), dueMs: count, number: count }),
-  fc.record({ type: fc.constantFrom('index', 'sweep'), key: bytes }),
+  fc.record({ type: fc.constantFrom('index', 'sweep', 'sweep-inbox'), key: bytes }),
   fc.record({
-    type: fc.constantFrom('enter', 'fence', 'exit', 'routed'),
+    type: fc.constantFrom('enter', 'fence', 'exit', 'routed', 'swept'),
     key: bytes,
     node: text,
     incarnation: count,

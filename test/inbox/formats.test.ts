@@ -212,6 +212,8 @@ const commands: EachType<Command> = {
   due: [{ type: 'due', key, kind: 'firing', dueMs: MS, number: 400 }, '010001120574006331000280d095ffbc319003'],
   index: [{ type: 'index', key }, '01000113057400633100'],
   sweep: [{ type: 'sweep', key }, '01000118057400633100'],
+  'sweep-inbox': [{ type: 'sweep-inbox', key }, '01000122057400633100'],
+  swept: [{ type: 'swept', key, node: 'n1', incarnation: 3 }, '01000123057400633100026e3103'],
   enter: [{ type: 'enter', key, node: 'n1', incarnation: 3 }, '01000114057400633100026e3103'],
   fence: [{ type: 'fence', key, node: 'n1', incarnation: 3 }, '01000115057400633100026e3103'],
   exit: [{ type: 'exit', key, node: 'n1', incarnation: 3 }, '01000116057400633100026e3103'],

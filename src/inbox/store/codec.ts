@@ -66,6 +66,8 @@ const TYPES: readonly Command['type'][] = [
   'finish-restore',
   'presence-published',
   'advance',
+  'sweep-inbox',
+  'swept',
 ]
 const TYPE_NUMBERS = new Map(TYPES.map((type, i) => [type, i]))
 
@@ -180,12 +182,14 @@ function writeCommand(writer: BinaryWriter, command: Command, messageIndex: numb
       return writer.varint(command.incarnation)
     case 'index':
     case 'sweep':
+    case 'sweep-inbox':
     case 'retire':
       return
     case 'enter':
     case 'fence':
     case 'exit':
     case 'routed':
+    case 'swept':
       writer.text(command.node)
       return writer.varint(command.incarnation)
     default:
@@ -393,12 +397,14 @@ function readCommand(
     }
     case 'index':
     case 'sweep':
+    case 'sweep-inbox':
     case 'retire':
       return { type, key }
     case 'enter':
     case 'fence':
     case 'exit':
     case 'routed':
+    case 'swept':
       return { type, key, node: reader.text(), incarnation: reader.varint() }
     default:
       return readMemberCommand(reader, type, key)

@@ -21,6 +21,7 @@ import type {
   WillOwner,
 } from '../contract.ts'
 import type { ExportQuery, ExportResult } from './export-types.ts'
+import type { Holder } from './holders.ts'
 import type { PresenceRecord } from './presence-record.ts'
 import type { TimerKind } from './schema.ts'
 
@@ -69,7 +70,10 @@ export type Command =
   | DueCommand
   | { type: 'index'; key: Uint8Array }
   | NodeCommand
+  /** Scans the next stored sessions for those of a fenced node, and detaches them. */
   | { type: 'sweep'; key: Uint8Array }
+  /** Detaches one session, or a group's members, from the nodes that are fenced (feature gate `indexed-sweep`). */
+  | { type: 'sweep-inbox'; key: Uint8Array }
   /** Ends a session that has been offline since `sinceMs`. */
   | { type: 'expire'; key: Uint8Array; incarnation: number; sinceMs: number }
   | ConfigureCommand
@@ -163,9 +167,10 @@ export interface ConfigureCommand extends ConnectorInboxSetup {
  * - `fence`: this incarnation may no longer serve sessions.
  * - `exit`: this incarnation has released all its sessions and is stopping.
  * - `routed`: the subscriptions of the barred incarnations have been removed from the routing table.
+ * - `swept`: the barred incarnations up to this one have no session left (feature gate `indexed-sweep`).
  */
 export interface NodeCommand {
-  type: 'enter' | 'fence' | 'exit' | 'routed'
+  type: 'enter' | 'fence' | 'exit' | 'routed' | 'swept'
   key: Uint8Array
   node: string
   incarnation: number
@@ -491,6 +496,8 @@ export type Effect =
   | { type: 'attached'; name: string; incarnation: number; attachment: number; connection: string }
   /** The session was detached from its connection and is now offline. */
   | { type: 'freed'; name: string }
+  /** The nodes that serve a session, or a group's members, may have changed. These are all of them. */
+  | { type: 'holders'; name: string; holders: readonly Holder[] }
   | EndedEffect
   | WillEffect
   /** A presence state must be published. */

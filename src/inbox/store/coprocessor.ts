@@ -3,7 +3,7 @@ import type { Coprocessor, MutateContext, Mutation, Reader } from '../../kv/rang
 import { decodeCommands, encodeCommands } from './codec.ts'
 import type { Command, Effect, InboxQueryResult, Query, Response } from './command.ts'
 import { configure, retire } from './connector.ts'
-import { sweep } from './fence-cleanup.ts'
+import { sweep, sweepInbox, swept } from './fence-cleanup.ts'
 import { enter, exit, fence, routed } from './fencing.ts'
 import { bind, closeMember, join, leave, openMember, trimMember } from './group.ts'
 import { presencePublished } from './presence.ts'
@@ -76,6 +76,7 @@ function mayRepeat({ type }: Effect): boolean {
     type === 'count' ||
     type === 'attached' ||
     type === 'freed' ||
+    type === 'holders' ||
     type === 'presence'
   )
 }
@@ -139,6 +140,10 @@ function apply(txn: InboxTxn, command: Command): Response {
       return routed(txn, command)
     case 'sweep':
       return sweep(txn)
+    case 'sweep-inbox':
+      return sweepInbox(txn, command.key)
+    case 'swept':
+      return swept(txn, command)
     case 'expire':
       return expire(txn, command)
     case 'configure':

@@ -1,18 +1,48 @@
-import type { Response } from './command.ts'
-import { allNodes, isChanging, writeNode } from './fencing.ts'
+import type { NodeCommand, Response } from './command.ts'
+import { allNodes, isChanging, readNode, recordHolder, reportNode, writeNode } from './fencing.ts'
 import { closeMember } from './group.ts'
 import { scanInboxes } from './scan.ts'
 import { detachSession } from './session.ts'
 import { setSweeping } from './timer-head.ts'
+import { isHere } from './timers.ts'
 import type { InboxTxn } from './transaction.ts'
 
-/**
- * Maximum number of stored sessions that one command scans when it looks for the sessions of a node whose lease has
- * expired.
- */
-const SWEEP_SLICE = 256
+/** Maximum number of stored sessions that one step of a sweep handles. */
+export const SWEEP_SLICE = 256
 
-/** Marks the sessions of a node whose lease has expired as offline. Each call handles a limited number of sessions. */
+/**
+ * Detaches an inbox from the fenced nodes that serve it, and records the other nodes as present. The leader takes the
+ * key from its holder index, which may be outdated, so only the stored records decide.
+ */
+export function sweepInbox(txn: InboxTxn, key: Uint8Array): Response {
+  if (!isHere(txn, key)) return 'none'
+  const inbox = txn.inbox(key)
+  inbox.reportsHolders = true
+  for (const { node, nodeIncarnation } of inbox.holders()) {
+    recordHolder(txn, node, nodeIncarnation)
+    const record = readNode(txn, node)
+    if (detachFenced(txn, key, node, record.fenced)) reportNode(txn, node, record, false, 1)
+  }
+  return 'done'
+}
+
+/**
+ * Ends the sweep of a node, unless its fence is not the one that the leader had seen. In that case the record is only
+ * reported, so that the leader sees it.
+ */
+export function swept(txn: InboxTxn, { node, incarnation }: NodeCommand): Response {
+  const record = readNode(txn, node)
+  if (record.swept === null) return 'none'
+  if (record.fenced === incarnation) record.swept = null
+  writeNode(txn, node, record, false)
+  if (allNodes(txn).every((each) => each.record.swept === null)) setSweeping(txn, false)
+  return record.swept === null ? 'done' : 'none'
+}
+
+/**
+ * Scans the next stored sessions, and detaches those of a fenced node. Leaders propose this only until the feature gate
+ * `indexed-sweep` opens.
+ */
 export function sweep(txn: InboxTxn): Response {
   const nodes = allNodes(txn)
   const next = nodes.find(({ record }) => record.swept !== null)

@@ -14,7 +14,6 @@
 
 import { BinaryWriter } from '../../base/binary.ts'
 import type { Write } from '../../kv/engine/engine.ts'
-import { rowsOf } from '../../kv/engine/scan.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import type { NodeCommand, Response } from './command.ts'
 import { open as openRecord } from './records.ts'
@@ -34,8 +33,8 @@ export interface NodeRecord {
    */
   fenced: number
   /**
-   * After a node fails, the sessions of its clients are marked as disconnected in key order. This is the key at which
-   * that scan continues, or null once it is complete.
+   * Null unless fenced incarnations may still have attached sessions. Otherwise the key at which the command `sweep`
+   * continues its scan for them.
    */
   swept: Uint8Array | null
   /**
@@ -164,8 +163,17 @@ function joined(left: NodeRecord, right: NodeRecord): NodeRecord {
  */
 export function readNodes(reader: Reader, rangeStart: Uint8Array | undefined): { node: string; record: NodeRecord }[] {
   const prefix = nodesStart(rangeStart)
-  const cursor = reader.cursor({ start: prefix, end: after(prefix) })
-  return Array.from(rowsOf(cursor), ({ key, value }) => ({ node: textOf(key, prefix), record: decodeNode(value) }))
+  // The reader that `due` gets caches the head of the last scan with both bounds, which must remain the timer index.
+  const cursor = reader.cursor({ end: after(prefix) })
+  try {
+    const nodes: { node: string; record: NodeRecord }[] = []
+    for (let found = cursor.seek(prefix); found; found = cursor.next()) {
+      nodes.push({ node: textOf(cursor.key, prefix), record: decodeNode(cursor.value) })
+    }
+    return nodes
+  } finally {
+    cursor.close()
+  }
 }
 
 function beginSweep(txn: InboxTxn, record: NodeRecord, incarnation: number): void {
@@ -200,13 +208,17 @@ export function isChanging(txn: InboxTxn, node: string): boolean {
 
 const EMPTY_RECORD: NodeRecord = { present: 0, fenced: 0, swept: null, owesRoutes: false }
 
-function readNode(txn: InboxTxn, node: string): NodeRecord {
+export function readNode(txn: InboxTxn, node: string): NodeRecord {
   const bytes = txn.get(keyOf(txn, node))
   return bytes === undefined ? { ...EMPTY_RECORD } : decodeNode(bytes)
 }
 
 export function writeNode(txn: InboxTxn, node: string, record: NodeRecord, isFence: boolean, sessions = 0): void {
   txn.put(keyOf(txn, node), encodeNode(record))
+  reportNode(txn, node, record, isFence, sessions)
+}
+
+export function reportNode(txn: InboxTxn, node: string, record: NodeRecord, isFence: boolean, sessions: number): void {
   const { present, fenced, owesRoutes } = record
   txn.effects.push({ type: 'node', node, present, fenced, owesRoutes, isFence, sessions })
 }

@@ -105,6 +105,7 @@ function removeMember(txn: InboxTxn, opened: GroupContext, member: GroupMember):
   const bound = assignedTo(opened, member).map(({ sequence }) => sequence)
   endEntries(txn, opened, member, bound)
   opened.group.members.splice(opened.group.members.indexOf(member), 1)
+  opened.inbox.reportsHolders = true
   return assignOrEnd(txn, opened)
 }
 
@@ -155,6 +156,7 @@ export function openMember(txn: InboxTxn, command: MemberOpenCommand): Response 
   member.attachment = command.attachment
   member.node = command.node
   member.nodeIncarnation = command.nodeIncarnation
+  opened.inbox.reportsHolders = true
   member.credit = command.credit
   if (wasOffline) rebalanceBacklogs(txn, opened, onlineMembers(opened.group), member)
   const owed = assignedTo(opened, member).map((each) => assignedEntry(txn, opened, member, each))
@@ -168,6 +170,7 @@ export function closeMember(txn: InboxTxn, command: Extract<Command, { type: 'me
   if (isTransientMember(found.member)) return closeTransient(txn, found.opened, found.member)
   returnEntries(txn, found.opened, found.member)
   found.member.connection = ''
+  found.opened.inbox.reportsHolders = true
   assignAll(txn, found.opened)
   return 'done'
 }

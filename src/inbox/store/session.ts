@@ -149,6 +149,7 @@ function setOwner(txn: InboxTxn, inbox: InboxState, session: Session, command: A
   countSession(txn.count, session, -1)
   session.connection = command.connection
   session.attached = true
+  inbox.reportsHolders = true
   session.attachment++
   session.node = command.node
   session.nodeIncarnation = command.nodeIncarnation
@@ -241,6 +242,7 @@ function receivedBy(inbox: InboxState): AttachResponse['received'] {
 
 function release(txn: InboxTxn, inbox: InboxState, session: Session, sentUpTo: number): void {
   session.attached = false
+  inbox.reportsHolders = true
   session.detachedAtMs = txn.nowMs
   inbox.session.set(session)
   const queue = inbox.queue.get()!

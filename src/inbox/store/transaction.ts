@@ -4,6 +4,7 @@ import type { Bounds, Cursor, Write } from '../../kv/engine/engine.ts'
 import type { MutateContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { CountEffect, Effect, Fenced } from './command.ts'
 import { decodeGroup, encodeGroup, type SharedGroupRecord } from './group-record.ts'
+import { groupHolders, type Holder, sessionHolders } from './holders.ts'
 import { decodePresenceRecord, encodePresenceRecord, type PresenceRecord } from './presence-record.ts'
 import { EntryCache, isReleased, RELEASED_VALUE } from './queue-entry-codec.ts'
 import {
@@ -128,6 +129,8 @@ export class InboxState {
    * number below this one, so later commands in the same batch start their search here.
    */
   returnedFrom = 0
+  /** Must be set by a command that may change {@link holders}. The batch then ends with the effect `holders`. */
+  reportsHolders = false
   readonly #reader: Reader
   readonly #writes: Write[]
   #session: Slot<Session> | null = null
@@ -190,7 +193,13 @@ export class InboxState {
     return (this.#presence ??= new Slot(this.#reader, this.key, PRESENCE))
   }
 
+  /** Returns the node incarnations that serve this session, or this group's members. */
+  holders(): readonly Holder[] {
+    return this.isGroup ? groupHolders(this.group.get()) : sessionHolders(this.session.get())
+  }
+
   deleteQueue(): void {
+    this.reportsHolders = true
     this.queue.set(null)
     if (this.restoreMark.get() !== null) this.restoreMark.set(null)
   }
@@ -414,7 +423,10 @@ export class InboxTxn {
    * session (metadata, will and so on) are encoded now, and come last in the writes.
    */
   finish(): { writes: Write[]; effects: Effect[] } {
-    for (const inbox of this.#inboxes.values()) inbox.commit(this.#writes)
+    for (const inbox of this.#inboxes.values()) {
+      inbox.commit(this.#writes)
+      if (inbox.reportsHolders) this.effects.push({ type: 'holders', name: inbox.name, holders: inbox.holders() })
+    }
     for (const count of this.#counts.values()) if (hasCounted(count)) this.effects.push(count)
     return { writes: this.#writes, effects: this.effects }
   }

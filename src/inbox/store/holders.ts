@@ -1,0 +1,24 @@
+import type { SharedGroupRecord } from './group-record.ts'
+import type { Session } from './records.ts'
+
+/** An incarnation of a node that serves a session, or a member of a shared subscription. */
+export interface Holder {
+  readonly node: string
+  readonly nodeIncarnation: number
+}
+
+export const NO_HOLDERS: readonly Holder[] = []
+
+export function sessionHolders(session: Session | null): readonly Holder[] {
+  return session?.attached ? [{ node: session.node, nodeIncarnation: session.nodeIncarnation }] : NO_HOLDERS
+}
+
+/** Returns each node incarnation once, however many of the group's members it serves. */
+export function groupHolders(group: SharedGroupRecord | null): readonly Holder[] {
+  const holders: Holder[] = []
+  for (const { connection, node, nodeIncarnation } of group?.members ?? []) {
+    const isListed = holders.some((each) => each.node === node && each.nodeIncarnation === nodeIncarnation)
+    if (connection !== '' && !isListed) holders.push({ node, nodeIncarnation })
+  }
+  return holders
+}
