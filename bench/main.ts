@@ -18,6 +18,7 @@ import { backupCommand } from './backup/command.ts'
 import { caseNames, compareWithBaseline } from './baseline.ts'
 import type { BrokerOptions } from './brokers/index.ts'
 import { clusterCommands } from './cluster/commands.ts'
+import { idleNodesCommand } from './cluster/idle.ts'
 import { compare } from './compare.ts'
 import { connectorCommands } from './connectors/commands.ts'
 import { consoleCommand } from './console/command.ts'
@@ -148,6 +149,7 @@ brokerOptions(program.command('goals'))
 
 rangesCommands(program)
 clusterCommands(program)
+idleNodesCommand(program)
 fleetCommands(program)
 apiCommands(program)
 scrapeCommand(program)
