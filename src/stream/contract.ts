@@ -106,6 +106,8 @@ export interface StreamUsage extends Omit<PartitionStatus, 'firstOffset' | 'next
   id: string
 }
 
+export type StoredBytes = Pick<StreamUsage, 'tenant' | 'id' | 'bytes'>
+
 /**
  * The records of all streams, on a node with any roles. Reads are linearizable.
  *
@@ -146,7 +148,10 @@ export interface StreamStore {
   localNextOffset(stream: StreamRef, partition: number): number | null
   /** Returns the node that is believed to lead the partition, or '' if that is unknown. */
   leader(stream: StreamRef, partition: number): string
+  /** Returns each stream's totals over the partitions that this node leads. It visits every partition. */
   usage(): StreamUsage[]
+  /** Returns the bytes of {@link usage} without visiting partitions: one entry per range and stream that stores any. */
+  storedBytes(): StoredBytes[]
 }
 
 /** The stream definitions, in the cluster metadata. */

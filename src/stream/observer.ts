@@ -1,7 +1,9 @@
 import { within } from '../kv/engine/bytes.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../kv/range/coprocessor.ts'
+import type { StoredBytes } from './contract.ts'
 import type { HeadUpdate } from './store/partition.ts'
-import { decodeHead, type Head, headKey, type PartitionName, partitionsIn } from './store/schema.ts'
+import { mayExpire } from './store/retention.ts'
+import { decodeHead, type Head, headKey, type PartitionName, partitionsIn, streamOf } from './store/schema.ts'
 
 export interface LocalHead {
   /** The id of the range that holds the head. */
@@ -9,11 +11,18 @@ export interface LocalHead {
   head: Head
 }
 
-/** Tracks the partition heads in this node's replicas, and notifies those that follow a partition. */
+/**
+ * Tracks the partition heads in this node's replicas, and notifies those that follow a partition. Periodic work reads
+ * `expiring` and `storedBytes`, which have no entries for empty partitions (benchmark: `idle-nodes`).
+ */
 export class StreamObserver implements RangeObserver<HeadUpdate> {
   readonly heads = new Map<PartitionName, LocalHead>()
+  /** The heads that have something to expire or delete, now or later. */
+  readonly expiring = new Map<PartitionName, LocalHead>()
+  /** The bytes that each stream stores, by range id and then by the common prefix of its partitions' names. */
+  readonly storedBytes = new Map<string, Map<string, StoredBytes>>()
   /** Called with each head that is opened or changed. `leader` is true if this node is known to lead its range. */
-  onHead: (name: PartitionName, head: Head, leader: boolean) => void = () => {}
+  onHead: (head: Head, before: Head | null, leader: boolean) => void = () => {}
   readonly #listeners = new Map<PartitionName, Set<(nextOffset: number) => void>>()
 
   watch(name: PartitionName, listener: (nextOffset: number) => void): () => void {
@@ -37,20 +46,44 @@ export class StreamObserver implements RangeObserver<HeadUpdate> {
   }
 
   split(parent: RangeDescriptor, child: RangeDescriptor): void {
-    for (const [name, local] of this.heads) {
-      if (local.range === parent.id && within(headKey(name), child)) local.range = child.id
+    for (const [name, { range, head }] of this.heads) {
+      if (range === parent.id && within(headKey(name), child)) this.#set(name, { range: child.id, head })
     }
   }
 
   closed(range: RangeDescriptor): void {
-    for (const [name, local] of this.heads) if (local.range === range.id) this.heads.delete(name)
+    for (const [name, local] of this.heads) if (local.range === range.id) this.#set(name, null)
+    this.storedBytes.delete(range.id)
   }
 
   #note(range: RangeDescriptor, { name, head }: HeadUpdate, leader: boolean): void {
-    if (head === null) return void this.heads.delete(name)
-    const before = this.heads.get(name)?.head.nextOffset ?? 0
-    this.heads.set(name, { range: range.id, head })
-    this.onHead(name, head, leader)
-    if (head.nextOffset > before) for (const listener of this.#listeners.get(name) ?? []) listener(head.nextOffset)
+    if (head === null) return this.#set(name, null)
+    const before = this.heads.get(name)?.head ?? null
+    this.#set(name, { range: range.id, head })
+    this.onHead(head, before, leader)
+    if (head.nextOffset <= (before?.nextOffset ?? 0)) return
+    for (const listener of this.#listeners.get(name) ?? []) listener(head.nextOffset)
+  }
+
+  #set(name: PartitionName, local: LocalHead | null): void {
+    const before = this.heads.get(name)
+    // Adding first keeps the stream's total from being deleted and created again at each append.
+    if (local !== null) this.#addBytes(name, local, 1)
+    if (before !== undefined) this.#addBytes(name, before, -1)
+    if (local === null) this.heads.delete(name)
+    else this.heads.set(name, local)
+    if (local !== null && mayExpire(local.head)) this.expiring.set(name, local)
+    else this.expiring.delete(name)
+  }
+
+  #addBytes(name: PartitionName, { range, head }: LocalHead, sign: 1 | -1): void {
+    if (head.bytes === 0 || head.removedMs > 0) return
+    const streams = this.storedBytes.get(range) ?? new Map<string, StoredBytes>()
+    this.storedBytes.set(range, streams)
+    const prefix = name.slice(0, -1)
+    const total = streams.get(prefix) ?? { ...streamOf(name), bytes: 0 }
+    total.bytes += sign * head.bytes
+    if (total.bytes === 0) streams.delete(prefix)
+    else streams.set(prefix, total)
   }
 }

@@ -18,7 +18,7 @@ const RUNNING_MAX = 8
 export interface RetentionParts {
   ranges: StreamRanges
   observer: StreamObserver
-  repairer: Pick<StreamRepairer, 'check'>
+  repairer: Pick<StreamRepairer, 'check' | 'isOutdated'>
   /** Returns the ids of the ranges that this node leads, or undefined if it leads all. */
   led(): ReadonlySet<string> | undefined
   clock: Clock
@@ -27,7 +27,8 @@ export interface RetentionParts {
 
 /**
  * Expires the partitions whose heads this node leads, and deletes their expired segments, in whichever range they are.
- * Every command is idempotent, so the next poll or the next leader repeats what failed.
+ * Every command is idempotent, so the next poll or the next leader repeats what failed. It also starts the repair of
+ * outdated partitions. No timer runs while all partitions are empty and up to date.
  */
 export class RetentionDriver {
   readonly #parts: RetentionParts
@@ -35,14 +36,24 @@ export class RetentionDriver {
   /** The partitions with work to do, in order of arrival. */
   readonly #waiting = new Set<PartitionName>()
   readonly #running = new Set<PartitionName>()
+  /** True if a head may have an older version of its stream than the catalog has. */
+  #mayBeOutdated = false
   #stopped = false
 
   constructor(parts: RetentionParts) {
     this.#parts = parts
     this.#timer = new DeadlineTimer(parts.clock, () => this.#poll())
-    parts.observer.onHead = (_name, head, leader) =>
+    parts.observer.onHead = (head, before, leader) => {
+      if (head.version !== before?.version) this.#mayBeOutdated = true
       this.#pollIn(leader && head.dropFrom < head.dropTo ? SOON_MS : POLL_MS)
-    if (parts.observer.heads.size > 0) this.#pollIn(POLL_MS)
+    }
+    this.catalogChanged()
+  }
+
+  /** Makes the next poll compare every head with the catalog. */
+  catalogChanged(): void {
+    this.#mayBeOutdated = true
+    if (this.#parts.observer.heads.size > 0) this.#pollIn(POLL_MS)
   }
 
   stop(): void {
@@ -58,14 +69,27 @@ export class RetentionDriver {
     const { observer, clock } = this.#parts
     const led = this.#parts.led()
     const nowMs = clock.now()
-    for (const [name, { range, head }] of observer.heads) {
+    if (this.#mayBeOutdated) this.#mayBeOutdated = this.#repairOutdated(led)
+    for (const [name, { range, head }] of observer.expiring) {
       if (led?.has(range) === false) continue
-      if (head.removedMs === 0) this.#parts.repairer.check(streamOf(name).id, head.version)
       const hasWork = head.dropFrom < head.dropTo || isOverRetention(head, nowMs) || isTombstoneExpired(head, nowMs)
       if (hasWork && !this.#running.has(name)) this.#waiting.add(name)
     }
     this.#startWaiting()
-    if (observer.heads.size > 0) this.#pollIn(POLL_MS)
+    if (observer.expiring.size > 0 || this.#mayBeOutdated) this.#pollIn(POLL_MS)
+  }
+
+  /** Returns true if any head is outdated. That includes those of followers, because this node may lead them later. */
+  #repairOutdated(led: ReadonlySet<string> | undefined): boolean {
+    const { observer, repairer } = this.#parts
+    let found = false
+    for (const [name, { range, head }] of observer.heads) {
+      const { id } = streamOf(name)
+      if (head.removedMs > 0 || !repairer.isOutdated(id, head.version)) continue
+      found = true
+      if (led?.has(range) !== false) repairer.check(id, head.version)
+    }
+    return found
   }
 
   #startWaiting(): void {

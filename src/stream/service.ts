@@ -40,6 +40,7 @@ export class StreamService implements Streams, MetricSource {
     const { repairer } = this.catalog
     store.onAbsent = ({ id }) => repairer.check(id, 0)
     this.#retention = new RetentionDriver({ ...options, ranges, observer, repairer })
+    this.catalog.watch(() => this.#retention.catalogChanged())
   }
 
   start(): void {

@@ -6,6 +6,7 @@ import type {
   PartitionPage,
   PartitionRead,
   PartitionStatus,
+  StoredBytes,
   Stream,
   StreamPurge,
   StreamRecord,
@@ -231,6 +232,13 @@ export class StreamStoreClient implements StreamStore {
       if (newestMs !== null) total.newestMs = Math.max(total.newestMs ?? newestMs, newestMs)
     }
     return [...streams.values()]
+  }
+
+  storedBytes(): StoredBytes[] {
+    const { storedBytes } = this.#observer
+    if (storedBytes.size === 0) return []
+    const led = this.#led()
+    return [...storedBytes].flatMap(([range, streams]) => (led?.has(range) === false ? [] : [...streams.values()]))
   }
 
   /** Turns the times of a purge into a span of offsets per partition. */

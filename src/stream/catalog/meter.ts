@@ -5,18 +5,23 @@ import type { StreamStore } from '../contract.ts'
 import type { LocalCopy } from './local-copy.ts'
 import type { StreamRecorder } from './recorder.ts'
 
+interface MeterParts {
+  store: Pick<StreamStore, 'usage' | 'storedBytes'>
+  clock: Clock
+}
+
 /** Minimum interval between measurements for the quota. */
 const MEASURE_MS = 250
 
 /** Measures what the streams store in the partitions that this node leads, for the quota and the metrics. */
 export class StreamMeter {
-  readonly #parts: { store: Pick<StreamStore, 'usage'>; clock: Clock }
+  readonly #parts: MeterParts
   readonly #copy: LocalCopy
   readonly #recorder: StreamRecorder
   #bytes = new Map<TenantId, number>()
   #dueMs = 0
 
-  constructor(parts: { store: Pick<StreamStore, 'usage'>; clock: Clock }, copy: LocalCopy, recorder: StreamRecorder) {
+  constructor(parts: MeterParts, copy: LocalCopy, recorder: StreamRecorder) {
     this.#parts = parts
     this.#copy = copy
     this.#recorder = recorder
@@ -35,7 +40,7 @@ export class StreamMeter {
     this.#dueMs = nowMs + MEASURE_MS
     const before = this.#bytes
     this.#bytes = new Map()
-    for (const { tenant, id, bytes } of this.#parts.store.usage())
+    for (const { tenant, id, bytes } of this.#parts.store.storedBytes())
       if (this.#copy.byId(id) !== undefined) this.#bytes.set(tenant, this.bytesOf(tenant) + bytes)
     const tenants = new Set([...before.keys(), ...this.#bytes.keys()])
     return [...tenants].filter((tenant) => before.get(tenant) !== this.#bytes.get(tenant))

@@ -35,10 +35,16 @@ export class StreamRepairer {
     return running
   }
 
-  /** Starts a repair if the stream is recording, and a partition has an older version of it. An absent one has 0. */
+  /** Whether the stream is recording, and `version`, which a partition has, is older. An absent partition has 0. */
+  isOutdated(id: string, version: number): boolean {
+    const record = this.#copy.byId(id)
+    return record?.state === 'recording' && version < record.version
+  }
+
+  /** Starts a repair if a partition's version of the stream is outdated. */
   check(id: string, version: number): void {
     const record = this.#copy.byId(id)
-    if (record?.state !== 'recording' || version >= record.version) return
+    if (record === undefined || !this.isOutdated(id, version)) return
     this.repair(record).catch((err: unknown) => {
       this.#parts.log.debug({ err, stream: record.name, tenant: record.tenant }, 'Cannot repair a stream yet')
     })

@@ -30,6 +30,11 @@ export function isOverRetention(head: Head, nowMs: number): boolean {
   return head.closed > 0 || head.messages > 1
 }
 
+/** Whether the partition has records, expired segments or a tombstone. Otherwise retention has nothing to do for it. */
+export function mayExpire(head: Head): boolean {
+  return head.messages > 0 || head.dropFrom < head.dropTo || head.removedMs > 0
+}
+
 export function isTombstoneExpired(head: Head, nowMs: number): boolean {
   return head.removedMs > 0 && head.dropFrom === head.dropTo && head.removedMs + TOMBSTONE_MS <= nowMs
 }
