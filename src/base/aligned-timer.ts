@@ -3,7 +3,7 @@
  * periods runs in one event loop turn and its messages share network frames. On an idle node, waking the process costs
  * more than the work that it wakes for.
  *
- * The monotonic clock starts with the process, so the timers of different nodes are not aligned with each other.
+ * The timers of different nodes coincide too, as far as their wall clocks agree (see `systemClock`). Nothing depends on it.
  */
 import type { Clock } from './clock.ts'
 import { nextMultiple } from './next-multiple.ts'

@@ -108,10 +108,16 @@ function suspendMeter(): () => number {
   }
 }
 
+/**
+ * Makes the monotonic clock pass whole seconds together with the wall clock, as it was at the start. The periodic work of
+ * nodes with synchronized clocks then coincides, so that a leader serves all lease renewals with one heartbeat.
+ */
+const PHASE_MS = performance.timeOrigin % 1_000
+
 /** The real system clock. Its timers do not keep the Node.js process alive. */
 export const systemClock: Clock = {
   now: () => Date.now(),
-  monotonic: () => performance.now(),
+  monotonic: () => performance.now() + PHASE_MS,
   suspendedMs: suspendMeter(),
   after: (delayMs, callback) => {
     const timer = setTimeout(callback, delayMs)

@@ -1,3 +1,4 @@
+import { nextMultiple } from '../../base/next-multiple.ts'
 import { hashClaim, Rendezvous } from './hash.ts'
 import type { ClientMessage } from './message.ts'
 
@@ -155,11 +156,16 @@ export class ClientClaimant<Token> {
     }
     this.#moveSome()
     if (nowMs < this.#digestAtMs) return
-    this.#digestAtMs = nowMs + this.#options.digestMs
+    this.#digestAtMs = nextMultiple(nowMs, this.#options.digestMs)
     for (const owner of this.members.members) {
       const { count, hash } = this.#claims.get(owner) ?? { count: 0, hash: 0 }
       this.#emit(owner, { type: 'digest', count, hash })
     }
+  }
+
+  /** Whether a tick has nothing to do but send the digests. */
+  get isIdle(): boolean {
+    return this.#awaitingGrant.size === 0 && this.#sweep === null && !this.#sweepAgain
   }
 
   #resolve(key: string, own: LocalClaim<Token>, granted: boolean): void {

@@ -126,6 +126,11 @@ export class ClientDirectory {
     this.#clean()
   }
 
+  /** Whether a tick has nothing to do. */
+  get isIdle(): boolean {
+    return this.#contested.size === 0 && this.#sweep === null && !this.#hasVoidClaims
+  }
+
   #begin(node: string, incarnation: number, nowMs: number): Claimant {
     const earlier = this.#claimants.get(node)
     const claimant: Claimant = { node, incarnation, count: 0, hash: 0, unstored: 0, dead: false }

@@ -67,6 +67,9 @@ export interface ClusterClients {
   release(connection: ClaimedConnection): void
 }
 
+/** The interval of the ticks while the registry has nothing to wait for. */
+const IDLE_TICK_MS = 250
+
 export interface ClientRegistryDriverOptions {
   peers: Peers
   /** This node's incarnation, which increases with every start. */
@@ -109,6 +112,7 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
    * to other nodes.
    */
   readonly #leaving = new Map<string, Token>()
+  #timer: { periodMs: number; cancel: () => void } | null = null
   #flushScheduled = false
   #stopped = false
 
@@ -121,6 +125,7 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
       if (kind !== CLIENTS.kind) return
       if (state === 'open') this.#reachable.opened(node)
       else if (state === 'waiting' || state === 'refused') this.#reachable.broke(node, this.#nowMs())
+      this.#scheduleTick()
     })
     this.#tick()
   }
@@ -212,10 +217,18 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
 
   #tick(): void {
     if (this.#stopped) return
+    this.#timer = null
     this.#updateMembers()
     this.#machine.tick(this.#nowMs())
     this.#perform()
-    atNextPeriod(this.#options.clock, TICK_MS, () => this.#tick())
+  }
+
+  /** Schedules the next tick, unless one is due soon enough. An idle registry does not wake the process for nothing. */
+  #scheduleTick(): void {
+    const periodMs = this.#machine.isIdle && this.#reachable.isSteady ? IDLE_TICK_MS : TICK_MS
+    if (this.#timer !== null && this.#timer.periodMs <= periodMs) return
+    this.#timer?.cancel()
+    this.#timer = { periodMs, cancel: atNextPeriod(this.#options.clock, periodMs, () => this.#tick()) }
   }
 
   #updateMembers(): void {
@@ -242,6 +255,7 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
       const release = () => this.release(connection)
       connection.takeOver().then(release, release)
     }
+    this.#scheduleTick()
     if (this.#flushScheduled || !this.#machine.hasMessages) return
     this.#flushScheduled = true
     this.#options.peers.beforeFrames(() => this.#flush())

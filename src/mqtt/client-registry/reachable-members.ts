@@ -28,6 +28,11 @@ export class ReachableMembers {
     this.#brokeMs.delete(node)
   }
 
+  /** Whether all links work, so that the reachable members cannot change merely because time passes. */
+  get isSteady(): boolean {
+    return this.#brokeMs.size === 0
+  }
+
   /** Returns the reachable members, or null if they have not changed since the last call. */
   changed(nowMs: number): readonly string[] | null {
     const reached = this.#members.filter((node) => nowMs - (this.#brokeMs.get(node) ?? nowMs) < BROKEN_MS)

@@ -124,6 +124,11 @@ export class ClientRegistry<Token> {
     this.#deliverToSelf(nowMs)
   }
 
+  /** Whether the ticks have nothing to do but send the periodic digests, so that they may be less frequent. */
+  get isIdle(): boolean {
+    return this.#claimant.isIdle && this.#directory.isIdle
+  }
+
   outcomes(): RegistryOutcomes<Token> {
     const outcomes = this.#outcomes
     this.#outcomes = { granted: [], refused: [], evicted: [] }

@@ -2,7 +2,8 @@ import { atMonotonic } from '../../../base/aligned-timer.ts'
 import type { Clock } from '../../../base/clock.ts'
 import { nextMultiple } from '../../../base/next-multiple.ts'
 
-const PERIOD_MS = 200
+/** The period of the node's other frequent timers, so that the meter causes no wake-up of its own. */
+const PERIOD_MS = 250
 /** Event loop lag below this many ms is normal under load and is not reported. */
 const LAG_MIN_MS = 100
 

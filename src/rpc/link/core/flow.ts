@@ -1,5 +1,6 @@
 import { Buffer } from 'node:buffer'
 import { assert } from '../../../base/assert.ts'
+import { nextMultiple } from '../../../base/next-multiple.ts'
 import type { LinkMetrics } from './metrics.ts'
 import type { LinkOptions } from './options.ts'
 import { encodeWall, FRAME_HEADER_BYTES, type FramePacket, stampFrame } from './packet.ts'
@@ -25,6 +26,9 @@ interface KeptFrame extends OutFrame {
  * the connection as broken.
  */
 const PROBE_MS_MAX = 1_000
+
+/** A link counts as idle while it has received at most this many frames since its last acknowledgement. */
+const IDLE_FRAMES_MAX = 8
 
 export type Verdict = 'deliver' | 'nothing' | 'violation'
 
@@ -71,10 +75,10 @@ export class Flow {
   #consumedEnd = 0
   #credit: number
   /**
-   * What this node last reported to the peer for flow control. `end` is the total number of bytes received by then, and
+   * What this node last reported to the peer for flow control. `seen` is the last frame, `end` is the total number of bytes received by then, and
    * `credit` is the total that the peer was allowed to send.
    */
-  readonly #advertised = { end: 0, credit: 0 }
+  readonly #advertised = { seen: 0, end: 0, credit: 0 }
   #ackDueMs = Number.POSITIVE_INFINITY
   #ackNow = false
   #lastReceivedMs = 0
@@ -155,7 +159,7 @@ export class Flow {
     this.#meters.framesReceived++
     this.#meters.bytesReceived += frame.body.length
     if (end - this.#advertised.end >= this.#options.windowBytes / 4) this.#ackNow = true
-    else if (this.#ackDueMs === Number.POSITIVE_INFINITY) this.#ackDueMs = nowMs + this.#options.ackDelayMs
+    else this.#scheduleAck(nowMs)
     return 'deliver'
   }
 
@@ -231,7 +235,8 @@ export class Flow {
   get wakeAtMs(): number {
     if (!this.#attached) return Number.POSITIVE_INFINITY
     const { keepaliveMs, silenceMsMax } = this.#options
-    return Math.min(this.#ackDueMs, this.#lastReceivedMs + (this.#pinged ? silenceMsMax : keepaliveMs))
+    const last = this.#lastReceivedMs
+    return Math.min(this.#ackDueMs, this.#pinged ? last + silenceMsMax : this.#postponed(last + keepaliveMs))
   }
 
   #grant(nowMs: number): void {
@@ -241,9 +246,18 @@ export class Flow {
     // Normally, the peer learns that it may send more from the next acknowledgement. Once a quarter of the receive
     // window has been freed, tell it immediately, because it may be blocked by flow control.
     if (this.#credit - this.#advertised.credit >= this.#options.windowBytes / 4) this.#ackNow = true
-    else if (this.#credit > this.#advertised.credit && this.#ackDueMs === Number.POSITIVE_INFINITY) {
-      this.#ackDueMs = nowMs + this.#options.ackDelayMs
-    }
+    else if (this.#credit > this.#advertised.credit) this.#scheduleAck(nowMs)
+  }
+
+  #scheduleAck(nowMs: number): void {
+    const { ackDelayMs, idleAckDelayMs } = this.#options
+    const isIdle = idleAckDelayMs !== undefined && this.#seen - this.#advertised.seen <= IDLE_FRAMES_MAX
+    this.#ackDueMs = Math.min(this.#ackDueMs, isIdle ? this.#postponed(nowMs + idleAckDelayMs) : nowMs + ackDelayMs)
+  }
+
+  #postponed(atMs: number): number {
+    const { idleStepMs } = this.#options
+    return idleStepMs === undefined ? atMs : nextMultiple(atMs, idleStepMs)
   }
 
   #stamp(packet: Buffer, number: number, ping: boolean, late: boolean): void {
@@ -253,6 +267,7 @@ export class Flow {
   }
 
   #markAdvertised(): void {
+    this.#advertised.seen = this.#seen
     this.#advertised.end = this.#receivedEnd
     this.#advertised.credit = this.#credit
     this.#ackNow = false

@@ -26,6 +26,16 @@ export interface LinkOptions {
    * arrived.
    */
   ackDelayMs: number
+  /**
+   * The same delay while only a few frames are unacknowledged. On an idle link, it lets the acknowledgement travel with
+   * the next periodic exchange. Default: {@link ackDelayMs}.
+   */
+  idleAckDelayMs?: number
+  /**
+   * Pings and the acknowledgements of an idle link are postponed to a multiple of this many ms. The timers of all links
+   * then fire together with the node's other periodic work (benchmark: `idle-nodes`). Default: not postponed.
+   */
+  idleStepMs?: number
   /** The node that opened the RPC connection sends a ping if it has received nothing for this long. */
   keepaliveMs: number
   /**
@@ -46,6 +56,7 @@ const COMMON: LinkOptions = {
   // The largest MQTT packet (16 MiB), plus space for its envelope.
   messageBytesMax: 17 * 1024 * 1024,
   ackDelayMs: 200,
+  idleStepMs: 250,
   keepaliveMs: 5_000,
   silenceMsMax: 15_000,
   handshakeMsMax: 5_000,
@@ -58,7 +69,14 @@ const COMMON: LinkOptions = {
  * and reconnect sooner, so that heartbeats do not queue behind old appends.
  */
 export const LINK_OPTIONS: { readonly [Kind in LinkKind]: LinkOptions } = {
-  raft: { ...COMMON, keepaliveMs: 1_000, silenceMsMax: 3_000, handshakeMsMax: 2_000, backoffMsMax: 1_000 },
+  raft: {
+    ...COMMON,
+    idleAckDelayMs: 1_000,
+    keepaliveMs: 1_000,
+    silenceMsMax: 3_000,
+    handshakeMsMax: 2_000,
+    backoffMsMax: 1_000,
+  },
   deliveries: COMMON,
   bulk: COMMON,
 }
