@@ -39,6 +39,7 @@ import { LeaseLinks } from '../kv/remote/lease-links.ts'
 import { RangeCalls } from '../kv/remote/range-calls.ts'
 import { SHORT_LOGS, StoreLinks } from '../kv/remote/store-links.ts'
 import { type ServeOptions, Store } from '../kv/store/store.ts'
+import { STORE_HEARTBEATS } from '../kv/store/store-heartbeats.ts'
 import { RESPONSE_CODEC } from '../kv/store/transport/response-codec.ts'
 import type { Peers } from '../rpc/index.ts'
 
@@ -86,6 +87,7 @@ const FEATURES: readonly string[] = [
   ...KIND_GATES,
   USERS_GATE,
   SPLIT_POINTS_GATE,
+  STORE_HEARTBEATS,
   ...KEY_SPACE_NAMES.map((name) => KEY_SPACES[name].gate),
 ]
 /** The services with user data that every cluster has. The bootstrapping node creates their first ranges. */
@@ -379,6 +381,7 @@ export class RangeNode implements MetricSource {
       observeTime: (timeMs) => clock.observeEntry(timeMs),
       elected: (range) => this.#establishClock(range),
       send: this.#links.send,
+      isOpen: (gate) => this.meta.state.isOpen(gate),
       stores: () => this.storeReports.stores(),
     })
   }

@@ -101,6 +101,11 @@ const packets: EachType<Packet> = {
   checksum: [{ type: 'checksum', range: 'r1', index: 9, hash: 0xdeadbeef }, '01000802723109effdb6f50d'],
   'replicated-index': [{ type: 'replicated-index', range: 'r1', index: 300 }, '01000a027231ac02'],
   damaged: [{ type: 'damaged', range: 'r1', replica: 2 }, '01000902723102'],
+  'store-heartbeat': [{ type: 'store-heartbeat', round: 2 ** 49, revision: 0 }, '01000b808080808080800100'],
+  'store-heartbeat-answer': [
+    { type: 'store-heartbeat-answer', round: 300, revision: 7, ranges: [{ range: 'r1', replica: 2, term: 3 }] },
+    '01000cac0207020272310203',
+  ],
   snapshot: [
     { type: 'snapshot', service: 'retain', toSender: true, message: { type: 'credit', stream: 1, upTo: 9 } },
     '010004050401040109',

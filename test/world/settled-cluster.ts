@@ -35,7 +35,7 @@ export async function settle(it: BrokerWorld): Promise<BrokerWorld> {
 }
 
 /** The machines that vote in the service's only range. */
-export function votersFor(it: BrokerWorld, service: 'inbox' | 'retain'): Machine[] {
+export function votersFor(it: BrokerWorld, service: 'dist' | 'inbox' | 'retain'): Machine[] {
   const voters = votersOf(it.up[0]!.node!.ranges.storeReports.rangesOf(service)[0]!)
   return it.machines.filter(({ hostId }) => voters.includes(hostId))
 }

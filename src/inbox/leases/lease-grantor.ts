@@ -32,6 +32,7 @@ interface Leadership {
   readonly takeovers: Takeovers
   ready: boolean
   version: number
+  confirmation: Confirmation | null
   /** The revocations of other nodes' leases that this leader has proposed, and whose results are still pending. */
   readonly proposed: Set<string>
   /**
@@ -39,6 +40,15 @@ interface Leadership {
    * its last affected incarnation. Only the leader of the first range that stores sessions does this cleanup.
    */
   readonly owed: Map<string, { incarnation: number; inFlight: boolean; retryAtMs: number }>
+}
+
+/** A check with a quorum that this replica leads. The lease requests of all nodes share it while it is recent. */
+interface Confirmation {
+  readonly startedMs: number
+  /** The clock's `suspendedMs` at the start. A confirmation from before a suspend is older than it seems. */
+  readonly suspendedMs: number
+  /** The requests that wait for the quorum. Null once it has confirmed the leadership. */
+  waiting: (() => void)[] | null
 }
 
 interface Replica {
@@ -52,6 +62,8 @@ interface Replica {
  */
 const STALL_MS = 2_000
 const RETRY_MS = 1_000
+/** Lease requests share a confirmation that began less than this many ms ago. Its age shortens their leases. */
+const CONFIRMATION_AGE_MS = 100
 
 /**
  * Grants the leases that nodes need in order to serve persistent sessions, for the ranges that this node leads. Once a
@@ -138,8 +150,10 @@ export class InboxLeaseGrantor {
   restartTimers(): void {
     const nowMs = this.#options.clock.monotonic()
     for (const { led } of this.#replicas.values()) {
-      led?.machine.clockStalled(nowMs)
-      led?.takeovers.restart(nowMs)
+      if (led === null) continue
+      led.confirmation = null
+      led.machine.clockStalled(nowMs)
+      led.takeovers.restart(nowMs)
     }
   }
 
@@ -156,14 +170,13 @@ export class InboxLeaseGrantor {
     const { led } = replica
     if (led === null) return
     led.takeovers.requested(request.holder, requestedMs)
-    replica.watched.confirm((leads) => {
-      if (!leads || replica.led !== led || this.#replicas.get(range) !== replica) return
+    this.#whenConfirmed(replica, led, requestedMs, () => {
+      if (replica.led !== led || this.#replicas.get(range) !== replica) return
       const nowMs = clock.monotonic()
       this.#syncReplica(replica, nowMs)
       // Do not respond to the node's request for a lease if this replica has lost its leadership since the request
       // arrived. The same applies if the range is about to be merged into another one.
       if (replica.led !== led || replica.watched.range.merge.frozen !== null) return
-      led.machine.confirmed(requestedMs)
       reply(led.machine.handleRequest(request, nowMs))
     })
   }
@@ -198,6 +211,26 @@ export class InboxLeaseGrantor {
     this.#pollSoon()
   }
 
+  /** Calls `grant` once a quorum has recently confirmed the leadership, and never if that fails. */
+  #whenConfirmed({ watched }: Replica, led: Leadership, nowMs: number, grant: () => void): void {
+    const suspendedMs = this.#options.clock.suspendedMs?.() ?? 0
+    const last = led.confirmation
+    if (last !== null && nowMs - last.startedMs < CONFIRMATION_AGE_MS && last.suspendedMs === suspendedMs) {
+      if (last.waiting === null) grant()
+      else last.waiting.push(grant)
+      return
+    }
+    const waiting = [grant]
+    const confirmation: Confirmation = { startedMs: nowMs, suspendedMs, waiting }
+    led.confirmation = confirmation
+    watched.confirm((leads) => {
+      if (!leads) return
+      confirmation.waiting = null
+      led.machine.confirmed(nowMs)
+      for (const each of waiting) each()
+    })
+  }
+
   /**
    * Updates the leases that this node grants for serving a range's sessions, after the range's leader or key boundaries
    * have changed.
@@ -213,7 +246,16 @@ export class InboxLeaseGrantor {
     if (led === null || led.term !== group.term) {
       const machine = new NodeLeader(nowMs, NODE_LEASE)
       const takeovers = new Takeovers(nowMs)
-      led = { term: group.term, machine, takeovers, ready: false, version: 0, proposed: new Set(), owed: new Map() }
+      led = {
+        term: group.term,
+        machine,
+        takeovers,
+        ready: false,
+        version: 0,
+        confirmation: null,
+        proposed: new Set(),
+        owed: new Map(),
+      }
       replica.led = led
     }
     const { version } = range.latest.epoch

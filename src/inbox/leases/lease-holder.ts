@@ -4,6 +4,7 @@ import type { Logger } from '../../base/logging.ts'
 import { HOLD_MS } from '../../kv/client/client.ts'
 import { FIRST_KEY, spanAt, within } from '../../kv/engine/bytes.ts'
 import { type LeaseRequest, type LeaseResponse, NodeHolder } from '../../kv/lease/index.ts'
+import { compareEpochs } from '../../kv/range/boundary.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 import type { InboxRanges } from '../feed/types.ts'
 import { type AttachedSession, AttachedSessions } from './attached-sessions.ts'
@@ -90,6 +91,9 @@ export class InboxLeaseHolder implements LeaseWatch {
   #ranges: InboxRanges | null = null
   /** All ranges that store sessions, in key order. Empty until they are known. */
   #spans: readonly RangeDescriptor[] = []
+  #spansById = new Map<string, RangeDescriptor>()
+  /** The gossiped and local descriptors from which `#spans` was last computed. */
+  #descriptors: readonly RangeDescriptor[] = []
   readonly #lastGrants = new Map<string, LastGrant>()
   /**
    * This node's incarnation as registered with each range that stores sessions, by range id. Null while the
@@ -260,7 +264,7 @@ export class InboxLeaseHolder implements LeaseWatch {
     if (ranges === null || !this.owners.none) return
     const { node } = this.#options
     const exits = [...this.#entered].map(([id, incarnation]) => {
-      const range = this.#spans.find((each) => each.id === id)
+      const range = this.#spansById.get(id)
       if (range === undefined || incarnation === null) return null
       const key = range.start ?? FIRST_KEY
       return ranges.mutate(key, { type: 'exit', key, node, incarnation }, { deadlineMs: 1_000, independent: true })
@@ -330,7 +334,7 @@ export class InboxLeaseHolder implements LeaseWatch {
   #request(range: string, request: LeaseRequest, nowMs: number): void {
     const { node, requestLocally, ports } = this.#options
     const lastGrant = this.#lastGrants.get(range)
-    const replicas = this.#spans.find(({ id }) => id === range)?.replicas ?? []
+    const replicas = this.#spansById.get(range)?.replicas ?? []
     for (const { store, role } of replicas) {
       if (
         lastGrant !== undefined && nowMs - lastGrant.ms < LAST_GRANT_MS ? store !== lastGrant.store : role !== 'voter'
@@ -344,9 +348,11 @@ export class InboxLeaseHolder implements LeaseWatch {
   #onResponse(from: string, range: string, answer: LeaseResponse): void {
     const nowMs = this.#nowMs()
     if (answer.type === 'granted') this.#lastGrants.set(range, { store: from, ms: nowMs })
+    // Extending a lease that is in use changes nothing for the connections, and settling visits every range.
+    const isInUse = nowMs < this.#machine.activeUntilMs(range) && this.#entered.get(range) === this.incarnation
     this.#machine.handleResponse(range, answer, nowMs)
     if (this.#machine.state === 'fenced') this.#reincarnate()
-    else this.#settle()
+    else if (!isInUse) this.#settle()
   }
 
   /**
@@ -384,11 +390,15 @@ export class InboxLeaseHolder implements LeaseWatch {
 
   #learnRanges(): void {
     const { ports, here } = this.#options
-    const spans = coveringRanges([...ports.gossipedRanges(), ...here()])
+    const descriptors = [...ports.gossipedRanges(), ...here()]
+    if (areSameEpochs(descriptors, this.#descriptors)) return
+    this.#descriptors = descriptors
+    const spans = coveringRanges(descriptors)
     if (spans === null) return
     const before = this.#spans
     this.#carryOver(before, spans)
     this.#spans = spans
+    this.#spansById = new Map(spans.map((span) => [span.id, span]))
     let changed = spans.length !== before.length
     for (const span of spans) {
       const known = before.find(({ id }) => id === span.id)
@@ -403,7 +413,7 @@ export class InboxLeaseHolder implements LeaseWatch {
     this.#suspended = null
     for (const overdue of this.#overdue.values()) overdue.isClosed = false
     for (const { id } of before) {
-      if (spans.some((span) => span.id === id)) continue
+      if (this.#spansById.has(id)) continue
       this.#machine.leave(id)
       this.#lastGrants.delete(id)
       this.#entered.delete(id)
@@ -483,6 +493,10 @@ export class InboxLeaseHolder implements LeaseWatch {
   #nowMs(): number {
     return this.#options.clock.monotonic()
   }
+}
+
+function areSameEpochs(a: readonly RangeDescriptor[], b: readonly RangeDescriptor[]): boolean {
+  return a.length === b.length && a.every((each, i) => each.id === b[i]!.id && compareEpochs(each, b[i]!) === 0)
 }
 
 function parentOf(child: RangeDescriptor, before: readonly RangeDescriptor[]): string | null {

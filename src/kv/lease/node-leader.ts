@@ -212,7 +212,8 @@ export class NodeLeader {
    * range's Raft group must then keep sending heartbeats even if it is idle.
    */
   held(nowMs: number): boolean {
-    return this.#grants.nextMs(nowMs) !== null || [...this.#nodes.values()].some(({ attached }) => attached)
+    for (const { attached } of this.#nodes.values()) if (attached) return true
+    return this.#grants.nextMs(nowMs) !== null
   }
 
   #isFenced(host: string, incarnation: number): boolean {

@@ -4,7 +4,7 @@ import { FrameWriter, readFrame } from '../raft/index.ts'
 import { type RangeDescriptor, SERVICE_NAMES } from '../range/coprocessor.ts'
 import { decodeDescriptor, encodeDescriptor } from '../range/schema.ts'
 import { decodeSnapshotMessage, encodeSnapshotMessage } from '../snapshot/index.ts'
-import type { Packet } from '../store/transport/packet.ts'
+import type { FollowedRange, Packet } from '../store/transport/packet.ts'
 import { decodeMergeRequest, decodeMergeResponse, encodeMergeRequest, encodeMergeResponse } from './merge-codec.ts'
 
 /**
@@ -22,6 +22,8 @@ import { decodeMergeRequest, decodeMergeResponse, encodeMergeRequest, encodeMerg
  *      8 checksum            range id, log index, checksum of the writes up to that index
  *      9 damaged             range id, id of the damaged replica
  *     10 replicated-index    range id, log index that all replicas have (feature-gated; see `store-links.ts`)
+ *     11 store-heartbeat     round, revision (feature-gated, like 12; see `store/store-heartbeats.ts`)
+ *     12 its answer          round, revision, 0 or 1 + the number of ranges, and each one's id, replica id and term
  */
 const VERSION = 1
 const KINDS = {
@@ -35,6 +37,8 @@ const KINDS = {
   checksum: 8,
   damaged: 9,
   'replicated-index': 10,
+  'store-heartbeat': 11,
+  'store-heartbeat-answer': 12,
 } as const
 const NAME_BYTES_MAX = 255
 
@@ -80,6 +84,10 @@ function encodeOther(bytes: BinaryWriter, packet: Exclude<Packet, { type: 'raft'
   else if (packet.type === 'snapshot') {
     bytes.u8((SERVICE_NAMES.indexOf(packet.service) << 1) | (packet.toSender ? 1 : 0))
     bytes.bytes(encodeSnapshotMessage(packet.message))
+  } else if (packet.type === 'store-heartbeat' || packet.type === 'store-heartbeat-answer') {
+    bytes.varint(packet.round)
+    bytes.varint(packet.revision)
+    if (packet.type === 'store-heartbeat-answer') encodeFollowed(bytes, packet.ranges)
   } else {
     bytes.text(packet.range)
     if (packet.type === 'merge-ask') encodeMergeRequest(bytes, packet)
@@ -92,6 +100,25 @@ function encodeOther(bytes: BinaryWriter, packet: Exclude<Packet, { type: 'raft'
       bytes.varint(packet.hash)
     } else bytes.varint(packet.type === 'replicated-index' ? packet.index : packet.replica)
   }
+}
+
+function encodeFollowed(bytes: BinaryWriter, ranges: readonly FollowedRange[] | null): void {
+  bytes.varint(ranges === null ? 0 : 1 + ranges.length)
+  for (const { range, replica, term } of ranges ?? []) {
+    bytes.text(range)
+    bytes.varint(replica)
+    bytes.varint(term)
+  }
+}
+
+function decodeFollowed(cursor: BinaryReader): FollowedRange[] | null {
+  const count = cursor.varint() - 1
+  if (count < 0) return null
+  const ranges: FollowedRange[] = []
+  while (ranges.length < count) {
+    ranges.push({ range: cursor.name(NAME_BYTES_MAX), replica: cursor.positive(), term: cursor.varint() })
+  }
+  return ranges
 }
 
 function decodeOther(cursor: BinaryReader): Packet {
@@ -115,6 +142,12 @@ function decodeOther(cursor: BinaryReader): Packet {
       return { type: 'replicated-index', range: cursor.name(NAME_BYTES_MAX), index: cursor.positive() }
     case KINDS.checksum:
       return { type: 'checksum', range: cursor.name(NAME_BYTES_MAX), index: cursor.positive(), hash: cursor.varint() }
+    case KINDS['store-heartbeat']:
+      return { type: 'store-heartbeat', round: cursor.positive(), revision: cursor.varint() }
+    case KINDS['store-heartbeat-answer']: {
+      const [round, revision] = [cursor.positive(), cursor.positive()]
+      return { type: 'store-heartbeat-answer', round, revision, ranges: decodeFollowed(cursor) }
+    }
     case KINDS.descriptor:
       return { type: 'descriptor', descriptor: readDescriptor(cursor) }
     case KINDS.snapshot: {

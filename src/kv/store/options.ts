@@ -54,6 +54,8 @@ export interface StoreOptions {
    * those stores that share a range with it.
    */
   stores?: () => readonly string[]
+  /** Whether all nodes of the cluster support the named feature. By default none is supported. */
+  isOpen?: (gate: string) => boolean
   /** Total bandwidth limit for outgoing snapshots. Default 64 MiB/s. */
   snapshotBytesPerSecond?: number
 }

@@ -5,7 +5,7 @@ import type { MergeState } from '../range/merge.ts'
 import type { RaftGroup } from './replica/raft-group.ts'
 import type { ReplicaHandle } from './replica/replica-handle.ts'
 import type { ReplicaWatcher } from './replica/watcher.ts'
-import type { RunQueue } from './run-queue.ts'
+import type { StoreContext } from './store-context.ts'
 
 /**
  * A restricted view of a Raft replica, for code that observes the replica but does not run it, such as the code in
@@ -45,14 +45,9 @@ interface ServedReplica extends ReplicaHandle {
 }
 
 /** Returns a restricted view of a Raft replica, for code that observes the replica's events but does not run it. */
-export function watched(replica: ServedReplica, runQueue: RunQueue): WatchedReplica {
+export function watched(replica: ServedReplica, { runQueue, heartbeats }: StoreContext): WatchedReplica {
   const { id, group, range } = replica
-  const confirm: WatchedReplica['confirm'] = (done) => {
-    if (!group.leads) return done(false)
-    if (group.singleVoter && group.established) return done(true)
-    group.submit({ type: 'read', urgent: true }, ({ type }) => done(type === 'granted' && group.leads))
-    runQueue.wake(replica)
-  }
+  const confirm: WatchedReplica['confirm'] = (done) => heartbeats.confirm(replica, done)
   const propose: WatchedReplica['propose'] = (command, done) => {
     const run = { stream: '', previous: 0, first: 0, count: 1, answered: 0 }
     const epochVersion = range.latest.epoch.version

@@ -361,7 +361,7 @@ export class ReplicaSet implements ReplicaOwner {
   }
 
   #openRange({ descriptor, applied, log }: StoredRange, streams?: RangeChild['streams']): Replica {
-    const { engine, streamLimits, storeId, random, raftLimits, runQueue } = this.#context
+    const { engine, streamLimits, storeId, random, raftLimits } = this.#context
     const { id, service } = descriptor
     assert(!this.#initialized.has(id), `Range "${id}" is already open`)
     const range = new Range(
@@ -389,10 +389,11 @@ export class ReplicaSet implements ReplicaOwner {
       applied: applied.index,
       random,
       limits: this.coprocessor.lazyLearners ? { ...LAZY_LEARNERS, ...raftLimits } : raftLimits,
+      heartbeats: this.#context.heartbeats,
     })
     const localReplica = new Replica(range, group, this, this.#context)
     this.#initialized.set(id, localReplica)
-    group.watcher = this.#watch?.(watched(localReplica, runQueue)) ?? null
+    group.watcher = this.#watch?.(watched(localReplica, this.#context)) ?? null
     return localReplica
   }
 
@@ -420,6 +421,7 @@ export class ReplicaSet implements ReplicaOwner {
       applied: 0,
       random,
       limits: raftLimits,
+      heartbeats: this.#context.heartbeats,
     })
     const localReplica = new UninitializedReplica({ descriptor, group, emptiedFor, outbox, runQueue }, recorded)
     this.#uninitialized.set(descriptor.id, localReplica)
@@ -461,6 +463,7 @@ export class ReplicaSet implements ReplicaOwner {
     const wasOpen = this.#initialized.delete(localReplica.id)
     if (wasOpen && notifyObserver && localReplica instanceof Replica) this.observer.closed(localReplica.descriptor)
     this.#uninitialized.delete(localReplica.id)
+    this.#context.heartbeats.closed(localReplica)
   }
 
   #isInstalling(range: string): boolean {

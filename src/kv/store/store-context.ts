@@ -12,6 +12,7 @@ import type { Snapshots } from './lifecycle/snapshots.ts'
 import type { StoreLimits } from './limits.ts'
 import type { ReplicaHandle } from './replica/replica-handle.ts'
 import type { RunQueue } from './run-queue.ts'
+import type { StoreHeartbeats } from './store-heartbeats.ts'
 import type { PacketOutbox } from './transport/outbox.ts'
 
 /** The settings and components that all replicas of a store share. */
@@ -35,6 +36,7 @@ export interface StoreContext {
   readonly runQueue: RunQueue
   readonly batches: BatchScheduler
   readonly outbox: PacketOutbox
+  readonly heartbeats: StoreHeartbeats
   readonly snapshots: Snapshots
   readonly merges: MergeLoop
   readonly freeSpace: FreeSpaceMonitor

@@ -10,6 +10,7 @@ import type { ReplicaHandle } from './replica/replica-handle.ts'
 import { ReplicaRegistry } from './replica-registry.ts'
 import { RunQueue } from './run-queue.ts'
 import { type StoreContext, StoreState } from './store-context.ts'
+import { StoreHeartbeats } from './store-heartbeats.ts'
 import { RaftTicker } from './ticker.ts'
 import { PacketOutbox } from './transport/outbox.ts'
 
@@ -44,7 +45,15 @@ export class StoreLoop implements BatchListener {
   readonly #idle: (() => void)[] = []
 
   constructor(options: StoreOptions) {
-    const { storeId, engine, clock, random, log, snapshotBytesPerSecond: bytesPerSecond } = options
+    const {
+      storeId,
+      engine,
+      clock,
+      random,
+      log,
+      snapshotBytesPerSecond: bytesPerSecond,
+      isOpen = () => false,
+    } = options
     const { defer = (callback) => void setImmediate(callback), send = () => {}, stores = () => [] } = options
     const runQueue = new RunQueue(defer, () => this.#iterate())
     const outbox = new PacketOutbox(send)
@@ -71,6 +80,7 @@ export class StoreLoop implements BatchListener {
       runQueue,
       batches: this.#batches,
       outbox,
+      heartbeats: new StoreHeartbeats({ clock, random, registry, outbox, runQueue, isOpen }),
       snapshots: new Snapshots({ engine, log, clock, registry, outbox, runQueue, bytesPerSecond }),
       merges: new MergeLoop({ storeId, clock, registry, outbox, runQueue, stores }),
       freeSpace: new FreeSpaceMonitor(options),
@@ -215,6 +225,7 @@ export class StoreLoop implements BatchListener {
 
   #stopTimers(): void {
     this.#ticker.stop()
+    this.context.heartbeats.stop()
     this.#dueTimer.cancel()
     this.#batches.stop()
     this.context.freeSpace.stop()

@@ -7,6 +7,8 @@ import type { StoreContext } from './store-context.ts'
 
 /** The duration of a Raft tick, in ms. */
 const TICK_MS = 100
+/** A replica that knows no leader asks for a heartbeat every this many ticks. */
+const FIND_LEADER_TICKS = 3
 /** Interval of the consistency and stale replica checks, in ms. */
 const ROUND_MS = 10_000
 
@@ -16,6 +18,9 @@ const ROUND_MS = 10_000
 export class RaftTicker {
   readonly #context: StoreContext
   readonly #registry: ReplicaRegistry
+  /** The replicas that were not quiesced when the store loop last advanced them. A tick visits no others. */
+  readonly #awake = new Set<ReplicaHandle>()
+  #ticks = 0
   #stopTicks: (() => void) | null = null
   readonly #staleCheck: StaleReplicaCheck
   readonly #consistencyCheck: ConsistencyCheck
@@ -32,10 +37,12 @@ export class RaftTicker {
    * Starts the Raft tick and periodic check timers if this replica needs them. Called whenever the store loop has
    * advanced a replica.
    */
-  start({ group }: ReplicaHandle): void {
-    if (group.singleReplica) return
+  start(replica: ReplicaHandle): void {
+    if (replica.group.singleReplica) return
     this.#round()
-    if (!group.quiescent) this.#stopTicks ??= atNextPeriod(this.#context.clock, TICK_MS, () => this.#tick())
+    if (replica.group.quiescent) return
+    this.#awake.add(replica)
+    this.#stopTicks ??= atNextPeriod(this.#context.clock, TICK_MS, () => this.#tick())
   }
 
   stop(): void {
@@ -45,11 +52,31 @@ export class RaftTicker {
 
   #tick(): void {
     this.#stopTicks = null
-    for (const replica of this.#registry.replicas()) {
-      if (replica.group.singleReplica || replica.group.quiescent) continue
-      replica.group.step({ type: 'tick' })
+    this.#ticks++
+    for (const replica of this.#awake) {
+      const { id, group } = replica
+      if (group.singleReplica || group.quiescent || this.#registry.replica(id) !== replica) {
+        this.#awake.delete(replica)
+        continue
+      }
+      group.step({ type: 'tick' })
+      if (group.leaderStore === null && this.#ticks % FIND_LEADER_TICKS === 0) this.#findLeader(replica)
       this.#announceReplicatedIndex(replica)
       this.#context.runQueue.wake(replica)
+    }
+  }
+
+  /**
+   * Wakes the group of a replica that has restarted, which needs its leader for leases and for the commit index. In a
+   * quiesced group, a voter would learn the leader only by campaigning, and a learner only at the next write.
+   */
+  #findLeader({ id, group }: ReplicaHandle): void {
+    if (group.status().role !== 'follower') return
+    const { replica: from, term } = group
+    for (const to of group.config.voters) {
+      const store = to === from ? undefined : group.storeOf(to)
+      if (store === undefined) continue
+      this.#context.outbox.send(store, { type: 'raft', range: id, message: { type: 'wake', from, to, term } })
     }
   }
 

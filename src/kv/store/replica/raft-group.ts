@@ -15,6 +15,7 @@ import {
 } from '../../raft/index.ts'
 import type { ReplicaDescriptor } from '../../range/coprocessor.ts'
 import type { StoreLimits } from '../limits.ts'
+import type { StoreHeartbeats } from '../store-heartbeats.ts'
 import type { RangeLog } from './range-log.ts'
 import type { ReplicaWatcher } from './watcher.ts'
 
@@ -34,6 +35,7 @@ export interface RaftGroupOptions {
   applied: number
   random: Random
   limits?: Partial<RaftLimits>
+  heartbeats: Pick<StoreHeartbeats, 'isEnabled' | 'leadershipChanged'>
 }
 
 const NO_WRITES: Write[] = []
@@ -65,6 +67,7 @@ export class RaftGroup {
   /** Receives the group's leadership and commit events. */
   watcher: ReplicaWatcher | null = null
   readonly #raft: RaftNode
+  readonly #heartbeats: RaftGroupOptions['heartbeats']
   readonly #stores = new Map<number, string>()
   readonly #pendingRequests = new Map<number, (result: RaftRequestResult) => void>()
   /**
@@ -92,6 +95,7 @@ export class RaftGroup {
   constructor(options: RaftGroupOptions) {
     const { replica, replicas, log, config, applied, random, limits, emptiedFor } = options
     this.nextReplica = options.nextReplica
+    this.#heartbeats = options.heartbeats
     this.replica = replica
     this.log = log
     this.#config = config
@@ -236,6 +240,7 @@ export class RaftGroup {
       if (!this.leads || term !== this.#term) this.#established = false
       this.#term = term
       this.#leader = leader
+      this.#heartbeats.leadershipChanged()
       this.watcher?.leaderChanged()
     }
     for (const { context, index, term } of ready.accepted) this.#complete(context, { type: 'accepted', index, term })
@@ -352,9 +357,10 @@ export class RaftGroup {
   /**
    * Makes the Raft group send heartbeats even while idle, for the reason `why`. Passing false for `held` withdraws that
    * reason. Heartbeats are needed to detect a failed leader during a range merge, and to renew the leases that the
-   * leader grants.
+   * leader grants, unless store heartbeats do that.
    */
-  keepAwake(held: boolean, why: 'merge' | 'match leases' | 'node leases' = 'merge'): void {
+  keepAwake(wanted: boolean, why: 'merge' | 'match leases' | 'node leases' = 'merge'): void {
+    const held = wanted && (why === 'merge' || !this.#heartbeats.isEnabled)
     if (held === this.#awake.has(why)) return
     if (held) this.#awake.add(why)
     else this.#awake.delete(why)

@@ -33,11 +33,36 @@ export type Packet =
   | { type: 'damaged'; range: string; replica: ReplicaId }
   /** The leader reports that every replica has the log up to `index`, so followers can compact their logs that far. */
   | { type: 'replicated-index'; range: string; index: number }
+  | StoreHeartbeat
+  | StoreHeartbeatResponse
   /**
    * Carries one message of a snapshot transfer. The transfer aborts if messages arrive out of order. `toSender` is true
    * for replies from the store that receives the snapshot.
    */
   | { type: 'snapshot'; service: ServiceName; toSender: boolean; message: SnapshotMessage }
+
+/** Asks another store in which ranges it follows the sender. See `store-heartbeats.ts`. */
+export interface StoreHeartbeat {
+  type: 'store-heartbeat'
+  round: number
+  /** The revision of the recipient's list that the sender has, or 0. */
+  revision: number
+}
+
+export interface StoreHeartbeatResponse {
+  type: 'store-heartbeat-answer'
+  round: number
+  revision: number
+  /** Null if the heartbeat named the current revision. */
+  ranges: readonly FollowedRange[] | null
+}
+
+/** A replica on the responding store that follows the heartbeat's sender in `term`. */
+export interface FollowedRange {
+  range: string
+  replica: ReplicaId
+  term: number
+}
 
 /**
  * Asks a range to stop applying commands ("freeze") so that its left neighbour can absorb it, or to resume. The left

@@ -63,6 +63,10 @@ export class RaftRouter implements ReplicaOpenListener {
           ?.applier.expectedChecksum.expect(packet.index, packet.hash)
       case 'replicated-index':
         return this.#registry.initializedReplica(packet.range)?.group.learnReplicatedIndex(packet.index)
+      case 'store-heartbeat':
+        return this.#context.heartbeats.handleHeartbeat(from, packet)
+      case 'store-heartbeat-answer':
+        return this.#context.heartbeats.handleResponse(from, packet)
       case 'damaged':
         return this.#onDamaged(from, packet.range, packet.replica)
       case 'snapshot':

@@ -1,0 +1,189 @@
+import type { Clock, Random } from '../../base/clock.ts'
+import type { ReplicaHandle } from './replica/replica-handle.ts'
+import type { RunQueue } from './run-queue.ts'
+import type { PacketOutbox } from './transport/outbox.ts'
+import type { FollowedRange, StoreHeartbeat, StoreHeartbeatResponse } from './transport/packet.ts'
+
+/** The feature gate for store heartbeats. Older releases drop a whole frame if it contains an unknown packet. */
+export const STORE_HEARTBEATS = 'store-heartbeats'
+
+/**
+ * A confirmation that store heartbeats have not given after this many ms also asks Raft. That wakes the group, so a
+ * leader without a quorum steps down.
+ */
+const FALLBACK_MS = 400
+/** The numbers of rounds and revisions start at a random multiple of this, so that two processes do not share any. */
+const NUMBERS_PER_PROCESS = 2 ** 20
+
+export interface StoreHeartbeatsParts {
+  clock: Clock
+  random: Random
+  registry: { replicas(): Iterable<ReplicaHandle> }
+  outbox: PacketOutbox
+  runQueue: RunQueue
+  isOpen(gate: string): boolean
+}
+
+/** The latest response of another store. */
+interface Follower {
+  round: number
+  revision: number
+  ranges: ReadonlyMap<string, FollowedRange>
+}
+
+interface Confirmation {
+  readonly replica: ReplicaHandle
+  readonly term: number
+  /** The first round that is sent after the confirmation was requested. */
+  readonly round: number
+  readonly done: (leads: boolean) => void
+  /** Infinity once Raft has been asked. */
+  fallbackMs: number
+}
+
+/**
+ * Confirms the leadership of all of a store's ranges with one heartbeat per other store, so that the groups that grant
+ * leases can stay quiesced. The response lists the ranges in which that store follows this one, each with its term. The
+ * list is left out while it is unchanged. `kv/lease/README.md` shows why this is as safe as a read index.
+ *
+ * Source: the store liveness of CockroachDB's leader leases.
+ */
+export class StoreHeartbeats {
+  readonly #parts: StoreHeartbeatsParts
+  readonly #followers = new Map<string, Follower>()
+  readonly #pending = new Set<Confirmation>()
+  /** The recipients of the next round. */
+  readonly #recipients = new Set<string>()
+  /** The number of the last round sent. Rounds and revisions count from {@link #origin}. */
+  #round = 0
+  /** Increases whenever a local replica changes its term or leader, or closes. */
+  #revision = 1
+  #randomOrigin: number | null = null
+  #cancelTimer: (() => void) | null = null
+
+  constructor(parts: StoreHeartbeatsParts) {
+    this.#parts = parts
+  }
+
+  get isEnabled(): boolean {
+    return this.#parts.isOpen(STORE_HEARTBEATS)
+  }
+
+  /** Calls `done` with true once a quorum is known to have been in this leader's term after this call. */
+  confirm(replica: ReplicaHandle, done: (leads: boolean) => void): void {
+    const { group } = replica
+    if (!group.leads) return done(false)
+    if (group.singleVoter && group.established) return done(true)
+    if (!this.isEnabled || !group.established || group.config.outgoing.length > 0) return this.#askRaft(replica, done)
+    const { clock, runQueue } = this.#parts
+    if (this.#recipients.size === 0) runQueue.call(() => this.#sendRound())
+    for (const voter of group.config.voters) {
+      const store = voter === group.replica ? undefined : group.storeOf(voter)
+      if (store !== undefined) this.#recipients.add(store)
+    }
+    const fallbackMs = clock.monotonic() + FALLBACK_MS
+    this.#pending.add({ replica, term: group.term, round: this.#round + 1, done, fallbackMs })
+    this.#cancelTimer ??= clock.after(FALLBACK_MS, () => this.#fallBack())
+  }
+
+  /** Must be called when a replica's term or leader has changed, before the replica sends any message. */
+  leadershipChanged(): void {
+    this.#revision++
+  }
+
+  closed(replica: ReplicaHandle): void {
+    this.#revision++
+    for (const each of this.#pending) if (each.replica === replica) this.#finish(each, false)
+  }
+
+  handleHeartbeat(from: string, { round, revision: known }: StoreHeartbeat): void {
+    const revision = this.#origin + this.#revision
+    const ranges = known === revision ? null : this.#rangesFollowing(from)
+    this.#parts.outbox.send(from, { type: 'store-heartbeat-answer', round, revision, ranges })
+  }
+
+  handleResponse(from: string, response: StoreHeartbeatResponse): void {
+    const round = response.round - this.#origin
+    const { revision, ranges } = response
+    const known = this.#followers.get(from)
+    if (round <= (known?.round ?? 0) || round > this.#round) return
+    if (ranges !== null) {
+      this.#followers.set(from, { round, revision, ranges: new Map(ranges.map((each) => [each.range, each])) })
+    } else if (known?.revision === revision) known.round = round
+    else return
+    for (const each of this.#pending) {
+      if (each.round > round) break
+      const { group } = each.replica
+      if (!group.leads || group.term !== each.term) this.#finish(each, false)
+      else if (this.#hasQuorum(each)) this.#finish(each, true)
+    }
+  }
+
+  stop(): void {
+    this.#cancelTimer?.()
+    this.#pending.clear()
+  }
+
+  /** Drawn on first use, so that a store without heartbeats does not change what a simulation's seed replays. */
+  get #origin(): number {
+    return (this.#randomOrigin ??= this.#parts.random.below(2 ** 32) * NUMBERS_PER_PROCESS)
+  }
+
+  #sendRound(): void {
+    const round = this.#origin + ++this.#round
+    for (const store of this.#recipients) {
+      const revision = this.#followers.get(store)?.revision ?? 0
+      this.#parts.outbox.send(store, { type: 'store-heartbeat', round, revision })
+    }
+    this.#recipients.clear()
+  }
+
+  #rangesFollowing(store: string): FollowedRange[] {
+    const ranges: FollowedRange[] = []
+    for (const { id, group } of this.#parts.registry.replicas()) {
+      if (group.leaderStore === store) ranges.push({ range: id, replica: group.replica, term: group.term })
+    }
+    return ranges
+  }
+
+  #hasQuorum({ replica: { id, group }, term, round }: Confirmation): boolean {
+    const { voters, outgoing } = group.config
+    let count = 0
+    for (const voter of voters) {
+      const follower = this.#followers.get(group.storeOf(voter) ?? '')
+      const followed = follower !== undefined && follower.round >= round ? follower.ranges.get(id) : undefined
+      if (voter === group.replica || (followed?.replica === voter && followed.term === term)) count++
+    }
+    return outgoing.length === 0 && 2 * count > voters.length
+  }
+
+  #fallBack(): void {
+    const { clock } = this.#parts
+    const nowMs = clock.monotonic()
+    this.#cancelTimer = null
+    for (const each of this.#pending) {
+      if (each.fallbackMs === Number.POSITIVE_INFINITY) continue
+      if (each.fallbackMs > nowMs) {
+        this.#cancelTimer ??= clock.after(Math.ceil(each.fallbackMs - nowMs), () => this.#fallBack())
+        return
+      }
+      each.fallbackMs = Number.POSITIVE_INFINITY
+      this.#askRaft(each.replica, (leads) => this.#finish(each, leads && each.replica.group.term === each.term))
+    }
+  }
+
+  #askRaft(replica: ReplicaHandle, done: (leads: boolean) => void): void {
+    const { group } = replica
+    group.submit({ type: 'read', urgent: true }, ({ type }) => done(type === 'granted' && group.leads))
+    this.#parts.runQueue.wake(replica)
+  }
+
+  #finish(confirmation: Confirmation, leads: boolean): void {
+    if (!this.#pending.delete(confirmation)) return
+    if (this.#pending.size === 0) {
+      this.#cancelTimer?.()
+      this.#cancelTimer = null
+    }
+    confirmation.done(leads)
+  }
+}
