@@ -165,7 +165,7 @@ export class LocalCluster {
     this.readyMs = performance.now() - began
     await until('every range has its voters', async () => {
       const ranges = await this.ranges.list()
-      const all = ranges.every(({ voters, leader }) => voters === Math.min(3, nodes) && leader !== null)
+      const all = ranges.every(({ voters, leader }) => voters >= Math.min(3, nodes) && leader !== null)
       return all && ranges.length > SERVICES.length
     })
     this.replicatedMs = performance.now() - began
