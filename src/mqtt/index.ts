@@ -7,7 +7,15 @@ export { serveLegacyMqtt } from './legacy.ts'
 export { byScore, clientMatcher, type Ranked, Ranking } from './lifecycle/client-search.ts'
 export type { OpenPage, OpenSession, OpenSessions, RedirectTarget, TenantPage } from './lifecycle/open-sessions.ts'
 export type { RedirectControl, Redirector, RedirectRequest } from './lifecycle/redirector.ts'
-export type { AcceptedConnection, Handoff, ListenerOptions } from './listener/index.ts'
+export type {
+  AcceptedConnection,
+  AcceptUpdate,
+  CreditedAccept,
+  Handoff,
+  ListenerOptions,
+  ServerHandle,
+  SharedListener,
+} from './listener/index.ts'
 export { TenantTraffic } from './metrics/tenant-metrics.ts'
 export {
   type Busy,

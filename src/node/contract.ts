@@ -5,7 +5,7 @@ import type { NodeId } from '../base/ids.ts'
 import type { Logger, LogLevel } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import type { Config, LoadedConfig } from '../config/index.ts'
-import type { AcceptedConnection, MqttParts, RedirectControl } from '../mqtt/index.ts'
+import type { AcceptedConnection, Handoff, MqttParts, RedirectControl } from '../mqtt/index.ts'
 import type { LeveledLogger } from '../telemetry/logging.ts'
 import type { SettingsSource } from '../tenant/index.ts'
 import type { WorkerReport } from './workers/messages.ts'
@@ -28,11 +28,8 @@ export interface NodeContext {
   refuse?: (error: Error) => void
   /** Stops the node after a failed disk write. If this is absent, the error is logged and the process exits. */
   onDiskFailure?: (error: Error) => void
-  /**
-   * Set if this process is a worker, which serves client connections that the node `parent` accepts. The worker calls
-   * `released` to report each closed connection to that node.
-   */
-  worker?: { index: number; parent: NodeId; released(listener: string): void }
+  /** Set if this process is a worker, which serves client connections for the node `parent`. */
+  worker?: { index: number; parent: NodeId; handoff: Handoff }
 }
 
 /** The context that a running node gives its modules. Its log level can be changed at run time. */

@@ -1,4 +1,6 @@
 /** Lets one process accept connections and other processes serve them, as the workers of a node do. */
+import type { CreditedAccept } from './credited-accept.ts'
+import type { ListeningSocket } from './listening-socket.ts'
 import type { Handle } from './node-internals.ts'
 
 /** A newly accepted connection that is within the connection limits. */
@@ -19,15 +21,34 @@ export interface AcceptedConnection {
   release(): void
 }
 
+/** A listener of the main process, on whose socket the workers can accept connections themselves. */
+export interface SharedListener {
+  readonly name: string
+  readonly socket: Pick<ListeningSocket, 'handle' | 'canPause' | 'addSpare' | 'pause' | 'resume'>
+  /** Returns how many more connections the limits on their number and rate allow now. */
+  capacity(): number
+  /** Counts connections that a worker may accept towards those limits. */
+  reserve(credit: number): void
+  /** Ends a reservation. The accepted connections count as open until each is released. */
+  settle(accepted: number, unused: number): void
+  release(): void
+}
+
 export type Handoff =
   /**
    * The mode of the listeners in a node's main process. They bind the ports, accept connections and apply the
    * connection limits. `dispatch` then chooses the process that serves each connection. `isFull` gets the node's open
    * connections, and returns true if those that are still in this process leave it no file descriptor for another.
+   * `share` is called for each listener whose socket can be shared.
    */
-  | { role: 'accepts'; dispatch(connection: AcceptedConnection): void; isFull(open: number): boolean }
+  | {
+      role: 'accepts'
+      dispatch(connection: AcceptedConnection): void
+      isFull(open: number): boolean
+      share(listener: SharedListener): void
+    }
   /**
-   * Used in a worker process. Its listeners bind no port, and receive accepted connections through `adopt`. `released`
-   * is called when such a connection closes.
+   * Used in a worker process. Its listeners bind no port. They receive accepted connections through `adopt`, or accept
+   * on credit. Each listener calls `register` once, and `notify` when the main process should get its update.
    */
-  | { role: 'adopts'; released(listener: string): void }
+  | { role: 'adopts'; register(listener: string, accept: CreditedAccept): void; notify(): void }

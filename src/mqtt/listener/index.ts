@@ -29,9 +29,11 @@ import { type ListenerContext, OpenListener } from './listener.ts'
 
 export { Admission } from './admission.ts'
 export type * from './contract.ts'
-export type { AcceptedConnection, Handoff } from './handoff.ts'
+export type { AcceptUpdate, CreditedAccept } from './credited-accept.ts'
+export type { AcceptedConnection, Handoff, SharedListener } from './handoff.ts'
 export type { ListenerContext } from './listener.ts'
 export { ListenerMetrics } from './metrics.ts'
+export type { ServerHandle } from './node-internals.ts'
 export { Offload } from './tls-offload/offload.ts'
 
 /**

@@ -1,4 +1,4 @@
-import { createServer, type Server, Socket } from 'node:net'
+import { type AddressInfo, createServer, type Server, Socket } from 'node:net'
 import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
@@ -18,12 +18,23 @@ import type {
   StageContext,
   Transport,
 } from './contract.ts'
+import { CreditedAccept } from './credited-accept.ts'
 import { type BareConnection, type HandleAcceptor, HandleApplicant } from './handle-applicant.ts'
 import { HandleTransport } from './handle-transport.ts'
-import type { Handoff } from './handoff.ts'
+import type { Handoff, SharedListener } from './handoff.ts'
 import { type HandshakeFailure, type Origin, type Outcome, plainAddress, quoted } from './handshake.ts'
-import { type AcceptHooks, type Handle, hookAccept, peerOf, setKeepAlive, socketOf } from './node-internals.ts'
-import { ParallelAccept } from './parallel-accept.ts'
+import { ListeningSocket } from './listening-socket.ts'
+import {
+  type AcceptHooks,
+  type Handle,
+  handleOf,
+  hookAccept,
+  listenOn,
+  peerOf,
+  type ServerHandle,
+  setKeepAlive,
+  socketOf,
+} from './node-internals.ts'
 import { SocketTransport } from './socket-transport.ts'
 import { Stages } from './stages.ts'
 import type { Port } from './tls-offload/messages.ts'
@@ -102,7 +113,13 @@ export class OpenListener implements Listener {
   #certificates: CertificateReloader | null = null
   #errorLoggedAtMs = Number.NEGATIVE_INFINITY
   #closed = false
-  #parallel: ParallelAccept | null = null
+  #port = 0
+  /** Null in a worker, and if the socket cannot be duplicated. */
+  #socket: ListeningSocket | null = null
+  /** Set only in a worker. */
+  #credited: CreditedAccept | null = null
+  /** The connections that workers may still accept on this listener. */
+  #reserved = 0
   readonly #onSocketClosed = () => this.#release()
   readonly #outcome: Outcome = { opened: this.#opened.bind(this), failed: this.#failed.bind(this) }
   readonly #forHandshake: HandleAcceptor = { begin: this.#handshake.bind(this), discard: this.#discard.bind(this) }
@@ -138,7 +155,7 @@ export class OpenListener implements Listener {
       this.#certificates.watch((credentials) => this.#use(credentials))
     }
     this.#stages = new Stages(this.#options, this.#context, this.#tls?.credentials ?? null)
-    if (this.#context.handoff?.role === 'adopts') return
+    if (this.#context.handoff?.role === 'adopts') return this.#acceptOnCredit(this.#context.handoff)
     if (type === 'unix') {
       if (path === null) throw this.#refuse('path: is required for type unix: the path of the socket file')
       await clearUnixPath(name, path)
@@ -147,8 +164,7 @@ export class OpenListener implements Listener {
   }
 
   get port(): number {
-    const address = this.#server.address()
-    return address !== null && typeof address === 'object' ? address.port : 0
+    return this.#port
   }
 
   get address(): string {
@@ -190,8 +206,9 @@ export class OpenListener implements Listener {
     this.#certificates?.stop()
     // Closing the server frees the port immediately. The close callback is not used, because it would wait for every
     // open connection.
-    this.#server.close()
-    this.#parallel?.close()
+    if (this.#socket === null) this.#server.close()
+    else this.#socket.close()
+    this.#credited?.close()
     this.#stages?.abort()
     await new Promise<void>((resolve) => setImmediate(resolve))
   }
@@ -214,6 +231,7 @@ export class OpenListener implements Listener {
       server.listen({ ...address, backlog, exclusive: true }, () => {
         server.removeAllListeners('error')
         server.on('error', (error) => this.#onAcceptError(error))
+        if (type !== 'unix') this.#port = (server.address() as AddressInfo).port
         if (this.#context.bareHandles !== false) this.#acceptHandles()
         resolve()
       })
@@ -221,10 +239,10 @@ export class OpenListener implements Listener {
   }
 
   #acceptHandles(): void {
-    const { clock, logger, pace = immediately } = this.#context
+    const { clock, logger, handoff, pace = immediately } = this.#context
     const server = this.#server
     const hooks: AcceptHooks = {
-      arrived: () => this.#parallel?.accepted(),
+      arrived: () => this.#socket?.accepted(),
       pace,
       admit: (handle) => this.#admit(handle),
       accepted: (handle) => this.#dispatch(handle),
@@ -232,8 +250,58 @@ export class OpenListener implements Listener {
     if (INHERITS_KEEPALIVE) setKeepAlive(server, TCP_KEEPALIVE_SECONDS)
     if (!hookAccept(server, hooks) || process.platform === 'win32' || this.type === 'unix') return
     const { name, backlog } = this.#options
-    const hook = (duplicate: Server) => void hookAccept(duplicate, hooks)
-    this.#parallel = new ParallelAccept({ name, server, backlog, clock, logger, hook })
+    const [listen, close] = [this.#listenWith(hooks), () => void server.close()]
+    this.#socket = new ListeningSocket({ name, handle: handleOf(server)!, backlog, clock, logger, listen, close })
+    if (handoff?.role === 'accepts') handoff.share(this.#shared(this.#socket))
+  }
+
+  #acceptOnCredit({ register, notify }: Extract<Handoff, { role: 'adopts' }>): void {
+    const { clock, pace = immediately } = this.#context
+    const { name, backlog } = this.#options
+    // The main process has applied the limits when it gave the credit.
+    const listen = this.#listenWith({
+      arrived: () => this.#credited!.accepted(),
+      pace,
+      admit: () => true,
+      accepted: (handle) => this.adopt(handle),
+    })
+    this.#credited = new CreditedAccept({ name, backlog, clock, listen, notify })
+    register(name, this.#credited)
+  }
+
+  #listenWith(hooks: AcceptHooks): (handle: ServerHandle, backlog: number) => void {
+    return (handle, backlog) => listenOn(handle, backlog, hooks, (error) => this.#onAcceptError(error))
+  }
+
+  #shared(socket: ListeningSocket): SharedListener {
+    const { admission, clock } = this.#context
+    return {
+      name: this.name,
+      socket,
+      capacity: () => Math.min(this.#nodeCapacity, this.#ownCapacity, this.#bucket.refill(clock.monotonic())),
+      reserve: (credit) => {
+        this.#bucket.spend(credit)
+        this.#reserved += credit
+        admission.reserved += credit
+      },
+      settle: (accepted, unused) => {
+        // Unused credit returns its tokens. The next refill caps them at the size of the bucket.
+        this.#bucket.spend(-unused)
+        this.#reserved -= accepted + unused
+        admission.reserved -= accepted + unused
+        this.#count(accepted)
+      },
+      release: this.#onSocketClosed,
+    }
+  }
+
+  get #nodeCapacity(): number {
+    const { connectionsMax, open, reserved } = this.#context.admission
+    return connectionsMax - open - reserved
+  }
+
+  get #ownCapacity(): number {
+    return (this.#connectionsMax ?? Infinity) - this.counters.open - this.#reserved
   }
 
   /** True if the raw socket carries MQTT, without TLS or WebSocket. */
@@ -359,9 +427,8 @@ export class OpenListener implements Listener {
   /** Applies the connection limits. Returns true if the socket is accepted and now counts as open. */
   #admit(client: Handle | Socket): boolean {
     const { admission, clock, handoff } = this.#context
-    const isNodeFull =
-      admission.open >= admission.connectionsMax || (handoff?.role === 'accepts' && handoff.isFull(admission.open))
-    if (isNodeFull || this.counters.open >= (this.#connectionsMax ?? Infinity)) {
+    const isNodeFull = this.#nodeCapacity <= 0 || (handoff?.role === 'accepts' && handoff.isFull(admission.open))
+    if (isNodeFull || this.#ownCapacity <= 0) {
       this.counters.refusedConnections++
       const reason = isNodeFull
         ? `the node has ${admission.open} connections (mqtt.limits.connectionsMax, or the open file limit)`
@@ -375,10 +442,14 @@ export class OpenListener implements Listener {
       this.#logRefusal(client, reason, 'Connection refused: connection rate limit reached')
       return false
     }
-    this.counters.accepted++
-    this.counters.open++
-    admission.open++
+    this.#count(1)
     return true
+  }
+
+  #count(accepted: number): void {
+    this.counters.accepted += accepted
+    this.counters.open += accepted
+    this.#context.admission.open += accepted
   }
 
   #logRefusal(client: Handle | Socket, reason: string, message: string): void {
@@ -446,8 +517,7 @@ export class OpenListener implements Listener {
   }
 
   #release(): void {
-    const { handoff } = this.#context
-    if (handoff?.role === 'adopts') return handoff.released(this.name)
+    if (this.#credited !== null) return this.#credited.released()
     this.counters.open--
     this.#context.admission.open--
   }

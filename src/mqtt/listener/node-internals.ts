@@ -6,6 +6,7 @@
  * missing or forbidden (`--permission`), the listener falls back to the 'connection' event, with the same behaviour.
  */
 import { type OnReadOpts, type Server, Socket } from 'node:net'
+import { getSystemErrorName } from 'node:util'
 
 /**
  * Maximum number of newly accepted sockets whose handling is deferred to a later event loop turn. Further sockets are
@@ -33,7 +34,9 @@ export interface Handle {
   setKeepAlive?(on: boolean, idleSeconds: number): number
 }
 
-interface ServerHandle extends Pick<Handle, 'setKeepAlive'> {
+/** The libuv handle of a listening socket. */
+export interface ServerHandle extends Pick<Handle, 'setKeepAlive'> {
+  close(): void
   listen?(backlog: number): number
   onconnection?: (this: ServerHandle, status: number, client: Handle | undefined) => void
 }
@@ -72,6 +75,24 @@ export function hookAccept(server: Server, hooks: AcceptHooks): boolean {
   const handle = handleOf(server)
   const original = handle?.onconnection
   if (!handle || typeof original !== 'function' || streams === null) return false
+  hook(handle, hooks, original)
+  return true
+}
+
+/** Accepts connections on a duplicate of a listening socket for which {@link hookAccept} has succeeded. */
+export function listenOn(
+  handle: ServerHandle,
+  backlog: number,
+  hooks: AcceptHooks,
+  failed: (error: Error) => void,
+): void {
+  const fail = (status: number) => failed(new Error(`accept ${getSystemErrorName(status)}`))
+  hook(handle, hooks, fail)
+  const status = handle.listen!(backlog)
+  if (status !== 0) fail(status)
+}
+
+function hook(handle: ServerHandle, hooks: AcceptHooks, original: NonNullable<ServerHandle['onconnection']>): void {
   let waiting = 0
   handle.onconnection = function (status, client) {
     if (status !== 0 || typeof client?.useUserBuffer !== 'function' || !(client.fd >= 0)) {
@@ -88,17 +109,11 @@ export function hookAccept(server: Server, hooks: AcceptHooks): boolean {
     if (waiting++ < WAITING_MAX) hooks.pace(accept)
     else accept()
   }
-  return true
 }
 
 /** Enables TCP keep-alive on a server's listening socket. It does nothing for a unix socket. */
 export function setKeepAlive(server: Server, idleSeconds: number): void {
   handleOf(server)?.setKeepAlive?.(true, idleSeconds)
-}
-
-/** Changes the length of the kernel's queue of connections that a listening server has not accepted yet. */
-export function setBacklog(server: Server, backlog: number): void {
-  handleOf(server)?.listen?.(backlog)
 }
 
 export function handleOf(server: Server): ServerHandle | null | undefined {

@@ -11,14 +11,13 @@
  * sends the socket back several times.
  */
 import { type SendHandle, spawn } from 'node:child_process'
-import { createServer, type Server } from 'node:net'
 import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../../base/logging.ts'
-import { handleOf, setBacklog } from './node-internals.ts'
+import type { ServerHandle } from './node-internals.ts'
 
 /** Each duplicate costs one system call in every turn with a new connection, so they are kept only while needed. */
 export const DUPLICATES = 31
-const BACKLOG_MAX = 512
+export const BACKLOG_MAX = 512
 /** The listener is behind if it has accepted in every turn for this long, but fewer than `FAST_ACCEPTS` connections. */
 const BEHIND_MS = 200
 const FAST_ACCEPTS = 200
@@ -33,19 +32,19 @@ const ECHO = `process.on('message', (count, handle) => {
 
 export interface ParallelAcceptOptions {
   name: string
-  server: Server
+  handle: ServerHandle
   /** The configured backlog. */
   backlog: number
   clock: Clock
   logger: Logger
   /** Makes a duplicate pass its connections to the listener. */
-  hook(duplicate: Server): void
+  listen(duplicate: ServerHandle, backlog: number): void
 }
 
 export class ParallelAccept {
   readonly #options: ParallelAcceptOptions
   /** The duplicates that have arrived so far, or null if none are wanted. */
-  #duplicates: Server[] | null = null
+  #duplicates: ServerHandle[] | null = null
   #acceptedInTurn = 0
   /** The number of connections accepted in consecutive turns, and when the first of them was accepted. */
   #streak = 0
@@ -86,8 +85,8 @@ export class ParallelAccept {
   }
 
   #duplicate(): void {
-    const { server, name, logger } = this.#options
-    const duplicates: Server[] = (this.#duplicates = [])
+    const { handle, name, logger } = this.#options
+    const duplicates: ServerHandle[] = (this.#duplicates = [])
     const failed = (error: Error) =>
       logger.warn({ listener: name, error: error.message }, 'Cannot speed up accepting: new connections may time out')
     this.#keep()
@@ -97,22 +96,18 @@ export class ParallelAccept {
         timeout: ECHO_MS_MAX,
       })
       child.on('error', failed)
-      child.on('message', (_count, handle) => this.#listen(handle as unknown as { close(): void }, duplicates))
-      child.send(DUPLICATES, handleOf(server) as unknown as SendHandle)
+      child.on('message', (_count, duplicate) => this.#listen(duplicate as unknown as ServerHandle, duplicates))
+      child.send(DUPLICATES, handle as unknown as SendHandle)
     } catch (error) {
       failed(error as Error)
     }
   }
 
-  #listen(handle: { close(): void } | undefined, duplicates: Server[]): void {
+  #listen(handle: ServerHandle | undefined, duplicates: ServerHandle[]): void {
     if (handle === undefined) return
     if (duplicates !== this.#duplicates) return handle.close()
-    const duplicate = createServer({ pauseOnConnect: true })
-    duplicates.push(duplicate)
-    // The listener's own handle reports the same errors.
-    duplicate.on('error', () => {})
-    duplicate.listen(handle, Math.min(BACKLOG_MAX, this.#options.backlog))
-    this.#options.hook(duplicate)
+    duplicates.push(handle)
+    this.#options.listen(handle, Math.min(BACKLOG_MAX, this.#options.backlog))
   }
 
   #keep(): void {
@@ -120,7 +115,7 @@ export class ParallelAccept {
     this.#cancelTimer = this.#options.clock.after(KEEP_MS, () => {
       if (this.#hadBurst) return this.#keep()
       this.#closeDuplicates()
-      setBacklog(this.#options.server, this.#options.backlog)
+      this.#options.handle.listen?.(this.#options.backlog)
     })
   }
 

@@ -41,8 +41,7 @@ export function openWorkers(
 ): NodeWorkers {
   const { config, cluster, ranges, clock, log } = parts
   const { dataPath, worker, hostId, version } = context
-  if (worker !== undefined)
-    return { pool: null, handoff: { role: 'adopts', released: worker.released }, retired: () => [] }
+  if (worker !== undefined) return { pool: null, handoff: worker.handoff, retired: () => [] }
   const count = config.node.workers > 1 ? config.node.workers : 0
   retireWorkers(dataPath, lossy ? 0 : count)
   let own = retiredWorkers(dataPath)
@@ -79,6 +78,7 @@ export function openWorkers(
     role: 'accepts',
     dispatch: (connection) => pool.dispatch(connection),
     isFull: (open) => pool.isMainFull(open),
+    share: (listener) => pool.share(listener),
   }
   return { pool, handoff, retired }
 }

@@ -2,9 +2,10 @@
  * The entry point of a worker, a child process that serves MQTT clients for a node. The worker runs its own node with
  * only the mqtt role, and takes commands from the main process that started it.
  */
+import type { SendHandle } from 'node:child_process'
 import { BrokerError } from '../../base/errors.ts'
 import type { Config } from '../../config/index.ts'
-import type { AcceptedConnection } from '../../mqtt/index.ts'
+import type { AcceptedConnection, CreditedAccept, ServerHandle } from '../../mqtt/index.ts'
 import { createLogger, type LeveledLogger } from '../../telemetry/logging.ts'
 import { MetricReader } from '../../telemetry/metric-reader.ts'
 import type { RunningNode, WorkerControl } from '../contract.ts'
@@ -32,8 +33,8 @@ class WorkerNode {
   readonly #log: LeveledLogger
   readonly #running: Promise<RunningNode>
   #config: Config
-  /** The listener name of each client connection that has closed, but has not been reported to the main process yet. */
-  #released: string[] = []
+  readonly #listeners = new Map<string, CreditedAccept>()
+  #isUpdateScheduled = false
 
   constructor(start: WorkerStart) {
     this.#config = start.config
@@ -47,13 +48,23 @@ class WorkerNode {
    * Handles a command from the main process. Commands that arrive while this worker is starting wait until it has
    * started, and keep their order.
    */
-  async handle(command: WorkerCommand, handle: Handle): Promise<void> {
+  async handle(command: WorkerCommand, handle: unknown): Promise<void> {
     const node = await this.#running
     const control: WorkerControl = node.worker!
     switch (command.type) {
       case 'connection':
-        return control.adopt(command.listener, handle, command.received)
+        return control.adopt(command.listener, handle as Handle, command.received)
+      case 'credit':
+        return this.#listeners.get(command.listener)!.grant(command.credit, handle as ServerHandle | undefined)
+      case 'recall':
+        return this.#listeners.get(command.listener)!.recall()
+      case 'duplicate':
+        // The handle is missing if the main process or this one has run out of file descriptors.
+        if (handle !== undefined)
+          process.send!(command, handle as SendHandle, {}, () => (handle as ServerHandle).close())
+        return
       case 'poll':
+        this.#sendUpdates()
         control.limitMemory(this.#config, command.othersBytes)
         return send({ type: 'report', report: control.report() })
       case 'log-level':
@@ -63,6 +74,7 @@ class WorkerNode {
       case 'drain':
         return command.drain === null ? control.redirector.reopen() : control.redirector.drain(command.drain)
       case 'metrics': {
+        this.#sendUpdates()
         const recorder = new SampleRecorder()
         await new MetricReader(node.metrics, this.#log).read(recorder)
         return send({ type: 'response', id: command.id, samples: recorder.samples })
@@ -95,16 +107,33 @@ class WorkerNode {
       version: expected,
       refuse: (error) => this.#fail(error),
       configSource: { initial: loaded(), load: loaded },
-      worker: { index, parent, released: (listener) => this.#release(listener) },
+      worker: {
+        index,
+        parent,
+        handoff: {
+          role: 'adopts',
+          register: (listener, accept) => void this.#listeners.set(listener, accept),
+          notify: () => this.#scheduleUpdates(),
+        },
+      },
     })
     node.worker!.setLogLevel(logLevel)
     void node.left.then(() => this.#fail(new BrokerError('CONFLICT', 'Worker process was removed from the cluster')))
     return node
   }
 
-  #release(listener: string): void {
-    if (this.#released.push(listener) > 1) return
-    setImmediate(() => send({ type: 'released', listeners: this.#released.splice(0) }))
+  #scheduleUpdates(): void {
+    if (this.#isUpdateScheduled) return
+    this.#isUpdateScheduled = true
+    setImmediate(() => {
+      this.#isUpdateScheduled = false
+      this.#sendUpdates()
+    })
+  }
+
+  #sendUpdates(): void {
+    const updates = [...this.#listeners.values()].flatMap((accept) => accept.takeUpdate() ?? [])
+    if (updates.length > 0) send({ type: 'connections', updates })
   }
 
   #fail(error: unknown): void {
@@ -121,5 +150,5 @@ if (!process.connected) abort()
 let worker: WorkerNode | undefined
 process.on('message', (message: WorkerStart | WorkerCommand, handle) => {
   if (message.type === 'start') worker = new WorkerNode(message)
-  else void worker!.handle(message, handle as unknown as Handle)
+  else void worker!.handle(message, handle)
 })

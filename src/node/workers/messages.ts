@@ -4,7 +4,7 @@ import type { NodeId } from '../../base/ids.ts'
 import type { LogLevel } from '../../base/logging.ts'
 import type { MetricLabels } from '../../base/metrics.ts'
 import type { Config } from '../../config/index.ts'
-import type { RedirectControl, RedirectRequest } from '../../mqtt/index.ts'
+import type { AcceptUpdate, RedirectControl, RedirectRequest } from '../../mqtt/index.ts'
 import type { NodeStats } from '../../telemetry/node-stats.ts'
 
 /** The first message to a worker. The configuration is sent over IPC because it holds secrets. */
@@ -22,6 +22,11 @@ export type WorkerCommand =
   | { type: 'stop' }
   /** Comes with the handle of an accepted connection. `received` holds the bytes that were already read from it. */
   | { type: 'connection'; listener: string; received: Buffer | null }
+  /** Lets the worker accept more connections itself. It may come with a handle of the listening socket. */
+  | { type: 'credit'; listener: string; credit: number }
+  | { type: 'recall'; listener: string }
+  /** Comes with a handle of the listening socket, which the worker sends back. */
+  | { type: 'duplicate'; listener: string }
   | { type: 'log-level'; level: LogLevel }
   | { type: 'move'; request: RedirectRequest | null }
   | { type: 'drain'; drain: Pick<RedirectRequest, 'perSecond' | 'to'> | null }
@@ -36,8 +41,8 @@ export type WorkerRequest = { type: 'metrics' } | { type: 'reload'; config: Conf
 
 export type WorkerMessage =
   | { type: 'report'; report: WorkerReport }
-  /** Lists the listener of each connection that has closed. */
-  | { type: 'released'; listeners: string[] }
+  | { type: 'connections'; updates: AcceptUpdate[] }
+  | { type: 'duplicate'; listener: string }
   | { type: 'response'; id: number; samples: MetricSample[] }
 
 export interface WorkerReport {

@@ -4,15 +4,14 @@ import type { HealthReason } from '../../base/health.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { LogLevel } from '../../base/logging.ts'
 import type { Config } from '../../config/index.ts'
-import type { AcceptedConnection } from '../../mqtt/index.ts'
+import type { AcceptedConnection, SharedListener } from '../../mqtt/index.ts'
 import type { LeveledLogger } from '../../telemetry/logging.ts'
+import { AcceptCredit } from './accept-credit.ts'
 import { workerConfig } from './config.ts'
 import type { WorkerReport } from './messages.ts'
 import { WorkerProcess } from './worker-process.ts'
 
 const POLL_MS = 250
-/** A worker that has missed this many polls (2 s) gets new connections only if no other worker responds. */
-const SLOW_POLLS = 8
 /** A worker that has missed this many polls (60 s) is killed. */
 const HUNG_POLLS = 240
 /** When the node starts, new connections wait this many polls (15 s) for all workers, so that they spread evenly. */
@@ -65,7 +64,10 @@ export interface Worker {
   failedStarts: number
 }
 
-/** Runs the workers of a node, restarts those that end, and gives each new connection to the least loaded one. */
+/**
+ * Runs the workers of a node, restarts those that end, and gives each new connection to the least loaded one. During a
+ * burst the workers accept connections themselves: see {@link AcceptCredit}.
+ */
 export class WorkerPool {
   readonly workers: readonly Worker[]
   /**
@@ -75,6 +77,7 @@ export class WorkerPool {
   draining = false
   readonly #options: WorkerPoolOptions
   #config: Config
+  readonly #credits = new Map<string, AcceptCredit>()
   /**
    * Client connections that were accepted during startup and are held until the worker processes have started. Null
    * once that wait is over.
@@ -125,18 +128,25 @@ export class WorkerPool {
     return held >= this.#options.connectionsPerProcessMax
   }
 
+  /** Lets the workers accept the connections of a listener during a burst. */
+  share(listener: SharedListener): void {
+    const holders = { all: () => this.processes, eligible: () => this.#eligible() }
+    this.#credits.set(listener.name, new AcceptCredit(listener, holders))
+  }
+
   /** The main process serves a connection itself if no worker can take it. */
   dispatch(connection: AcceptedConnection): void {
     if (this.#waiting !== null && this.#waiting.length < WAITING_MAX) return void this.#waiting.push(connection)
     const chosen = this.draining || this.#stopped ? null : this.#choose()
     if (chosen === null) connection.serve()
     else chosen.take(connection)
+    this.#credits.get(connection.listener)?.dispatched()
   }
 
   /** Lists the workers that take no connections. */
   health(): HealthReason[] {
     return this.workers.flatMap(({ index, process }) => {
-      if (process?.report?.started && process.missedPolls < SLOW_POLLS) return []
+      if (process?.report?.started && process.isResponsive) return []
       const state = process === null ? 'is not running' : process.report?.started ? 'does not respond' : 'is starting'
       return [{ part: 'workers', message: `Worker ${index} ${state}` }]
     })
@@ -159,6 +169,8 @@ export class WorkerPool {
    */
   async reload(config: Config): Promise<void> {
     this.#config = config
+    // The credit was reserved from limits that may have been lowered.
+    for (const credit of this.#credits.values()) credit.recall()
     const seed = this.#options.seed()
     if (seed === null) return
     const reloads = this.workers.map(({ index, process }) =>
@@ -188,11 +200,18 @@ export class WorkerPool {
     const first = this.#next++
     for (let i = 0; i < this.workers.length; i++) {
       const { process } = this.workers[(first + i) % this.workers.length]!
-      if (!process?.report?.started || process.queued >= QUEUED_MAX) continue
-      if (process.load >= this.#options.connectionsPerProcessMax) continue
+      if (!process?.report?.started || process.queued >= QUEUED_MAX || process.capacity <= 0) continue
       if (best === null || (penaltyOf(process) - penaltyOf(best) || process.load - best.load) < 0) best = process
     }
     return best
+  }
+
+  /** Returns the started workers with the best rank, or none if the main process must handle new connections. */
+  #eligible(): WorkerProcess[] {
+    if (this.starting || this.draining || this.#stopped) return []
+    const started = this.processes.filter(({ report }) => report?.started)
+    const best = Math.min(...started.map(penaltyOf))
+    return started.filter((process) => penaltyOf(process) === best)
   }
 
   #poll(): void {
@@ -208,6 +227,7 @@ export class WorkerPool {
       worker.process.kill()
     }
     if (this.starting && (this.#polls > START_POLLS || this.health().length === 0)) this.#endWait()
+    for (const credit of this.#credits.values()) credit.poll()
   }
 
   #endWait(): void {
@@ -231,8 +251,15 @@ export class WorkerPool {
       }
       const config = this.#configOf(index, seed)
       const start = { type: 'start', index, parent: node, version, config, logLevel: log.level as LogLevel } as const
-      const exited = (cause: string, unsent: AcceptedConnection[]) => this.#onExit(worker, cause, unsent)
-      worker.process = new WorkerProcess({ program, start, clock, exited })
+      worker.process = new WorkerProcess({
+        program,
+        start,
+        clock,
+        connectionsMax: this.#options.connectionsPerProcessMax,
+        updated: (update) => this.#credits.get(update.listener)?.updated(worker.process!, update),
+        duplicated: (listener, handle) => this.#credits.get(listener)!.listener.socket.addSpare(handle),
+        exited: (cause, unsent) => this.#onExit(worker, cause, unsent),
+      })
       log.info({ worker: index, pid: worker.process.pid }, 'Worker process started')
     } catch (error) {
       this.#onExit(worker, (error as Error).message, [])
@@ -244,6 +271,7 @@ export class WorkerPool {
     worker.process = null
     for (const connection of unsent) this.dispatch(connection)
     if (this.#stopped) return
+    for (const credit of this.#credits.values()) credit.review()
     worker.restarts++
     worker.failedStarts = process?.report?.started ? 0 : worker.failedStarts + 1
     if (this.#polls - worker.startPoll >= STABLE_POLLS) worker.recentExits = 0
@@ -259,6 +287,6 @@ export class WorkerPool {
 }
 
 /** Ranks a started worker for new connections. Lower is better. */
-function penaltyOf({ missedPolls, report }: WorkerProcess): number {
-  return missedPolls >= SLOW_POLLS ? 2 : report!.ready ? 0 : 1
+function penaltyOf({ isResponsive, report }: WorkerProcess): number {
+  return !isResponsive ? 2 : report!.ready ? 0 : 1
 }

@@ -1,6 +1,7 @@
 import { type ChildProcess, fork, type SendHandle } from 'node:child_process'
 import type { Clock } from '../../base/clock.ts'
-import type { AcceptedConnection } from '../../mqtt/index.ts'
+import type { AcceptedConnection, AcceptUpdate, ServerHandle, SharedListener } from '../../mqtt/index.ts'
+import type { CreditHolder } from './accept-credit.ts'
 import type {
   MetricSample,
   WorkerCommand,
@@ -13,10 +14,30 @@ import type {
 /** The Node.js flags that a worker inherits. Others, such as `--inspect` and `--test`, must apply to one process only. */
 const INHERITED_FLAG = /^--((max|initial)[-_][\w-]+=|enable-source-maps|(cpu|heap)-prof$)/
 
+/** A worker that has missed this many polls (2 s) gets new connections only if no other worker responds. */
+const SLOW_POLLS = 8
+
+/** The connections of one listener in a worker. */
+interface ListenerUse {
+  open: number
+  release(): void
+  /** The credit that the worker has not reported as used or unused yet. */
+  credit: number
+  /** True if the worker has got no credit since the last recall. */
+  isRecalled: boolean
+  shared: SharedListener | null
+}
+
 export interface WorkerProcessOptions {
   program: string
   start: WorkerStart
   clock: Clock
+  /** The connections that the open file limit allows in the worker. */
+  connectionsMax: number
+  /** Called when the worker's load and credit have been changed by an update. */
+  updated(update: AcceptUpdate): void
+  /** Receives the duplicate of a listening socket that was requested from the worker. */
+  duplicated(listener: string, handle: ServerHandle): void
   /**
    * Called once when the worker process has exited. `unsent` holds the client connections that were queued for the
    * worker but never passed to it.
@@ -25,7 +46,7 @@ export interface WorkerProcessOptions {
 }
 
 /** One process of a worker, as the main process sees it. */
-export class WorkerProcess {
+export class WorkerProcess implements CreditHolder {
   /** The latest report, or null before the first one. */
   report: WorkerReport | null = null
   /**
@@ -33,23 +54,23 @@ export class WorkerProcess {
    * are counted instead of timed, so that a stall of the main process is not blamed on the worker.
    */
   missedPolls = 0
-  /** The number of connections that were given to the worker and have not closed. */
+  /** The number of connections that the worker was given or has accepted, and that have not closed. */
   load = 0
   readonly ended: Promise<void>
   readonly #child: ChildProcess
-  readonly #clock: Clock
+  readonly #options: WorkerProcessOptions
   /** The connections that wait to be sent. */
   readonly #queue: AcceptedConnection[] = []
-  /** The sent connections that are open, by listener. */
-  readonly #open = new Map<string, { count: number; release(): void }>()
+  readonly #listeners = new Map<string, ListenerUse>()
   readonly #requests = new Map<number, (samples: MetricSample[] | null) => void>()
   /** The connection that was last passed to the IPC channel. */
   #inFlight: AcceptedConnection | null = null
   #lastRequest = 0
   #hasEnded = false
 
-  constructor({ program, start, clock, exited }: WorkerProcessOptions) {
-    this.#clock = clock
+  constructor(options: WorkerProcessOptions) {
+    const { program, start, exited } = options
+    this.#options = options
     this.#child = fork(program, {
       stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
       execArgv: process.execArgv.filter((flag) => INHERITED_FLAG.test(flag)),
@@ -59,7 +80,9 @@ export class WorkerProcess {
       this.#child.on('error', (error) => (this.pid === undefined ? resolve(error.message) : this.kill()))
       this.#child.once('exit', (code, signal) => resolve(signal ?? `exit code ${code}`))
     }).then((cause) => exited(cause, this.#end()))
-    this.#child.on('message', (message: WorkerMessage) => this.#receive(message))
+    this.#child.on('message', (message: WorkerMessage, handle) =>
+      this.#receive(message, handle as unknown as ServerHandle | undefined),
+    )
     this.send(start)
   }
 
@@ -71,9 +94,19 @@ export class WorkerProcess {
     return this.#queue.length
   }
 
+  get isResponsive(): boolean {
+    return this.missedPolls < SLOW_POLLS
+  }
+
+  get capacity(): number {
+    let free = this.#options.connectionsMax - this.load
+    for (const { credit } of this.#listeners.values()) free -= credit
+    return free
+  }
+
   /** Sends a command to the worker process. Errors are ignored, because they mean that the worker is exiting. */
-  send(command: WorkerCommand | WorkerStart): void {
-    if (this.#child.connected) this.#child.send(command, () => {})
+  send(command: WorkerCommand | WorkerStart, handle?: ServerHandle): void {
+    if (this.#child.connected) this.#child.send(command, handle as unknown as SendHandle, () => {})
   }
 
   poll(othersBytes: number): void {
@@ -87,7 +120,7 @@ export class WorkerProcess {
   request(request: WorkerRequest, msMax: number): Promise<MetricSample[] | null> {
     const id = ++this.#lastRequest
     return new Promise((resolve) => {
-      const cancel = this.#clock.after(msMax, () => this.#requests.get(id)?.(null))
+      const cancel = this.#options.clock.after(msMax, () => this.#requests.get(id)?.(null))
       this.#requests.set(id, (samples) => {
         cancel()
         this.#requests.delete(id)
@@ -100,6 +133,30 @@ export class WorkerProcess {
   take(connection: AcceptedConnection): void {
     this.load++
     if (this.#queue.push(connection) === 1) this.#sendConnection()
+  }
+
+  creditOf({ name }: SharedListener): number {
+    return this.#listeners.get(name)?.credit ?? 0
+  }
+
+  grant(listener: SharedListener, credit: number, handle: ServerHandle | undefined): void {
+    const use = this.#useOf(listener.name, listener.release)
+    use.shared = listener
+    use.credit += credit
+    use.isRecalled = false
+    listener.reserve(credit)
+    this.send({ type: 'credit', listener: listener.name, credit }, handle)
+  }
+
+  recall({ name }: SharedListener): void {
+    const use = this.#listeners.get(name)
+    if (use === undefined || use.isRecalled) return
+    use.isRecalled = true
+    this.send({ type: 'recall', listener: name })
+  }
+
+  duplicate({ name, socket }: SharedListener): void {
+    this.send({ type: 'duplicate', listener: name }, socket.handle)
   }
 
   kill(): void {
@@ -115,10 +172,8 @@ export class WorkerProcess {
     if (connection === undefined || !this.#child.connected) return
     const { listener, handle, received, release } = connection
     const command: WorkerCommand = { type: 'connection', listener, received }
-    const open = this.#open.get(listener) ?? { count: 0, release }
-    this.#open.set(listener, open)
     // The worker may report the close before the callback below runs.
-    open.count++
+    this.#useOf(listener, release).open++
     this.#inFlight = connection
     this.#child.send(command, handle as unknown as SendHandle, (error) => {
       if (error !== null) return this.kill()
@@ -130,7 +185,14 @@ export class WorkerProcess {
     })
   }
 
-  #receive(message: WorkerMessage): void {
+  #useOf(listener: string, release: () => void): ListenerUse {
+    const use = this.#listeners.get(listener) ?? { open: 0, release, credit: 0, isRecalled: true, shared: null }
+    this.#listeners.set(listener, use)
+    return use
+  }
+
+  #receive(message: WorkerMessage, handle: ServerHandle | undefined): void {
+    if (message.type === 'duplicate') return handle && this.#options.duplicated(message.listener, handle)
     if (this.#hasEnded) return
     if (message.type === 'response') return this.#requests.get(message.id)?.(message.samples)
     if (message.type === 'report') {
@@ -138,22 +200,29 @@ export class WorkerProcess {
       this.missedPolls = 0
       return
     }
-    for (const listener of message.listeners) {
-      const open = this.#open.get(listener)!
-      open.count--
-      open.release()
-      this.load--
+    for (const update of message.updates) {
+      const { listener, accepted, unused, released } = update
+      const use = this.#listeners.get(listener)!
+      use.credit -= accepted + unused
+      use.shared?.settle(accepted, unused)
+      use.open += accepted - released
+      this.load += accepted - released
+      for (let i = 0; i < released; i++) use.release()
+      this.#options.updated(update)
     }
   }
 
   /**
-   * Cleans up after the worker process has ended: resolves its pending requests with null and releases its connections.
+   * Cleans up after the worker process has ended: resolves its pending requests with null and releases its connections and credit.
    * Returns the queued connections that were never sent to it, and so are still unread.
    */
   #end(): AcceptedConnection[] {
     this.#hasEnded = true
     for (const respond of [...this.#requests.values()]) respond(null)
-    for (const { count, release } of this.#open.values()) for (let i = 0; i < count; i++) release()
+    for (const { open, release, credit, shared } of this.#listeners.values()) {
+      for (let i = 0; i < open; i++) release()
+      shared?.settle(0, credit)
+    }
     if (this.#queue[0] === this.#inFlight) this.#queue.shift()!.handle.close()
     return this.#queue.splice(0)
   }

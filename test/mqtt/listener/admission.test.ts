@@ -96,14 +96,14 @@ test.each([
   'a connection waits for a worker, which gets what was read from it (PROXY %s)',
   async (proxyProtocol, bytes) => {
     const { context, free, waiting, metric } = saturated()
-    const worker = await open({ proxyProtocol }, { handoff: { role: 'adopts', released: () => {} } })
+    const worker = await open({ proxyProtocol }, { handoff: { role: 'adopts', register: () => {}, notify: () => {} } })
     const dispatch = ({ handle, received, sent }: AcceptedConnection) => {
       worker.listener.adopt(handle, received)
       sent()
     }
     const main = await open(
       { proxyProtocol },
-      { ...context, handoff: { role: 'accepts', dispatch, isFull: () => false } },
+      { ...context, handoff: { role: 'accepts', dispatch, isFull: () => false, share: () => {} } },
     )
     const client = dial(main.listener)
     client.socket.write(bytes)
