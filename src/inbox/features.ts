@@ -32,6 +32,9 @@ export const WILL_LISTENER = 'will-listener'
  */
 export const INDEXED_SWEEP = 'indexed-sweep'
 
+/** Feature gate for the query `stored`, which looks up the sessions of many connecting clients. */
+export const SESSION_LOOKUPS = 'session-lookups'
+
 export const INBOX_FEATURES: readonly string[] = [
   QOS0_ORDER,
   TRANSIENT_MEMBERS,
@@ -39,6 +42,7 @@ export const INBOX_FEATURES: readonly string[] = [
   BACKUP_GATE,
   RECENT_PUBLISHERS,
   WILL_LISTENER,
+  SESSION_LOOKUPS,
   PRESENCE_GATE,
   INDEXED_SWEEP,
 ]

@@ -41,7 +41,7 @@ import type {
   WillPublisher,
 } from './contract.ts'
 import { conflict } from './errors.ts'
-import { RECENT_PUBLISHERS, TRANSIENT_MEMBERS, WILL_LISTENER } from './features.ts'
+import { RECENT_PUBLISHERS, SESSION_LOOKUPS, TRANSIENT_MEMBERS, WILL_LISTENER } from './features.ts'
 import { GroupFeed, type GroupMemberOptions } from './feed/group-feed.ts'
 import { PacketIdBarrier } from './feed/packet-id-barrier.ts'
 import type { FeedUpdate } from './feed/remote/codec.ts'
@@ -57,6 +57,7 @@ import type { LeaseWatch } from './leases/contract.ts'
 import type { NodeLeases } from './leases/node-leases.ts'
 import { groupsOf, type InboxObserver } from './observer.ts'
 import { Qos0Router } from './qos0-router.ts'
+import { SessionLookups } from './session-lookups.ts'
 import { SessionOwnership } from './session-ownership.ts'
 import type { Command, DetachCommand, Fenced, InboxQueryResult, Response } from './store/command.ts'
 import type { PresenceRecord } from './store/presence-record.ts'
@@ -147,6 +148,7 @@ export class InboxStoreClient implements Inbox {
   #presence: PresencePublisher | undefined
   readonly #leases: NodeLeases | null
   readonly #ownership: SessionOwnership
+  readonly #lookups: SessionLookups
   readonly #confirmer: SubscriptionConfirmer
   readonly #clock: Clock
   readonly #memberGc: GroupMemberGc
@@ -168,6 +170,7 @@ export class InboxStoreClient implements Inbox {
     this.lease = leases?.holder ?? NO_LEASES
     this.#ownership = new SessionOwnership({ ranges, clock, random, leases: leases?.holder ?? null })
     this.connectors = new ConnectorInboxClient({ ranges, ownership: this.#ownership, clock, node })
+    this.#lookups = new SessionLookups(ranges, clock)
     this.#ranges = ranges
     this.#observer = observer
     this.stored = observer.stored
@@ -236,8 +239,13 @@ export class InboxStoreClient implements Inbox {
 
   async head(key: InboxKey, msMax?: number, willPending?: () => void): Promise<InboxHead | null> {
     const start = startOf(key)
-    const options = msMax === undefined ? {} : { deadlineMs: msMax }
+    const options: { deadlineMs?: number } = msMax === undefined ? {} : { deadlineMs: msMax }
     if (willPending !== undefined) {
+      if (msMax !== undefined && this.#isOpen(SESSION_LOOKUPS)) {
+        const untilMs = this.#clock.monotonic() + msMax
+        if (!(await this.#lookups.mayExist(start, untilMs))) return null
+        options.deadlineMs = Math.max(1, untilMs - this.#clock.monotonic())
+      }
       const response = await this.#ranges.query(start, { type: 'head', key: start, wills: true }, options)
       if (response !== 'will-pending') return response as InboxHead | null
       willPending()

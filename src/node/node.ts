@@ -20,7 +20,7 @@ import { hasMatchingRole } from '../cluster/roles.ts'
 import { usesAuth } from '../config/auth-providers.ts'
 import type { Config } from '../config/index.ts'
 import type { Replication } from '../kv/controller/rules.ts'
-import { type MqttParts, MqttServer } from '../mqtt/index.ts'
+import { type MqttParts, MqttServer, NODE_REGISTRY_GATE } from '../mqtt/index.ts'
 import type { Listener } from '../mqtt/listener/contract.ts'
 import { rateLimitedLogger } from '../telemetry/rate-limited-logger.ts'
 import { brokerAccess } from './broker-access.ts'
@@ -356,6 +356,7 @@ function startNodeServices(
       led: () => ranges.led('inbox'),
       hasClients: config.node.roles.includes('mqtt'),
       isSibling: (member) => cluster.isSibling(member),
+      ownsClientIds: (member) => !cluster.isWorker(member) || !ranges.isOpen(NODE_REGISTRY_GATE),
     },
   })
 }

@@ -41,6 +41,7 @@ import { SHORT_LOGS, StoreLinks } from '../kv/remote/store-links.ts'
 import { type ServeOptions, Store } from '../kv/store/store.ts'
 import { STORE_HEARTBEATS } from '../kv/store/store-heartbeats.ts'
 import { RESPONSE_CODEC } from '../kv/store/transport/response-codec.ts'
+import { NODE_REGISTRY_GATE } from '../mqtt/index.ts'
 import type { Peers } from '../rpc/index.ts'
 
 /** The part of `ClusterNode` that the range layer uses. */
@@ -88,6 +89,7 @@ const FEATURES: readonly string[] = [
   USERS_GATE,
   SPLIT_POINTS_GATE,
   STORE_HEARTBEATS,
+  NODE_REGISTRY_GATE,
   ...KEY_SPACE_NAMES.map((name) => KEY_SPACES[name].gate),
 ]
 /** The services with user data that every cluster has. The bootstrapping node creates their first ranges. */

@@ -141,6 +141,8 @@ export interface RemoteMqttServers {
   hasClients: boolean
   /** Whether a member is another process of this node (`node.workers`). */
   isSibling?: (member: string) => boolean
+  /** Whether the client registry assigns client ids to a member. */
+  ownsClientIds?: (member: string) => boolean
   /** The ranges of the persistent session store (`inbox`) that this node leads. */
   led: () => readonly RangeDescriptor[]
   /**
@@ -374,7 +376,7 @@ interface ConnectedMqttServers extends MetricSource {
  * Connects this node to the other MQTT servers, to forward messages and to keep each client id unique in the cluster.
  */
 function connectMqttServers(
-  { peers, incarnation: run, watchAlive, hasClients, isSibling, led }: RemoteMqttServers,
+  { peers, incarnation: run, watchAlive, hasClients, isSibling, ownsClientIds, led }: RemoteMqttServers,
   {
     dist,
     inbox,
@@ -410,6 +412,7 @@ function connectMqttServers(
         peers,
         incarnation: run,
         clock,
+        isOwner: ownsClientIds,
         whenFlushed: (done) => inbox.whenSent(() => deliveries.whenFlushed(done)),
       })
     : null

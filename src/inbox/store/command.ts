@@ -402,6 +402,8 @@ export type Query =
    * releases ignore it too.
    */
   | { type: 'head'; key: Uint8Array; wills?: true; withWill?: true }
+  /** Finds the keys for which `head` with `wills` may return something. Needs the feature gate `session-lookups`. */
+  | { type: 'stored'; keys: readonly Uint8Array[] }
   | (Fenced & { type: 'open' })
   /** Reads up to `limit` queue entries in [from, to]. The result exceeds `bytesMax` by at most one entry. */
   | { type: 'entries'; key: Uint8Array; incarnation: number; from: number; to: number; limit: number; bytesMax: number }
@@ -455,6 +457,8 @@ export type InboxQueryResult =
    * was none.
    */
   | { type: 'list'; heads: InboxHead[]; next: Uint8Array | null; last: InboxId | null }
+  /** The positions of the requested keys that have a session or a pending will, or belong to another range. */
+  | { type: 'stored'; indexes: number[] }
   /** A session's encoded will, or null if it has none. */
   | { type: 'will'; value: Uint8Array | null }
   | { type: 'filters'; subscriptions: InboxSubscription[] }

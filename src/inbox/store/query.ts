@@ -52,6 +52,8 @@ export function query(request: Query, reader: Reader, context: QueryContext): In
   switch (request.type) {
     case 'head':
       return request.withWill ? readWill(request.key, reader) : readHead(request, reader, context.nowMs)
+    case 'stored':
+      return { type: 'stored', indexes: findStored(request.keys, reader, context) }
     case 'open': {
       const session = readSession(reader, request.key)
       const owned =
@@ -150,7 +152,25 @@ function lastSequence(reader: Reader, prefix: Buffer): number {
   }
 }
 
-/** Every CONNECT of a clean session runs this, so both records are fetched in one read (benchmark: `connect`). */
+/** Every CONNECT of a clean session runs this, so all records are fetched in one read (benchmark: `connect`). */
+function findStored(keys: readonly Uint8Array[], reader: Reader, { boundary }: QueryContext): number[] {
+  const own = keys.filter((key) => within(key, boundary))
+  const recordKeys: Uint8Array[] = []
+  for (const key of own) recordKeys.push(withKind(key, KIND_SESSION), withKind(key, KIND_NUMBERS))
+  const records = getMany(reader, recordKeys)
+  const indexes: number[] = []
+  for (let index = 0, at = 0; index < keys.length; index++) {
+    if (keys[index] !== own[at]) indexes.push(index)
+    else {
+      const numbers = records[2 * at + 1]
+      const hasWill = numbers !== undefined && decodeNumbers(numbers).firing.length > 0
+      if (hasWill || records[2 * at] !== undefined) indexes.push(index)
+      at++
+    }
+  }
+  return indexes
+}
+
 function readHead({ key, wills }: Extract<Query, { type: 'head' }>, reader: Reader, nowMs: number): InboxQueryResult {
   if (isConnectorStart(key)) return null
   const kinds = wills ? [KIND_SESSION, KIND_NUMBERS] : [KIND_SESSION]

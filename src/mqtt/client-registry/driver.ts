@@ -20,6 +20,9 @@ const CLIENTS: MessageChannel<Uint8Array> = {
   message: bytesCodec,
 }
 
+/** Feature gate that assigns client ids only to the main processes of nodes. All members must agree on the owners. */
+export const NODE_REGISTRY_GATE = 'node-registry'
+
 /**
  * The part of a client connection that is needed by the client registry, which allows one connection per client id in
  * the cluster.
@@ -77,6 +80,8 @@ export interface ClientRegistryDriverOptions {
   clock: Clock
   /** Calls `done` once every publish that this node has forwarded to other nodes so far has arrived or been dropped. */
   whenFlushed: (done: () => void) => void
+  /** Whether client ids are assigned to a member. By default, they are assigned to all. */
+  isOwner?: ((member: string) => boolean) | undefined
   options?: Partial<RegistryOptions>
 }
 
@@ -113,6 +118,8 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
    */
   readonly #leaving = new Map<string, Token>()
   #timer: { periodMs: number; cancel: () => void } | null = null
+  #members: readonly string[] = []
+  #owners: readonly string[] = []
   #flushScheduled = false
   #stopped = false
 
@@ -233,8 +240,14 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
 
   #updateMembers(): void {
     const nowMs = this.#nowMs()
-    const members = this.#reachable.changed(nowMs)
-    if (members !== null) this.#machine.setMembers(members, nowMs)
+    const changed = this.#reachable.changed(nowMs)
+    const members = (this.#members = changed ?? this.#members)
+    const preferred = members.filter(this.#options.isOwner ?? (() => true))
+    // Workers that reach no main process still keep their client ids unique among themselves.
+    const owners = preferred.length > 0 ? preferred : members
+    if (changed === null && owners.length === this.#owners.length) return
+    this.#owners = owners
+    this.#machine.setMembers(members, nowMs, owners)
   }
 
   /**

@@ -13,6 +13,8 @@
  * `ClientRegistry` is a pure state machine for both roles. It knows nothing of sessions or sockets, and its driver
  * supplies the membership.
  *
+ * - Workers are claimants, but not owners. A worker's claims and digests therefore go to one process per node, in fuller
+ *   batches, and the owners do not change when a worker restarts.
  * - Clock skew: if an already granted claim has a later timestamp, the new CONNECT retries with a time just after it.
  *   A wrong clock therefore never locks a client out.
  * - Latency: a CONNECT normally waits one round trip. It waits at most 1.5 s for another connection to close, and at
@@ -40,4 +42,5 @@ export {
   ClientRegistryDriver,
   type ClientRegistryDriverOptions,
   type ClusterClients,
+  NODE_REGISTRY_GATE,
 } from './driver.ts'

@@ -49,6 +49,7 @@ export class ClientRegistry<Token> {
   readonly #directory: ClientDirectory
   #outcomes: RegistryOutcomes<Token> = { granted: [], refused: [], evicted: [] }
   #messages = new Map<string, ClientMessage[]>()
+  #members: readonly string[] = []
   #toSelf: ClientMessage[] = []
   /** Number of messages that were ignored because their sender has restarted since it sent them. */
   stale = 0
@@ -83,11 +84,18 @@ export class ClientRegistry<Token> {
     return this.#claimant.sweeping
   }
 
-  /** Sets the live nodes that serve clients, including this one. */
-  setMembers(members: readonly string[], nowMs: number): void {
-    const before = this.#claimant.members.members
-    for (const member of before) if (!members.includes(member)) this.#directory.gone(member, nowMs)
-    this.#claimant.setMembers(members)
+  /**
+   * Sets the live members that serve clients, including this one.
+   * @param owners those among them to which client ids are assigned
+   */
+  setMembers(members: readonly string[], nowMs: number, owners = members): void {
+    for (const member of this.#members) if (!members.includes(member)) this.#directory.gone(member, nowMs)
+    this.#members = members
+    // A live member that is no longer an owner gets no more digests, so nothing else would remove its records.
+    for (const former of this.#claimant.members.members) {
+      if (members.includes(former) && !owners.includes(former)) this.#emit(former, { type: 'reset' })
+    }
+    this.#claimant.setMembers(owners)
     this.#deliverToSelf(nowMs)
   }
 
