@@ -9,6 +9,7 @@ import { connectAsync, type IClientOptions, MqttClient } from 'mqtt'
 import { afterAll, expect, onTestFinished, test, vi } from 'vitest'
 import { encodeConnect } from '../../src/loadgen/codec.ts'
 import { childrenOf, rssMib } from '../../src/loadgen/proc.ts'
+import { WINDOW_MIN } from '../../src/node/workers/accept-credit.ts'
 import { builtMain } from '../build.ts'
 import { ANY_PORTS, type CliProcess, spawnCli } from '../cli/run-cli.ts'
 import { Authority } from '../mqtt/listener/harness.ts'
@@ -63,6 +64,15 @@ function received(client: MqttClient): string[] {
   client.on('message', (_topic, payload) => texts.push(String(payload)))
   client.on('disconnect', ({ reasonCode }) => texts.push(`disconnect 0x${reasonCode!.toString(16)}`))
   return texts
+}
+
+function isAccepted(node: { address(listener: string): string }, clientId: string): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = connect(Number(node.address('tcp').split(':').at(-1)), '127.0.0.1').on('error', () => {})
+    onTestFinished(() => void socket.destroy())
+    socket.on('data', (connack) => resolve(connack[3] === 0)).on('close', () => resolve(false))
+    socket.write(encodeConnect({ version: 4, clientId, clean: true }))
+  })
 }
 
 const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 600 } }
@@ -298,17 +308,35 @@ test('startBroker runs workers, and leaves no process when it stops', async () =
 test('each worker adds its own open file limit to the connections of the node', async () => {
   // Half of a low limit is for clients, so each process takes 150.
   const node = await startNode('files', 2, [], ['prlimit', '--nofile=300'])
-  const port = Number(node.address('tcp').split(':').at(-1))
-  const isAccepted = (i: number) =>
-    new Promise<boolean>((resolve) => {
-      const socket = connect(port, '127.0.0.1').on('error', () => {})
-      onTestFinished(() => void socket.destroy())
-      socket.on('data', (connack) => resolve(connack[3] === 0)).on('close', () => resolve(false))
-      socket.write(encodeConnect({ version: 4, clientId: `f${i}`, clean: true }))
-    })
   const accepted: boolean[] = []
   for (let first = 0; first < 350; first += 50) {
-    accepted.push(...(await Promise.all(Array.from({ length: 50 }, (_, i) => isAccepted(first + i)))))
+    accepted.push(...(await Promise.all(Array.from({ length: 50 }, (_, i) => isAccepted(node, `f${first + i}`)))))
   }
   expect(accepted).toEqual([...Array(300).fill(true), ...Array(50).fill(false)])
+})
+
+test('in a burst the workers accept evenly and within the limit, and the main process takes over when they die', async () => {
+  const node = await startNode('burst', 2, ['mqtt.limits.connectionsMax=900'])
+  let clients = 0
+  const burst = async (count: number) => {
+    const outcomes = await Promise.all(Array.from({ length: count }, () => isAccepted(node, `b${clients++}`)))
+    return outcomes.filter(Boolean).length
+  }
+  expect(await burst(500)).toBe(500)
+  await vi.waitFor(async () => {
+    const [first, second] = (await node.metric('worker_connections')) as [number, number]
+    expect(first + second).toBe(500)
+    expect(Math.abs(first - second)).toBeLessThan(2 * WINDOW_MIN)
+  }, WAIT)
+  expect(await burst(450)).toBe(400)
+  expect(await node.metric('listener_accepted_total')).toContain(900)
+
+  for (const pid of childrenOf(node.pid)) process.kill(pid, 'SIGKILL')
+  await vi.waitFor(async () => expect(await node.metric('worker_restarts_total')).toEqual([1, 1]), WAIT)
+  await node.whole()
+  expect(await burst(300)).toBe(300)
+  // The workers die while they have credit, which must not count towards the limit any longer.
+  for (const pid of childrenOf(node.pid)) process.kill(pid, 'SIGKILL')
+  await vi.waitFor(async () => expect(await node.metric('worker_restarts_total')).toEqual([2, 2]), WAIT)
+  expect(await burst(950)).toBe(900)
 })

@@ -573,6 +573,7 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
     const packet = decodePacket(buffer, first, body, end, this.#client.version, 'from-client')
     if (packet.type === 'error') return this.#client.onDecodeError(packet)
     this.#client.onPacket(packet)
+    if (type === PACKET.DISCONNECT) this.#services.readScheduler.checkOverrun()
   }
 
   #onAck(reader: FrameReader): void {

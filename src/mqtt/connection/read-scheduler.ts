@@ -30,6 +30,7 @@ export class ReadScheduler {
   /** The monotonic time at which the scheduler last finished processing a queued new connection. */
   #openedAtMs = 0
   #running = false
+  #isOverrun = false
   readonly #waiting = new TenantFairQueue<Resumable>()
   readonly #opening = new TenantFairQueue<Resumable>()
   readonly #admitted = new Fifo<() => void>()
@@ -59,9 +60,17 @@ export class ReadScheduler {
     return nowMs - this.#startMs > this.#limitMs
   }
 
-  /** True if established connections are already waiting for parsing time, so new input must queue behind them. */
+  /** True if new input must wait for a later turn, usually because established connections are already waiting. */
   get congested(): boolean {
-    return this.#waiting.count > 0
+    return this.#waiting.count > 0 || this.#isOverrun
+  }
+
+  /**
+   * Called after a DISCONNECT. A connection yields only if it has more input, and libuv reads up to 49,000 sockets in one
+   * turn. Without this check, a fleet that disconnects together would delay the node's lease renewals by seconds.
+   */
+  checkOverrun(): void {
+    this.#isOverrun = this.exhausted()
   }
 
   /**
@@ -94,7 +103,7 @@ export class ReadScheduler {
   }
 
   #next(): void {
-    this.#running = false
+    this.#running = this.#isOverrun = false
     if (this.#waiting.count + this.#opening.count + this.#admitted.length === 0) return
     const sinceMs = Math.max(this.#startMs, this.#openedAtMs)
     this.begin()

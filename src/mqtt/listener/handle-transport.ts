@@ -10,6 +10,7 @@
 import { readSync, writeSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { getSystemErrorName } from 'node:util'
+import { closeInTurn } from './close-queue.ts'
 import { type Handle, lastRead, shutDown, socketOf } from './node-internals.ts'
 import { SocketTransport } from './socket-transport.ts'
 
@@ -113,7 +114,7 @@ export class HandleTransport extends SocketTransport {
    */
   handleRead(length: number): void {
     if (length > 0) this.onData(length === READ_BYTES ? readBuffer : readBuffer.subarray(0, length))
-    else if (length < 0) this.#close(errorOf(length))
+    else if (length < 0) this.#close(errorOf(length), closeInTurn)
   }
 
   handleClosed(): void {
@@ -148,13 +149,13 @@ export class HandleTransport extends SocketTransport {
     this.#close(error)
   }
 
-  #close(error: Error | null): void {
+  #close(error: Error | null, close = closeNow): void {
     const handle = this.#handle
     if (handle === null) return
     this.#handle = null
     this.ended = true
     this.error = error
-    handle.close(onClosed)
+    close(handle, onClosed)
   }
 }
 
@@ -168,6 +169,10 @@ function readAvailable(fd: number): number {
   } catch {
     return 0
   }
+}
+
+function closeNow(handle: Handle, closed: (this: Handle) => void): void {
+  handle.close(closed)
 }
 
 function onRead(this: Handle): undefined {

@@ -65,7 +65,7 @@ interface FakeNode {
   hlc: HybridClock
 }
 
-function cluster(seed = 1) {
+function cluster(seed = 1, isOwner?: (member: string) => boolean) {
   const world = new World({ seed })
   const wires = new Wires(world)
   const nodes = ['n1', 'n2', 'n3'].map((name): FakeNode => {
@@ -92,7 +92,7 @@ function cluster(seed = 1) {
       name: name as NodeId,
       world,
       peers,
-      clients: new ClientRegistryDriver({ peers, incarnation: 1, clock, whenFlushed: (done) => done() }),
+      clients: new ClientRegistryDriver({ peers, incarnation: 1, clock, whenFlushed: (done) => done(), isOwner }),
       hlc: new HybridClock(),
     }
   })
@@ -126,6 +126,29 @@ test('a CONNECT on any node closes the previous connection, over real links', as
   connections.at(-1)!.leave()
   await world.run(100)
   expect(nodes.map((node) => figure(node, 'owned'))).toEqual([0, 0, 0])
+})
+
+test('workers hand their client ids to the main process when the gate opens, and take them back without it', async () => {
+  let isOpen = false
+  const { world, nodes, see } = cluster(1, (member) => member === 'n1' || !isOpen)
+  const [, second, third] = nodes as [FakeNode, FakeNode, FakeNode]
+  const owned = () => nodes.map((node) => figure(node, 'owned'))
+  const connections = Array.from({ length: 30 }, (_, i) => new FakeConnection(second, `c${i}`))
+  await world.run(500)
+  expect(Math.min(...owned())).toBeGreaterThan(0)
+  isOpen = true
+  await world.run(500)
+  expect(owned()).toEqual([30, 0, 0])
+  const takeOver = async (index: number) => {
+    const later = new FakeConnection(third, `c${index}`)
+    await world.run(500)
+    expect([connections[index]!.state, later.state]).toEqual(['closed', 'open'])
+  }
+  await takeOver(0)
+  for (const node of [second, third]) see(node, [second, third])
+  await world.run(500)
+  expect(owned()[1]! + owned()[2]!).toBe(30)
+  await takeOver(1)
 })
 
 test('the claim of a client that leaves before it is granted resolves with false and blocks no other', async () => {
