@@ -43,7 +43,9 @@ test('a range reports the keys of other ranges, which a split can put into a bat
 
 test('a stuck query delays other lookups only briefly, and a failure leaves later deadlines to the caller', async () => {
   const { world, query, mayExist } = await setUp()
-  query.mockReturnValueOnce(new Promise(() => {})).mockRejectedValueOnce(new BrokerError('NO_QUORUM', 'Query timed out'))
+  query
+    .mockReturnValueOnce(new Promise(() => {}))
+    .mockRejectedValueOnce(new BrokerError('NO_QUORUM', 'Query timed out'))
   void mayExist('a')
   const outcomes = Promise.allSettled([mayExist('c'), mayExist('d', 4_000)])
   world.clock.advance(HOLD_MS_MAX)

@@ -4,7 +4,13 @@ import { expect, test } from 'vitest'
 import { systemClock } from '../../src/base/clock.ts'
 import type { ServerHandle, SharedListener } from '../../src/mqtt/index.ts'
 import { CreditedAccept } from '../../src/mqtt/listener/credited-accept.ts'
-import { AcceptCredit, BURST_MIN, type CreditHolder, PERIOD_POLLS, WINDOW_MIN } from '../../src/node/workers/accept-credit.ts'
+import {
+  AcceptCredit,
+  BURST_MIN,
+  type CreditHolder,
+  PERIOD_POLLS,
+  WINDOW_MIN,
+} from '../../src/node/workers/accept-credit.ts'
 
 class Worker implements CreditHolder {
   load = 0

@@ -21,6 +21,7 @@
  * - A client certificate that does not verify counts as absent. If changed certificate files are unusable, the old ones
  *   stay in use.
  * - A certificate that the listener's CRL rules out ends the connection, wherever its handshake ran (`revocations.ts`).
+ * - On a node with workers, the limits are applied in the main process, also to connections that the workers accept.
  * - A unix socket file is removed only if no process listens on it.
  */
 
