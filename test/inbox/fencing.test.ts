@@ -153,6 +153,11 @@ describe('a fence', () => {
     expect(ranges.apply(ALL, late)).toEqual(['conflict'])
   })
 
+  test('rejects the later attaches of its own batch', () => {
+    const responses = new Ranges().apply(ALL, attach('a', 'n1', 1), about('fence', 'n1', 1), attach('b', 'n1', 1))
+    expect(responses).toMatchObject([{ type: 'attached' }, 'done', 'fenced'])
+  })
+
   test('also detaches a session that was attached in the same batch', () => {
     const ranges = new Ranges()
     ranges.apply(ALL, about('fence', 'n1', 1))

@@ -52,13 +52,16 @@ const VERSION = 1
  * incarnation. Once that one is accepted, all earlier incarnations are rejected.
  */
 export function admit(txn: InboxTxn, node: string, incarnation: number): boolean {
+  if (txn.admitted?.nodeIncarnation === incarnation && txn.admitted.node === node) return true
   const record = readNode(txn, node)
   if (incarnation <= record.fenced || incarnation < record.present) return false
-  if (incarnation === record.present) return true
   const before = record.present
-  record.present = incarnation
-  if (before > 0) beginSweep(txn, record, before)
-  writeNode(txn, node, record, before > 0)
+  if (incarnation > before) {
+    record.present = incarnation
+    if (before > 0) beginSweep(txn, record, before)
+    writeNode(txn, node, record, before > 0)
+  }
+  txn.admitted = { node, nodeIncarnation: incarnation }
   return true
 }
 
@@ -214,6 +217,7 @@ export function readNode(txn: InboxTxn, node: string): NodeRecord {
 }
 
 export function writeNode(txn: InboxTxn, node: string, record: NodeRecord, isFence: boolean, sessions = 0): void {
+  txn.admitted = null
   txn.put(keyOf(txn, node), encodeNode(record))
   reportNode(txn, node, record, isFence, sessions)
 }

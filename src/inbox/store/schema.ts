@@ -3,6 +3,7 @@ import { asBuffer } from '../../base/binary.ts'
 import { connectorClientId, isConnectorInbox, parseConnectorInbox } from '../../base/connector-inbox.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
 import { isStreamInbox, parseStreamInbox, streamClientId } from '../../base/stream-inbox.ts'
+import { utf8Length, writeUtf8 } from '../../base/utf8.ts'
 import type { GroupKey, InboxKey } from '../contract.ts'
 import { damaged } from './wire.ts'
 
@@ -183,7 +184,10 @@ export function sequenceOf(key: Uint8Array): number {
 }
 
 export function textKey(partStart: Uint8Array, text: string): Buffer {
-  return Buffer.concat([partStart, Buffer.from(text)])
+  const key = Buffer.allocUnsafe(partStart.length + utf8Length(text))
+  key.set(partStart)
+  writeUtf8(key, partStart.length, text)
+  return key
 }
 
 /**
@@ -237,12 +241,19 @@ export interface Timer {
 }
 
 export function timerHeadKey(rangeStart: Uint8Array | undefined): Buffer {
-  return Buffer.from([...(rangeStart ?? NO_BYTES), KIND_INDEX, TIMER_HEAD])
+  return metadataKey(rangeStart, TIMER_HEAD)
 }
 
 export function timersStart(rangeStart: Uint8Array | undefined): Buffer {
-  const key = timerHeadKey(rangeStart)
-  key[key.length - 1] = TIMER_ENTRY
+  return metadataKey(rangeStart, TIMER_ENTRY)
+}
+
+function metadataKey(rangeStart: Uint8Array | undefined, part: number): Buffer {
+  const start = rangeStart ?? NO_BYTES
+  const key = Buffer.allocUnsafe(start.length + 2)
+  key.set(start)
+  key[start.length] = KIND_INDEX
+  key[start.length + 1] = part
   return key
 }
 
@@ -278,7 +289,7 @@ export function rangeMetadataEnd(rangeStart: Uint8Array | undefined): Buffer {
  * failed.
  */
 export function nodesStart(rangeStart: Uint8Array | undefined): Buffer {
-  return Buffer.from([...(rangeStart ?? NO_BYTES), KIND_INDEX, NODE])
+  return metadataKey(rangeStart, NODE)
 }
 
 export function nodeKey(rangeStart: Uint8Array | undefined, node: string): Buffer {

@@ -42,6 +42,7 @@ export function lookaheadOf(messagesMax: number, credit: number): number {
 export function attach(txn: InboxTxn, command: AttachCommand): AttachResponse | 'fenced' | 'held' | 'none' {
   if (!admit(txn, command.node, command.nodeIncarnation)) return 'fenced'
   const inbox = txn.inbox(command.key)
+  inbox.session.loadWith(inbox.numbers)
   const before = inbox.session.get()
   if (before === null && inbox.isConnector) return 'none'
   if (before?.connection === command.connection) return attachResponse(txn, inbox, before, null, null)

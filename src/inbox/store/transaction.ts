@@ -1,6 +1,7 @@
 import type { TenantId } from '../../base/ids.ts'
 import { compareBytes, equalKeys } from '../../kv/engine/bytes.ts'
 import type { Bounds, Cursor, Write } from '../../kv/engine/engine.ts'
+import { getMany } from '../../kv/range/boundary.ts'
 import type { MutateContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { CountEffect, Effect, Fenced } from './command.ts'
 import { decodeGroup, encodeGroup, type SharedGroupRecord } from './group-record.ts'
@@ -85,11 +86,19 @@ class Slot<Value extends object> {
   }
 
   get(): Value | null {
-    if (this.#value === undefined) {
-      const bytes = this.#reader.get(this.#key)
-      this.#value = bytes === undefined ? null : this.#codec.decode(bytes)
-    }
-    return this.#value
+    return this.#value === undefined ? this.#load(this.#reader.get(this.#key)) : this.#value
+  }
+
+  /** Reads this record and `other` with one storage call, which costs a third less than two. */
+  loadWith<Other extends object>(other: Slot<Other>): void {
+    if (this.#value !== undefined || other.#value !== undefined) return
+    const [own, others] = getMany(this.#reader, [this.#key, other.#key])
+    this.#load(own)
+    other.#load(others)
+  }
+
+  #load(bytes: Uint8Array | undefined): Value | null {
+    return (this.#value = bytes === undefined ? null : this.#codec.decode(bytes))
   }
 
   /** Saves `get` its storage read, if the cursor is at this record. The cursor must come from the batch's reader. */
@@ -262,6 +271,8 @@ export class InboxTxn {
   readonly context: MutateContext
   readonly effects: Effect[] = []
   readonly cache = new EntryCache()
+  /** The node incarnation that this batch admitted last, or null if a node record has changed since. */
+  admitted: Holder | null = null
   /** The usage counters of the tenant that owns the session currently being processed. */
   count = noCount('' as TenantId)
   readonly #uncounted = this.count

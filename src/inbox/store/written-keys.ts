@@ -19,22 +19,37 @@ type RowsByPrefix = Map<string, Map<string, Row>>
  */
 export class WrittenKeys {
   readonly #byInbox = new Map<string, RowsByPrefix>()
+  /** The writes since the last scan, in order; null is a deletion. Most batches never scan, and so index nothing. */
+  #unindexed: { name: string; row: Row | null }[] = []
 
   put(name: string, key: Uint8Array, value: Uint8Array): void {
+    this.#unindexed.push({ name, row: { key, value } })
+  }
+
+  delete(name: string): void {
+    this.#unindexed.push({ name, row: null })
+  }
+
+  #index(): void {
+    for (const { name, row } of this.#unindexed) {
+      if (row !== null) this.#add(name, row)
+      else this.#byInbox.get(inboxOf(name))?.get(name.slice(0, -NUMBER_BYTES))?.delete(name)
+    }
+    this.#unindexed = []
+  }
+
+  #add(name: string, row: Row): void {
     const [inbox, prefix] = [inboxOf(name), name.slice(0, -NUMBER_BYTES)]
     let byPrefix = this.#byInbox.get(inbox)
     if (byPrefix === undefined) this.#byInbox.set(inbox, (byPrefix = new Map()))
     let rows = byPrefix.get(prefix)
     if (rows === undefined) byPrefix.set(prefix, (rows = new Map()))
-    rows.set(name, { key, value })
-  }
-
-  delete(name: string): void {
-    this.#byInbox.get(inboxOf(name))?.get(name.slice(0, -NUMBER_BYTES))?.delete(name)
+    rows.set(name, row)
   }
 
   /** Returns the rows within `bounds`, in no particular order. */
   within(bounds: Bounds): Row[] {
+    this.#index()
     const found: Row[] = []
     if (this.#byInbox.size === 0) return found
     const [from, to] = [bounds.start, bounds.end].map((bound) => (bound === undefined ? undefined : nameOf(bound)))
