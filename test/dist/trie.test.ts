@@ -127,6 +127,23 @@ describe('trie storage', () => {
     expect(matcher.trie.bytes - bytes).toBeLessThan(64 * 1024)
   })
 
+  test('a route is found while its filter goes from one receiver to several and back', () => {
+    const change = fc.tuple(fc.boolean(), fc.constantFrom('a', 'b'), fc.constantFrom('n1', 'n2', 'n3'))
+    const property = fc.property(fc.array(change, { minLength: 30, maxLength: 60 }), (changes) => {
+      const { trie } = new Matcher()
+      const present = new Set<string>()
+      for (const [isAdd, filter, node] of changes) {
+        const name = `${filter} ${node}`
+        const receiver = { kind: 'node', node } as const
+        if (isAdd) expect(trie.add(TENANT, filter, receiver, 1, 1)).toBe(!present.has(name))
+        else expect(trie.remove(TENANT, filter, receiver)).toBe(present.delete(name))
+        if (isAdd) present.add(name)
+      }
+      expect(trie.routes.count).toBe(present.size)
+    })
+    fc.assert(property, { numRuns: 30 })
+  })
+
   test('a million routes on one filter can be added and removed one by one', () => {
     const matcher = new Matcher()
     const count = 100_000

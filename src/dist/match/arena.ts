@@ -5,7 +5,7 @@ import { murmurFinish } from '../../base/hash.ts'
  * 32-bit integers in chunks of typed arrays. A hash index finds records, and keeps its links inside them.
  *
  * A million routes take a few hundred typed arrays, so the garbage collector has almost nothing to trace. Growing never
- * copies records, and the index resizes one bucket at a time, so no single change is slow.
+ * copies records, and the index resizes a few buckets at a time, so no single change is slow.
  *
  * Hot path: a match reads about ten records (bench/micro/match.ts).
  */
@@ -85,15 +85,19 @@ const BUCKETS_MIN = 16
  * searching longer collision chains.
  */
 const BUCKETS_PER_RECORD = 2
+/** The most buckets that one insertion adds. */
+const SPLITS_MAX = 64
 
 /**
  * An intrusive hash index: each bucket is a chain linked through one field of the records.
  *
- * The caller walks a chain from {@link head} and compares keys itself. The table grows and shrinks one bucket at a
- * time.
+ * The caller walks a chain from {@link head} and compares keys itself. The table grows and shrinks a few buckets at
+ * a time.
  * Source: Litwin, "Linear hashing: a new tool for file and table addressing", 1980.
  */
 export class HashIndex {
+  /** Has no meaning. Storing what `#grow` has read keeps the compiler from removing those reads. */
+  prefetched = 0
   readonly #records: Records
   readonly #chain: number
   readonly #hashOf: (id: number) => number
@@ -123,7 +127,7 @@ export class HashIndex {
 
   insert(hash: number, id: number): void {
     this.#count++
-    while (this.#buckets < this.#count * BUCKETS_PER_RECORD) this.#split()
+    if (this.#buckets < this.#count * BUCKETS_PER_RECORD) this.#grow()
     const bucket = this.#bucket(hash)
     this.#records.set(id, this.#chain, this.#headAt(bucket))
     this.#setHead(bucket, id)
@@ -141,6 +145,21 @@ export class HashIndex {
     this.#count--
     const wanted = Math.max(BUCKETS_MIN, this.#count * BUCKETS_PER_RECORD * 2)
     for (let i = 0; i < 2 * BUCKETS_PER_RECORD && this.#buckets > wanted; i++) this.#merge()
+  }
+
+  /**
+   * Splits several buckets. Their records are scattered over memory, and a split waits for one cache miss after
+   * another. A first pass without branches therefore reads them, so that the processor overlaps the misses.
+   */
+  #grow(): void {
+    const splits = Math.min(SPLITS_MAX, this.#buckets >>> 2)
+    const records = this.#records
+    let read = 0
+    for (let added = this.#buckets, end = added + splits; added < end; added++) {
+      read |= records.get(records.get(this.#headAt(added & (this.#mask >>> 1)), this.#chain), this.#chain)
+    }
+    this.prefetched = read
+    for (let left = splits; left > 0; left--) this.#split()
   }
 
   /**

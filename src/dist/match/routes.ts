@@ -51,7 +51,7 @@ const KIND_MASK = 7
 /**
  * The subscription routes of all topic filters, stored as one doubly linked list per filter and indexed by (list,
  * receiver). No list is ever searched, so a million subscribers of one filter cost the same as a million filters with
- * one subscriber each.
+ * one subscriber each. The only route of a list is not indexed, because most filters of a fleet have one subscriber.
  */
 export class RouteLists {
   readonly #records = new Records(STRIDE)
@@ -75,14 +75,16 @@ export class RouteLists {
     return this.#records.bytes + this.#index.bytes + this.#names.bytes
   }
 
-  /** Returns the id of the route to `receiver` in one topic filter's list of routes, or 0 if there is none. */
-  find(list: number, receiver: Receiver): number {
+  /** Returns the id of the route to `receiver` in the filter's list that starts at `head`, or 0 if there is none. */
+  find(list: number, head: number, receiver: Receiver): number {
+    if (head === 0) return 0
     const name = this.#names.find(nameOf(receiver))
     const owner = ownerOf(receiver)
     const ownerId = owner === '' ? 0 : this.#names.find(owner)
     if (name === 0 || (owner !== '' && ownerId === 0)) return 0
     const kind = (ownerId << KIND_BITS) | kindOf(receiver)
-    for (let id = this.#index.head(hashOf(list, name, kind)); id !== 0; id = this.#records.get(id, CHAIN)) {
+    const first = this.next(head) === 0 ? head : this.#index.head(hashOf(list, name, kind))
+    for (let id = first; id !== 0; id = this.#records.get(id, CHAIN)) {
       const same = this.#records.get(id, LIST) === list && this.#records.get(id, NAME) === name
       if (same && this.#records.get(id, KIND) === kind) return id
     }
@@ -101,7 +103,9 @@ export class RouteLists {
     this.#records.set(id, NAME, this.#names.acquire(nameOf(receiver)))
     this.#records.set(id, KIND, (ownerId << KIND_BITS) | kindOf(receiver))
     this.#records.set(id, NEXT, head)
-    if (head !== 0) this.#records.set(head, PREVIOUS, id)
+    if (head === 0) return id
+    this.#records.set(head, PREVIOUS, id)
+    if (this.next(head) === 0) this.#index.insert(this.#hash(head), head)
     this.#index.insert(this.#hash(id), id)
     return id
   }
@@ -139,12 +143,19 @@ export class RouteLists {
     const previous = this.#records.get(id, PREVIOUS)
     if (next !== 0) this.#records.set(next, PREVIOUS, previous)
     if (previous !== 0) this.#records.set(previous, NEXT, next)
-    this.#index.remove(this.#hash(id), id)
+    const first = previous === 0 ? next : head
+    if (first !== 0) {
+      this.#index.remove(this.#hash(id), id)
+      if (this.next(first) === 0) {
+        this.#index.remove(this.#hash(first), first)
+        this.#records.set(first, CHAIN, 0)
+      }
+    }
     const owner = this.#records.get(id, KIND) >>> KIND_BITS
     if (owner !== 0) this.#names.release(owner)
     this.#names.release(this.#records.get(id, NAME))
     this.#records.free(id)
-    return previous === 0 ? next : head
+    return first
   }
 
   next(id: number): number {

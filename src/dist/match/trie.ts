@@ -81,7 +81,7 @@ export class RouteTrie {
   add(tenant: TenantId, filter: string, receiver: Receiver, incarnation: number, stamp: number): boolean {
     const list = this.#listFor(tenant, filter)
     const head = this.head(list)
-    const known = head === 0 ? 0 : this.routes.find(list, receiver)
+    const known = this.routes.find(list, head, receiver)
     if (known !== 0) return this.routes.update(known, receiver, incarnation, stamp)
     if (head === 0) this.#filters++
     const id = this.routes.add(list, head, receiver)
@@ -93,7 +93,7 @@ export class RouteTrie {
   /** Returns the id of a route, or 0 if it does not exist. */
   find(tenant: TenantId, filter: string, receiver: Receiver): number {
     const list = this.#findList(tenant, filter)
-    return list === 0 ? 0 : this.routes.find(list, receiver)
+    return list === 0 ? 0 : this.routes.find(list, this.head(list), receiver)
   }
 
   /** Removes a route. Returns true if it existed. */
