@@ -1,4 +1,5 @@
 import { statfs } from 'node:fs/promises'
+import { isDeepStrictEqual } from 'node:util'
 import type { Clock } from '../../../base/clock.ts'
 import { diskSpace } from './disk-space.ts'
 
@@ -8,7 +9,13 @@ const WRITTEN_SHARE = 1 / 64
 /** It is due after this many bytes at the latest, because each megabyte may become an open file. */
 const WRITTEN_BYTES_MAX = 32 * 1024 * 1024
 
-/** Once per second, reads the disk's free space and the storage engine's statistics. */
+/**
+ * While nothing is written and the engine's statistics stay the same, only one poll in this many reads them. Reading
+ * them takes about ten file operations, each of which wakes the process (benchmark: `idle-nodes`).
+ */
+const IDLE_POLLS = 5
+
+/** Once per second, reads the disk's free space and, unless the engine is idle, the storage engine's statistics. */
 export class DiskMonitor<Stats> {
   readonly #path: string
   readonly #clock: Clock
@@ -16,6 +23,8 @@ export class DiskMonitor<Stats> {
   #stopTimer: (() => void) | null = null
   #stopped = false
   #writtenBytes = 0
+  /** The number of coming polls that skip the engine's statistics. */
+  #skips = 0
   /** The free disk space, in bytes, that the broker's operating system user may use. */
   freeBytes = Number.POSITIVE_INFINITY
   diskBytes = 0
@@ -40,6 +49,7 @@ export class DiskMonitor<Stats> {
 
   onWritten(bytes: number): void {
     this.#writtenBytes += bytes
+    this.#skips = 0
     // There is no timer while a poll is running.
     const dueBytes = Math.min(this.freeBytes * WRITTEN_SHARE, WRITTEN_BYTES_MAX)
     if (this.#writtenBytes < dueBytes || this.#stopTimer === null || this.#stopped) return
@@ -58,7 +68,10 @@ export class DiskMonitor<Stats> {
       const { freeBytes, totalBytes } = diskSpace(this.#path, await statfs(this.#path))
       this.freeBytes = freeBytes
       this.diskBytes = totalBytes
-      if (!this.#stopped) this.engineStats = await this.#readStats()
+      if (this.#stopped || this.#skips-- > 0) return
+      const before = this.engineStats
+      this.engineStats = await this.#readStats()
+      this.#skips = this.#writtenBytes === 0 && isDeepStrictEqual(before, this.engineStats) ? IDLE_POLLS - 1 : 0
     } catch {
       return
     }
