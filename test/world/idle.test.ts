@@ -1,4 +1,5 @@
 import { afterEach, expect, test, vi } from 'vitest'
+import { NodeLeader } from '../../src/kv/lease/index.ts'
 import { RaftNode } from '../../src/kv/raft/index.ts'
 import { StreamRepairer } from '../../src/stream/catalog/repairer.ts'
 import { STREAMS_GATE } from '../../src/stream/index.ts'
@@ -22,20 +23,22 @@ function untilQuiesced(it: BrokerWorld): Promise<void> {
   return until(it, () => it.up.every(({ node }) => node!.ranges.store.ranges().every(({ quiescent }) => quiescent)))
 }
 
-/** Returns the inputs of all Raft groups, the syncs, and the frames per node and second, of a cluster that is left alone. */
+/** Counts the work of a cluster that is left alone. The frames are per node and second. */
 async function idleWork(it: BrokerWorld) {
   await untilQuiesced(it)
   await it.world.run(2_000)
   const steps = vi.spyOn(RaftNode.prototype, 'step')
+  const visits = [vi.spyOn(NodeLeader.prototype, 'handleRequest'), vi.spyOn(NodeLeader.prototype, 'toFence')]
   const work = new ScaleCounts(it).begin()
   await it.world.run(SECONDS * 1_000)
   const { frames, syncs } = work()
   const raftInputs = steps.mock.calls.length
-  steps.mockRestore()
-  return { raftInputs, syncs, frames: frames / it.up.length / SECONDS }
+  const leaseVisits = visits.reduce((sum, { mock }) => sum + mock.calls.length, 0)
+  vi.restoreAllMocks()
+  return { raftInputs, leaseVisits, syncs, frames: frames / it.up.length / SECONDS }
 }
 
-test('idle ranges take no Raft input, and 30 send no more frames than one on each node', async () => {
+test('idle ranges take no Raft input or lease request, and 30 send no more frames than one on each node', async () => {
   const it = await start(3)
   const client = await connected(it, it.machines[0]!, { id: 'c20', filters: ['a'], ...PERSISTENT_SESSION })
   const splitInto = async (ranges: number) => {
@@ -52,8 +55,8 @@ test('idle ranges take no Raft input, and 30 send no more frames than one on eac
   await splitInto(30)
   const many = await idleWork(it)
   expect([few, many]).toMatchObject([
-    { raftInputs: 0, syncs: 0 },
-    { raftInputs: 0, syncs: 0 },
+    { raftInputs: 0, leaseVisits: 0, syncs: 0 },
+    { raftInputs: 0, leaseVisits: 0, syncs: 0 },
   ])
   expect(many.frames).toBeLessThan(few.frames * 1.1)
 

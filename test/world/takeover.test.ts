@@ -17,7 +17,7 @@ function fieldsOf(id: string, kind: Kind): Partial<IConnectPacket> {
 }
 
 /** Connects a client of each kind in each range to the node that will fail, and a subscriber of their wills to another one. */
-async function setUp(seed: number) {
+async function setUp(seed: number, idleMs = 0) {
   const it = await spreadCluster(seed)
   const [failing, next, third] = [0, 1, 2].map((i) => it.machines[(seed + i) % 3]) as [Machine, Machine, Machine]
   const watcher = await connected(it, third, { id: 'watcher', filters: ['+/status'] })
@@ -32,7 +32,7 @@ async function setUp(seed: number) {
       })
     }
   }
-  await it.world.run(it.world.random.below(1_000))
+  await it.world.run(idleMs + it.world.random.below(1_000))
   return { it, failing, next, watcher, clients }
 }
 
@@ -84,9 +84,14 @@ const SILENT_FAILURES: Record<string, [fail: (scene: Scene) => void, heal: (scen
   'is paused': [({ failing }) => failing.process.pause(), ({ failing }) => failing.process.resume()],
 }
 
-describe.each(Object.entries(SILENT_FAILURES))('a node that %s', (_name, [fail, heal]) => {
+/** After 15 s without writes, the ranges are quiesced and their leases are renewed in bulk. */
+const CASES = Object.entries(SILENT_FAILURES).flatMap(([name, steps]) =>
+  [0, 15_000].map((ms) => [name, ms, steps] as const),
+)
+
+describe.each(CASES)('a node that %s after %i ms without writes', (_name, idleMs, [fail, heal]) => {
   test('gives up its sessions before its lease ends, and never acts on them again', async () => {
-    const scene = await setUp(4)
+    const scene = await setUp(4, idleMs)
     const { it, next, failing, clients } = scene
     const local = await connected(it, failing, { id: 'local' })
     fail(scene)
@@ -103,7 +108,7 @@ describe.each(Object.entries(SILENT_FAILURES))('a node that %s', (_name, [fail, 
   })
 
   test('for 4 s keeps its connections if no client moves, and delivers what was buffered', async () => {
-    const scene = await setUp(5)
+    const scene = await setUp(5, idleMs)
     const { it, failing, watcher, clients } = scene
     const local = await connected(it, failing, { id: 'local' })
     fail(scene)
@@ -121,7 +126,7 @@ describe.each(Object.entries(SILENT_FAILURES))('a node that %s', (_name, [fail, 
   })
 
   test('for 1.5 s keeps its other connections although a client moves', async () => {
-    const scene = await setUp(6)
+    const scene = await setUp(6, idleMs)
     const { it, watcher, clients } = scene
     fail(scene)
     const moving = clients.filter(({ kind }) => kind === 'persistent')

@@ -3,12 +3,14 @@ import { coalesce } from '../../base/coalesce.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import { FIRST_KEY } from '../../kv/engine/bytes.ts'
-import { type LeaseRequest, type LeaseResponse, NODE_LEASE, NodeLeader, Takeovers } from '../../kv/lease/index.ts'
+import { BULK, type LeaseRequest, type LeaseResponse, NODE_LEASE, NodeLeader, Takeovers } from '../../kv/lease/index.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 import type { WatchedReplica, WatchReplicas } from '../../kv/store/replica-observer.ts'
 import type { InboxRanges } from '../feed/types.ts'
 import type { Command, ContendedEffect, NodeEffect } from '../store/command.ts'
 import { readNodes } from '../store/fencing.ts'
+import { QuiescedRanges } from './quiesced-ranges.ts'
+import { SharedConfirmation } from './shared-confirmation.ts'
 
 export interface InboxLeaseGrantorOptions {
   clock: Clock
@@ -32,7 +34,7 @@ interface Leadership {
   readonly takeovers: Takeovers
   ready: boolean
   version: number
-  confirmation: Confirmation | null
+  readonly confirmation: SharedConfirmation
   /** The revocations of other nodes' leases that this leader has proposed, and whose results are still pending. */
   readonly proposed: Set<string>
   /**
@@ -42,17 +44,10 @@ interface Leadership {
   readonly owed: Map<string, { incarnation: number; inFlight: boolean; retryAtMs: number }>
 }
 
-/** A check with a quorum that this replica leads. The lease requests of all nodes share it while it is recent. */
-interface Confirmation {
-  readonly startedMs: number
-  /** The clock's `suspendedMs` at the start. A confirmation from before a suspend is older than it seems. */
-  readonly suspendedMs: number
-  /** The requests that wait for the quorum. Null once it has confirmed the leadership. */
-  waiting: (() => void)[] | null
-}
-
 interface Replica {
   readonly watched: WatchedReplica
+  /** The range's descriptor when it was last compared. */
+  descriptor: RangeDescriptor
   led: Leadership | null
 }
 
@@ -62,8 +57,6 @@ interface Replica {
  */
 const STALL_MS = 2_000
 const RETRY_MS = 1_000
-/** Lease requests share a confirmation that began less than this many ms ago. Its age shortens their leases. */
-const CONFIRMATION_AGE_MS = 100
 
 /**
  * Grants the leases that nodes need in order to serve persistent sessions, for the ranges that this node leads. Once a
@@ -75,6 +68,10 @@ export class InboxLeaseGrantor {
   sessions = 0
   readonly #options: InboxLeaseGrantorOptions
   readonly #replicas = new Map<string, Replica>()
+  /** The replicas that are polled. The others are quiesced, and wake before anything in them changes. */
+  readonly #awake = new Set<Replica>()
+  readonly #quiesced: QuiescedRanges
+  #localRanges: readonly RangeDescriptor[] | null = null
   #ranges: InboxRanges | null = null
   #polledMs: number
   /** Polls the replicas in the next event loop turn. */
@@ -82,6 +79,7 @@ export class InboxLeaseGrantor {
 
   constructor(options: InboxLeaseGrantorOptions) {
     this.#options = options
+    this.#quiesced = new QuiescedRanges(options.clock)
     this.#pollSoon = coalesce(options.defer, () => {
       if (this.#ranges === null) return
       this.poll()
@@ -95,14 +93,25 @@ export class InboxLeaseGrantor {
    * splits and merges.
    */
   readonly watch: WatchReplicas = (watched) => {
-    const replica: Replica = { watched, led: null }
+    const replica: Replica = { watched, descriptor: watched.range.latest, led: null }
     this.#replicas.set(watched.id, replica)
+    this.#awake.add(replica)
+    this.#localRanges = null
+    const wake = () => this.#wake(replica)
+    const changed = () => {
+      wake()
+      this.#pollSoon()
+    }
     return {
-      leaderChanged: () => this.#pollSoon(),
-      split: () => this.#pollSoon(),
-      merged: () => this.#pollSoon(),
-      applied: () => {},
+      leaderChanged: changed,
+      split: changed,
+      merged: changed,
+      applied: wake,
+      woke: wake,
       closed: () => {
+        this.#quiesced.remove(watched)
+        this.#awake.delete(replica)
+        this.#localRanges = null
         if (this.#replicas.get(watched.id) === replica) this.#replicas.delete(watched.id)
       },
     }
@@ -123,9 +132,10 @@ export class InboxLeaseGrantor {
     this.#ranges = null
   }
 
-  /** Returns the descriptors of the session ranges (`inbox`) that have a replica on this node. */
-  localRanges(): RangeDescriptor[] {
-    return [...this.#replicas.values()].map(({ watched }) => watched.range.latest)
+  /** Returns the descriptors of the `inbox` ranges that have a replica here. The array stays the same until one changes. */
+  localRanges(): readonly RangeDescriptor[] {
+    for (const replica of this.#awake) this.#noteDescriptor(replica)
+    return (this.#localRanges ??= [...this.#replicas.values()].map(({ descriptor }) => descriptor))
   }
 
   /**
@@ -137,9 +147,11 @@ export class InboxLeaseGrantor {
     const hasStalled = nowMs - this.#polledMs > STALL_MS
     this.#polledMs = nowMs
     if (hasStalled) this.restartTimers()
-    for (const replica of this.#replicas.values()) {
+    for (const { id } of this.#quiesced.expired(nowMs)) this.#wake(this.#replicas.get(id)!)
+    for (const replica of this.#awake) {
       this.#syncReplica(replica, nowMs)
       if (replica.led?.ready) this.#act(replica, replica.led, nowMs)
+      this.#rest(replica, nowMs)
     }
   }
 
@@ -149,9 +161,10 @@ export class InboxLeaseGrantor {
    */
   restartTimers(): void {
     const nowMs = this.#options.clock.monotonic()
+    this.#quiesced.clockStalled(nowMs)
     for (const { led } of this.#replicas.values()) {
       if (led === null) continue
-      led.confirmation = null
+      led.confirmation.forget()
       led.machine.clockStalled(nowMs)
       led.takeovers.restart(nowMs)
     }
@@ -162,6 +175,7 @@ export class InboxLeaseGrantor {
    * Only the range's leader responds.
    */
   handleRequest(range: string, request: LeaseRequest, reply: (response: LeaseResponse) => void): void {
+    if (range === BULK) return this.#quiesced.handleRequest(request, reply)
     const replica = this.#replicas.get(range)
     if (replica === undefined) return
     const { clock } = this.#options
@@ -170,14 +184,17 @@ export class InboxLeaseGrantor {
     const { led } = replica
     if (led === null) return
     led.takeovers.requested(request.holder, requestedMs)
-    this.#whenConfirmed(replica, led, requestedMs, () => {
+    led.confirmation.whenConfirmed(requestedMs, () => {
       if (replica.led !== led || this.#replicas.get(range) !== replica) return
       const nowMs = clock.monotonic()
       this.#syncReplica(replica, nowMs)
       // Do not respond to the node's request for a lease if this replica has lost its leadership since the request
       // arrived. The same applies if the range is about to be merged into another one.
       if (replica.led !== led || replica.watched.range.merge.frozen !== null) return
-      reply(led.machine.handleRequest(request, nowMs))
+      // A new incarnation makes the leader fence the previous one.
+      if (!led.machine.tracks(request.holder, request.incarnation)) this.#wake(replica)
+      const response = led.machine.handleRequest(request, nowMs)
+      reply(response.type === 'granted' ? { ...response, index: this.#quiesced.revisionOf(replica.watched) } : response)
     })
   }
 
@@ -187,7 +204,10 @@ export class InboxLeaseGrantor {
    */
   contended(range: string, { node, incarnation }: ContendedEffect): void {
     if (!this.#options.fastTakeover()) return
-    this.#replicas.get(range)?.led?.takeovers.wanted(node, incarnation, this.#options.clock.monotonic())
+    const replica = this.#replicas.get(range)
+    if (replica === undefined) return
+    this.#wake(replica)
+    replica.led?.takeovers.wanted(node, incarnation, this.#options.clock.monotonic())
   }
 
   /**
@@ -211,24 +231,31 @@ export class InboxLeaseGrantor {
     this.#pollSoon()
   }
 
-  /** Calls `grant` once a quorum has recently confirmed the leadership, and never if that fails. */
-  #whenConfirmed({ watched }: Replica, led: Leadership, nowMs: number, grant: () => void): void {
-    const suspendedMs = this.#options.clock.suspendedMs?.() ?? 0
-    const last = led.confirmation
-    if (last !== null && nowMs - last.startedMs < CONFIRMATION_AGE_MS && last.suspendedMs === suspendedMs) {
-      if (last.waiting === null) grant()
-      else last.waiting.push(grant)
-      return
+  /** Stops polling a replica whose group is quiesced, unless it leads and has a fence or a cleanup pending. */
+  #rest(replica: Replica, nowMs: number): void {
+    const { watched, led } = replica
+    if (!watched.group.quiescent) return
+    if (led !== null) {
+      const isBusy = !led.ready || led.proposed.size + led.owed.size > 0 || led.takeovers.isPending
+      if (isBusy || !watched.heartbeats.isEnabled || watched.range.merge.frozen !== null) return
+      if (led.machine.toFence(nowMs).length > 0) return
+      this.#quiesced.add(watched, led, nowMs)
     }
-    const waiting = [grant]
-    const confirmation: Confirmation = { startedMs: nowMs, suspendedMs, waiting }
-    led.confirmation = confirmation
-    watched.confirm((leads) => {
-      if (!leads) return
-      confirmation.waiting = null
-      led.machine.confirmed(nowMs)
-      for (const each of waiting) each()
-    })
+    this.#noteDescriptor(replica)
+    this.#awake.delete(replica)
+  }
+
+  #wake(replica: Replica): void {
+    if (this.#awake.has(replica) || this.#replicas.get(replica.watched.id) !== replica) return
+    this.#awake.add(replica)
+    this.#quiesced.remove(replica.watched)
+  }
+
+  #noteDescriptor(replica: Replica): void {
+    const { latest } = replica.watched.range
+    if (replica.descriptor === latest) return
+    replica.descriptor = latest
+    this.#localRanges = null
   }
 
   /**
@@ -238,6 +265,7 @@ export class InboxLeaseGrantor {
   #syncReplica(replica: Replica, nowMs: number): void {
     const { group, range } = replica.watched
     if (!group.leads || range.halted !== null) {
+      if (replica.led !== null) this.#wake(replica)
       replica.led = null
       group.keepAwake(false, 'node leases')
       return
@@ -246,13 +274,14 @@ export class InboxLeaseGrantor {
     if (led === null || led.term !== group.term) {
       const machine = new NodeLeader(nowMs, NODE_LEASE)
       const takeovers = new Takeovers(nowMs)
+      const confirmation = new SharedConfirmation(this.#options.clock, replica.watched.confirm, machine)
       led = {
         term: group.term,
         machine,
         takeovers,
         ready: false,
         version: 0,
-        confirmation: null,
+        confirmation,
         proposed: new Set(),
         owed: new Map(),
       }

@@ -3,7 +3,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import { HOLD_MS } from '../../kv/client/client.ts'
 import { FIRST_KEY, spanAt, within } from '../../kv/engine/bytes.ts'
-import { type LeaseRequest, type LeaseResponse, NodeHolder } from '../../kv/lease/index.ts'
+import { BULK, type LeaseRequest, type LeaseResponse, NodeHolder } from '../../kv/lease/index.ts'
 import { compareEpochs } from '../../kv/range/boundary.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 import type { InboxRanges } from '../feed/types.ts'
@@ -18,8 +18,8 @@ export interface InboxLeaseHolderOptions {
   clock: Clock
   log: Logger
   ports: LeasePorts
-  /** Returns the ranges that have a replica on this node. */
-  here: () => RangeDescriptor[]
+  /** Returns the ranges that have a replica on this node. The array stays the same until one of them changes. */
+  here: () => readonly RangeDescriptor[]
   /** Called as soon as this node notices that the machine was suspended. */
   slept: () => void
   /** Asks this node's own replica of a range for a lease to serve the range's sessions, without using the network. */
@@ -93,13 +93,16 @@ export class InboxLeaseHolder implements LeaseWatch {
   #spans: readonly RangeDescriptor[] = []
   #spansById = new Map<string, RangeDescriptor>()
   /** The gossiped and local descriptors from which `#spans` was last computed. */
-  #descriptors: readonly RangeDescriptor[] = []
+  #gossiped: readonly RangeDescriptor[] = []
+  #local: readonly RangeDescriptor[] = []
   readonly #lastGrants = new Map<string, LastGrant>()
   /**
    * This node's incarnation as registered with each range that stores sessions, by range id. Null while the
    * registration is in flight.
    */
   readonly #entered = new Map<string, number | null>()
+  /** True if this incarnation is registered with every range. */
+  #hasEnteredAll = false
   /**
    * The ranges whose clients are suspended because this node did not renew its right to serve them (its lease) in time.
    * Null after a range split or merge, so that every connection is checked again.
@@ -248,7 +251,7 @@ export class InboxLeaseHolder implements LeaseWatch {
       this.#wantedMs = nowMs
       for (const { id } of this.#spans) if (!this.#isRangeActive(id, nowMs)) this.#machine.requestNow(id)
     }
-    for (const { range, request } of this.#machine.tick(nowMs).requests) this.#request(range, request, nowMs)
+    this.#sendRequests(nowMs)
     this.#settle()
     this.#closeExpired(this.#ranges, nowMs)
     this.owners.settle(this.#ranges, this.incarnation, nowMs)
@@ -290,6 +293,12 @@ export class InboxLeaseHolder implements LeaseWatch {
   #updateSuspended(): void {
     const nowMs = this.#nowMs()
     let untilMs = this.#machine.endsMs()
+    const activeUntilMs = this.#machine.allActiveUntilMs()
+    // Normally every lease is in time and was so before, and no range needs a visit.
+    if (nowMs < activeUntilMs && this.#suspended?.length === 0 && this.#unconfirmed.length === 0) {
+      this.untilMs = this.#options.ports.lonely() ? Number.POSITIVE_INFINITY : Math.min(untilMs, activeUntilMs)
+      return
+    }
     this.#unconfirmed = this.#unconfirmed.filter(({ id }) => !this.#isRangeActive(id, nowMs))
     const suspended = [...this.#unconfirmed]
     for (const range of this.#spans) {
@@ -331,8 +340,13 @@ export class InboxLeaseHolder implements LeaseWatch {
     }
   }
 
+  #sendRequests(nowMs: number): void {
+    const { requests, bulkRequests } = this.#machine.tick(nowMs)
+    for (const { range, request } of requests) this.#request(range, request, nowMs)
+    for (const { leader, request } of bulkRequests) this.#send(leader, BULK, request)
+  }
+
   #request(range: string, request: LeaseRequest, nowMs: number): void {
-    const { node, requestLocally, ports } = this.#options
     const lastGrant = this.#lastGrants.get(range)
     const replicas = this.#spansById.get(range)?.replicas ?? []
     for (const { store, role } of replicas) {
@@ -340,17 +354,31 @@ export class InboxLeaseHolder implements LeaseWatch {
         lastGrant !== undefined && nowMs - lastGrant.ms < LAST_GRANT_MS ? store !== lastGrant.store : role !== 'voter'
       )
         continue
-      if (store === node) requestLocally(range, request, (answer) => this.#onResponse(node, range, answer))
-      else ports.send(store, range, { type: 'request', request })
+      this.#send(store, range, request)
     }
   }
 
+  #send(store: string, range: string, request: LeaseRequest): void {
+    const { node, requestLocally, ports } = this.#options
+    if (store === node) requestLocally(range, request, (answer) => this.#onResponse(node, range, answer))
+    else ports.send(store, range, { type: 'request', request })
+  }
+
+  #onBulkResponse(from: string, answer: LeaseResponse): void {
+    const nowMs = this.#nowMs()
+    const refused = this.#machine.handleBulkResponse(from, answer, nowMs)
+    for (const { range, renewedMs } of refused) this.#lastGrants.set(range, { store: from, ms: renewedMs })
+    if (refused.length > 0 && this.#ranges !== null) this.#sendRequests(nowMs)
+    this.#settle()
+  }
+
   #onResponse(from: string, range: string, answer: LeaseResponse): void {
+    if (range === BULK) return this.#onBulkResponse(from, answer)
     const nowMs = this.#nowMs()
     if (answer.type === 'granted') this.#lastGrants.set(range, { store: from, ms: nowMs })
     // Extending a lease that is in use changes nothing for the connections, and settling visits every range.
     const isInUse = nowMs < this.#machine.activeUntilMs(range) && this.#entered.get(range) === this.incarnation
-    this.#machine.handleResponse(range, answer, nowMs)
+    this.#machine.handleResponse(range, answer, nowMs, from)
     if (this.#machine.state === 'fenced') this.#reincarnate()
     else if (!isInUse) this.#settle()
   }
@@ -373,15 +401,18 @@ export class InboxLeaseHolder implements LeaseWatch {
    * range rejects this node's commands that carry a lower number, such as those sent before a restart.
    */
   #enterHeld(): void {
+    if (this.#hasEnteredAll) return
     const nowMs = this.#nowMs()
     const { node } = this.#options
     const { incarnation } = this
+    this.#hasEnteredAll = this.#spans.every(({ id }) => this.#entered.get(id) === incarnation)
     for (const { id, start: key = FIRST_KEY } of this.#spans) {
       const known = this.#entered.get(id)
       if (known === null || known === incarnation || !this.#machine.holds(id, nowMs)) continue
       this.#entered.set(id, null)
       this.#ranges?.mutateWith(key, { type: 'enter', key, node, incarnation }, (error, response) => {
         this.#entered.delete(id)
+        this.#hasEnteredAll = false
         if (error === null && response === 'done') this.#entered.set(id, incarnation)
         else if (response === 'fenced') this.isFenced(incarnation)
       })
@@ -390,10 +421,12 @@ export class InboxLeaseHolder implements LeaseWatch {
 
   #learnRanges(): void {
     const { ports, here } = this.#options
-    const descriptors = [...ports.gossipedRanges(), ...here()]
-    if (areSameEpochs(descriptors, this.#descriptors)) return
-    this.#descriptors = descriptors
-    const spans = coveringRanges(descriptors)
+    const [gossiped, local] = [ports.gossipedRanges(), here()]
+    const isSame = areSameEpochs(gossiped, this.#gossiped) && areSameEpochs(local, this.#local)
+    this.#gossiped = gossiped
+    this.#local = local
+    if (isSame) return
+    const spans = coveringRanges([...gossiped, ...local])
     if (spans === null) return
     const before = this.#spans
     this.#carryOver(before, spans)
@@ -410,6 +443,7 @@ export class InboxLeaseHolder implements LeaseWatch {
       this.#machine.enter(span.id, span.epoch.version, from)
     }
     if (!changed) return
+    this.#hasEnteredAll = false
     this.#suspended = null
     for (const overdue of this.#overdue.values()) overdue.isClosed = false
     for (const { id } of before) {
@@ -466,6 +500,7 @@ export class InboxLeaseHolder implements LeaseWatch {
       'This node was fenced (the cluster treated it as failed): disconnected its clients and rejoining',
     )
     this.#entered.clear()
+    this.#hasEnteredAll = false
     this.#machine.reincarnate(incarnation)
     this.#settle()
     this.renew(incarnation).then(
@@ -496,6 +531,7 @@ export class InboxLeaseHolder implements LeaseWatch {
 }
 
 function areSameEpochs(a: readonly RangeDescriptor[], b: readonly RangeDescriptor[]): boolean {
+  if (a === b) return true
   return a.length === b.length && a.every((each, i) => each.id === b[i]!.id && compareEpochs(each, b[i]!) === 0)
 }
 

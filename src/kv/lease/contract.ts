@@ -18,7 +18,7 @@ export interface LeaseRequest {
   applied: number
   /**
    * The version of the range's key boundaries, as the requester knows them. It is set only in a request for the right
-   * to serve the range's sessions, and is 0 in other requests.
+   * to serve the range's sessions, and is 0 in other requests. A bulk renewal has the leader's revision here.
    */
   version: number
 }
@@ -28,7 +28,10 @@ export interface LeaseGranted {
   holder: string
   incarnation: number
   sequence: number
-  /** The requester must apply the Raft log up to this index before it uses the lease that it was granted. */
+  /**
+   * For a match lease, the log index that the requester must apply before it uses the lease. For a node lease, the
+   * revision under which it can be renewed in bulk, or 0.
+   */
   index: number
   /**
    * How long the granted lease is valid. The requester measures this on its own clock, starting from when it sent the

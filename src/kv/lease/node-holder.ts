@@ -20,6 +20,8 @@ export type NodeState =
 
 export interface NodeEffects {
   requests: { range: string; request: LeaseRequest }[]
+  /** The requests that renew the leases on all quiesced ranges of one leader. */
+  bulkRequests: { leader: string; request: LeaseRequest }[]
   /**
    * The ids of the ranges whose lease has ended. The driver must not act on their connections, and may close them. They
    * may resume if the lease is granted again, because that shows that the node was not fenced.
@@ -27,10 +29,29 @@ export interface NodeEffects {
   close: string[]
 }
 
+/** The leases on the quiesced ranges of one leader, which one request renews together. */
+interface Bulk {
+  readonly leader: string
+  readonly revision: number
+  readonly members: Set<RangeLease>
+  /** The leases that become members when a later request is granted, each with the last sequence number before that. */
+  readonly joining: Map<RangeLease, number>
+  /** The sequence number and the send time of the latest request that was granted. */
+  sequence: number
+  renewedMs: number
+  untilMs: number
+}
+
+/** The leases of a bulk are requested from their ranges again once its latest granted request is this old. */
+const BULK_OVERDUE_MS = 900
+
 interface RangeLease {
+  readonly range: string
+  /** The bulk that this lease is a member of, or is joining. */
+  bulk: Bulk | null
   requests: PendingLeaseRequests
   version: number
-  /** The time at which this node's lease on the range expires. */
+  /** The time at which this node's lease on the range expires, unless its bulk lasts longer. */
   untilMs: number
   /**
    * True if clients whose sessions are stored in this range might be connected to this node. They must not be served
@@ -51,6 +72,11 @@ export class NodeHolder {
   readonly #host: string
   readonly #options: LeaseOptions
   readonly #ranges = new Map<string, RangeLease>()
+  /** The leases that are members of no bulk. Periodic work visits only these. */
+  readonly #single = new Set<RangeLease>()
+  readonly #bulks = new Map<string, Bulk>()
+  /** The bulk requests to each leader. They outlast a bulk, so that no sequence number is used twice. */
+  readonly #bulkRequests = new Map<string, PendingLeaseRequests>()
   #incarnation: number
   #state: NodeState = 'serving'
 
@@ -84,16 +110,21 @@ export class NodeHolder {
   enter(range: string, version: number, from: string | null = null): void {
     const known = this.#ranges.get(range)
     if (known !== undefined) {
+      this.#leaveBulk(known)
       known.version = version
       return
     }
     const parent = from === null ? undefined : this.#ranges.get(from)
-    this.#ranges.set(range, {
+    const held: RangeLease = {
+      range,
+      bulk: null,
       requests: this.#newRequests(),
       version,
-      untilMs: parent?.untilMs ?? Number.NEGATIVE_INFINITY,
+      untilMs: untilMsOf(parent),
       open: parent?.open ?? false,
-    })
+    }
+    this.#ranges.set(range, held)
+    this.#single.add(held)
   }
 
   /**
@@ -101,6 +132,10 @@ export class NodeHolder {
    * stored in that range.
    */
   leave(range: string): void {
+    const held = this.#ranges.get(range)
+    if (held === undefined) return
+    this.#leaveBulk(held)
+    this.#single.delete(held)
     this.#ranges.delete(range)
   }
 
@@ -109,12 +144,23 @@ export class NodeHolder {
    * new leader.
    */
   requestNow(range: string): void {
-    this.#ranges.get(range)?.requests.requestNow()
+    const held = this.#ranges.get(range)
+    if (held === undefined) return
+    this.#leaveBulk(held)
+    held.requests.requestNow()
   }
 
   tick(nowMs: number): NodeEffects {
-    const effects: NodeEffects = { requests: [], close: [] }
-    for (const [range, held] of this.#ranges) {
+    const effects: NodeEffects = { requests: [], bulkRequests: [], close: [] }
+    for (const bulk of this.#bulks.values()) {
+      if (nowMs - bulk.renewedMs >= BULK_OVERDUE_MS) this.#dissolve(bulk)
+      else {
+        const request = this.#requestsTo(bulk.leader).tick(nowMs, 0, bulk.revision)
+        if (request !== null) effects.bulkRequests.push({ leader: bulk.leader, request })
+      }
+    }
+    for (const held of this.#single) {
+      const { range } = held
       if (held.open && !this.#isUsable(held, nowMs)) {
         held.open = false
         effects.close.push(range)
@@ -128,7 +174,8 @@ export class NodeHolder {
   /** Returns when {@link tick} must next be called, or null if nothing is scheduled. */
   nextMs(): number | null {
     let next = this.endsMs()
-    for (const held of this.#ranges.values()) {
+    for (const leader of this.#bulks.keys()) next = Math.min(next, this.#requestsTo(leader).nextMs())
+    for (const held of this.#single) {
       if (this.#state !== 'fenced') next = Math.min(next, held.requests.nextMs())
     }
     return next === Number.POSITIVE_INFINITY ? null : next
@@ -139,19 +186,25 @@ export class NodeHolder {
    * Returns Infinity if no connection is open.
    */
   endsMs(): number {
-    let first = Number.POSITIVE_INFINITY
-    for (const held of this.#ranges.values()) {
-      if (held.open) first = Math.min(first, held.untilMs - this.#options.closeMs)
-    }
-    return first
+    let first = this.#bulksUntilMs()
+    for (const held of this.#single) if (held.open) first = Math.min(first, held.untilMs)
+    return first - this.#options.closeMs
+  }
+
+  /** Returns a time until which every range is active (see {@link activeUntilMs}), without visiting those in bulks. */
+  allActiveUntilMs(): number {
+    let first = this.#bulksUntilMs()
+    for (const held of this.#single) first = Math.min(first, held.untilMs)
+    return first - grantMaxMs(this.#options) + ACTIVE_MS
   }
 
   /**
    * Handles a leader's response to this node's request for a lease to serve the sessions stored in `range`. Returns the
    * ids of the ranges whose clients must now be disconnected.
    * Check {@link state} afterwards, because a refusal can force the node to stop serving all sessions.
+   * @param leader the node that responded. Without it, the lease is never renewed in bulk.
    */
-  handleResponse(range: string, answer: LeaseResponse, nowMs: number): string[] {
+  handleResponse(range: string, answer: LeaseResponse, nowMs: number, leader: string | null = null): string[] {
     const held = this.#ranges.get(range)
     if (held === undefined || this.#state === 'fenced') return []
     const requestedMs = held.requests.handleResponse(answer, nowMs)
@@ -159,6 +212,33 @@ export class NodeHolder {
     if (answer.type === 'refused') return answer.reason === 'fenced' ? this.fence(answer.incarnation) : []
     held.untilMs = Math.max(held.untilMs, requestedMs + answer.forMs)
     if (this.#isUsable(held, nowMs)) held.open = true
+    if (leader !== null && answer.index > 0 && held.open) this.#join(held, leader, answer.index, requestedMs)
+    return []
+  }
+
+  /**
+   * Handles the response to a bulk request. If it is a refusal, the next {@link tick} requests each lease from its range.
+   * Returns those ranges, with the time of their last renewal.
+   */
+  handleBulkResponse(leader: string, answer: LeaseResponse, nowMs: number): { range: string; renewedMs: number }[] {
+    const bulk = this.#bulks.get(leader)
+    if (bulk === undefined || answer.sequence <= bulk.sequence) return []
+    const requestedMs = this.#requestsTo(leader).handleResponse(answer, nowMs)
+    if (requestedMs === null) return []
+    if (answer.type === 'refused') {
+      const ranges = [...bulk.members].map(({ range }) => ({ range, renewedMs: bulk.renewedMs }))
+      this.#dissolve(bulk)
+      return ranges
+    }
+    bulk.sequence = answer.sequence
+    bulk.renewedMs = requestedMs
+    bulk.untilMs = requestedMs + answer.forMs
+    for (const [held, before] of bulk.joining) {
+      if (before >= answer.sequence) continue
+      bulk.joining.delete(held)
+      bulk.members.add(held)
+      this.#single.delete(held)
+    }
     return []
   }
 
@@ -182,6 +262,7 @@ export class NodeHolder {
     this.#incarnation = incarnation
     this.#state = 'registering'
     for (const held of this.#ranges.values()) held.requests = this.#newRequests()
+    this.#bulkRequests.clear()
   }
 
   /**
@@ -207,8 +288,7 @@ export class NodeHolder {
    * times, the connections stay open but are paused.
    */
   activeUntilMs(range: string): number {
-    const untilMs = this.#ranges.get(range)?.untilMs ?? Number.NEGATIVE_INFINITY
-    return untilMs - grantMaxMs(this.#options) + ACTIVE_MS
+    return untilMsOf(this.#ranges.get(range)) - grantMaxMs(this.#options) + ACTIVE_MS
   }
 
   /**
@@ -225,6 +305,7 @@ export class NodeHolder {
    * ranges whose sessions it was serving.
    */
   #closeAll(): string[] {
+    for (const bulk of this.#bulks.values()) this.#dissolve(bulk)
     const open = [...this.#ranges].filter(([, held]) => held.open).map(([range]) => range)
     for (const held of this.#ranges.values()) {
       held.open = false
@@ -234,10 +315,58 @@ export class NodeHolder {
   }
 
   #isUsable(held: RangeLease, nowMs: number): boolean {
-    return nowMs < held.untilMs - this.#options.closeMs
+    return nowMs < untilMsOf(held) - this.#options.closeMs
+  }
+
+  /** Lets a lease join the bulk of the leader that has just granted it. Only a request sent from now on can renew it. */
+  #join(held: RangeLease, leader: string, revision: number, renewedMs: number): void {
+    let bulk = this.#bulks.get(leader)
+    if (bulk?.revision === revision && held.bulk === bulk) return
+    const { sequence } = this.#requestsTo(leader)
+    if (bulk?.revision !== revision) {
+      if (bulk !== undefined) this.#dissolve(bulk)
+      const untilMs = Number.NEGATIVE_INFINITY
+      bulk = { leader, revision, members: new Set(), joining: new Map(), sequence, renewedMs, untilMs }
+      this.#bulks.set(leader, bulk)
+    }
+    this.#leaveBulk(held)
+    held.bulk = bulk
+    bulk.joining.set(held, sequence)
+  }
+
+  #leaveBulk(held: RangeLease): void {
+    const { bulk } = held
+    if (bulk === null) return
+    held.untilMs = untilMsOf(held)
+    held.bulk = null
+    bulk.joining.delete(held)
+    bulk.members.delete(held)
+    this.#single.add(held)
+    if (bulk.members.size + bulk.joining.size === 0) this.#bulks.delete(bulk.leader)
+  }
+
+  #dissolve({ members, joining }: Bulk): void {
+    for (const held of [...members, ...joining.keys()]) this.#leaveBulk(held)
+  }
+
+  #bulksUntilMs(): number {
+    let first = Number.POSITIVE_INFINITY
+    for (const { members, untilMs } of this.#bulks.values()) if (members.size > 0) first = Math.min(first, untilMs)
+    return first
+  }
+
+  #requestsTo(leader: string): PendingLeaseRequests {
+    const requests = this.#bulkRequests.get(leader) ?? this.#newRequests()
+    this.#bulkRequests.set(leader, requests)
+    return requests
   }
 
   #newRequests(): PendingLeaseRequests {
     return new PendingLeaseRequests(this.#host, this.#incarnation, this.#options)
   }
+}
+
+function untilMsOf(held: RangeLease | undefined): number {
+  if (held === undefined) return Number.NEGATIVE_INFINITY
+  return held.bulk?.members.has(held) ? Math.max(held.untilMs, held.bulk.untilMs) : held.untilMs
 }

@@ -9,7 +9,7 @@ interface Tracked {
    * expire, the range's leader rejects its requests and marks its sessions as offline.
    */
   attached: boolean
-  /** The time by which any lease that an earlier leader may have granted to the tracked node has expired. */
+  /** The time by which any lease of the tracked node from an earlier leader or a bulk renewal has expired. */
   untilMs: number
   /**
    * True once the range's leader has decided to bar this node from serving the range's sessions. The decision cannot be
@@ -130,6 +130,17 @@ export class NodeLeader {
    */
   mayAttach(host: string, incarnation: number, nowMs: number): boolean {
     return !this.#isFenced(host, incarnation) && this.#grants.endMs(key(host, incarnation), nowMs) !== null
+  }
+
+  /** Whether this is the node's latest incarnation that the leader knows, so that its requests replace no other. */
+  tracks(host: string, incarnation: number): boolean {
+    return this.#nodes.get(host)?.incarnation === incarnation
+  }
+
+  /** Records that a bulk renewal may have extended the node's lease until `endMs`. */
+  extended(host: string, incarnation: number, endMs: number): void {
+    const node = this.#nodes.get(host)
+    if (node?.incarnation === incarnation) node.untilMs = Math.max(node.untilMs, endMs)
   }
 
   /** Records that a node now serves at least one of the sessions stored in this range. */

@@ -37,6 +37,11 @@ export class PendingLeaseRequests {
     return { holder: this.holder, incarnation: this.incarnation, sequence: this.#last, applied, version }
   }
 
+  /** The sequence number of the latest request. */
+  get sequence(): number {
+    return this.#last
+  }
+
   /** Returns the time at which {@link tick} will next ask the range's leader to grant or renew the lease. */
   nextMs(): number {
     return this.#nextMs

@@ -64,8 +64,13 @@ export class Takeovers {
    * before the request is granted.
    */
   requested(host: string, nowMs: number): void {
-    this.#lastRequestMs.set(host, nowMs)
+    this.#lastRequestMs.set(host, Math.max(nowMs, this.#lastRequestMs.get(host) ?? nowMs))
     this.#wanted.delete(host)
+  }
+
+  /** Whether a client waits for a node that has not renewed its lease since. */
+  get isPending(): boolean {
+    return this.#wanted.size > 0
   }
 
   /**

@@ -6,6 +6,7 @@ import type { RaftGroup } from './replica/raft-group.ts'
 import type { ReplicaHandle } from './replica/replica-handle.ts'
 import type { ReplicaWatcher } from './replica/watcher.ts'
 import type { StoreContext } from './store-context.ts'
+import type { StoreHeartbeats } from './store-heartbeats.ts'
 
 /**
  * A restricted view of a Raft replica, for code that observes the replica but does not run it, such as the code in
@@ -14,6 +15,7 @@ import type { StoreContext } from './store-context.ts'
 export interface WatchedReplica {
   readonly id: string
   readonly group: RaftGroup
+  readonly heartbeats: Pick<StoreHeartbeats, 'isEnabled' | 'confirmAll' | 'uniqueNumber'>
   readonly range: {
     /** The range descriptor that clients currently see. */
     readonly descriptor: RangeDescriptor
@@ -56,5 +58,5 @@ export function watched(replica: ServedReplica, { runQueue, heartbeats }: StoreC
     if (error === null) runQueue.wake(replica)
     else done(error)
   }
-  return { id, group, range, confirm, propose }
+  return { id, group, heartbeats, range, confirm, propose }
 }

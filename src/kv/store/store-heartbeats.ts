@@ -31,9 +31,19 @@ interface Follower {
   ranges: ReadonlyMap<string, FollowedRange>
 }
 
+type Led = Pick<ReplicaHandle, 'id' | 'group'>
+
+/** The stores that follow this one in a range, and how many of them must respond to complete a quorum. */
+interface Support {
+  stores: string[]
+  needed: number
+}
+
 interface Confirmation {
-  readonly replica: ReplicaHandle
-  readonly term: number
+  /** Null if it is for many ranges. Such a confirmation fails instead of asking Raft. */
+  readonly replica: ReplicaHandle | null
+  /** Returns what the followers' current lists mean for the ranges, or null if this store no longer leads them. */
+  readonly supports: () => readonly Support[] | null
   /** The first round that is sent after the confirmation was requested. */
   readonly round: number
   readonly done: (leads: boolean) => void
@@ -58,6 +68,10 @@ export class StoreHeartbeats {
   #round = 0
   /** Increases whenever a local replica changes its term or leader, or closes. */
   #revision = 1
+  /** The distinct supports of each list of ranges, until a follower's list changes. */
+  #supports = new WeakMap<readonly Led[], Support[]>()
+  readonly #voters = new WeakMap<readonly Led[], Set<string>>()
+  #uniqueNumbers = 0
   #randomOrigin: number | null = null
   #cancelTimer: (() => void) | null = null
 
@@ -75,15 +89,25 @@ export class StoreHeartbeats {
     if (!group.leads) return done(false)
     if (group.singleVoter && group.established) return done(true)
     if (!this.isEnabled || !group.established || group.config.outgoing.length > 0) return this.#askRaft(replica, done)
-    const { clock, runQueue } = this.#parts
-    if (this.#recipients.size === 0) runQueue.call(() => this.#sendRound())
-    for (const voter of group.config.voters) {
-      const store = voter === group.replica ? undefined : group.storeOf(voter)
-      if (store !== undefined) this.#recipients.add(store)
-    }
-    const fallbackMs = clock.monotonic() + FALLBACK_MS
-    this.#pending.add({ replica, term: group.term, round: this.#round + 1, done, fallbackMs })
-    this.#cancelTimer ??= clock.after(FALLBACK_MS, () => this.#fallBack())
+    const { term } = group
+    const supports = () => (group.leads && group.term === term ? [this.#supportOf(replica)] : null)
+    this.#request(replica, otherVoters(replica), supports, (leads) => done(leads && group.term === term))
+  }
+
+  /**
+   * Confirms many quiesced ranges that this store leads, without visiting them as long as the caller passes the same
+   * array. The result says nothing about a range that has woken since the array was made.
+   */
+  confirmAll(ranges: readonly Led[], done: (leads: boolean) => void): void {
+    const stores = this.#voters.get(ranges) ?? new Set(ranges.flatMap(otherVoters))
+    this.#voters.set(ranges, stores)
+    if (stores.size === 0) done(true)
+    else this.#request(null, stores, () => this.#distinctSupports(ranges), done)
+  }
+
+  /** Returns a positive number that, with near certainty, no process of this store has returned before. */
+  uniqueNumber(): number {
+    return this.#origin + ++this.#uniqueNumbers
   }
 
   /** Must be called when a replica's term or leader has changed, before the replica sends any message. */
@@ -109,13 +133,14 @@ export class StoreHeartbeats {
     if (round <= (known?.round ?? 0) || round > this.#round) return
     if (ranges !== null) {
       this.#followers.set(from, { round, revision, ranges: new Map(ranges.map((each) => [each.range, each])) })
+      this.#supports = new WeakMap()
     } else if (known?.revision === revision) known.round = round
     else return
     for (const each of this.#pending) {
       if (each.round > round) break
-      const { group } = each.replica
-      if (!group.leads || group.term !== each.term) this.#finish(each, false)
-      else if (this.#hasQuorum(each)) this.#finish(each, true)
+      const supports = each.supports()
+      if (supports === null) this.#finish(each, false)
+      else if (supports.every((support) => this.#hasQuorum(support, each.round))) this.#finish(each, true)
     }
   }
 
@@ -127,6 +152,19 @@ export class StoreHeartbeats {
   /** Drawn on first use, so that a store without heartbeats does not change what a simulation's seed replays. */
   get #origin(): number {
     return (this.#randomOrigin ??= this.#parts.random.below(2 ** 32) * NUMBERS_PER_PROCESS)
+  }
+
+  #request(
+    replica: ReplicaHandle | null,
+    stores: Iterable<string>,
+    supports: Confirmation['supports'],
+    done: Confirmation['done'],
+  ): void {
+    const { clock, runQueue } = this.#parts
+    if (this.#recipients.size === 0) runQueue.call(() => this.#sendRound())
+    for (const store of stores) this.#recipients.add(store)
+    this.#pending.add({ replica, supports, round: this.#round + 1, done, fallbackMs: clock.monotonic() + FALLBACK_MS })
+    this.#cancelTimer ??= clock.after(FALLBACK_MS, () => this.#fallBack())
   }
 
   #sendRound(): void {
@@ -146,15 +184,31 @@ export class StoreHeartbeats {
     return ranges
   }
 
-  #hasQuorum({ replica: { id, group }, term, round }: Confirmation): boolean {
+  #supportOf({ id, group }: Led): Support {
     const { voters, outgoing } = group.config
-    let count = 0
+    const stores: string[] = []
     for (const voter of voters) {
-      const follower = this.#followers.get(group.storeOf(voter) ?? '')
-      const followed = follower !== undefined && follower.round >= round ? follower.ranges.get(id) : undefined
-      if (voter === group.replica || (followed?.replica === voter && followed.term === term)) count++
+      const store = group.storeOf(voter) ?? ''
+      const followed = this.#followers.get(store)?.ranges.get(id)
+      if (followed?.replica === voter && followed.term === group.term) stores.push(store)
     }
-    return outgoing.length === 0 && 2 * count > voters.length
+    // With this leader's own vote, half of the voters, rounded down, are a majority.
+    const counts = outgoing.length === 0 && voters.includes(group.replica)
+    return { stores, needed: counts ? voters.length >> 1 : Number.POSITIVE_INFINITY }
+  }
+
+  #distinctSupports(ranges: readonly Led[]): Support[] {
+    let supports = this.#supports.get(ranges)
+    if (supports === undefined) {
+      const all = ranges.map((range) => this.#supportOf(range))
+      supports = [...new Map(all.map((each) => [`${each.needed} ${each.stores.toSorted()}`, each])).values()]
+      this.#supports.set(ranges, supports)
+    }
+    return supports
+  }
+
+  #hasQuorum({ stores, needed }: Support, round: number): boolean {
+    return stores.filter((store) => this.#followers.get(store)!.round >= round).length >= needed
   }
 
   #fallBack(): void {
@@ -168,7 +222,8 @@ export class StoreHeartbeats {
         return
       }
       each.fallbackMs = Number.POSITIVE_INFINITY
-      this.#askRaft(each.replica, (leads) => this.#finish(each, leads && each.replica.group.term === each.term))
+      if (each.replica === null) this.#finish(each, false)
+      else this.#askRaft(each.replica, (leads) => this.#finish(each, leads))
     }
   }
 
@@ -186,4 +241,8 @@ export class StoreHeartbeats {
     }
     confirmation.done(leads)
   }
+}
+
+function otherVoters({ group }: Led): string[] {
+  return group.config.voters.flatMap((voter) => (voter === group.replica ? [] : (group.storeOf(voter) ?? [])))
 }

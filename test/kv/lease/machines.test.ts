@@ -369,7 +369,7 @@ describe('a node lease holder', () => {
     } as const
     expect(node.handleResponse('r1', refused, 2_010)).toEqual(['r1', 'r2'])
     expect([node.state, node.mayAcknowledge, node.holds('r2', 2_010)]).toEqual(['fenced', false, false])
-    expect(node.tick(4_000)).toEqual({ requests: [], close: [] })
+    expect(node.tick(4_000)).toEqual({ requests: [], bulkRequests: [], close: [] })
     node.handleResponse('r2', granted(again[1]!.request, 0, 10_000), 4_000)
     expect(node.holds('r2', 4_000)).toBe(false)
     expect(() => node.reincarnate(1)).toThrow('not after')

@@ -41,7 +41,7 @@ function storeOf(world: World, replica: number, isOpen = true) {
     outbox.flush()
     return sent.pop() as StoreHeartbeatResponse
   }
-  return { group, replicas, heartbeats, reads, results, confirm, respond }
+  return { group, replicas, heartbeats, sent, reads, results, confirm, respond }
 }
 
 /** Returns a leader and a follower that have confirmed the leadership once. */
@@ -100,6 +100,18 @@ test.each(Object.entries(NOT_CONFIRMING))(
     expect(leader.results).toEqual([false])
   },
 )
+
+test('many ranges are confirmed together only if each has a quorum', async () => {
+  const { world, leader, follower } = await confirmedOnce()
+  const other = { ...leader.replicas[0]!, id: 'other' }
+  for (const ranges of [leader.replicas, [...leader.replicas, other]]) {
+    leader.heartbeats.confirmAll(ranges, (leads) => leader.results.push(leads))
+    await world.run(1)
+    leader.heartbeats.handleResponse('s2', follower.respond(leader.sent.splice(0)[0] as StoreHeartbeat))
+    await world.run(1_000)
+  }
+  expect(leader).toMatchObject({ results: [true, false], reads: [] })
+})
 
 test('only Raft confirms while the gate is closed, in a joint configuration, and for a new leader', async () => {
   const world = new World({ seed: 1 })

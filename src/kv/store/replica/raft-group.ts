@@ -179,7 +179,7 @@ export class RaftGroup {
   }
 
   step(input: Exclude<Input, { context: number }>): void {
-    this.#raft.step(input)
+    this.#step(input)
   }
 
   /**
@@ -188,7 +188,7 @@ export class RaftGroup {
    */
   suspect(store: string): boolean {
     if (this.#leader === null || this.leads || this.leaderStore !== store) return false
-    this.#raft.step({ type: 'suspect', id: this.#leader })
+    this.#step({ type: 'suspect', id: this.#leader })
     return true
   }
 
@@ -198,7 +198,7 @@ export class RaftGroup {
    */
   elect(): boolean {
     if (!this.singleVoter || this.#role !== 'follower') return false
-    this.#raft.step({ type: 'campaign' })
+    this.#step({ type: 'campaign' })
     return true
   }
 
@@ -217,7 +217,7 @@ export class RaftGroup {
   ): void {
     const context = ++this.#contexts
     this.#pendingRequests.set(context, done)
-    this.#raft.step({ context, ...request } as Input)
+    this.#step({ context, ...request } as Input)
   }
 
   /** Whether this leader has a new commit index to broadcast. */
@@ -364,7 +364,7 @@ export class RaftGroup {
     if (held === this.#awake.has(why)) return
     if (held) this.#awake.add(why)
     else this.#awake.delete(why)
-    this.#raft.step({ type: 'lease', held: this.#awake.size > 0 })
+    this.#step({ type: 'lease', held: this.#awake.size > 0 })
   }
 
   status(): Status {
@@ -373,6 +373,12 @@ export class RaftGroup {
 
   peers(): PeerStatus[] {
     return this.#raft.peers()
+  }
+
+  #step(input: Input): void {
+    const wasQuiescent = this.#raft.quiescent
+    this.#raft.step(input)
+    if (wasQuiescent && !this.#raft.quiescent) this.watcher?.woke?.()
   }
 
   #complete(context: number, result: RaftRequestResult): void {

@@ -44,6 +44,8 @@ export interface ReplicaWatcher {
    * responses are sent immediately.
    */
   answers?(index: number, held: HeldResponse): void
+  /** Called when a quiesced group wakes, before the input that woke it has changed the range. */
+  woke?(): void
   /** Called when the replica has been closed. */
   closed(): void
 }
