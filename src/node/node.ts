@@ -1,4 +1,3 @@
-import { performance } from 'node:perf_hooks'
 import { BanAdmin } from '../admin/bans/ban-admin.ts'
 import { followRecords } from '../admin/tenants/records.ts'
 import { Tokens } from '../admin/users/tokens.ts'
@@ -24,6 +23,7 @@ import { type MqttParts, MqttServer, NODE_REGISTRY_GATE } from '../mqtt/index.ts
 import type { Listener } from '../mqtt/listener/contract.ts'
 import { rateLimitedLogger } from '../telemetry/rate-limited-logger.ts'
 import { brokerAccess } from './broker-access.ts'
+import { busyTime } from './busy-time.ts'
 import { waitForAdmission } from './cluster-admission.ts'
 import { ClusterNode, exitOnClusterRejection } from './cluster-node.ts'
 import type { ListenerInfo, RunningNode, ServingContext } from './contract.ts'
@@ -140,10 +140,11 @@ export async function assemble(assembly: Assembly): Promise<RunningNode> {
   const stopRecording = recordAddresses(cluster.underlay, context.dataPath, log)
   stops.push(async () => stopRecording())
 
+  const busyMs = busyTime()
   const ranges = openRanges(config, context, cluster, served, {
     clock,
     filesMax: () => storeFilesWithin(filesMax, ownConnections()),
-    usage: () => ({ busyMs: performance.eventLoopUtilization().active, connections: connections() }),
+    usage: () => ({ busyMs: busyMs(), connections: connections() }),
   })
   connectPlugins(plugins, ranges, log)
   const core = { config, context, plugins, cluster, ranges, clock }

@@ -474,7 +474,8 @@ export class RangeNode implements MetricSource {
       zoneOf: (host) => identityOf(host).zone ?? '',
       rolesOf,
       usage: this.#options.usage,
-      sizeOf: ({ descriptor }) => this.#sizes.upperBoundOf(descriptor),
+      sizeOf: ({ descriptor, index }) => this.#sizes.upperBoundOf(descriptor, index),
+      batches: () => engine.stats().batches,
       storeReport: () => ({
         freeBytes: engine.stats().freeBytes,
         diskBytes: engine.stats().diskBytes ?? 0,

@@ -22,8 +22,8 @@ export class ClusterView implements MergeView {
   readonly ranges: readonly RangeView[]
   /** The ranges that are placed by their write load. */
   readonly weighted: readonly RangeView[]
-  readonly voters = new ReplicaCounts()
-  readonly leaders = new ReplicaCounts()
+  readonly voters: ReplicaCounts
+  readonly leaders: ReplicaCounts
   /**
    * For each store, the total writes per second of the ranges in which it is a voter. Only the ranges that the balancer
    * distributes by write load are included.
@@ -62,6 +62,10 @@ export class ClusterView implements MergeView {
     this.rules = rules
     this.nowMs = nowMs
     this.#supplied = state.supplied
+    // The meta range has hardly any work. If it counted, the node that lacks it would get more of the other ranges.
+    const negligible = rules.cpuAware ? 'cluster' : null
+    this.voters = new ReplicaCounts(negligible)
+    this.leaders = new ReplicaCounts(negligible)
     this.stores = [...state.stores].sort((a, b) => (a.id < b.id ? -1 : 1))
     this.ranges = [...state.ranges].sort((a, b) => (a.descriptor.id < b.descriptor.id ? -1 : 1))
     this.loads = new ServiceLoads(this.ranges, rules)
@@ -384,6 +388,7 @@ export class ClusterView implements MergeView {
   uneven(replicaCounts: ReplicaCounts, service: string, from: string, to: string): boolean {
     const byService = replicaCounts.of(from, service) - replicaCounts.of(to, service)
     if (byService >= this.#slackOf(replicaCounts, service)) return true
+    if (!replicaCounts.counts(service)) return false
     return byService === 1 && replicaCounts.of(from) - replicaCounts.of(to) >= this.#slackOf(replicaCounts, '')
   }
 

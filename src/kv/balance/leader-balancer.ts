@@ -36,7 +36,7 @@ export function leaderStep(view: ClusterView, range: RangeView): Step | null {
   const { service } = range.descriptor
   const successor = leaderSuccessorOf(view, range)
   if (successor === null) return null
-  if (!view.uneven(view.leaders, service, leader, successor)) return null
+  if (!view.uneven(view.leaders, service, leader, successor)) return lighterLeaderStep(view, range, successor)
   const own = `${leader} leads ${view.leaders.of(leader, service)} ranges of "${service}" and ${view.leaders.of(leader)} in total`
   const reason = `${own}, ${successor} leads ${view.leaders.of(successor, service)} and ${view.leaders.of(successor)}: transferring one leadership`
   view.moveLeader(range, successor)
@@ -44,8 +44,22 @@ export function leaderStep(view: ClusterView, range: RangeView): Step | null {
 }
 
 /**
+ * Plans to transfer a store's only leadership to a follower that leads nothing and votes in fewer ranges. In a cluster
+ * with few ranges, each leader then has as much of a node to itself as possible when the load comes.
+ */
+function lighterLeaderStep(view: ClusterView, range: RangeView, to: string): Step | null {
+  const { leaders, voters, rules } = view
+  const from = range.leaderStore!
+  if (!rules.cpuAware || !leaders.counts(range.descriptor.service)) return null
+  if (leaders.of(from) !== 1 || leaders.of(to) !== 0 || voters.of(to) >= voters.of(from)) return null
+  view.moveLeader(range, to)
+  const reason = `${from} has ${voters.of(from)} voters, ${to} only ${voters.of(to)}: transferring one leadership`
+  return { action: { type: 'transfer', to }, reason }
+}
+
+/**
  * Picks the range's next leader among its caught-up followers, or returns null if none qualifies. It prefers the store
- * with the least work if the range is busy, and then the store that leads the fewest ranges.
+ * with the least work if the range is busy, and then the store that leads the fewest ranges, and then the one with the fewest voters.
  */
 export function leaderSuccessorOf(view: ClusterView, range: RangeView): string | null {
   const { service } = range.descriptor
@@ -53,5 +67,7 @@ export function leaderSuccessorOf(view: ClusterView, range: RangeView): string |
     (id) => id !== range.leaderStore && view.usable(id) && view.caughtUp(range, id),
   )
   const load = (id: string) => (view.weight(range) > 0 ? view.work(id) : 0)
-  return least(voters, (id) => [load(id), view.leaders.of(id, service), view.leaders.of(id)]) ?? null
+  return (
+    least(voters, (id) => [load(id), view.leaders.of(id, service), view.leaders.of(id), view.voters.of(id)]) ?? null
+  )
 }

@@ -7,6 +7,17 @@ import type { RangeView } from './contract.ts'
 export class ReplicaCounts {
   readonly #all = new Map<string, number>()
   readonly #byService = new Map<string, Map<string, number>>()
+  readonly #negligible: string | null
+
+  /** @param negligible a service that is left out of the totals over all services */
+  constructor(negligible: string | null = null) {
+    this.#negligible = negligible
+  }
+
+  /** True if the service counts towards the totals over all services. */
+  counts(service: string): boolean {
+    return service !== this.#negligible
+  }
 
   /**
    * Returns the total, such as the number of voters or leaders, that was counted for a store. It covers one service, or
@@ -21,7 +32,7 @@ export class ReplicaCounts {
     let counts = this.#byService.get(service)
     if (counts === undefined) this.#byService.set(service, (counts = new Map()))
     counts.set(store, (counts.get(store) ?? 0) + by)
-    this.#all.set(store, (this.#all.get(store) ?? 0) + by)
+    if (this.counts(service)) this.#all.set(store, (this.#all.get(store) ?? 0) + by)
   }
 
   move(from: string, to: string, service: string, amount = 1): void {

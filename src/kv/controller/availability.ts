@@ -84,6 +84,8 @@ export class Availability {
   readonly #ranges: RatedRange[]
   /** The ranges that clients depend on: all except the one that stores cluster metadata. */
   readonly #dataRanges: RatedRange[]
+  #ownScore: number | undefined
+  #problems: readonly HealthReason[] | undefined
 
   constructor(view: AvailabilityView) {
     this.#view = view
@@ -97,7 +99,7 @@ export class Availability {
    * good as any.
    */
   reasonToUseOtherNode(): string | null {
-    const own = this.#score(this.#self)
+    const own = (this.#ownScore ??= this.#score(this.#self))
     if (own === ACCESS.full * this.#dataRanges.length && this.#view.gaps.length === 0) return null
     const better = [...this.#view.nodes.values()].filter((node) => this.#isAlternative(node) && this.#score(node) > own)
     if (better.length > 0)
@@ -107,7 +109,11 @@ export class Availability {
   }
 
   /** Lists the links and ranges that this node cannot use. */
-  problems(): HealthReason[] {
+  problems(): readonly HealthReason[] {
+    return (this.#problems ??= this.#findProblems())
+  }
+
+  #findProblems(): HealthReason[] {
     const reasons: HealthReason[] = []
     const cut = [...this.#view.nodes.values()].filter((node) => node.up && !isConnected(this.#self, node))
     if (cut.length > 0) {

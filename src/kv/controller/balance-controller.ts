@@ -1,9 +1,11 @@
+import { atNextPeriod } from '../../base/aligned-timer.ts'
 import { unreachable } from '../../base/assert.ts'
 import type { Clock } from '../../base/clock.ts'
 import { errorMessage } from '../../base/errors.ts'
 import type { NodeId } from '../../base/ids.ts'
 import { withKeySpaces } from '../../base/key-spaces.ts'
 import type { Logger } from '../../base/logging.ts'
+import { nextMultiple } from '../../base/next-multiple.ts'
 import type { MemberRecord, UnderlayPort } from '../../cluster/underlay/index.ts'
 import {
   type BalancingProgress,
@@ -17,12 +19,13 @@ import {
 } from '../balance/index.ts'
 import type { MetaState } from '../meta/index.ts'
 import { compareEpochs } from '../range/boundary.ts'
-import type { RangeDescriptor } from '../range/coprocessor.ts'
+import { type RangeDescriptor, SERVICE_NAMES } from '../range/coprocessor.ts'
 import type { RangeStats } from '../store/health/metrics.ts'
 import type { Store } from '../store/store.ts'
 import type { Leaderless } from './catalog.ts'
 import { LoadMeter } from './load-meter.ts'
 import { type NodeUsage, PressureMeter } from './pressure-meter.ts'
+import { QuietSchedule } from './quiet-schedule.ts'
 import type { RangeLeaderReport, StoreStateReport } from './store-report-codec.ts'
 import type { StoreReports } from './store-reports.ts'
 import { UnknownStores } from './unknown-stores.ts'
@@ -47,9 +50,14 @@ export interface BalanceControllerOptions {
   sizeOf(range: RangeStats): { bytes: number; middle: Uint8Array | null }
   storeReport(): StoreStateReport
   usage(): NodeUsage
+  /** Returns the number of batches that the store has written. */
+  batches(): number
 }
 
 const ROUND_MS = 1_000
+/** The longest intervals at which an idle node checks the ranges that it leads, and plans. */
+const REPORT_MS_MAX = 10_000
+const PLAN_MS_MAX = 30_000
 /**
  * Replica balancing runs again this many ms after it completes an action or another node reports new status, instead of
  * waiting for its regular interval.
@@ -65,7 +73,8 @@ const DRAIN_POLL_MS = 20
 
 /**
  * Places, splits and merges the ranges whose leader is on this node. Once per second, it gossips the state of those
- * ranges, asks the balancing policies (balancers) which changes they propose, and executes those changes.
+ * ranges, asks the balancing policies (balancers) which changes they propose, and executes those changes. It skips most
+ * of these rounds while nothing changes, so that an idle node's cost does not depend on the number of ranges.
  */
 export class BalanceController {
   readonly #options: BalanceControllerOptions
@@ -73,6 +82,10 @@ export class BalanceController {
   readonly #pressure = new PressureMeter()
   /** The start time of each range's balancing action in flight. */
   readonly #acting = new Map<string, number>()
+  /** The number of actions that have ended. A failed one changes no report, but must be planned again. */
+  #actionsEnded = 0
+  readonly #reporting = new QuietSchedule(REPORT_MS_MAX)
+  readonly #planning = new QuietSchedule(PLAN_MS_MAX)
   readonly #unknownStores = new UnknownStores()
   #draining = false
   #stopTimer: (() => void) | null = null
@@ -110,7 +123,7 @@ export class BalanceController {
    */
   endDrain(): void {
     this.#draining = false
-    this.#publishReports()
+    this.#publishStore()
   }
 
   /** Transfers this store's leaderships to other voters. Resolves when none is left to transfer, or after `msMax`. */
@@ -118,7 +131,8 @@ export class BalanceController {
     const { clock } = this.#options
     const untilMs = clock.monotonic() + msMax
     this.#draining = true
-    this.#publishReports()
+    this.#publishStore()
+    this.#publishRanges()
     const transferring = new Set<string>()
     return new Promise((resolve) => {
       const poll = (): void => {
@@ -252,11 +266,27 @@ export class BalanceController {
 
   #round(): void {
     if (this.#stopped) return
-    this.#publishReports()
-    this.#act()
+    const { clock, store, storeReports, batches, rules, suppliedSplits } = this.#options
+    const nowMs = clock.monotonic()
+    for (const [range, sinceMs] of this.#acting) if (nowMs - sinceMs > ACTION_MS_MAX) this.#acting.delete(range)
+    this.#publishStore()
+    const common = [this.#membership(), this.#actionsEnded, this.#acting.size]
+    // Nearly every change of a replica writes to the disk. A leader that loses its quorum steps down without a write.
+    const led = SERVICE_NAMES.reduce((sum, service) => sum + store.led(service).length, 0)
+    if (this.#reporting.isDue([...common, batches(), led], nowMs)) this.#publishRanges()
+    if (this.#planning.isDue([...common, storeReports.version, rules(), suppliedSplits()], nowMs)) this.#act()
     this.#stopTimer?.()
-    this.#nextMs = this.#options.clock.monotonic() + ROUND_MS
-    this.#stopTimer = this.#options.clock.after(ROUND_MS, () => this.#round())
+    this.#nextMs = nextMultiple(clock.monotonic(), ROUND_MS)
+    this.#stopTimer = atNextPeriod(clock, ROUND_MS, () => this.#round())
+  }
+
+  /** Returns a text that changes when a member's state, its process or the link to it changes. */
+  #membership(): string {
+    const { underlay, isLinked, hasClockSkew } = this.#options
+    return underlay
+      .members()
+      .map(({ id, state, generation }) => `${id} ${state} ${generation} ${isLinked(id)} ${hasClockSkew(id)}`)
+      .join()
   }
 
   #scheduleEarlyRound(): void {
@@ -267,10 +297,14 @@ export class BalanceController {
     this.#stopTimer = clock.after(EARLY_ROUND_MS, () => this.#round())
   }
 
-  #publishReports(): void {
+  #publishStore(): void {
     const { storeReports, usage, clock } = this.#options
     this.#pressure.sample(usage(), clock.monotonic())
     storeReports.publishStore(this.#ownReport())
+  }
+
+  #publishRanges(): void {
+    const { storeReports, clock } = this.#options
     const led = this.#led()
     this.#loads.prune(new Set(led.map(({ descriptor }) => descriptor.id)), clock.monotonic())
     storeReports.publishRanges(led.map((range) => this.#reportOf(range)))
@@ -295,13 +329,12 @@ export class BalanceController {
 
   #act(): void {
     const { clock, rules, underlay, log } = this.#options
-    const nowMs = clock.monotonic()
-    for (const [range, sinceMs] of this.#acting) if (nowMs - sinceMs > ACTION_MS_MAX) this.#acting.delete(range)
     let state: ClusterState
     let plan: Proposal[]
     try {
       state = this.clusterState(underlay.self.id)
-      plan = balance(state, clock.now(), rules())
+      const leadsAny = state.ranges.some(({ leaderStore }) => leaderStore === underlay.self.id)
+      plan = leadsAny ? balance(state, clock.now(), rules()) : []
     } catch (error) {
       log.error({ err: error }, 'Cannot plan the placement of range replicas: skipping this balancing round')
       return
@@ -322,6 +355,7 @@ export class BalanceController {
     )
     const done = () => {
       if (this.#acting.get(range) === sinceMs) this.#acting.delete(range)
+      this.#actionsEnded++
       this.#scheduleEarlyRound()
     }
     perform(store, withCurrentHint(proposal, current)).then(done, (error: unknown) => {

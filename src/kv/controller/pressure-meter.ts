@@ -3,7 +3,7 @@ import type { StoreView } from '../balance/index.ts'
 /** What the balancers need to know about a node's process. The simulator supplies its own values. */
 export interface NodeUsage {
   /**
-   * The total time for which the event loop was not waiting for events. Unlike CPU time, this includes the time for
+   * The total time for which the event loop has had work. Unlike CPU time, this includes the time for
    * which a CPU quota or another process kept the loop from running.
    */
   busyMs: number

@@ -22,7 +22,7 @@ export interface ReadinessOptions {
   keys: Pick<Keys, 'set' | 'delete' | 'get'>
   peers: Pick<Peers, 'linkState' | 'clocks'>
   store: Pick<Store, 'health' | 'ranges'>
-  storeReports: Pick<StoreReports, 'ranges' | 'store'>
+  storeReports: Pick<StoreReports, 'ranges' | 'store' | 'version'>
   catalog: RangeCatalog
   meta(): MetaState
   metadata?: Pick<MetadataCopy, 'missing'>
@@ -63,6 +63,8 @@ export class Readiness implements MetricSource {
    */
   #starting = true
   #published = encodeReport(NO_FAULTS)
+  /** The last result and a text of its inputs. Rating every range at each tick would keep an idle node busy. */
+  #cached: { inputs: string; availability: Availability } | null = null
   #loggedState = 'ready'
   #stopTimer = () => {}
 
@@ -163,18 +165,30 @@ export class Readiness implements MetricSource {
     const nodes = [this.#ownView(others), ...others.map((host) => this.#peerView(host))]
     const { ranges: leaderless, gaps: allGaps } = catalog.leaderless()
     const gaps = allGaps.filter((service) => !catalog.isSplitting(service))
+    const workers = new Set<string>([underlay.self, ...others].filter(parentOf).map(({ id }) => id))
+    const registered = [...members.keys()].filter((id) => !workers.has(id))
+    const unled = leaderless.map((descriptor) => ({ descriptor, leader: null, stuck: catalog.isStuck(descriptor.id) }))
+    const inputs = JSON.stringify([
+      storeReports.version,
+      nodes.map((node) => [node, [...node.failedLinks], [...node.halted]]),
+      registered,
+      unled.map(({ descriptor: { id, epoch }, stuck }) => [id, epoch, stuck]),
+      gaps,
+    ])
+    if (this.#cached?.inputs === inputs) return this.#cached.availability
     const ranges: RangeState[] = [
       ...storeReports.ranges().map(({ descriptor, leader }) => ({ descriptor, leader, stuck: false })),
-      ...leaderless.map((descriptor) => ({ descriptor, leader: null, stuck: catalog.isStuck(descriptor.id) })),
+      ...unled,
     ]
-    const workers = new Set<string>([underlay.self, ...others].filter(parentOf).map(({ id }) => id))
-    return new Availability({
+    const availability = new Availability({
       self: underlay.self.id,
       nodes: new Map(nodes.map((node) => [node.id, node])),
-      members: [...members.keys()].filter((id) => !workers.has(id)),
+      members: registered,
       ranges,
       gaps,
     })
+    this.#cached = { inputs, availability }
+    return availability
   }
 
   #ownView(others: readonly MemberRecord[]): NodeView {

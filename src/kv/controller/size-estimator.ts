@@ -63,6 +63,8 @@ export class SizeEstimator {
   readonly #measured = new Map<string, RangeSize & { atMs: number; version: number }>()
   /** The size of each range's column family when the range was last measured, or else first scheduled. */
   readonly #baselines = new Map<string, number>()
+  /** The applied index of each range when its last scan was scheduled. */
+  readonly #indexes = new Map<string, number>()
   readonly #waiting: RangeDescriptor[] = []
   #scan: Scan | null = null
   #stopTimer: (() => void) | null = null
@@ -84,8 +86,9 @@ export class SizeEstimator {
   /**
    * Returns the estimated size and middle key of a range. Schedules a scan of the range if the estimate is missing or
    * stale.
+   * @param index the range's applied index. The estimate does not become stale while that stays the same.
    */
-  of(descriptor: RangeDescriptor): RangeSize {
+  of(descriptor: RangeDescriptor, index: number): RangeSize {
     const { id, service, epoch } = descriptor
     const bytes = this.#bytesOf(service)
     const known = this.#measured.get(id)
@@ -94,7 +97,8 @@ export class SizeEstimator {
       return { bytes, middle: null }
     }
     const valid = known !== undefined && known.version === epoch.version
-    if (!valid || this.#clock.monotonic() - known.atMs > KEEP_MS) this.#scheduleScan(descriptor)
+    const isStale = !valid || (this.#clock.monotonic() - known.atMs > KEEP_MS && this.#indexes.get(id) !== index)
+    if (isStale) this.#scheduleScan(descriptor, index)
     return valid ? known : UNMEASURED
   }
 
@@ -102,8 +106,8 @@ export class SizeEstimator {
    * Returns an upper bound on a range's size, for deciding on merges. An unscanned range counts as its whole column
    * family, so that a large range is never merged as if it were empty.
    */
-  upperBoundOf(descriptor: RangeDescriptor): RangeSize {
-    const size = this.of(descriptor)
+  upperBoundOf(descriptor: RangeDescriptor, index: number): RangeSize {
+    const size = this.of(descriptor, index)
     return size === UNMEASURED ? { bytes: this.#bytesOf(descriptor.service), middle: null } : size
   }
 
@@ -139,10 +143,11 @@ export class SizeEstimator {
     this.#scan = null
   }
 
-  #scheduleScan(descriptor: RangeDescriptor): void {
+  #scheduleScan(descriptor: RangeDescriptor, index: number): void {
     const same = (other: RangeDescriptor | undefined) => other?.id === descriptor.id
     if (same(this.#scan?.descriptor) || this.#waiting.some(same)) return
     if (!this.#baselines.has(descriptor.id)) this.#baselines.set(descriptor.id, this.#bytesOf(descriptor.service))
+    this.#indexes.set(descriptor.id, index)
     this.#waiting.push(descriptor)
     this.#stopTimer ??= this.#clock.after(PAUSE_MS, () => this.#slice())
   }

@@ -64,7 +64,8 @@ export class StoreReports {
   readonly #clock: Clock
   readonly #own = new Map<string, PublishedReport>()
   readonly #changeTimes = new Map<string, ChangeTimes>()
-  readonly #unwatch: () => void
+  readonly #unwatchers: (() => void)[]
+  #version = 0
   #ownStore = ''
   #watcher = () => {}
   /**
@@ -76,11 +77,18 @@ export class StoreReports {
   constructor(keys: Keys, clock: Clock) {
     this.#keys = keys
     this.#clock = clock
-    this.#unwatch = keys.watch(RANGE, () => {
+    const unwatchRanges = keys.watch(RANGE, () => {
+      this.#version++
       this.#latest = null
       this.#rangesByService.clear()
       this.#watcher()
     })
+    this.#unwatchers = [unwatchRanges, keys.watch(STORE, () => this.#version++)]
+  }
+
+  /** A number that changes whenever any node's report on its store or on a range changes. */
+  get version(): number {
+    return this.#version
   }
 
   /**
@@ -172,7 +180,7 @@ export class StoreReports {
   }
 
   stop(): void {
-    this.#unwatch()
+    for (const unwatch of this.#unwatchers) unwatch()
   }
 
   #ranges(): Map<string, { leader: NodeId; report: RangeLeaderReport }> {

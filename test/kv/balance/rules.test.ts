@@ -59,6 +59,11 @@ describe('rules as text', () => {
     expect(rulesFrom([])).toEqual(RULES)
   })
 
+  test('a busy service is spread without CPU pressure only if spreadLoad is set', () => {
+    expect(rulesFrom([]).spreadsWithoutPressure).toBe(false)
+    expect(rulesFrom([['spreadLoad', '1000']]).spreadsWithoutPressure).toBe(true)
+  })
+
   test('coolDownMs also applies to changes by load, unless loadCoolDownMs is set', () => {
     const coolDown: RuleText = ['coolDownMs', '60000']
     expect(rulesFrom([coolDown]).loadCoolDownMs).toBe(60_000)

@@ -29,14 +29,14 @@ async function setup(valueBytes: number, alignSplitKey = (_service: string, at: 
 
 test('a range in a small family gets the size of the family without a scan', async () => {
   const { sizes, descriptor, engine } = await setup(10)
-  expect(sizes.of(descriptor())).toEqual({ bytes: engine.bytes('inbox'), middle: null })
+  expect(sizes.of(descriptor(), 1)).toEqual({ bytes: engine.bytes('inbox'), middle: null })
 })
 
 test('a large range is scanned in slices, which finds its middle key', async () => {
   const { world, sizes, descriptor } = await setup(40_000)
-  expect(sizes.of(descriptor())).toEqual({ bytes: 0, middle: null })
-  await world.runUntil(() => sizes.of(descriptor()).bytes > 0, 60_000)
-  const { bytes, middle } = sizes.of(descriptor())
+  expect(sizes.of(descriptor(), 1)).toEqual({ bytes: 0, middle: null })
+  await world.runUntil(() => sizes.of(descriptor(), 1).bytes > 0, 60_000)
+  const { bytes, middle } = sizes.of(descriptor(), 1)
   expect(bytes).toBe(KEYS * 40_006)
   expect(Number(Buffer.from(middle!).toString())).toBeGreaterThan(KEYS * 0.45)
   expect(Number(Buffer.from(middle!).toString())).toBeLessThan(KEYS * 0.55)
@@ -45,29 +45,29 @@ test('a large range is scanned in slices, which finds its middle key', async () 
 test('each range is measured separately, and again after a split', async () => {
   const { world, sizes, descriptor } = await setup(40_000)
   const part = descriptor(key(1_000), key(2_000))
-  sizes.of(part)
-  await world.runUntil(() => sizes.of(part).bytes > 0, 60_000)
-  expect(sizes.of(part).bytes).toBe(1_000 * 40_006)
+  sizes.of(part, 1)
+  await world.runUntil(() => sizes.of(part, 1).bytes > 0, 60_000)
+  expect(sizes.of(part, 1).bytes).toBe(1_000 * 40_006)
   const cut = descriptor(key(1_000), key(1_500), 2)
-  expect(sizes.of(cut).bytes).toBe(0)
-  await world.runUntil(() => sizes.of(cut).bytes > 0, 60_000)
-  expect(sizes.of(cut).bytes).toBe(500 * 40_006)
+  expect(sizes.of(cut, 1).bytes).toBe(0)
+  await world.runUntil(() => sizes.of(cut, 1).bytes > 0, 60_000)
+  expect(sizes.of(cut, 1).bytes).toBe(500 * 40_006)
 })
 
 test('the upper bound of a range is the size of its family until the range has been scanned', async () => {
   const { world, sizes, descriptor, engine } = await setup(40_000)
   const part = descriptor(key(1_000), key(2_000))
-  expect(sizes.upperBoundOf(part).bytes).toBe(engine.bytes('inbox'))
-  await world.runUntil(() => sizes.of(part).bytes > 0, 60_000)
-  expect(sizes.upperBoundOf(part).bytes).toBe(1_000 * 40_006)
+  expect(sizes.upperBoundOf(part, 1).bytes).toBe(engine.bytes('inbox'))
+  await world.runUntil(() => sizes.of(part, 1).bytes > 0, 60_000)
+  expect(sizes.upperBoundOf(part, 1).bytes).toBe(1_000 * 40_006)
 })
 
 test('the middle key is a valid split key', async () => {
   const thousands = (_service: string, at: Uint8Array) => Buffer.from(`${Buffer.from(at).toString('utf8', 0, 3)}000`)
   const { world, sizes, descriptor } = await setup(40_000, thousands)
-  sizes.of(descriptor())
-  await world.runUntil(() => sizes.of(descriptor()).bytes > 0, 60_000)
-  expect(Buffer.from(sizes.of(descriptor()).middle!).toString()).toBe('001000')
+  sizes.of(descriptor(), 1)
+  await world.runUntil(() => sizes.of(descriptor(), 1).bytes > 0, 60_000)
+  expect(Buffer.from(sizes.of(descriptor(), 1).middle!).toString()).toBe('001000')
 })
 
 test('a scan of many small keys speeds up when its family grows', async () => {
@@ -77,10 +77,24 @@ test('a scan of many small keys speeds up when its family grows', async () => {
     return engine.write({ writes: Array.from({ length }, (_, i) => write(i)), sync: false })
   }
   await put(KEYS, 50_000, new Uint8Array(0))
-  sizes.of(descriptor())
+  sizes.of(descriptor(), 1)
   await world.run(10_000)
-  expect(sizes.of(descriptor()).bytes).toBe(0)
+  expect(sizes.of(descriptor(), 1).bytes).toBe(0)
   await put(100_000, 2_000, new Uint8Array(40_000))
   await world.run(4_000)
-  expect(sizes.of(descriptor()).bytes).toBe(5_000 * 40_006 + 50_000 * 6)
+  expect(sizes.of(descriptor(), 1).bytes).toBe(5_000 * 40_006 + 50_000 * 6)
+})
+
+test('a range is scanned again only after it has applied entries', async () => {
+  const { world, sizes, descriptor, engine } = await setup(40_000)
+  await world.runUntil(() => sizes.of(descriptor(), 1).bytes > 0, 60_000)
+  await engine.write({ writes: [{ family: 'inbox', write: { type: 'delete', key: key(0) } }], sync: false })
+  const bytesAfterScan = async (index: number) => {
+    await world.run(11 * 60_000)
+    sizes.of(descriptor(), index)
+    await world.run(60_000)
+    return sizes.of(descriptor(), index).bytes
+  }
+  expect(await bytesAfterScan(1)).toBe(KEYS * 40_006)
+  expect(await bytesAfterScan(2)).toBe((KEYS - 1) * 40_006)
 })
