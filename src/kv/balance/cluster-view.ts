@@ -6,6 +6,9 @@ import { CopyLimiter, holds, oddAtMost, ReplicaCounts, storesOf } from './replic
 import { isEnabled, type Rules, type ServiceRules, serviceRules } from './rules.ts'
 import { ServiceLoads } from './service-loads.ts'
 
+/** The time that gossip may need to report why a range has changed its leader. */
+const ELECTION_CAUSE_MS = 3_000
+
 /**
  * The balancers' analysis of the cluster for one planning round: which stores remain in the cluster, which voters each
  * range should have, and the resulting replica count per store.
@@ -34,6 +37,11 @@ export class ClusterView implements MergeView {
    * distributes by write load are included, and none that is about to leave the store.
    */
   readonly leaderLoads = new ReplicaCounts()
+  /**
+   * True if a range has just changed its leader. The former leader may be stopping, which its own report does not show
+   * yet. It then looks like the best target for an optional leadership transfer.
+   */
+  readonly hasNewLeader: boolean
   readonly loads: ServiceLoads
   readonly copies: CopyLimiter
   /**
@@ -69,6 +77,8 @@ export class ClusterView implements MergeView {
     this.stores = [...state.stores].sort((a, b) => (a.id < b.id ? -1 : 1))
     this.ranges = [...state.ranges].sort((a, b) => (a.descriptor.id < b.descriptor.id ? -1 : 1))
     this.loads = new ServiceLoads(this.ranges, rules)
+    const recentMs = Math.min(rules.coolDownMs, ELECTION_CAUSE_MS)
+    this.hasNewLeader = this.ranges.some(({ leaderStore, ledForMs }) => leaderStore !== null && ledForMs < recentMs)
     this.weighted = this.ranges.filter((range) => this.weight(range) > 0)
     for (const store of this.stores) this.#stores.set(store.id, store)
     for (const range of this.ranges) {

@@ -179,7 +179,7 @@ function describe(view: ClusterView, range: RangeView, swaps: readonly Swap[]): 
 
 /** Plans to transfer the leadership of a busy range to a follower that has much less work. */
 export function leaderLoadStep(view: ClusterView, range: RangeView): Step | null {
-  if (!mayMove(view, range) || range.ledForMs < view.rules.loadCoolDownMs) return null
+  if (view.hasNewLeader || !mayMove(view, range) || range.ledForMs < view.rules.loadCoolDownMs) return null
   const [from, to] = [range.leaderStore!, leaderSuccessorOf(view, range)]
   if (to === null || !view.unevenLoad(range, view.work(from), view.work(to))) return null
   if (view.weighted.some(({ busy }) => busy)) return null
