@@ -212,7 +212,8 @@ export class RangeNode implements MetricSource {
       return keySpace === undefined || gossiped.length > 0 ? gossiped : keySpace.starting()
     }
     const transport = this.#calls.join(service, local, codec, known)
-    transport.reachesMajority = (range) => hasMajority(range, this.#reachableNodes())
+    // A client keeps a descriptor until a call fails, so the voters that it lists may have been replaced long ago.
+    transport.reachesMajority = (range) => hasMajority(this.storeReports.newest(range), this.#reachableNodes())
     transport.leaderOf = ({ id }) => {
       const local = this.store.leaderOf(id)
       const leader = local === undefined ? this.storeReports.leaderOf(id) : local

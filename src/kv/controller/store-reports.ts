@@ -1,6 +1,7 @@
 import type { Clock } from '../../base/clock.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Keys } from '../../cluster/overlay/index.ts'
+import { compareEpochs } from '../range/boundary.ts'
 import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
 import {
   decodeRangeReport,
@@ -158,6 +159,12 @@ export class StoreReports {
       this.#rangesByService.set(service, known)
     }
     return known
+  }
+
+  /** Returns the gossiped descriptor of a range if that is newer than `known`, and otherwise `known`. */
+  newest(known: RangeDescriptor): RangeDescriptor {
+    const gossiped = this.#ranges().get(known.id)?.report.descriptor
+    return gossiped !== undefined && compareEpochs(gossiped, known) > 0 ? gossiped : known
   }
 
   /** Returns the node that has reported leading the range in the highest term, or null. */
