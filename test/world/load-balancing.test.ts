@@ -8,10 +8,10 @@ import { led, setRule, until, votersOf } from './spread-cluster.ts'
 import { BrokerWorld } from './world.ts'
 
 const PAIRS = 100
-/** 900 messages per second and their acknowledgements make the service busy. */
-const MESSAGES_PER_TICK = 90
+/** 1,000 messages per second and their acknowledgements make the service busy. */
+const MESSAGES_PER_TICK = 100
 /** They saturate its leader if each stands for this many real ones. */
-const SLOWDOWN = 8
+const SLOWDOWN = 7
 const PREFIX = 'factory-7/line-3/'.repeat(5)
 
 for (const seed of seeds(1)) {
@@ -48,7 +48,7 @@ for (const seed of seeds(1)) {
     }
     slowDown(SLOWDOWN)
     const voters = () => new Set(led(it).flatMap((range) => (range.service === 'inbox' ? votersOf(range) : [])))
-    for (let seconds = 0; seconds < 25 && voters().size < 6; seconds++) await publish(1)
+    for (let seconds = 0; seconds < 35 && voters().size < 6; seconds++) await publish(1)
     expect([ranges(), voters().size]).toEqual([2, 6])
     const before = commandsOf(it)
     await publish(3)

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { seeds } from '../sim/seeds.ts'
 import type { Machine } from './node.ts'
-import { balancerAdminOf, led, SERVICES, setRule, spreadCluster, until, votersOf } from './spread-cluster.ts'
+import { led, SERVICES, setRule, spreadCluster, until, votersOf } from './spread-cluster.ts'
 import { Traffic } from './traffic.ts'
 import type { BrokerWorld } from './world.ts'
 
@@ -13,7 +13,7 @@ const DEAD_MS = 20_000
 
 const votes = (it: BrokerWorld, { hostId }: Machine) => led(it).filter((range) => votersOf(range).includes(hostId))
 const leads = ({ node }: Machine) => node!.ranges.store.ranges().filter((range) => range.leads)
-const isAtRest = ({ up }: BrokerWorld) => balancerAdminOf(up[0]!.node!).list().plan.length === 0
+const isAtRest = ({ up }: BrokerWorld) => up[0]!.node!.ranges.balanceController.progress().finished
 
 async function expectNoPause(traffic: Traffic): Promise<void> {
   const { refusals, waitMsMax, accepted, got } = await traffic.end()

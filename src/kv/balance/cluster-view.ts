@@ -42,6 +42,11 @@ export class ClusterView implements MergeView {
    * yet. It then looks like the best target for an optional leadership transfer.
    */
   readonly hasNewLeader: boolean
+  /**
+   * True if the busy ranges have rested for so long that the reported CPU pressure shows the effect of their last change.
+   * The wait is twice that of a move by load, so no such move is left to try.
+   */
+  readonly busyRangesRest: boolean
   readonly loads: ServiceLoads
   readonly copies: CopyLimiter
   /**
@@ -99,6 +104,12 @@ export class ClusterView implements MergeView {
       this.#copysets.set(range, this.goal(range).voters)
       this.#countLeaderLoad(range, range.leaderStore, 1)
     }
+    this.busyRangesRest = this.weighted.every(
+      (range) =>
+        this.ready(range) &&
+        Math.min(range.changedForMs, range.ledForMs) >= 2 * rules.loadCoolDownMs &&
+        !storesOf(range, 'learner').some((id) => this.alive(id) && this.isTransitionalLearner(range, id)),
+    )
   }
 
   store(id: string): StoreView | undefined {
@@ -337,9 +348,9 @@ export class ClusterView implements MergeView {
     return this.#merging.has(range.descriptor.id)
   }
 
-  /** True if the range is placed by count, and may be moved now. */
+  /** True if the range is placed by count, and may be moved now. It waits for the busy ranges, which change the counts. */
   movesByCount(range: RangeView): boolean {
-    return this.weight(range) === 0 && !this.isMerging(range) && this.isStable(range)
+    return this.weight(range) === 0 && this.busyRangesRest && !this.isMerging(range) && this.isStable(range)
   }
 
   /** Updates the per-store voter counts and loads as if a planned move of a voter had already happened. */

@@ -32,7 +32,8 @@ export function drainStep(view: ClusterView, range: RangeView): Step | null {
  */
 export function leaderStep(view: ClusterView, range: RangeView): Step | null {
   const leader = range.leaderStore
-  if (leader === null || view.hasNewLeader || !view.movesByCount(range) || range.ledForMs < view.rules.coolDownMs) return null
+  if (leader === null || view.hasNewLeader || !view.movesByCount(range) || range.ledForMs < view.rules.coolDownMs)
+    return null
   const { service } = range.descriptor
   const successor = leaderSuccessorOf(view, range)
   if (successor === null) return null

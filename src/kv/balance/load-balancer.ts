@@ -73,7 +73,7 @@ export function reliefSplitStep(view: ClusterView, range: RangeView): Step | nul
   if (!view.rules.cpuAware || !view.splitsForRelief(range) || !view.loads.isWorthSplitting(range)) return null
   const why = unevenShare(view, range) ?? saturatedLeader(view, range)
   const key = range.splitHint
-  if (why === null || !showsLastChange(view) || !maySplit(view, range, key, view.rules.loadCoolDownMs)) return null
+  if (why === null || !view.busyRangesRest || !maySplit(view, range, key, view.rules.loadCoolDownMs)) return null
   return { action: { type: 'split', key }, reason: `splitting because ${why}` }
 }
 
@@ -102,19 +102,6 @@ function saturatedLeader(view: ClusterView, range: RangeView): string | null {
 function meanLoad(view: ClusterView, service: string): number {
   const stores = view.targets(service)
   return stores.reduce((sum, id) => sum + view.voterLoads.of(id), 0) / Math.max(1, stores.length)
-}
-
-/**
- * True if the busy ranges have rested for so long that the reported CPU pressure shows the effect of their last change.
- * The wait is twice that of a move, so a range is split only if no move is left to try.
- */
-function showsLastChange(view: ClusterView): boolean {
-  return view.weighted.every(
-    (range) =>
-      view.ready(range) &&
-      Math.min(range.changedForMs, range.ledForMs) >= 2 * view.rules.loadCoolDownMs &&
-      !storesOf(range, 'learner').some((id) => view.alive(id) && view.isTransitionalLearner(range, id)),
-  )
 }
 
 /**
