@@ -143,3 +143,10 @@ test('publishes placement changes immediately, and rate limits size and load', a
   expect(emit({ lag: { h2: 6_000 }, busy: false, writeLoad: 13 })).toBe(0)
   expect(emit({ lag: { h2: 6_000 }, busy: false, writeLoad: 5_000 })).toBe(1)
 })
+
+test('the newest descriptor of a range is the gossiped one only if its epoch is higher', () => {
+  const reports = new StoreReports(fakeOverlay().keysOf('h1'), new World({ seed: 1 }).clock)
+  reports.publishRanges([rangeReport('r1', { descriptor: descriptor('r1', 5) })])
+  const confVersionOf = (id: string, cached: number) => reports.newest(descriptor(id, cached)).epoch.confVersion
+  expect([confVersionOf('r1', 4), confVersionOf('r1', 6), confVersionOf('r2', 4)]).toEqual([5, 6, 4])
+})
