@@ -285,8 +285,9 @@ export class OpenListener implements Listener {
         admission.reserved += credit
       },
       settle: (accepted, unused) => {
-        // Unused credit returns its tokens. The next refill caps them at the size of the bucket.
+        // Unused credit returns its tokens. The refill caps them at the size of the bucket.
         this.#bucket.spend(-unused)
+        this.#bucket.refill(clock.monotonic())
         this.#reserved -= accepted + unused
         admission.reserved -= accepted + unused
         this.#count(accepted)
