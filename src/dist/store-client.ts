@@ -155,6 +155,10 @@ export class DistStoreClient implements Dist {
     return this.#table.ready()
   }
 
+  isLoading(): boolean {
+    return this.#table.isLoading()
+  }
+
   stats(): DistStats {
     const { waiting = 0, waited = 0, refused = 0 } = this.#barrier ?? {}
     const publishes = { publishesWaiting: waiting, publishesWaited: waited, publishesRefused: refused }

@@ -9,6 +9,7 @@ import type { Incarnations, LeasePorts } from './leases/contract.ts'
 import { NodeLeases } from './leases/node-leases.ts'
 import { InboxObserver } from './observer.ts'
 import { InboxRestorer } from './restore.ts'
+import { pacedScans } from './scan-pacing.ts'
 import type { Command, Effect } from './store/command.ts'
 import { commandBytesOf } from './store/command-size.ts'
 import { type InboxCoprocessor, inboxCoprocessor } from './store/coprocessor.ts'
@@ -45,6 +46,8 @@ export interface InboxOptions extends Omit<InboxStoreClientOptions, 'ranges' | '
     serving: { commandBytes: (command: Command) => number; watch: WatchReplicas },
   ) => InboxRanges
   incarnations: Incarnations
+  /** Whether this node is loading routes into memory. That goes before the scan of the stored sessions. */
+  isLoadingRoutes?: () => boolean
   /**
    * The cluster functions through which this node obtains its leases, the time-limited rights to serve sessions. Omit
    * this for a standalone node, which then assumes that no other node has ever served its sessions.
@@ -69,7 +72,7 @@ export function createInbox(
   options: InboxOptions,
 ): Inbox & { readonly stored: InboxUsageByTenant; readonly exporter: InboxExporter; readonly restorer: InboxRestorer } {
   const { clock, defer, log, node, incarnations, leases: ports = STANDALONE } = options
-  const observer = new InboxObserver(log, defer)
+  const observer = new InboxObserver(log, pacedScans(clock, defer, options.isLoadingRoutes ?? (() => false)))
   const leases = new NodeLeases({
     node,
     incarnations,

@@ -13,6 +13,7 @@ import type { FeedScheduler } from './feed/scheduler.ts'
 import type { Grown, SessionFeed } from './feed/session-feed.ts'
 import { HolderIndex } from './holder-index.ts'
 import type { ObservedHolders } from './indexed-sweep.ts'
+import type { ScheduleScan } from './scan-pacing.ts'
 import type { ContendedEffect, CountEffect, Effect, EndedEffect, NodeEffect, WillEffect } from './store/command.ts'
 import { inboxStart, nameOf, parseStart } from './store/schema.ts'
 import { InboxUsageScan, InboxUsageTracker } from './tenant-usage.ts'
@@ -61,7 +62,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
   #drops = 0
   #wills = 0
   readonly #log: Logger
-  readonly #defer: (callback: () => void) => void
+  readonly #scheduleScan: ScheduleScan
   /** The ranges that are open on this node, by id. */
   readonly #open = new Map<string, RangeDescriptor>()
   /** Ids of the open ranges that have a replica on another node. */
@@ -82,10 +83,9 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
   #early: LeaderEffect[] = []
   readonly #firing = new Set<string>()
 
-  /** @param defer runs a callback after the current task */
-  constructor(log: Logger, defer: (callback: () => void) => void) {
+  constructor(log: Logger, scheduleScan: ScheduleScan) {
     this.#log = log
-    this.#defer = defer
+    this.#scheduleScan = scheduleScan
   }
 
   /**
@@ -297,7 +297,11 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
    */
   #countStored({ id: range }: RangeDescriptor, reader: Reader, from: string | null = null): void {
     this.stored.open(range)
-    const count = new InboxUsageScan(reader, { tracker: this.stored, holders: this.holders, range, from }, this.#defer)
+    const count = new InboxUsageScan(
+      reader,
+      { tracker: this.stored, holders: this.holders, range, from },
+      this.#scheduleScan,
+    )
     if (from === null || this.isScanning) this.#filling = [...this.#filling, count].filter(({ ended }) => !ended)
     this.#counts = [...this.#counts, count].filter(({ ended }) => !ended)
   }

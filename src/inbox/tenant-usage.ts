@@ -5,6 +5,7 @@ import type { Cursor } from '../kv/engine/engine.ts'
 import type { Reader } from '../kv/range/coprocessor.ts'
 import type { InboxUsage, InboxUsageByTenant } from './contract.ts'
 import type { HolderIndex } from './holder-index.ts'
+import { SCAN_SLICE, type ScheduleScan } from './scan-pacing.ts'
 import { decodeGroup } from './store/group-record.ts'
 import { groupHolders, sessionHolders } from './store/holders.ts'
 import { countSession, decodeQueueState, decodeSession } from './store/records.ts'
@@ -22,13 +23,6 @@ import {
   startOf,
   withKind,
 } from './store/schema.ts'
-
-/**
- * When a range opens, its stored sessions are counted per tenant in the background. Each step counts this many
- * sessions, which takes about 1 ms. Longer steps would delay the loading of subscription routes, which publishers wait
- * for.
- */
-const SLICE = 64
 
 export function emptyInboxUsage(): InboxUsage {
   return { sessions: 0, attached: 0, messages: 0, bytes: 0, subscriptions: 0, members: 0 }
@@ -149,7 +143,7 @@ export class InboxUsageScan {
   readonly #holders: HolderIndex
   readonly #cursor: Cursor
   readonly #usage: InboxUsageTracker
-  readonly #defer: (callback: () => void) => void
+  readonly #schedule: ScheduleScan
   /**
    * This scan counts the stored sessions of each tenant, and adds the results to the totals of the range with this id.
    * Null if that range has been closed.
@@ -171,13 +165,13 @@ export class InboxUsageScan {
       range,
       from,
     }: { tracker: InboxUsageTracker; holders: HolderIndex; range: string; from: string | null },
-    defer: (callback: () => void) => void,
+    schedule: ScheduleScan,
   ) {
     this.#usage = tracker
     this.#holders = holders
     this.#range = range
     this.#from = from
-    this.#defer = defer
+    this.#schedule = schedule
     this.#cursor = reader.cursor({})
     this.#more = this.#cursor.next()
     this.#slice()
@@ -208,10 +202,10 @@ export class InboxUsageScan {
     if (this.#from !== null) this.#usage.add(this.#from, tenant, stored, -1)
   }
 
-  #slice(): void {
+  #slice(sessions = SCAN_SLICE): void {
     if (this.#ended) return
-    for (let left = SLICE; this.#more && left > 0; left--) this.#countOne()
-    if (this.#more) this.#defer(() => this.#slice())
+    for (let left = sessions; this.#more && left > 0; left--) this.#countOne()
+    if (this.#more) this.#schedule((next) => this.#slice(next))
     else this.#end()
   }
 

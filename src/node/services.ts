@@ -221,6 +221,7 @@ function openStores(ranges: RangeLayer, options: ServiceOptions & { defer: (call
     log,
     node,
     incarnations,
+    isLoadingRoutes: () => dist.isLoading(),
     leases: options.leases,
     others: options.others && { peers: options.others.peers, led: options.others.led },
     isOpen: (gate) => ranges.isOpen?.(gate) ?? true,

@@ -109,6 +109,10 @@ export class RouteTable implements RangeObserver<RouteChange> {
     return leasesCover(spans, FIRST_KEY, LAST_KEY)
   }
 
+  isLoading(): boolean {
+    return this.#loading.length > 0
+  }
+
   /** Whether all routes of the range have been loaded into the trie. */
   isLoaded(range: string): boolean {
     return this.#ranges.get(range)?.next === null
