@@ -8,6 +8,7 @@ import { withIndexedSweep } from './indexed-sweep.ts'
 import type { Incarnations, LeasePorts } from './leases/contract.ts'
 import { NodeLeases } from './leases/node-leases.ts'
 import { InboxObserver } from './observer.ts'
+import { withOrphanedWills } from './orphaned-wills.ts'
 import { InboxRestorer } from './restore.ts'
 import { pacedScans } from './scan-pacing.ts'
 import type { Command, Effect } from './store/command.ts'
@@ -62,6 +63,7 @@ const STANDALONE: LeasePorts = {
   lonely: () => true,
   fastTakeover: () => false,
   refusesConnections: async () => false,
+  processOf: () => null,
 }
 
 /**
@@ -82,9 +84,9 @@ export function createInbox(
     ports,
     nodeGone: (gone, incarnation) => client.nodeGone(gone, incarnation),
   })
-  const { watch } = leases.leaders
   const sweeping = withIndexedSweep(inboxCoprocessor, observer, () => options.isOpen?.(INDEXED_SWEEP) === true)
   const coprocessor = withPacedTimers(sweeping, () => observer.wills.size, clock)
+  const watch = withOrphanedWills(leases.leaders.watch, ports, clock)
   const ranges = options.serve(coprocessor, observer, { commandBytes: commandBytesOf(), watch })
   const client: InboxStoreClient = new InboxStoreClient({ ...options, ranges, observer, leases })
   leases.holder.renew = (incarnation) => client.renewed(incarnation)

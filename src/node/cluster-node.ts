@@ -27,9 +27,6 @@ import { memberNameLogger } from '../telemetry/member-name-logger.ts'
 import { CLUSTER_FILE, type NodeContext } from './contract.ts'
 import { disconnectLostMembers, type NodeRpc, openRpc, syncPeersWithMembership } from './links.ts'
 
-/** How long a stopping node waits for RPC messages in flight. */
-const DRAIN_MS_MAX = 1_000
-
 export interface ClusterSetup {
   config: Config
   context: NodeContext
@@ -303,8 +300,9 @@ export class ClusterNode {
   /**
    * Flushes pending RPC messages and stops. Unless {@link leave} was called, the other nodes expect this one to return.
    */
-  async stop(): Promise<void> {
-    await this.#rpc.drain(DRAIN_MS_MAX)
+  /** @param drainMsMax how long to wait for RPC messages in flight */
+  async stop(drainMsMax: number): Promise<void> {
+    await this.#rpc.drain(drainMsMax)
     for (const stop of this.#stopPeerSync) stop()
     this.#rpc.close()
     this.registry.stop()

@@ -6,6 +6,7 @@ import type { RunningNode, ServingContext } from './contract.ts'
 import { openServedEngine } from './engine.ts'
 import { httpEnvironment } from './http-environment.ts'
 import { startPlugins } from './plugins.ts'
+import { shutdownBudget } from './shutdown-budget.ts'
 
 /**
  * Starts the modules of a node: the plugins, the storage engine, then everything that depends on them. They stop in
@@ -18,6 +19,7 @@ export async function startNode(
   pluginObjects?: ReadonlyMap<string, unknown>,
 ): Promise<RunningNode> {
   const stops: (() => Promise<void>)[] = []
+  const budget = shutdownBudget(context.clock ?? systemClock, config.node.stopSecondsMax, context.worker !== undefined)
   const stop = async () => {
     // Stop every module, even if stopping an earlier one fails.
     const errors: unknown[] = []
@@ -26,13 +28,13 @@ export async function startNode(
   }
   try {
     const plugins = await loadPlugins(config, context, pluginObjects)
-    stops.push(() => plugins.stop())
+    stops.push(() => plugins.stop(budget.msFor('plugins')))
     const opening = openServedEngine(config.store, context)
     await threadStarts(opening)
     // Import the rest of the node while the storage thread starts, because both are slow.
     const [served, { assemble }] = await Promise.all([opening, import('./node.ts')])
     stops.push(() => served.engine.close())
-    return await assemble({ config, context, plugins, served, stops, stop })
+    return await assemble({ config, context, plugins, served, stops, stop, budget })
   } catch (error) {
     await stop()
     throw error

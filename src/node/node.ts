@@ -10,7 +10,7 @@ import { rebalanceRoutes } from '../api/v1/rebalance.ts'
 import { FirstUser } from '../auth/builtin/first-user.ts'
 import { BanList } from '../auth/index.ts'
 import type { AuditSink } from '../base/audit.ts'
-import { systemClock, systemRandom } from '../base/clock.ts'
+import { systemClock, systemRandom, within } from '../base/clock.ts'
 import type { ClusterClock } from '../base/cluster-clock.ts'
 import { type Health, healthFrom } from '../base/health.ts'
 import type { Logger } from '../base/logging.ts'
@@ -37,6 +37,7 @@ import { apiTokens, mqttOptions } from './options.ts'
 import type { startPlugins } from './plugins.ts'
 import { RangeNode, type RangeNodeOptions } from './range-node.ts'
 import { type Services, startServices } from './services.ts'
+import type { ShutdownBudget } from './shutdown-budget.ts'
 import { followSplitPoints } from './split-points.ts'
 import { type NodeAudit, openAudit } from './wiring/audit.ts'
 import { type NodeConnectors, openConnectors } from './wiring/connectors.ts'
@@ -56,19 +57,6 @@ import { NodeMetrics } from './workers/metrics.ts'
 // load it afterwards.
 import '../rpc/grpc/index.ts'
 
-/** How long a stopping node waits for other nodes to take over the ranges that it leads. */
-const DRAIN_MS_MAX = 3_000
-/**
- * The part of the shutdown timeout that is reserved for the last steps: releasing leases, and stopping RPC and gossip.
- * They run after the clients are disconnected, and can take this long if no other node responds.
- */
-const REST_MS_MAX = 4_000
-/**
- * At shutdown, a node has a time limit for closing its clients and stopping its worker processes. A worker spends at
- * most this fraction of the limit on closing its own clients, which leaves it time to exit.
- */
-const WORKER_CLIENTS_SHARE = 2 / 3
-
 /**
  * At start-up, the connectors, streams and initial user from the configuration are set up before the MQTT listeners open.
  * Otherwise an early message could be missed, or an early login refused. The setup needs a quorum, so the listeners
@@ -84,6 +72,7 @@ export interface Assembly {
   /** The shutdown steps of the node. Each module that starts appends its stop function. */
   stops: (() => Promise<void>)[]
   stop(): Promise<void>
+  budget: ShutdownBudget
 }
 
 /** The parts of a node that exist before its services start. */
@@ -117,7 +106,7 @@ interface HttpParts {
  * server. Then announces this node to the other nodes.
  */
 export async function assemble(assembly: Assembly): Promise<RunningNode> {
-  const { config, context, plugins, served, stops } = assembly
+  const { config, context, plugins, served, stops, budget } = assembly
   const { log, hostId } = context
   const { engine, lossy, settled } = served
   const clock = openClusterClock(context, stops)
@@ -136,7 +125,7 @@ export async function assemble(assembly: Assembly): Promise<RunningNode> {
     hasUserData: () => connections() > 0 || hasStoredData(engine),
     dissolve: async () => (await opened).dissolve(),
   })
-  stops.push(() => cluster.stop())
+  stops.push(() => cluster.stop(budget.msFor('links')))
   const stopRecording = recordAddresses(cluster.underlay, context.dataPath, log)
   stops.push(async () => stopRecording())
 
@@ -165,9 +154,9 @@ export async function assemble(assembly: Assembly): Promise<RunningNode> {
   const { pool: workers, handoff, retired } = openWorkers(base, context, lossy)
   const serving = { ...base, workers }
   const audit = openAudit(serving)
-  stops.push(() => audit.stop())
+  stops.push(() => audit.stop(budget.msFor('records')))
   const connectors = openConnectors(serving)
-  stops.push(() => connectors.close())
+  stops.push(() => connectors.close(budget.msFor('records')))
   // Connectors run only in a node's main process. A worker process just adds messages to their queues.
   if (context.worker === undefined) {
     connectors.manager.start()
@@ -192,7 +181,7 @@ export async function assemble(assembly: Assembly): Promise<RunningNode> {
  * HTTP server. Then announces this node to the other nodes.
  */
 async function serve(
-  { context, stops, stop }: Assembly,
+  { context, stops, stop, budget }: Assembly,
   parts: NodeParts & { clock: ClusterClock },
   started: StartedParts,
 ): Promise<RunningNode> {
@@ -204,7 +193,7 @@ async function serve(
   let stopApi = async () => {}
   stops.push(() => stopApi())
   stops.push(async () => {
-    const msMax = clientsMsMax(config) * (isWorker ? WORKER_CLIENTS_SHARE : 1)
+    const msMax = budget.msFor('clients')
     await Promise.all([mqtt?.stop(msMax), workers?.stop(msMax)])
   })
   workers?.start()
@@ -263,7 +252,8 @@ async function serve(
     cluster.control.serving = false
     cluster.stopServices()
     cluster.announce(true)
-    await Promise.all([connectors.manager.stop(), ranges.drain(DRAIN_MS_MAX)])
+    const msMax = budget.msFor('leaders')
+    await Promise.all([within(clock, msMax, connectors.manager.stop()), ranges.drain(msMax)])
   })
   const messagePath = { ...services.parts, settings: plugins.settings, clock }
   const admitted = async () => {
@@ -440,15 +430,6 @@ function ownListeners({ addresses }: ClusterNode): ListenerInfo[] {
     { name: 'cluster', type: 'udp+tcp', address: addresses.gossip },
     { name: 'rpc', type: 'grpc', address: addresses.rpc },
   ]
-}
-
-/**
- * Returns how long a shutdown may wait for client sessions to be released, so that it still finishes in time if other
- * nodes do not respond.
- */
-function clientsMsMax({ node }: Config): number {
-  const stopMsMax = node.stopSecondsMax * 1_000
-  return Math.max(stopMsMax / 4, stopMsMax - DRAIN_MS_MAX - REST_MS_MAX)
 }
 
 function replicationOf({ dist, inbox, retain }: Config): Replication {

@@ -77,7 +77,7 @@ export interface Plugins extends AuthProviders, MetricSource {
   serve(broker: BrokerAccess): void
   /** Changes the minimum level of the events that are logged. */
   logEvents(level: EventLevel): void
-  stop(): Promise<void>
+  stop(msMax?: number): Promise<void>
 }
 
 /** Every tenant's settings are refreshed from the settings plugin within this period. */
@@ -85,7 +85,7 @@ const SETTINGS_REFRESH_MS = 5_000
 const SETTINGS_STEP_MS = 100
 const LOG_LINES_MAX = 10
 const LOG_PERIOD_MS = 10_000
-/** How long a shutdown waits for the plugins to stop. */
+/** How long the plugins get to stop by default, as after a failed start. */
 const STOP_MS_MAX = 5_000
 
 /**
@@ -197,8 +197,8 @@ async function assemblePlugins(options: PluginHostOptions, load: Load): Promise<
       log.setLevel(level)
       endLog = events.add(log)
     },
-    stop() {
-      stopped ??= stopAll([...auth.providers, ...subBrokers.values(), ...eventPlugins, ...sinks], clock)
+    stop(msMax) {
+      stopped ??= stopAll([...auth.providers, ...subBrokers.values(), ...eventPlugins, ...sinks], clock, msMax)
       endRefresh()
       quotas.stop()
       return stopped
@@ -283,11 +283,11 @@ function checkedRedirect(answer: ReturnType<BalancerPlugin['redirect']>): typeof
   throw new TypeError('redirect() must return null or { permanent: boolean, reference: string | null }')
 }
 
-/** Resolves when every plugin has stopped or failed, or after {@link STOP_MS_MAX}. */
-function stopAll(plugins: readonly Stoppable[], clock: Clock): Promise<void> {
+/** Resolves when every plugin has stopped or failed, or after `msMax`. */
+function stopAll(plugins: readonly Stoppable[], clock: Clock, msMax = STOP_MS_MAX): Promise<void> {
   const stops = plugins.map(async (plugin) => plugin.stop?.())
   return new Promise((done) => {
-    const cancel = clock.after(STOP_MS_MAX, done)
+    const cancel = clock.after(msMax, done)
     void Promise.allSettled(stops).then(() => {
       cancel()
       done()

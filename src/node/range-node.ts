@@ -263,6 +263,10 @@ export class RangeNode implements MetricSource {
       attach: (receiver) => this.leaseLinks.attach('node', receiver),
       fastTakeover: () => this.meta.state.isOpen(FAST_TAKEOVER),
       refusesConnections: (node) => peers.refusesConnections(node as NodeId),
+      processOf: (node) => {
+        const member = underlay.member(node as NodeId)
+        return member === null || member.stopped || member.state === 'left' ? null : member.generation
+      },
       lonely: () => underlay.cluster?.lonely === true,
     }
   }
@@ -335,8 +339,9 @@ export class RangeNode implements MetricSource {
     )
   }
 
-  /** Transfers the leadership of the ranges that this node leads to other nodes, where possible. */
+  /** Begins a shutdown: transfers this node's leaderships to other nodes where possible, and accepts no new ones. */
   async drain(msMax: number): Promise<void> {
+    this.store.declineLeadership()
     await this.balanceController.drain(msMax)
   }
 

@@ -68,6 +68,7 @@ class HolderFixture {
         lonely: () => this.lonely,
         fastTakeover: () => true,
         refusesConnections: async () => false,
+        processOf: () => null,
         attach: (receive) => {
           this.#receive = receive
         },

@@ -14,6 +14,7 @@ import { MqttServer } from '../../src/mqtt/index.ts'
 import { syncPeersWithMembership } from '../../src/node/links.ts'
 import { RangeNode } from '../../src/node/range-node.ts'
 import { type Services, startServices } from '../../src/node/services.ts'
+import { ShutdownBudget } from '../../src/node/shutdown-budget.ts'
 import { noRedirect } from '../../src/plugin/index.ts'
 import { LINK_OPTIONS } from '../../src/rpc/link/core/index.ts'
 import type { LinkTransport, WireEvents } from '../../src/rpc/link/transport.ts'
@@ -34,9 +35,8 @@ const NO_GOSSIP_STATE: SavedState = { clusterName: 'sim', incarnation: 0, cluste
 const SEED_LOOKUP_MS = 2
 /** The default of `store.hangMs`. */
 const HANG_MS = 5_000
-/** Shutdown timeouts, as in `assemble`: for transferring leadership, and for draining the links. */
-const LEADERS_MS_MAX = 3_000
-const LINKS_MS_MAX = 1_000
+/** The default of `node.stopSecondsMax`. */
+export const STOP_SECONDS_MAX = 10
 const LINKS_LOOK_MS = 10
 
 /** One simulated machine, with the state that survives the end of its process. */
@@ -261,13 +261,14 @@ export class Node {
   }
 
   /** Shuts down as on SIGTERM, in the same order as `assemble`. */
-  async stop(): Promise<void> {
+  async stop(secondsMax = STOP_SECONDS_MAX): Promise<void> {
     this.stopping = true
     const clock = this.machine.process.clock()
-    await this.ranges.drain(LEADERS_MS_MAX)
-    await this.mqtt.stop()
+    const budget = new ShutdownBudget(clock, secondsMax * 1_000)
+    await this.ranges.drain(budget.msFor('leaders'))
+    await this.mqtt.stop(budget.msFor('clients'))
     await this.services.stop()
-    const endMs = clock.monotonic() + LINKS_MS_MAX
+    const endMs = clock.monotonic() + budget.msFor('links')
     while (!this.peers.drain() && clock.monotonic() < endMs) {
       await new Promise<void>((resolve) => void clock.after(LINKS_LOOK_MS, resolve))
     }

@@ -16,6 +16,8 @@ const PACED_MS_MAX = 300_000
 const READY_MS_MAX = 30_000
 /** The pause between two nodes of a rolling restart: `minReadySeconds` in the Helm chart. */
 const MIN_READY_MS = 15_000
+/** `node.stopSecondsMax` in the Helm chart. */
+const HELM_STOP_SECONDS = 30
 /** Clients of another tenant arrive during a storm, and must be online this soon after the last one has started. */
 const NEWCOMERS = { devices: 9, overMs: 9_000, msMax: 5_000 }
 
@@ -71,7 +73,7 @@ export const SCENARIOS = {
       const { it } = trial
       for (const machine of it.machines) {
         if (machine.index > 0) await it.world.run(MIN_READY_MS)
-        await it.stop(machine)
+        await it.stop(machine, HELM_STOP_SECONDS)
         it.start(machine)
         await trial.reach(`${machine.name} ready`, () => machine.node!.ready, READY_MS_MAX)
       }

@@ -66,8 +66,8 @@ export class BrokerWorld {
   }
 
   /** Stops the process as with SIGTERM, and runs the simulation until it has exited. */
-  async stop(machine: Machine): Promise<void> {
-    await this.world.resolve(machine.node!.stop())
+  async stop(machine: Machine, secondsMax?: number): Promise<void> {
+    await this.world.resolve(machine.node!.stop(secondsMax))
     this.kill(machine)
   }
 

@@ -109,7 +109,7 @@ export function settleWill(
  * How long in ms a node has to confirm that it has published a will message. After that, the node is assumed to have
  * died, and the will is published again.
  */
-const FIRING_MS = 30_000
+export const FIRING_MS = 30_000
 
 /**
  * Asks the node to publish a will message, because this state machine does no I/O itself. The will stays stored until

@@ -142,7 +142,7 @@ export class BalanceController {
           if (transferring.has(range.descriptor.id)) continue
           transferring.add(range.descriptor.id)
           const allowRetry = () => transferring.delete(range.descriptor.id)
-          this.#options.store.transfer(range.descriptor.id, transferTargetOf(range)!).then(allowRetry, allowRetry)
+          this.#options.store.transfer(range.descriptor.id, this.#transferTargetOf(range)!).then(allowRetry, allowRetry)
         }
         clock.after(DRAIN_POLL_MS, poll)
       }
@@ -197,7 +197,11 @@ export class BalanceController {
   }
 
   #transferable(): RangeStats[] {
-    return this.#led().filter((range) => transferTargetOf(range) !== null)
+    return this.#led().filter((range) => this.#transferTargetOf(range) !== null)
+  }
+
+  #transferTargetOf(range: RangeStats): string | null {
+    return transferTargetOf(range, (store) => this.#options.storeReports.store(store as NodeId)?.draining === true)
   }
 
   /**
@@ -385,13 +389,16 @@ function leaderlessView(descriptor: RangeDescriptor): RangeView {
   }
 }
 
-/** Returns the reachable voter with the least lag, as the target of a leadership transfer, or null. */
-function transferTargetOf({ descriptor, lag, leads }: RangeStats): string | null {
+/** Returns the target of a leadership transfer: the reachable voter with the least lag that is not draining, or null. */
+function transferTargetOf(
+  { descriptor, lag, leads }: RangeStats,
+  isDraining: (store: string) => boolean,
+): string | null {
   if (!leads) return null
   let target: string | null = null
   for (const { store, role } of descriptor.replicas) {
     const entries = lag[store]
-    if (role !== 'voter' || entries === undefined || entries === null) continue
+    if (role !== 'voter' || entries === undefined || entries === null || isDraining(store)) continue
     if (target === null || entries < lag[target]!) target = store
   }
   return target

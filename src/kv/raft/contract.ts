@@ -245,6 +245,8 @@ export type Input =
    * range split.
    */
   | { type: 'campaign' }
+  /** This replica's node is shutting down. The replica then declines transfers, and campaigns later than any other. */
+  | { type: 'stopping' }
   /** The node of replica `id` may be dead: a connection was reset, or gossip suspects it. */
   | { type: 'suspect'; id: ReplicaId }
   /** Tells Raft that messages to replica `id` may have been lost. */

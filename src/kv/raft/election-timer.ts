@@ -52,9 +52,12 @@ export class ElectionTimer {
     this.#suspected = true
   }
 
-  /** Advances the Raft election timer. Returns true if it has expired. */
-  tick(): boolean {
-    return ++this.#elapsedTicks >= this.#timeoutTicks
+  /**
+   * Advances the Raft election timer. Returns true if it has expired.
+   * @param isLast adds the longest timeout, so that the timers of all other replicas expire first
+   */
+  tick(isLast: boolean): boolean {
+    return ++this.#elapsedTicks >= this.#timeoutTicks + (isLast ? 2 * this.#limits.electionTicks : 0)
   }
 
   /** Whether the leader was in contact so recently that no replica should campaign. */

@@ -94,6 +94,10 @@ export class Leader {
     this.#quiesceTimer.leaseHeld = held
   }
 
+  transferDeclined(by: ReplicaId): void {
+    if (this.#transfer.to === by) this.#transfer.stop('it is stopping')
+  }
+
   /**
    * Sends a heartbeat immediately: to the replica `to`, which requested one, or to all replicas if `to` is null because
    * an idle group is resuming.

@@ -53,6 +53,7 @@ export class RaftNode {
   #leader: Leader | null = null
   /** Whether the leader has sent `timeout-now` to transfer leadership to this replica. */
   #isTransferTarget = false
+  #isStopping = false
   #writtenState: HardState
   #reportedLeadership: Leadership
 
@@ -87,6 +88,9 @@ export class RaftNode {
         return this.#persisted(input)
       case 'campaign':
         return this.#startCampaign(true, false)
+      case 'stopping':
+        this.#isStopping = true
+        return
       case 'suspect':
         return this.#suspect(input.id)
       case 'committed':
@@ -203,7 +207,7 @@ export class RaftNode {
     replica.writes.tick()
     if (this.#leader !== null) {
       if (!this.#leader.tick()) this.#becomeFollower(replica.term, null)
-    } else if (!replica.writes.hasVote && replica.timer.tick()) {
+    } else if (!replica.writes.hasVote && replica.timer.tick(this.#isStopping)) {
       replica.timer.campaign()
       this.#startCampaign(true, false)
     }
@@ -246,7 +250,7 @@ export class RaftNode {
    */
   #wake(input: Input): void {
     const replica = this.#replica
-    if (input.type === 'tick' || input.type === 'persisted') return
+    if (input.type === 'tick' || input.type === 'persisted' || input.type === 'stopping') return
     if (input.type === 'suspect' && (this.#leader !== null || input.id !== replica.leader)) return
     replica.quiescent = false
     this.#leader?.wake()
@@ -277,10 +281,7 @@ export class RaftNode {
       case 'snapshot':
         return this.#handleLeaderMessage(message)
       case 'timeout-now':
-        // The leader is transferring leadership to this replica, which must now start an election. It must apply the
-        // newly committed entries first, so the election starts in {@link ready}.
-        this.#isTransferTarget = true
-        return
+        return this.#handleTimeoutNow(message.from)
       case 'vote-answer':
         return this.#handleVoteResponse(message)
       case 'append-answer':
@@ -295,6 +296,19 @@ export class RaftNode {
         // This is network input, so an unknown message type is ignored rather than asserted.
         return
     }
+  }
+
+  /**
+   * The leader is transferring leadership to this replica, which must now start an election. It must apply the newly
+   * committed entries first, so the election starts in {@link ready}.
+   *
+   * A stopping replica declines by sending the message back. A leader of an older release ignores that, and times out.
+   */
+  #handleTimeoutNow(from: ReplicaId): void {
+    const { id, term, leader, out } = this.#replica
+    if (this.#leader !== null) this.#leader.transferDeclined(from)
+    else if (!this.#isStopping) this.#isTransferTarget = true
+    else if (from === leader) out.send({ type: 'timeout-now', from: id, to: from, term })
   }
 
   #handleLeaderMessage(message: AppendMessage | HeartbeatMessage | SnapshotMessage): void {

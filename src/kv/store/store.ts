@@ -212,9 +212,14 @@ export class Store implements MetricSource {
     this.#context.runQueue.clear()
   }
 
-  /** Handles packets from another store. */
+  /** Makes the replicas avoid leadership from now on, because this node is shutting down. */
+  declineLeadership(): void {
+    for (const replica of this.#registry.replicas()) replica.group.step({ type: 'stopping' })
+  }
+
+  /** Handles packets from another store. A closing store drops them, or a busy peer would keep its disk writing. */
   receive(from: string, packets: readonly Packet[]): void {
-    if (this.#context.state.stopped) return
+    if (this.#context.state.phase !== 'open') return
     for (const packet of packets) this.#router.receive(from, packet)
     this.#context.runQueue.schedule()
   }

@@ -12,7 +12,7 @@ const FLUSH_MS_MAX = 500
 export interface NodeAudit {
   record: AuditSink
   routes: ApiRoute[]
-  stop(): Promise<void>
+  stop(msMax: number): Promise<void>
 }
 
 /** Opens the audit log and connects the gRPC services to it. The caller connects the HTTP API. */
@@ -24,5 +24,5 @@ export function openAudit({ config, cluster, ranges: { records }, clock, log }: 
     await writer.flushed(FLUSH_MS_MAX)
     return readAudit(records, query)
   })
-  return { record, routes, stop: () => writer.stop(FLUSH_MS_MAX) }
+  return { record, routes, stop: (msMax) => writer.stop(Math.min(msMax, FLUSH_MS_MAX)) }
 }

@@ -27,7 +27,7 @@ export interface NodeConnectors {
    * Stops the connectors. Call it after the clients have disconnected, so that their last events are queued, but before
    * the node's services stop.
    */
-  close(): Promise<void>
+  close(msMax: number): Promise<void>
 }
 
 /** Wires the connectors' queues, runners and manager. No connector runs until the manager is started. */
@@ -70,12 +70,12 @@ export function openConnectors(parts: Omit<NodeParts, 'mqtt'>): NodeConnectors {
   })
   manager.follow()
   const { routes, metrics } = startConnectorAdmin(control, parts)
-  const close = async () => {
+  const close = async (msMax: number) => {
     metrics.stop()
     await manager.stop()
     manager.unfollow()
     unwatch()
-    await queues.close()
+    await queues.close(msMax)
   }
   return { manager, routes: [...routes, wireRestore(parts, control)], metrics, close }
 }

@@ -104,6 +104,8 @@ export class ScriptedGroup {
         return this.#step(id, { type: 'transfer', to: ids[1]!, context: ++this.#context })
       case 'campaign':
         return this.#step(id, { type: 'campaign' })
+      case 'stopping':
+        return this.#step(id, { type: 'stopping' })
       case 'suspect':
         return this.#step(id, { type: 'suspect', id: ids[1]! })
       case 'unreachable':
