@@ -32,9 +32,11 @@ export class Pairs {
     return this.#pairs.reduce((sum, { subscriber }) => sum + subscriber.got.length, 0)
   }
 
-  start(): void {
+  /** @param rate the most messages per second that all pairs together publish */
+  start(rate = Number.POSITIVE_INFINITY): void {
     this.#isRunning = true
-    for (const pair of this.#pairs) void this.#publish(pair)
+    const intervalMs = (1_000 * this.#pairs.length) / rate
+    for (const [i, pair] of this.#pairs.entries()) this.#publishAfter((1_000 * i) / rate, pair, intervalMs)
   }
 
   /** Stops publishing and waits for the messages in flight. Returns what went wrong, such as `3 lost`. */
@@ -55,11 +57,14 @@ export class Pairs {
     return Object.entries(faults).flatMap(([name, count]) => (count === 0 ? [] : [`${count} ${name}`]))
   }
 
-  async #publish(pair: Pair): Promise<void> {
-    while (this.#isRunning && !pair.publisher.closed) {
-      const { code } = await pair.publisher.publish(pair.topic, String(pair.sent++), { messageId: 1 })
+  #publishAfter(ms: number, pair: Pair, intervalMs: number): void {
+    const { world } = this.#it
+    world.clock.after(ms, async () => {
+      if (!this.#isRunning || pair.publisher.closed) return
+      const { code, tookMs } = await pair.publisher.publish(pair.topic, String(pair.sent++), { messageId: 1 })
       if (code >= 0x80) this.#refused++
-    }
+      this.#publishAfter(intervalMs - tookMs, pair, intervalMs)
+    })
   }
 }
 

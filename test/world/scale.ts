@@ -10,13 +10,15 @@ import { LivenessWatch } from './liveness.ts'
 import { Pairs } from './pairs.ts'
 import { type Counts, per, ScaleCounts } from './scale-counts.ts'
 import { settle } from './settled-cluster.ts'
-import { balancerAdminOf, led, setRule, until } from './spread-cluster.ts'
+import { balancerAdminOf, led, until } from './spread-cluster.ts'
 import { BrokerWorld } from './world.ts'
 
 export interface ScaleOptions {
   seed: number
   nodes: number
   pairs: number
+  /** The most messages per simulated second. By default the pairs saturate the cluster. */
+  rate?: number
   devices: number
   /** See `Costs.slowdown`. */
   slowdown: number
@@ -24,13 +26,13 @@ export interface ScaleOptions {
   seconds: number
 }
 
-export const SCALE_DEFAULTS: ScaleOptions = { seed: 1, nodes: 6, pairs: 120, devices: 300, slowdown: 40, seconds: 50 }
+export const SCALE_DEFAULTS: ScaleOptions = { seed: 1, nodes: 6, pairs: 60, devices: 100, slowdown: 80, seconds: 60 }
 
 /** The messages are counted in one final window of this length. */
 const WINDOW_MS = 10_000
 const IDLE_MS = 3_000
 /** The number of devices that arrive at the same time. */
-const ARRIVING = 100
+const ARRIVING = 50
 const ARRIVAL_MS_MAX = 300_000
 
 export interface ScaleResult {
@@ -52,11 +54,21 @@ export interface ScaleResult {
 type Log = (line: string) => void
 
 export async function simulateScale(options: ScaleOptions, log: Log = () => {}): Promise<ScaleResult> {
+  // Each simulated write stands for `slowdown` real ones. The default is scaled, because a stored `spreadLoad` would
+  // make the balancers split without CPU pressure.
+  const { spreadLoad } = RULES
+  RULES.spreadLoad = spreadLoad / options.slowdown
+  try {
+    return await measure(options, log)
+  } finally {
+    RULES.spreadLoad = spreadLoad
+  }
+}
+
+async function measure(options: ScaleOptions, log: Log): Promise<ScaleResult> {
   const { seed, nodes, slowdown } = options
   const it = await settle(new BrokerWorld({ seed, nodes, costs: slowedBy(0) }))
   await it.world.resolve(balancerAdminOf(it.machines[0]!.node!).unset('coolDownMs'))
-  // Each simulated write stands for `slowdown` real ones. All other rules keep their defaults.
-  await setRule(it, 'spreadLoad', String(Math.ceil(RULES.spreadLoad / slowdown)))
   const counts = new ScaleCounts(it)
   const liveness = new LivenessWatch(it)
   const idleWork = counts.begin()
@@ -65,7 +77,7 @@ export async function simulateScale(options: ScaleOptions, log: Log = () => {}):
 
   const pairs = await Pairs.connect(it, options.pairs)
   for (const { budget } of it.machines) Object.assign(budget!.costs, slowedBy(slowdown))
-  pairs.start()
+  pairs.start(options.rate)
   for (let leftMs = options.seconds * 1_000; leftMs > 0; leftMs -= WINDOW_MS) {
     await measureMessages(it, counts, pairs, Math.min(leftMs, WINDOW_MS), log)
   }

@@ -14,6 +14,7 @@ interface Given {
   nodes?: number
   long?: true
   pairs?: number
+  rate?: number
   seconds?: number
   scenario?: string
   devices?: number
@@ -53,6 +54,7 @@ const command = new Command('sim')
   .option('--nodes <count>', 'stores or nodes per run (default: derived from the seed; for scale, 6)', integer)
   .option('--long', 'broker and streams only: keep nodes offline for longer than a node lease')
   .option('--pairs <count>', 'scale only: publishers, each with a persistent subscriber', integer)
+  .option('--rate <count>', 'scale only: the most messages per simulated second (default: no limit)', integer)
   .option('--seconds <count>', 'scale only: simulated time under load before the counts are taken', integer)
   .option('--scenario <name>', 'overload only: what happens to the fleet (default: arrival)')
   .option('--devices <count>', 'overload and scale only: size of the fleet', integer)
