@@ -22,31 +22,35 @@ export interface ScaleOptions {
   devices: number
   /** See `Costs.slowdown`. */
   slowdown: number
-  /** The simulated time for which the pairs publish before the counts are taken, so that the balancers can act. */
+  /** The simulated time within which the balancers must have come to rest for a whole window. */
   seconds: number
 }
 
-export const SCALE_DEFAULTS: ScaleOptions = { seed: 1, nodes: 6, pairs: 60, devices: 100, slowdown: 80, seconds: 60 }
+export const SCALE_DEFAULTS: ScaleOptions = { seed: 1, nodes: 6, pairs: 60, devices: 100, slowdown: 80, seconds: 120 }
 
-/** The messages are counted in one final window of this length. */
-const WINDOW_MS = 10_000
+/** The messages are counted in a final window of this length. The balancers take less time to react to a load. */
+const WINDOW_MS = 25_000
+const STEP_MS = 5_000
 const IDLE_MS = 3_000
 /** The number of devices that arrive at the same time. */
 const ARRIVING = 50
 const ARRIVAL_MS_MAX = 300_000
 
-export interface ScaleResult {
+interface MessageResult {
+  message: Counts
+  messagesPerSecond: number
+  /** The CPU use of each node. */
+  cpuPercents: number[]
+  inboxRanges: number
+  /** The balancer actions in the window. A balancer that has come to rest has none. */
+  lateActions: string[]
+}
+
+export interface ScaleResult extends MessageResult {
   /** The work of one node in one second, before any client has connected. */
   idle: Counts
-  message: Counts
   arrival: Counts
-  messagesPerSecond: number
   arrivalsPerSecond: number
-  /** The CPU use of the busiest node in the final window. */
-  busiestPercent: number
-  inboxRanges: number
-  /** The balancer actions in the final window. A balancer that has come to rest has none. */
-  lateActions: string[]
   /** Lost messages, disconnected clients, and live nodes that were treated as failed. */
   faults: string[]
 }
@@ -78,29 +82,42 @@ async function measure(options: ScaleOptions, log: Log): Promise<ScaleResult> {
   const pairs = await Pairs.connect(it, options.pairs)
   for (const { budget } of it.machines) Object.assign(budget!.costs, slowedBy(slowdown))
   pairs.start(options.rate)
-  for (let leftMs = options.seconds * 1_000; leftMs > 0; leftMs -= WINDOW_MS) {
-    await measureMessages(it, counts, pairs, Math.min(leftMs, WINDOW_MS), log)
-  }
-  const messages = await measureMessages(it, counts, pairs, WINDOW_MS, log)
+  const messages = await measureMessages(it, counts, pairs, options.seconds * 1_000, log)
   const messageFaults = await pairs.stop()
   const { faults: arrivalFaults, ...arrivals } = await measureArrivals(it, counts, options.devices)
   return { idle, ...messages, ...arrivals, faults: [...messageFaults, ...arrivalFaults, ...liveness.incidents] }
 }
 
-async function measureMessages(it: BrokerWorld, counts: ScaleCounts, pairs: Pairs, ms: number, log: Log) {
+/** Runs until a whole window has passed without a balancer action, or for `msMax`. Returns the last window's results. */
+async function measureMessages(it: BrokerWorld, counts: ScaleCounts, pairs: Pairs, msMax: number, log: Log) {
+  const windows: (() => MessageResult)[] = []
+  for (let ms = STEP_MS; ; ms += STEP_MS) {
+    windows.push(beginWindow(it, counts, pairs))
+    await it.world.run(STEP_MS)
+    const { messagesPerSecond, inboxRanges, lateActions, cpuPercents } = windows.at(-1)!()
+    const state = `messages/s=${Math.round(messagesPerSecond)} inboxRanges=${inboxRanges} actions=${lateActions.length}`
+    log(`${ms / 1_000} s: ${state} cpu=${cpuPercents.join('/')}%`)
+    const result = windows.at(-WINDOW_MS / STEP_MS)?.()
+    if (result !== undefined && (result.lateActions.length === 0 || ms >= msMax)) return result
+  }
+}
+
+/** Returns a function that returns the results since this call. */
+function beginWindow(it: BrokerWorld, counts: ScaleCounts, pairs: Pairs): () => MessageResult {
   const busyMs = () => it.machines.map(({ process }) => process.loop!.busyMs)
-  const before = { delivered: pairs.delivered, actions: counts.actions.length, busyMs: busyMs() }
+  const before = { ms: it.world.elapsedMs, delivered: pairs.delivered, actions: counts.actions.length, busy: busyMs() }
   const work = counts.begin()
-  await it.world.run(ms)
-  const delivered = pairs.delivered - before.delivered
-  const percents = busyMs().map((busy, i) => Math.round(((busy - before.busyMs[i]!) / ms) * 100))
-  const messagesPerSecond = (delivered / ms) * 1_000
-  const inboxRanges = led(it).filter(({ service }) => service === 'inbox').length
-  const lateActions = counts.actions.slice(before.actions)
-  const state = `messages/s=${Math.round(messagesPerSecond)} inboxRanges=${inboxRanges} actions=${lateActions.length}`
-  log(`${Math.round(it.world.elapsedMs / 1_000)} s: ${state} cpu=${percents.join('/')}%`)
-  const busiestPercent = Math.max(...percents)
-  return { message: per(work(), delivered), messagesPerSecond, busiestPercent, inboxRanges, lateActions }
+  return () => {
+    const ms = it.world.elapsedMs - before.ms
+    const delivered = pairs.delivered - before.delivered
+    return {
+      message: per(work(), delivered),
+      messagesPerSecond: (delivered / ms) * 1_000,
+      cpuPercents: busyMs().map((busy, i) => Math.round(((busy - before.busy[i]!) / ms) * 100)),
+      inboxRanges: led(it).filter(({ service }) => service === 'inbox').length,
+      lateActions: counts.actions.slice(before.actions),
+    }
+  }
 }
 
 async function measureArrivals(it: BrokerWorld, counts: ScaleCounts, devices: number) {
