@@ -1,23 +1,37 @@
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { BUGS, type Bug, QUIET } from './bugs.ts'
 import { run } from './run.ts'
 
+/** With UPDATE=1, a bug that its own seed no longer catches gets a new seed in `bugs.ts`. */
+const UPDATES = process.env.UPDATE === '1'
 /**
  * Each bug must be caught within this many seeds. The bug's own seed is tried first, because it is known to have caught
  * it.
  */
-const TRIES_MAX = 12
-const TEST_MS_MAX = 300_000
+const TRIES_MAX = UPDATES ? 200 : 12
+const TEST_MS_MAX = TRIES_MAX * 25_000
 
 describe('a planted bug is caught by the checkers', () => {
   test.each(Object.entries(BUGS))(
     '%s',
-    async (_, bug) => {
-      expect(await firstCaught(bug)).not.toBeNull()
+    async (name, bug) => {
+      const seed = await firstCaught(bug)
+      expect(seed, 'Find a new seed by running this test with UPDATE=1').not.toBeNull()
+      if (UPDATES && seed !== bug.seed) recordSeed(name, seed!)
     },
     TEST_MS_MAX,
   )
 })
+
+function recordSeed(name: string, seed: number): void {
+  const path = join(import.meta.dirname, 'bugs.ts')
+  const source = readFileSync(path, 'utf8')
+  const at = source.indexOf(name, source.indexOf('export const BUGS'))
+  if (at < 0) throw new Error(`Cannot find the bug "${name}" in ${path}: set its seed to ${seed}`)
+  writeFileSync(path, source.slice(0, at) + source.slice(at).replace(/\bseed: \d+/, `seed: ${seed}`))
+}
 
 async function firstCaught(bug: Bug): Promise<number | null> {
   const undo = bug.plant()
