@@ -144,7 +144,7 @@ export class RangeNode implements MetricSource {
       send: (to, range, message) => this.leaseLinks.send(to as NodeId, 'match', range, message),
     })
     this.leaseLinks.attach('match', (from, range, message) => this.matchLeases.received(from, range, message))
-    this.store = this.#createStore(defer)
+    this.store = this.#createStore(peers.pacer.work)
     this.#links.attach(this.store)
     this.storeReports = new StoreReports(cluster.overlay.keys, clock)
     this.splitPoints = new SplitPoints(cluster.overlay.keys)

@@ -205,7 +205,7 @@ export function startServices(options: ServiceOptions): Services {
 /** Opens the replicated services on this node's ranges. */
 function openStores(ranges: RangeLayer, options: ServiceOptions & { defer: (callback: () => void) => void }) {
   const { clock, random, log, node, plugins, defer } = options
-  const delay = new QueueingDelay()
+  const delay = options.others?.peers.pacer.delay ?? new QueueingDelay()
   const serve: RangeLayer['serve'] = (coprocessor, observer, serving) =>
     ranges.serve(coprocessor, observer, { delay, ...serving })
   const dist = startDist(serve, ranges.matchLeases, options)

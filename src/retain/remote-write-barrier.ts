@@ -36,9 +36,8 @@ export class RemoteWriteBarrier {
   readonly #peers: Peers
   #nodes: readonly string[] = []
   /**
-   * For each tenant, the pending request that asks the other nodes to finish writing its retained messages. A new
-   * subscription waits for that request, so that it misses no retained message. Subscriptions made in the same event
-   * loop turn share one request.
+   * For each tenant, the next request to the other nodes to finish writing its retained messages. All subscriptions that
+   * are made before it is sent share it.
    */
   readonly #requests = new Map<TenantId, Promise<unknown>>()
 
@@ -62,9 +61,13 @@ export class RemoteWriteBarrier {
     if (this.#nodes.length === 0) return null
     let pending = this.#requests.get(tenant)
     if (pending === undefined) {
-      pending = Promise.all(this.#nodes.map((node) => this.#request(node as NodeId, tenant)))
+      pending = new Promise((resolve) => {
+        this.#peers.pacer.broadcast(() => {
+          this.#requests.delete(tenant)
+          resolve(Promise.all(this.#nodes.map((node) => this.#request(node as NodeId, tenant))))
+        })
+      })
       this.#requests.set(tenant, pending)
-      this.#peers.beforeFrames(() => void this.#requests.delete(tenant))
     }
     return pending
   }

@@ -4,6 +4,7 @@
  * Everything sent to one node in one event loop turn is batched into one frame per link. A call to the local node is
  * not encoded, but has the same deadline, cancellation and error behaviour.
  */
+import type { BatchPacer } from '../base/batch-pacer.ts'
 import type { BrokerError } from '../base/errors.ts'
 import type { NodeId } from '../base/ids.ts'
 import type { MetricSource } from '../base/metrics.ts'
@@ -266,6 +267,8 @@ export interface Peers extends MetricSource {
    * one message.
    */
   beforeFrames(callback: () => void): void
+  /** Decides when frames are sent. On a busy node, that can be some milliseconds after the end of the turn. */
+  readonly pacer: BatchPacer
   request<Request, Response>(
     to: NodeId,
     channel: RequestChannel<Request, Response>,

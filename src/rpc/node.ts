@@ -85,6 +85,7 @@ export async function startRpc(options: RpcOptions): Promise<Rpc> {
     authenticator,
     transport,
     defer: setImmediate,
+    busyMs: () => performance.eventLoopUtilization().active,
     links: LINK_OPTIONS,
     pendingMax: 100_000,
     streamsMax: 64,

@@ -166,7 +166,7 @@ export function nodesOn(ranges: LocalRanges, names: readonly string[]): RetainSt
     const peers = {
       node,
       linkState: () => 'open',
-      beforeFrames: defer,
+      pacer: { broadcast: defer },
       handleRequests: (_channel: unknown, handler: RequestHandler<Uint8Array, Uint8Array>) =>
         handlers.set(node, handler),
       request: (to: string, _channel: unknown, request: Uint8Array, _options: unknown, done: () => void) =>

@@ -172,6 +172,7 @@ export class Node {
       random,
       log,
       defer,
+      busyMs: () => process.loop?.busyMs ?? 0,
       clock: clock.system,
       clusterClock: clock,
       transport: guardedTransport(wires.transport(machine.rpcAddress), machine),

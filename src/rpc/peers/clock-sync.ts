@@ -110,7 +110,7 @@ export class ClockSync {
         resolve = fulfil
       })
       this.#next = { done, resolve }
-      if (!this.#isRunning) this.#peers.beforeFrames(() => this.#runRound())
+      if (!this.#isRunning) this.#peers.pacer.broadcast(() => this.#runRound())
     }
     return this.#next.done
   }
@@ -143,7 +143,7 @@ export class ClockSync {
       cancel()
       resolve()
       this.#isRunning = false
-      this.#runRound()
+      if (this.#next !== null) this.#peers.pacer.broadcast(() => this.#runRound())
     }
     const cancel = this.#clock.after(ROUND_MS_MAX, finish)
     const report = this.#report()

@@ -31,6 +31,8 @@ export interface PeersOptions {
   hasStopped?: ((node: NodeId) => boolean) | undefined
   /** Runs the callback at the end of this event loop turn, as setImmediate does. */
   defer: (work: () => void) => void
+  /** Returns the total time for which the event loop was not waiting for events. Without it, no frame is ever held. */
+  busyMs?: (() => number) | undefined
   links: { readonly [Kind in LinkKind]: LinkOptions }
   /** Maximum calls in flight on one link. */
   pendingMax: number

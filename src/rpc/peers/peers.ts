@@ -1,4 +1,5 @@
 import { assert } from '../../base/assert.ts'
+import { BatchPacer } from '../../base/batch-pacer.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { MetricSink } from '../../base/metrics.ts'
@@ -52,6 +53,7 @@ const NO_CALL: PendingCall & StreamCall = { cancel() {}, grant() {} }
 export class LinkedPeers implements Peers {
   readonly node: NodeId
   readonly clocks: ClockSkewMonitor
+  readonly pacer: BatchPacer
   readonly #context: PeersContext
   readonly #incoming: IncomingLinks
   readonly #local: InProcessCalls
@@ -69,6 +71,7 @@ export class LinkedPeers implements Peers {
 
   constructor(options: PeersOptions) {
     this.node = options.node
+    this.pacer = new BatchPacer(options)
     const deadlines = new Deadlines(options.clock.monotonic())
     const handlers = new Handlers()
     const counts = this.#counts
@@ -302,7 +305,7 @@ export class LinkedPeers implements Peers {
   #planFlush(): void {
     if (this.#flushPlanned) return
     this.#flushPlanned = true
-    this.#context.defer(() => this.#flush())
+    this.pacer.send(() => this.#flush())
   }
 
   #flush(): void {
