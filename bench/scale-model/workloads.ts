@@ -37,7 +37,9 @@ const CONNECTS_IN_FLIGHT = 200
 const PAYLOAD_BYTES = 64
 const RETAINED_TOPICS_PER_PUBLISHER = 10
 const STREAM_PARTITIONS = 6
-const ARRIVAL_SECONDS_MAX = 300
+/** The broker responds or closes the connection within 30 s, so a longer wait is a fault. */
+const REPLY_SECONDS_MAX = 45
+const ARRIVAL_SECONDS_MAX = 120
 
 const wait = (seconds: number): Promise<void> => delay(seconds * 1_000)
 
@@ -105,20 +107,18 @@ async function arrivals({ nodes }: LocalCluster, { devices }: WorkloadOptions): 
     completed: () => sum(fleets.map(({ recorder }) => recorder.counts.online)),
     run: async () => {
       const prefix = `fleet${fleets.length}`
-      const times = { arrivalSeconds: 1, intervalSeconds: 0, timeoutSeconds: ARRIVAL_SECONDS_MAX }
+      const times = { arrivalSeconds: 1, intervalSeconds: 0, timeoutSeconds: REPLY_SECONDS_MAX }
       const fleet = new Fleet(
         fleetSpec(nodes, { devices, ...times, topicPrefix: `${prefix}/`, clientIdPrefix: prefix }),
       )
       fleets.push(fleet)
       await fleet.start()
-      if (await untilOnline(fleet, ARRIVAL_SECONDS_MAX)) return
-      throw new Error(`${fleet.recorder.counts.online} of ${devices} devices are online after ${ARRIVAL_SECONDS_MAX} s`)
+      const isOnline = await untilOnline(fleet, ARRIVAL_SECONDS_MAX)
+      const { counts, reasons } = fleet.recorder
+      if (isOnline && counts.timeouts + counts.disconnects === 0) return
+      throw new Error(`Devices failed to arrive: ${JSON.stringify({ ...counts, reasons: [...reasons] })}`)
     },
-    stop: async () => {
-      const disconnects = sum(fleets.map(({ recorder }) => recorder.counts.disconnects))
-      await Promise.all(fleets.map((fleet) => fleet.stop(true)))
-      if (disconnects > 0) throw new Error(`${disconnects} devices were disconnected`)
-    },
+    stop: async () => void (await Promise.all(fleets.map((fleet) => fleet.stop(true)))),
   }
 }
 
