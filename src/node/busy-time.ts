@@ -1,5 +1,5 @@
-import { readFileSync } from 'node:fs'
 import { performance } from 'node:perf_hooks'
+import { readBoundedFileSync } from '../base/io/bounded-read.ts'
 
 /**
  * Returns a function that reads the total time in ms for which the event loop has had work. That is more than its CPU
@@ -23,7 +23,7 @@ export function busyTime(): () => number {
 function runnableMs(): number | null {
   if (process.platform !== 'linux') return null
   try {
-    const [runningNs, waitingNs] = readFileSync('/proc/thread-self/schedstat', 'latin1').split(' ')
+    const [runningNs, waitingNs] = readBoundedFileSync('/proc/thread-self/schedstat', 256).toString().split(' ')
     return (Number(runningNs) + Number(waitingNs)) / 1e6 || null
   } catch {
     return null

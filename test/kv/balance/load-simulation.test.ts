@@ -31,7 +31,7 @@ describe.each([
       expect(late.length).toBeLessThanOrEqual(nodes <= 6 ? 0 : splits.length * STEPS_PER_SPLIT)
       expect(world.ranges.length).toBeGreaterThanOrEqual(rangesMin)
       expect(world.ranges.length).toBeLessThanOrEqual(rangesMax)
-      if (nodes <= 12) expect(world.copysets.size).toBe(nodes / 3)
+      expect(world.copysets.size).toBe(Math.ceil(nodes / 3))
       for (const range of world.ranges) expect(world.zonesOf(range)).toBe(seed % 2 === 0 ? 3 : 1)
 
       // Neither less load nor a pause undoes a split.
