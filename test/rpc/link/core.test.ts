@@ -178,6 +178,15 @@ describe('a flow', () => {
     expect(a.receive(incoming(2, 1, { ack: 1 }), 0)).toBe('violation')
   })
 
+  test('an idle link acknowledges late and at a shared step, and a busy one after the usual delay', () => {
+    const a = new Flow({ ...SMALL, idleAckDelayMs: 300, idleStepMs: 250 }, new LinkMetrics())
+    a.attach(0, 0, 0)
+    for (let number = 1; number <= 8; number++) a.receive(incoming(number), 100)
+    expect(a.wakeAtMs).toBe(500)
+    a.receive(incoming(9), 110)
+    expect(a.wakeAtMs).toBe(110 + SMALL.ackDelayMs)
+  })
+
   test('acknowledges after a delay, after a quarter of the window, or on a ping', () => {
     const a = flow()
     a.attach(0, 0, 0)

@@ -15,7 +15,6 @@ import {
 } from '../../raft/index.ts'
 import type { ReplicaDescriptor } from '../../range/coprocessor.ts'
 import type { StoreLimits } from '../limits.ts'
-import type { StoreHeartbeats } from '../store-heartbeats.ts'
 import type { RangeLog } from './range-log.ts'
 import type { ReplicaWatcher } from './watcher.ts'
 
@@ -35,7 +34,8 @@ export interface RaftGroupOptions {
   applied: number
   random: Random
   limits?: Partial<RaftLimits>
-  heartbeats: Pick<StoreHeartbeats, 'isEnabled' | 'leadershipChanged'>
+  /** The store's heartbeats: see `store-heartbeats.ts`. */
+  heartbeats: { readonly isEnabled: boolean; leadershipChanged(): void }
 }
 
 const NO_WRITES: Write[] = []
