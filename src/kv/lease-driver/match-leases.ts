@@ -238,7 +238,8 @@ export class MatchLeases implements MetricSource {
     const nowMs = this.now()
     let nextMs = Number.POSITIVE_INFINITY
     for (const replica of this.#replicas.values()) {
-      if (replica.nextMs(nowMs) <= nowMs) replica.tick(nowMs)
+      // `nextMs` no longer shows a lease that has just expired, but held responses may have been waiting for that.
+      if (replica.heldAnswers > 0 || replica.nextMs(nowMs) <= nowMs) replica.tick(nowMs)
       nextMs = Math.min(nextMs, replica.nextMs(nowMs))
     }
     this.#schedule(nextMs, nowMs)
