@@ -54,6 +54,11 @@ const PENDING_REQUESTS_MAX = 1_024
  * shortens the lease, and reusing it bounds the heartbeat rate however many holders there are.
  */
 const CONFIRMATION_AGE_SHARE = 0.2
+/**
+ * Each entry costs the leader two messages per learner. So the next entry waits until all lease holders have applied the
+ * previous one, but for at most this many ms. The busier the holders are, the larger the entries become.
+ */
+const PROPOSAL_HOLD_MS_MAX = 100
 
 /**
  * Keeps one replica of the routing table supplied with a lease, a time-limited guarantee that the replica has all
@@ -75,6 +80,8 @@ export class LeasedReplica implements ReplicaWatcher {
   #invalidatedMs = Number.NEGATIVE_INFINITY
   #pendingRequests: ((nowMs: number) => void)[] = []
   #holds = false
+  /** The time until which the leader holds its next entry, or Infinity if it holds none. */
+  #proposeAtMs = Number.POSITIVE_INFINITY
   #boundary: RangeDescriptor
   #frozen: Frozen | null
   #closed = false
@@ -121,13 +128,17 @@ export class LeasedReplica implements ReplicaWatcher {
     return this.#machine.withheldAcks
   }
 
+  get holdsProposals(): boolean {
+    return this.#proposeAtMs !== Number.POSITIVE_INFINITY
+  }
+
   /**
-   * Returns when {@link tick} must next run, to renew this replica's lease or to release a held response. A range that
-   * has never had another replica grants itself leases on demand, and needs the timer only for the latter.
+   * Returns when {@link tick} must next run, to renew this replica's lease or to release a held response or proposal. A
+   * range that has never had another replica grants itself leases on demand, and needs the timer only for the latter.
    */
   nextMs(nowMs: number): number {
     const isIdle = this.heldAnswers === 0 && isOnlyReplicaEver(this.#replica.group)
-    return isIdle ? Number.POSITIVE_INFINITY : this.#machine.nextMs(nowMs)
+    return isIdle ? Number.POSITIVE_INFINITY : Math.min(this.#machine.nextMs(nowMs), this.#proposeAtMs)
   }
 
   leaderChanged(): void {
@@ -163,6 +174,8 @@ export class LeasedReplica implements ReplicaWatcher {
   answers(index: number, answer: HeldResponse): void {
     const nowMs = this.#context.now()
     this.#machine.hold(index, { answer, sinceMs: nowMs }, nowMs)
+    const hasLearners = this.#replica.group.config.learners.length > 0
+    if (hasLearners && !this.holdsProposals) this.#proposeAtMs = nowMs + PROPOSAL_HOLD_MS_MAX
     this.#perform(nowMs)
   }
 
@@ -271,6 +284,10 @@ export class LeasedReplica implements ReplicaWatcher {
       const message = `Cannot confirm that all nodes have applied the subscription change: this node no longer leads range "${this.id}"`
       const error = new BrokerError('UNAVAILABLE', message, { hint })
       for (const { answer } of abandoned) answer.reject(error)
+    }
+    if (this.holdsProposals && (this.heldAnswers === 0 || nowMs >= this.#proposeAtMs)) {
+      this.#proposeAtMs = Number.POSITIVE_INFINITY
+      this.#replica.wake()
     }
     if (gained) this.#context.changed()
     if (!this.#closed) this.#context.stepped(this, nowMs)

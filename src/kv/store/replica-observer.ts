@@ -36,6 +36,8 @@ export interface WatchedReplica {
    * forwarded to another leader. If it commits at all, it therefore commits before the first entry of any later term.
    */
   propose(command: unknown, done: (error: Error | null) => void): void
+  /** Has the store check whether the replica can propose its queued commands. */
+  wake(): void
 }
 
 /** Creates an observer of Raft events for each replica of a service, when that replica opens. */
@@ -58,5 +60,5 @@ export function watched(replica: ServedReplica, { runQueue, heartbeats }: StoreC
     if (error === null) runQueue.wake(replica)
     else done(error)
   }
-  return { id, group, heartbeats, range, confirm, propose }
+  return { id, group, heartbeats, range, confirm, propose, wake: () => runQueue.wake(replica) }
 }

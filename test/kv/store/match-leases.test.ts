@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
+import { MATCH_LEASE } from '../../../src/kv/lease/index.ts'
 import { MatchLeases } from '../../../src/kv/lease-driver/match-leases.ts'
 import type { WatchedReplica } from '../../../src/kv/store/replica-observer.ts'
 import { seeds } from '../../sim/seeds.ts'
@@ -55,9 +56,43 @@ describe('a lazy learner', () => {
     await addAndMatch(rig, 300)
     const heartbeats = counts.get('heartbeat')!
     expect(heartbeats).toBeLessThan(30)
-    expect(counts.get('append')).toBeLessThanOrEqual(300 + heartbeats)
+    // Each heartbeat leads to one acknowledgement. One more heartbeat may have been sent before the counting began.
+    expect(counts.get('append')).toBeLessThanOrEqual(300 + heartbeats + 1)
     expect(counts.get('append-answer')).toBeLessThanOrEqual(heartbeats + 1)
     expect(rig.cluster.engine('s4').stats().batches - before).toBeLessThanOrEqual(heartbeats + 1)
+  })
+
+  /** Adds a route every ms. Returns the number of log entries that the routes took. */
+  async function entriesFor(rig: MatchRig, count: number): Promise<number> {
+    const lastIndex = () => rig.cluster.store('s1').ranges()[0]!.lastIndex
+    const before = lastIndex()
+    for (let i = 0; i < count; i++) {
+      void rig.add('a')
+      await rig.world.run(1)
+    }
+    return lastIndex() - before
+  }
+
+  test('gets the next entry only after it has applied the previous one', async () => {
+    const rig = await withLearner(1)
+    const index = (store: string) => rig.cluster.store(store).ranges()[0]!.index
+    let aheadMax = 0
+    rig.onPacket = () => {
+      aheadMax = Math.max(aheadMax, index('s1') - index('s4'))
+    }
+    rig.world.network.options.delayMsMax = 20
+    expect(await entriesFor(rig, 300)).toBeLessThan(30)
+    expect(aheadMax).toBe(1)
+  })
+
+  test('holds back each entry for only 100 ms while it is stalled', async () => {
+    const rig = await withLearner(1)
+    rig.pause('s4', 5_000, false)
+    expect(await entriesFor(rig, 700)).toBeGreaterThanOrEqual(6)
+    expect(rig.waits).toEqual([])
+    // The responses are sent as soon as its lease has expired.
+    await rig.world.run(MATCH_LEASE.leaseMs - 700 + 50)
+    expect(rig.waits).toHaveLength(700)
   })
 
   test('delays no response while its disk hangs', async () => {

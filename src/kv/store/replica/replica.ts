@@ -238,6 +238,7 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
 
   get #mayPropose(): boolean {
     if (!this.group.leads || this.#awaitsStoredWrites) return false
+    if (this.group.watcher?.holdsProposals && !this.#proposals.batchFull) return false
     return this.applier.proposalsInFlight + this.#submitted < this.#inFlightMax
   }
 

@@ -46,6 +46,11 @@ export interface ReplicaWatcher {
   answers?(index: number, held: HeldResponse): void
   /** Called when a quiesced group wakes, before the input that woke it has changed the range. */
   woke?(): void
+  /**
+   * While this is true, the leader collects commands and proposes them only if they fill an entry. The implementation
+   * must wake the replica when it becomes false.
+   */
+  readonly holdsProposals?: boolean
   /** Called when the replica has been closed. */
   closed(): void
 }
