@@ -140,7 +140,7 @@ export async function assemble(assembly: Assembly): Promise<RunningNode> {
   const clientsLog = rateLimitedLogger(cluster.withNodeNames(log), clock)
   const bans = new BanList(ranges.records, clock, cluster.overlay.keys)
   const services = startNodeServices(core, clientsLog, bans)
-  stops.push(() => services.stop())
+  stops.push(() => services.stop(budget.msFor('services')))
   if (plugins.splitPoints !== null && context.worker === undefined) {
     const stopPolling = followSplitPoints(plugins.splitPoints, ranges, clock)
     stops.push(async () => stopPolling())

@@ -1,6 +1,6 @@
 import { joinQuotas } from '../admin/tenants/quota-sync.ts'
 import type { BanList, ClientAuth } from '../auth/index.ts'
-import type { Clock, Random } from '../base/clock.ts'
+import { type Clock, type Random, within } from '../base/clock.ts'
 import { type Health, type HealthReason, healthFrom } from '../base/health.ts'
 import { HybridClock } from '../base/hlc.ts'
 import type { TenantId } from '../base/ids.ts'
@@ -103,11 +103,6 @@ export interface ServiceOptions {
 }
 
 /**
- * Time in ms that a shutdown waits for the wills of just-ended sessions to be published and their routes to be removed.
- */
-const SETTLE_MS = 3_000
-
-/**
  * The stateful services of a node, and the parts of them that the MQTT server uses: `dist` (subscription routes),
  * `inbox` (persistent sessions) and `retain` (retained messages).
  */
@@ -129,7 +124,8 @@ export interface Services extends MetricSource {
     retain: { readonly exporter: RetainExporter; readonly restorer: RetainRestorer; readonly tree: RetainedTree }
   }
   health(): Health
-  stop(): Promise<void>
+  /** @param msMax how long to wait for the wills of ended sessions to be published and their routes to be removed */
+  stop(msMax: number): Promise<void>
 }
 
 /** Access to the MQTT servers of the other nodes. */
@@ -340,9 +336,9 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
     collect: (sink) => {
       for (const portion of portions()) portion.collect(sink)
     },
-    stop: async () => {
+    stop: async (msMax) => {
       nodes.stop()
-      await Promise.all([inbox.leave(SETTLE_MS), wills.settled(SETTLE_MS), delayed.stop(SETTLE_MS)])
+      await within(clock, msMax, Promise.all([inbox.leave(msMax), wills.settled(msMax), delayed.stop(msMax)]))
       streams.stop()
       joined?.stop()
       await inbox.close()

@@ -268,7 +268,7 @@ export class Node {
     const budget = new ShutdownBudget(clock, secondsMax * 1_000)
     await this.ranges.drain(budget.msFor('leaders'))
     await this.mqtt.stop(budget.msFor('clients'))
-    await this.services.stop()
+    await this.services.stop(budget.msFor('services'))
     const endMs = clock.monotonic() + budget.msFor('links')
     while (!this.peers.drain() && clock.monotonic() < endMs) {
       await new Promise<void>((resolve) => void clock.after(LINKS_LOOK_MS, resolve))

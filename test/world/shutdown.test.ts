@@ -44,6 +44,16 @@ async function withStuckWill() {
 }
 
 describe('a node stops within its timeout', () => {
+  test('although no transfer completes and its peers then pause, so that every wait is in vain', async () => {
+    const { it, leader: stopping, follower, other, transfer } = await withStuckWill()
+    await transfer(follower)
+    if (stopping.node!.ranges.led('retain').length === 0) await transfer(stopping, 'retain')
+    await connected(it, stopping, { id: 'reader', ...PERSISTENT_SESSION })
+    vi.spyOn(stopping.node!.ranges.store, 'transfer').mockReturnValue(new Promise(() => {}))
+    for (const { process } of [follower, other]) it.world.clock.after(2_900, () => process.pause())
+    expect(await msOf(it, it.stop(stopping))).toBeLessThan(STOP_SECONDS_MAX * 1_000)
+  })
+
   test('although all disks are slow, and its peers keep sending entries', async () => {
     const { it, leader } = await cluster()
     await connected(it, leader, { id: 'back-end', filters: ['status/#'], ...PERSISTENT_SESSION })
