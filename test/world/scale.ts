@@ -24,12 +24,20 @@ export interface ScaleOptions {
   slowdown: number
   /** The simulated time within which the balancers must have come to rest for a whole window. */
   seconds: number
+  /** The length of the final window, in which the messages are counted. It must exceed the balancers' reaction time. */
+  windowSeconds: number
 }
 
-export const SCALE_DEFAULTS: ScaleOptions = { seed: 1, nodes: 6, pairs: 60, devices: 100, slowdown: 80, seconds: 120 }
+export const SCALE_DEFAULTS: ScaleOptions = {
+  seed: 1,
+  nodes: 6,
+  pairs: 60,
+  devices: 100,
+  slowdown: 80,
+  seconds: 180,
+  windowSeconds: 25,
+}
 
-/** The messages are counted in a final window of this length. The balancers take less time to react to a load. */
-const WINDOW_MS = 25_000
 const STEP_MS = 5_000
 const IDLE_MS = 3_000
 /** The number of devices that arrive at the same time. */
@@ -82,14 +90,14 @@ async function measure(options: ScaleOptions, log: Log): Promise<ScaleResult> {
   const pairs = await Pairs.connect(it, options.pairs)
   for (const { budget } of it.machines) Object.assign(budget!.costs, slowedBy(slowdown))
   pairs.start(options.rate)
-  const messages = await measureMessages(it, counts, pairs, options.seconds * 1_000, log)
+  const messages = await measureMessages(it, counts, pairs, options, log)
   const messageFaults = await pairs.stop()
   const { faults: arrivalFaults, ...arrivals } = await measureArrivals(it, counts, options.devices)
   return { idle, ...messages, ...arrivals, faults: [...messageFaults, ...arrivalFaults, ...liveness.incidents] }
 }
 
-/** Runs until a whole window has passed without a balancer action, or for `msMax`. Returns the last window's results. */
-async function measureMessages(it: BrokerWorld, counts: ScaleCounts, pairs: Pairs, msMax: number, log: Log) {
+/** Runs until a whole window has passed without a balancer action, or until the time is up. Returns the last window's results. */
+async function measureMessages(it: BrokerWorld, counts: ScaleCounts, pairs: Pairs, options: ScaleOptions, log: Log) {
   const windows: (() => MessageResult)[] = []
   for (let ms = STEP_MS; ; ms += STEP_MS) {
     windows.push(beginWindow(it, counts, pairs))
@@ -97,8 +105,8 @@ async function measureMessages(it: BrokerWorld, counts: ScaleCounts, pairs: Pair
     const { messagesPerSecond, inboxRanges, lateActions, cpuPercents } = windows.at(-1)!()
     const state = `messages/s=${Math.round(messagesPerSecond)} inboxRanges=${inboxRanges} actions=${lateActions.length}`
     log(`${ms / 1_000} s: ${state} cpu=${cpuPercents.join('/')}%`)
-    const result = windows.at(-WINDOW_MS / STEP_MS)?.()
-    if (result !== undefined && (result.lateActions.length === 0 || ms >= msMax)) return result
+    const result = windows.at(-Math.ceil((options.windowSeconds * 1_000) / STEP_MS))?.()
+    if (result !== undefined && (result.lateActions.length === 0 || ms >= options.seconds * 1_000)) return result
   }
 }
 

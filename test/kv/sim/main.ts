@@ -55,7 +55,11 @@ const command = new Command('sim')
   .option('--long', 'broker and streams only: keep nodes offline for longer than a node lease')
   .option('--pairs <count>', 'scale only: publishers, each with a persistent subscriber', integer)
   .option('--rate <count>', 'scale only: the most messages per simulated second (default: no limit)', integer)
-  .option('--seconds <count>', 'scale only: simulated time within which the balancers must rest (default: 120)', integer)
+  .option(
+    '--seconds <count>',
+    'scale only: simulated time within which the balancers must rest (default: 180)',
+    integer,
+  )
   .option('--scenario <name>', 'overload only: what happens to the fleet (default: arrival)')
   .option('--devices <count>', 'overload and scale only: size of the fleet', integer)
   .option('--slowdown <factor>', 'overload and scale only: number of real clients that each one stands for', integer)
