@@ -36,8 +36,13 @@ const EXPIRED_MAX = 128
 export const STALE_MS_MAX = 120_000
 /** While new connections wait, departures get this fraction of the limit. */
 const DEPARTURE_SHARE = 0.25
+/**
+ * Scales the delay of writes against that of the event loop. A write waits in the loops of several nodes, so its delay
+ * overstates how late any of them is with heartbeats and leases.
+ */
+const WRITE_WEIGHT = 2 / 3
 /** Scales the latency of logins, which varies widely with a webhook, so that it must be twice as long to count. */
-const LOGIN_WEIGHT = 0.5
+const LOGIN_WEIGHT = 0.5 / WRITE_WEIGHT
 
 export interface AdmissionOptions {
   clock: Clock
@@ -156,7 +161,7 @@ export class AdmissionControl implements MetricSource {
 
   /** Reports how long an admitted connection waited for its TLS handshake to begin, or for a worker to take it. */
   queuedFor(stage: 'handshake' | 'handoff', ms: number): void {
-    this.#options.delay.record(stage, ms, this.#options.clock.monotonic())
+    this.#options.delay.record(stage, ms / WRITE_WEIGHT, this.#options.clock.monotonic())
   }
 
   health(): HealthReason[] {
@@ -249,10 +254,13 @@ export class AdmissionControl implements MetricSource {
     const lateMs = Math.max(0, nowMs - this.#tickDueMs)
     const stalled = this.#pollArrivals(nowMs)
     const finished = this.#finished + departures.collect()
-    const delayMs = Math.max(lateMs, delay.longestMs(nowMs))
+    const delayMs = Math.max(lateMs, delay.longestMs(nowMs) * WRITE_WEIGHT)
     this.#limit.step({ delayMs, isSaturated: this.#isSaturated, finished, stalled }, nowMs)
     this.#finished = 0
-    for (const ticket of queue.waitingSince(nowMs - WAIT_MS_MAX, EXPIRED_MAX)) this.#refuse(ticket)
+    for (const ticket of queue.waitingSince(nowMs - WAIT_MS_MAX, EXPIRED_MAX)) {
+      // A refused client ends its ticket, which may have admitted a later one of this list.
+      if (ticket.phase === 'waiting') this.#refuse(ticket)
+    }
     this.#admitWaiting()
     departures.start(this.#departuresMax(), schedule)
     this.#isSaturated = queue.waiting + departures.waiting > 0

@@ -1,3 +1,5 @@
+import { assert } from '../../base/assert.ts'
+
 /** Once the oldest connection of a lane has waited this long, the newest is served first. */
 export const FIFO_MS_MAX = 500
 /** Maximum number of unverified lanes. Further connections share one lane, so that invented names gain nothing. */
@@ -84,6 +86,7 @@ export class WaitQueue<Item extends Queued<Item>> {
   remove(item: Item): void {
     const { older, newer } = item
     const lane = item.lane!
+    assert(older !== null || lane.oldest === item, 'Only a waiting connection can leave the queue')
     if (older === null) lane.oldest = newer
     else older.newer = newer
     if (newer === null) lane.newest = older

@@ -108,6 +108,21 @@ test.each([
   expect(harness.eventsOf('client.refused')).toEqual([])
 })
 
+test('connections that expire just when the limit has space are admitted or refused, but not both', async () => {
+  const { harness, devices } = await storm(LIMIT_INITIAL + 8)
+  // The process stalls, so that one tick finds both the arrivals stalled and the waiting connections expired.
+  harness.world.spend(WAIT_MS_MAX + 1_000)
+  await harness.pass(100)
+  await harness.settle(200)
+  expect(waiting(harness)).toBe(0)
+  harness.inbox.attaches.open()
+  await harness.pass(500)
+  expect(devices.filter((device) => device.closed || isAccepted(device))).toHaveLength(devices.length)
+  const later = Array.from({ length: 200 }, () => harness.begin(DEVICE))
+  await harness.pass(1_000)
+  expect(later.filter(isAccepted)).toHaveLength(200)
+})
+
 test('the wait does not count towards the time that a client has to authenticate', async () => {
   let login = async () => {}
   const authenticate = async () => login().then(() => accept('default'))
@@ -135,7 +150,7 @@ test("another tenant's client does not wait for a storm", async () => {
 
 test('nor does it if only the login tells the tenants apart', async () => {
   const authenticate = ({ password }: { password: Uint8Array | null }) => accept(String(password))
-  const { harness } = await storm(200, { auth: { authenticate } }, { password: Buffer.from('a') })
+  const { harness } = await storm(600, { auth: { authenticate } }, { password: Buffer.from('a') })
   const other = harness.begin({ password: Buffer.from('b') })
   await harness.pass(3_100)
   expect([isAccepted(other), waiting(harness) > 100]).toEqual([true, true])
