@@ -1,7 +1,7 @@
 /** The longest queueing delay that the limit aims at. It is well below the timeouts of elections and leases. */
 export const TARGET_MS_MAX = 400
 /** The limit up to which the target is `TARGET_MS_MAX`. */
-const SMALL_LIMIT = 64
+const SMALL_LIMIT = 256
 /** The limit of a node that was idle. Bursts up to this size never wait. */
 export const LIMIT_INITIAL = 32
 /** However long the delay is, this many arrivals proceed, so that busy clients cannot keep new ones out. */
@@ -9,6 +9,11 @@ export const LIMIT_MIN = 8
 export const LIMIT_MAX = 2_048
 /** The fraction by which the limit grows in one step if there is no delay at all. */
 const GROWTH = 0.5
+/**
+ * The same before the first reduction, like TCP's slow start. An arrival takes several round trips in a cluster, so the
+ * limit would otherwise keep the batches small for most of a short storm.
+ */
+const FIRST_GROWTH = 3
 /** The fraction of an unused limit that remains after one step. */
 const DECAY = 0.9
 /** The weight of a new delay in the smoothed one. A single pause, such as a garbage collection, changes little. */
@@ -41,6 +46,7 @@ export class AdaptiveLimit {
   #value = LIMIT_INITIAL
   /** The time before which the limit is not reduced again, because the last reduction has not taken effect yet. */
   #cooldownEndsMs = 0
+  #growth = FIRST_GROWTH
 
   get value(): number {
     return Math.floor(this.#value)
@@ -54,17 +60,19 @@ export class AdaptiveLimit {
     const isStuck = stalled > 0 && finished === 0
     if (delayMs > targetMs || isStuck) {
       if (nowMs < this.#cooldownEndsMs) return
+      this.#growth = GROWTH
       this.#cooldownEndsMs = nowMs + (isStuck ? COOLDOWN_MS_MAX : Math.min(COOLDOWN_MS_MAX, 2 * delayMs))
       this.#value = Math.max(LIMIT_MIN, value * (isStuck ? 0.5 : Math.max(0.5, targetMs / delayMs)))
     } else if (isSaturated || value < LIMIT_INITIAL) {
       const headroom = 1 - delayMs / targetMs
-      this.#value = Math.min(LIMIT_MAX, value + Math.min(finished, value) * GROWTH * headroom)
+      this.#value = Math.min(LIMIT_MAX, value + Math.min(finished, value) * this.#growth * headroom)
     } else this.#value = Math.max(LIMIT_INITIAL, value * DECAY)
   }
 
   /** Forgets what was learned, because the node has been idle. */
   reset(): void {
     this.#value = LIMIT_INITIAL
+    this.#growth = FIRST_GROWTH
     this.delayMs = 0
   }
 }

@@ -60,3 +60,11 @@ test.each([50, 500, 5_000])(
     }
   },
 )
+
+test('it grows faster until its first reduction', () => {
+  const run = stepper()
+  const growth = () => -run(0, () => ({})) + run(50, () => ({ finished: 10 }))
+  expect(growth()).toBe(30)
+  run(50, () => ({ stalled: 1 }))
+  expect(growth()).toBe(5)
+})
