@@ -136,12 +136,16 @@ export class SessionFeed implements Feed, WatchingFeed {
     if (this.#state === 'closed') return
     this.#allowed = 0
     this.#awaitsAttach = false
-    const { incarnation, connection } = this.owner
-    const { key } = this
-    this.#scheduler.ranges.query(key, { type: 'open', key, incarnation, connection }, { here }).then(
-      (response) => (response === 'conflict' && here ? this.#replicaLags() : this.#opened(response)),
-      (error: unknown) => this.#scheduler.retry(this, () => this.resync(), error),
-    )
+    if (here || this.#state === 'opening') return void this.#readState(here)
+    // After a leader change, all open feeds of the range read again. They take turns, so that live commands do not
+    // queue behind a query for each session.
+    const { pages, ranges } = this.#scheduler
+    const begin = (done: () => void) => {
+      if (this.#state === 'closed') return 0
+      void this.#readState(false).finally(done)
+      return 1
+    }
+    pages.add({ tenant: this.owner.tenant, source: ranges.leader(this.key), begin })
   }
 
   /** Called when the local replica has applied this connection's attach. */
@@ -285,6 +289,15 @@ export class SessionFeed implements Feed, WatchingFeed {
     if (this.#state !== 'opening' || ranges.leader(this.key) === options.node) return this.resync(false)
     this.#awaitsAttach = true
     this.#scheduler.tickLater(this)
+  }
+
+  #readState(here: boolean): Promise<void> {
+    const { incarnation, connection } = this.owner
+    const { key } = this
+    return this.#scheduler.ranges.query(key, { type: 'open', key, incarnation, connection }, { here }).then(
+      (response) => (response === 'conflict' && here ? this.#replicaLags() : this.#opened(response)),
+      (error: unknown) => this.#scheduler.retry(this, () => this.resync(), error),
+    )
   }
 
   #opened(response: InboxQueryResult): void {

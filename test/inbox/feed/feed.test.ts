@@ -27,6 +27,8 @@ class Apart {
   /** While true, all queries of the front node fail. The next field is the deadline of the last one. */
   failing = false
   patienceMs = 0
+  /** The front node's queries in flight, now and at most. */
+  readonly querying = { now: 0, max: 0 }
   #connections = 0
 
   constructor() {
@@ -41,7 +43,8 @@ class Apart {
         this.requested.push(query.type)
         this.patienceMs = options?.deadlineMs ?? 10_000
         if (this.failing) return Promise.reject(new BrokerError('TIMEOUT', 'No response'))
-        return ranges.query(key, query, options)
+        this.querying.max = Math.max(this.querying.max, ++this.querying.now)
+        return ranges.query(key, query, options).finally(() => this.querying.now--)
       },
     }
     this.mqttNode = createInbox({
@@ -211,6 +214,20 @@ test('a former leader reports the loss, and the feed finds the new leader', asyn
   apart.store.leads = true
   await apart.pass(1_000)
   expect(client.seen).toEqual(numbers(3))
+})
+
+test('after a leader change, the feeds of a range share one lookup, and read their states in turns', async () => {
+  const owners = await Promise.all(numbers(300).map((name) => apart.attach(name)))
+  const clients = await Promise.all(owners.map((owner) => apart.open(owner)))
+  apart.store.leads = false
+  await apart.pass(2_000)
+  await apart.store.insert('missed', owners)
+  apart.requested.length = apart.querying.max = 0
+  apart.store.leads = true
+  await apart.pass(3_000)
+  expect(clients.map(({ seen }) => seen)).toEqual(owners.map(() => ['missed']))
+  expect(apart.requested.filter((type) => type === 'head')).toHaveLength(1)
+  expect(apart.querying.max).toBeLessThan(100)
 })
 
 test('an idle stream sends a heartbeat every second', async () => {

@@ -90,6 +90,8 @@ export class FeedWatchClient {
    * find the recipient of an incoming update.
    */
   readonly #named = new Map<string, Watch>()
+  /** The leader lookups in flight, by range id. */
+  readonly #lookups = new Map<string, Promise<unknown>>()
   readonly #unwatch: () => void
   #number = 0
   readonly #sendSoon = coalesce(
@@ -216,14 +218,11 @@ export class FeedWatchClient {
     this.#options.clock.after(ms, () => this.#find(watch))
   }
 
-  /**
-   * Discovers which node leads the range that stores the watched message queue. It sends a query and ignores the
-   * response, because any query caches the leader as a side effect.
-   */
+  /** Watches the queue again, once the leader of its range is known. */
   #find(watch: Watch): void {
     const { key } = watch.feed
     if (this.#gone(watch)) return
-    this.#options.ranges.query(key, { type: 'head', key }).then(
+    this.#lookUpLeader(key).then(
       () => {
         watch.finding = false
         if (!this.#gone(watch)) this.#place(watch)
@@ -233,6 +232,21 @@ export class FeedWatchClient {
         if (!this.#gone(watch)) this.#findLater(watch, FIND_RETRY_MS)
       },
     )
+  }
+
+  /**
+   * Sends a query and ignores the response, because any query caches the leader as a side effect. All watches of a range
+   * lose their leader together, so they share one query.
+   */
+  #lookUpLeader(key: Uint8Array): Promise<unknown> {
+    const { ranges } = this.#options
+    const range = ranges.leader(key) === '' ? '' : ranges.locate(key).id
+    let lookup = this.#lookups.get(range)
+    if (lookup === undefined) {
+      lookup = ranges.query(key, { type: 'head', key }).finally(() => this.#lookups.delete(range))
+      this.#lookups.set(range, lookup)
+    }
+    return lookup
   }
 
   #gone(watch: Watch): boolean {
