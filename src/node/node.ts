@@ -43,7 +43,7 @@ import { type NodeAudit, openAudit } from './wiring/audit.ts'
 import { type NodeConnectors, openConnectors } from './wiring/connectors.ts'
 import { startMonitor } from './wiring/monitor.ts'
 import { serveNodeService } from './wiring/node-service.ts'
-import { connectionsOf, type NodeParts } from './wiring/parts.ts'
+import { connectionsOf, hasOverload, type NodeParts } from './wiring/parts.ts'
 import { createRangeAdminServices } from './wiring/range-admin.ts'
 import { startRebalance } from './wiring/rebalance.ts'
 import { createReloader } from './wiring/reload.ts'
@@ -111,6 +111,7 @@ export async function assemble(assembly: Assembly): Promise<RunningNode> {
   const { engine, lossy, settled } = served
   const clock = openClusterClock(context, stops)
   let connections = () => 0
+  let isOverloaded = () => false
   let ownConnections = () => 0
   const filesMax = openFilesMax()
   let open: (ranges: RangeNode) => void = () => {}
@@ -133,7 +134,7 @@ export async function assemble(assembly: Assembly): Promise<RunningNode> {
   const ranges = openRanges(config, context, cluster, served, {
     clock,
     filesMax: () => storeFilesWithin(filesMax, ownConnections()),
-    usage: () => ({ busyMs: busyMs(), connections: connections() }),
+    usage: () => ({ busyMs: busyMs(), connections: connections(), isOverloaded: isOverloaded() }),
   })
   connectPlugins(plugins, ranges, log)
   const core = { config, context, plugins, cluster, ranges, clock }
@@ -171,6 +172,7 @@ export async function assemble(assembly: Assembly): Promise<RunningNode> {
   const mqtt = createMqttServer(serving, { bans, balancer, log: clientsLog, node: hostId, handoff, connectionsFitting })
   ownConnections = () => mqtt?.connections ?? 0
   connections = () => connectionsOf({ mqtt, workers })
+  isOverloaded = () => hasOverload({ mqtt, workers })
   const listening = (await mqtt?.start()) ?? []
   const started = { bans, audit, connectors, trafficRoutes, listening, retired, clientsLog }
   return await serve(assembly, { ...serving, mqtt }, started)

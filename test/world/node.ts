@@ -196,7 +196,11 @@ export class Node {
       lossy: false,
       hangMs: HANG_MS,
       // The balancers start before the MQTT server exists.
-      usage: () => ({ busyMs: process.loop?.busyMs ?? 0, connections: this.mqtt?.connections ?? 0 }),
+      usage: () => ({
+        busyMs: process.loop?.busyMs ?? 0,
+        connections: this.mqtt?.connections ?? 0,
+        isOverloaded: (this.mqtt?.health().length ?? 0) > 0,
+      }),
       clock,
       random,
       log,

@@ -9,6 +9,8 @@ export interface NodeUsage {
   busyMs: number
   /** The clients that are connected to the node, including its workers. */
   connections: number
+  /** Whether admission control makes connections wait. Those count as connected, so their number shows no storm. */
+  isOverloaded: boolean
 }
 
 export type Pressure = Required<Pick<StoreView, 'cpuPercent' | 'storm'>>
@@ -29,7 +31,7 @@ const STORM_MS_MAX = 10 * 60_000
 
 /** Derives a node's CPU pressure, and whether it is in a storm of connections, from samples of its usage. */
 export class PressureMeter {
-  readonly #samples: (NodeUsage & { atMs: number })[] = []
+  readonly #samples: { busyMs: number; connections: number; atMs: number }[] = []
   #stormSinceMs: number | null = null
   #pressure = NO_PRESSURE
 
@@ -37,7 +39,7 @@ export class PressureMeter {
     return this.#pressure
   }
 
-  sample({ busyMs, connections }: NodeUsage, nowMs: number): void {
+  sample({ busyMs, connections, isOverloaded }: NodeUsage, nowMs: number): void {
     const samples = this.#samples
     if (samples.length > 0 && nowMs - samples.at(-1)!.atMs < SAMPLE_MS_MIN) return
     samples.push({ busyMs, connections, atMs: nowMs })
@@ -46,7 +48,7 @@ export class PressureMeter {
     const percent = Math.min(100, (100 * (busyMs - first.busyMs)) / Math.max(WINDOW_MS, nowMs - first.atMs))
     const threshold = Math.max(STORM_CONNECTIONS, connections * STORM_FRACTION)
     const isChanging = samples.some((sample) => Math.abs(connections - sample.connections) >= threshold)
-    this.#stormSinceMs = isChanging ? (this.#stormSinceMs ?? nowMs) : null
+    this.#stormSinceMs = isChanging || isOverloaded ? (this.#stormSinceMs ?? nowMs) : null
     this.#pressure = {
       cpuPercent: stepped(percent, this.#pressure.cpuPercent),
       storm: this.#stormSinceMs !== null && nowMs - this.#stormSinceMs < STORM_MS_MAX,

@@ -24,6 +24,12 @@ export interface NodeParts {
   log: LeveledLogger
 }
 
+/** Whether admission control reports an overload in any process of this node. */
+export function hasOverload({ mqtt, workers }: Pick<NodeParts, 'mqtt' | 'workers'>): boolean {
+  const notices = [mqtt?.health() ?? [], ...(workers?.reports.map(({ overload }) => overload) ?? [])]
+  return notices.some(({ length }) => length > 0)
+}
+
 /** Returns the number of MQTT connections in all processes of this node. */
 export function connectionsOf({ mqtt, workers }: Pick<NodeParts, 'mqtt' | 'workers'>): number {
   return (mqtt?.connections ?? 0) + (workers?.connections ?? 0)

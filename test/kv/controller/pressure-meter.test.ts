@@ -37,3 +37,15 @@ test('the usual changes of a large fleet are no storm, and no storm lasts longer
   expect(stormSeconds(measure(100, (second) => [0, 100_000 + 30 * second]))).toEqual([])
   expect(stormSeconds(measure(900, (second) => [0, second % 2 === 0 ? 0 : 1_000]))).toHaveLength(600)
 })
+
+test('a storm lasts while connections wait for admission, although their number is constant', () => {
+  const meter = new PressureMeter()
+  const pressures = Array.from({ length: 30 }, (_, second) => {
+    meter.sample(
+      { busyMs: 0, connections: second === 0 ? 0 : 5_000, isOverloaded: second > 2 && second <= 20 },
+      second * 1_000,
+    )
+    return meter.pressure
+  })
+  expect(stormSeconds(pressures)).toEqual(Array.from({ length: 20 }, (_, i) => i + 1))
+})
