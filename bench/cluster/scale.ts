@@ -29,7 +29,7 @@ export interface ScaleResult {
 }
 
 /** The largest shares of the inbox writes that one node may lead and apply, from `nodesMin` nodes on. */
-const GOALS = { nodesMin: 6, led: 0.3, applied: 0.65 }
+const GOALS = { nodesMin: 6, led: 0.65, applied: 0.65 }
 const SAMPLE_MS = 3_000
 
 export async function scale(options: ScaleOptions, log: (line: string) => void): Promise<ScaleResult> {

@@ -49,7 +49,7 @@ export function scaleModelCommand(program: Command): void {
     .option('--settle <seconds>', 'load with the quota, before the measurement', atLeast(0), 10)
     .option('--seconds <n>', 'duration of each measurement', atLeast(1), 10)
     .option('--pairs <n>', 'publishers, each with one message in flight', atLeast(1), 2000)
-    .option('--devices <n>', 'new devices in the warm-up of "arrivals", and again in its measurement', atLeast(1), 4000)
+    .option('--devices <n>', 'new devices that arrive within a second, in "arrivals"', atLeast(1), 4000)
     .option('--set <key=value>', 'FlockMQ setting (repeatable)', (value, all: string[]) => [...all, value], [])
     .option('--profile <directory>', 'run "perf record" during each measurement')
     .option('--json <file>', 'write all runs as JSON')

@@ -3,6 +3,7 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { childrenOf, parseCpuMicros } from '../../src/loadgen/proc.ts'
 import { LocalCluster } from '../cluster/local-cluster.ts'
 import { until } from '../cluster/until.ts'
@@ -30,6 +31,7 @@ export interface MeasureOptions extends WorkloadOptions {
 }
 
 const START_MS_MAX = 120_000
+const BALANCE_MS_MAX = 60_000
 const COUNTERS = {
   frames: 'flockmq_rpc_frames_sent_total',
   entries: 'flockmq_range_entries_total',
@@ -66,13 +68,15 @@ export async function* measureShape(
   try {
     const processes = () => cluster.nodes.flatMap(({ child }) => [child.pid, ...childrenOf(child.pid)])
     await until('all workers run', async () => processes().length === nodes * (1 + workers))
+    await untilBalanced(cluster)
     const pids = processes()
     quotas = new CpuQuotas(pids)
     for (const name of names) {
       const workload = await WORKLOADS[name](cluster, options)
-      await workload.run(options.warmup)
+      await (workload.warmUp ?? workload.run)(options.warmup)
+      await untilBalanced(cluster)
       quotas.limit(options.cores || null)
-      if (options.settle > 0 && name !== 'arrivals') await workload.run(options.settle)
+      if (options.settle > 0 && workload.warmUp === undefined) await workload.run(options.settle)
       const stopProfile = profile === undefined ? null : startProfile(pids, profile, `${nodes}-${workers}-${name}`)
       const measurement = await measure(cluster, pids, workload, options.seconds)
       await stopProfile?.()
@@ -118,6 +122,15 @@ async function measure(
     counts: countsOf((key) => (after.counts[key] - before.counts[key]) / (after.completed - before.completed)),
     ranges: (await cluster.ranges.list()).map(({ id, leader }) => `${id}@${leader}`),
   }
+}
+
+/** Waits until no range is being changed or waits for a change. A cluster that never rests is measured anyway. */
+async function untilBalanced({ target }: LocalCluster): Promise<void> {
+  for (const endMs = performance.now() + BALANCE_MS_MAX; performance.now() < endMs; await delay(1_000)) {
+    const response = await fetch(`http://${target.host}:${target.apiPort}/api/v1/status`)
+    if (((await response.json()) as { balancing?: { finished: boolean } }).balancing?.finished) return
+  }
+  log(`The balancers have not come to rest within ${BALANCE_MS_MAX / 1_000} s`)
 }
 
 async function readCounts(cluster: LocalCluster): Promise<Counts> {

@@ -22,6 +22,8 @@ export interface WorkloadOptions {
 export interface Workload {
   /** The operations that have completed so far. */
   completed(): number
+  /** Warms up for about `seconds`. By default, {@link run} does that. */
+  warmUp?(seconds: number): Promise<void>
   /** Lets the load run for `seconds`. A load of a fixed size runs to its end instead. */
   run(seconds: number): Promise<void>
   /** Ends the load, verifies its result and disconnects its clients. */
@@ -103,22 +105,26 @@ async function stream({ target }: LocalCluster, { pairs }: WorkloadOptions): Pro
 /** New devices that connect with a persistent session and a will, subscribe, and publish a retained status. */
 async function arrivals({ nodes }: LocalCluster, { devices }: WorkloadOptions): Promise<Workload> {
   const fleets: Fleet[] = []
+  let started = 0
+  const run = async () => {
+    const prefix = `fleet${started++}`
+    const times = { arrivalSeconds: 1, intervalSeconds: 0, timeoutSeconds: REPLY_SECONDS_MAX }
+    const fleet = new Fleet(fleetSpec(nodes, { devices, ...times, topicPrefix: `${prefix}/`, clientIdPrefix: prefix }))
+    fleets.push(fleet)
+    await fleet.start()
+    const isOnline = await untilOnline(fleet, ARRIVAL_SECONDS_MAX)
+    const { counts, reasons } = fleet.recorder
+    if (isOnline && counts.timeouts + counts.disconnects === 0) return
+    throw new Error(`Devices failed to arrive: ${JSON.stringify({ ...counts, reasons: [...reasons] })}`)
+  }
+  const stop = async () => void (await Promise.all(fleets.splice(0).map((fleet) => fleet.stop(true))))
   return {
     completed: () => sum(fleets.map(({ recorder }) => recorder.counts.online)),
-    run: async () => {
-      const prefix = `fleet${fleets.length}`
-      const times = { arrivalSeconds: 1, intervalSeconds: 0, timeoutSeconds: REPLY_SECONDS_MAX }
-      const fleet = new Fleet(
-        fleetSpec(nodes, { devices, ...times, topicPrefix: `${prefix}/`, clientIdPrefix: prefix }),
-      )
-      fleets.push(fleet)
-      await fleet.start()
-      const isOnline = await untilOnline(fleet, ARRIVAL_SECONDS_MAX)
-      const { counts, reasons } = fleet.recorder
-      if (isOnline && counts.timeouts + counts.disconnects === 0) return
-      throw new Error(`Devices failed to arrive: ${JSON.stringify({ ...counts, reasons: [...reasons] })}`)
+    warmUp: async (seconds) => {
+      for (const endMs = performance.now() + seconds * 1_000; performance.now() < endMs; await stop()) await run()
     },
-    stop: async () => void (await Promise.all(fleets.map((fleet) => fleet.stop(true)))),
+    run,
+    stop,
   }
 }
 
