@@ -1,3 +1,4 @@
+import { performance } from 'node:perf_hooks'
 import type { ApiToken, StoredTokens } from '../base/api-access.ts'
 import type { AuditSink } from '../base/audit.ts'
 import type { NodeId } from '../base/ids.ts'

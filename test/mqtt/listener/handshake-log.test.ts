@@ -100,7 +100,7 @@ test('a timeout names the stage, and the address from the PROXY header', async (
 test.each([true, false])('a refusal names the limit (bare handles: %s)', async (bareHandles) => {
   for (const [options, context, key] of [
     [{ connectionsMax: 1 }, {}, 'mqtt.listeners.test.connectionsMax'],
-    [{}, { admission: { open: 0, connectionsMax: 1 } }, 'mqtt.limits.connectionsMax'],
+    [{}, { admission: { open: 0, reserved: 0, connectionsMax: 1 } }, 'mqtt.limits.connectionsMax'],
     [{}, { connectionRatePerSecond: 1 }, 'mqtt.limits.connectionRatePerSecond'],
   ] as const) {
     const { listener, lines } = await openLogged(options, { ...context, bareHandles })

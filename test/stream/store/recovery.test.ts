@@ -36,7 +36,8 @@ test.each(['record', 'split'])(
     const leader = cluster.leader('stream-1')!
     const [survivor, other] = stores.filter((name) => name !== leader) as [string, string]
     await append('b')
-    await world.run(20)
+    // The survivor syncs the entry, but writes its result only after 20 ms.
+    await world.run(10)
     if (last === 'split') {
       // The survivor stores the split, but never learns that it is committed.
       world.network.cut(survivor, leader)
