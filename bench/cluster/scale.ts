@@ -28,7 +28,7 @@ export interface ScaleResult {
   accounting: Accounting
 }
 
-/** The largest shares of the inbox writes that one node may lead and apply, from `nodesMin` nodes on. */
+/** The largest shares of the inbox writes that one node may lead and apply, from `nodesMin` nodes on. Two copysets meet them. */
 const GOALS = { nodesMin: 6, led: 0.65, applied: 0.65 }
 const SAMPLE_MS = 3_000
 
