@@ -37,12 +37,16 @@ export const STALE_MS_MAX = 120_000
 /** While new connections wait, departures get this fraction of the limit. */
 const DEPARTURE_SHARE = 0.25
 /**
- * Scales the delay of writes against that of the event loop. A write waits in the loops of several nodes, so its delay
- * overstates how late any of them is with heartbeats and leases.
+ * Scales the delay of requests against that of the event loop. A write waits in the loops of several nodes, so its delay
+ * overstates how late any of them is with heartbeats and leases. Impatient clients feel all of it, so it then counts fully.
  */
-const WRITE_WEIGHT = 2 / 3
+const REQUEST_WEIGHT = 2 / 3
+/** The weight applies above this limit. If fewer arrivals cause a long delay, the node is slow, and more would not help. */
+const WEIGHTED_LIMIT_MIN = 64
+/** A client that gives up after a shorter wait than this is impatient. */
+const IMPATIENT_MS = 4_000
 /** Scales the latency of logins, which varies widely with a webhook, so that it must be twice as long to count. */
-const LOGIN_WEIGHT = 0.5 / WRITE_WEIGHT
+const LOGIN_WEIGHT = 0.5
 
 export interface AdmissionOptions {
   clock: Clock
@@ -134,7 +138,7 @@ export class AdmissionControl implements MetricSource {
   end(ticket: Ticket): void {
     if (ticket.phase === 'waiting') {
       this.#queue.remove(ticket)
-      this.#report.outcomes.abandoned++
+      this.#abandoned(this.#options.clock.monotonic() - ticket.sinceMs)
     } else if (ticket.lane !== null) {
       const hasStarted = ticket.applicant === null
       if (hasStarted && ticket.phase !== 'open') this.#finished++
@@ -161,7 +165,7 @@ export class AdmissionControl implements MetricSource {
 
   /** Reports how long an admitted connection waited for its TLS handshake to begin, or for a worker to take it. */
   queuedFor(stage: 'handshake' | 'handoff', ms: number): void {
-    this.#options.delay.record(stage, ms / WRITE_WEIGHT, this.#options.clock.monotonic())
+    this.#options.delay.record(stage, ms, this.#options.clock.monotonic())
   }
 
   health(): HealthReason[] {
@@ -208,9 +212,16 @@ export class AdmissionControl implements MetricSource {
       this.#options.schedule(() => {
         const isThere = ticket.applicant?.onAdmitted(waitedMs) === true
         ticket.applicant = null
-        this.#report.outcomes[isThere ? 'admitted' : 'abandoned']++
+        if (isThere) this.#report.outcomes.admitted++
+        else this.#abandoned(waitedMs)
       })
     }
+  }
+
+  #abandoned(waitedMs: number): void {
+    const { clock, delay } = this.#options
+    this.#report.outcomes.abandoned++
+    if (waitedMs < IMPATIENT_MS) delay.recordImpatience(clock.monotonic())
   }
 
   /** Waiting connections leave the last file descriptors free, so that another tenant's clients can still be accepted. */
@@ -254,7 +265,8 @@ export class AdmissionControl implements MetricSource {
     const lateMs = Math.max(0, nowMs - this.#tickDueMs)
     const stalled = this.#pollArrivals(nowMs)
     const finished = this.#finished + departures.collect()
-    const delayMs = Math.max(lateMs, delay.longestMs(nowMs) * WRITE_WEIGHT)
+    const countsFully = this.#limit.value <= WEIGHTED_LIMIT_MIN || delay.isCritical(nowMs)
+    const delayMs = Math.max(lateMs, delay.longestMs(nowMs) * (countsFully ? 1 : REQUEST_WEIGHT))
     this.#limit.step({ delayMs, isSaturated: this.#isSaturated, finished, stalled }, nowMs)
     this.#finished = 0
     for (const ticket of queue.waitingSince(nowMs - WAIT_MS_MAX, EXPIRED_MAX)) {
