@@ -113,7 +113,7 @@ describe('a planted bug is caught', { timeout: 120_000 }, () => {
 
 test('a stalled reader and a hundred replays do not hold up live traffic', { timeout: 120_000 }, async () => {
   const RECORDS = 500
-  const it = await settle(new BrokerWorld({ seed: 1, nodes: 3, costs: slowedBy(0) }))
+  const it = await settle(new BrokerWorld({ seed: 2, nodes: 3, costs: slowedBy(0) }))
   const { world, machines } = it
   const [first, second] = [machines[0]!, machines[1]!]
   const definition = { name: 's', filters: ['t/#'], retentionMs: 3_600_000, retentionBytes: 2 ** 30, partitions: 2 }
