@@ -5,7 +5,7 @@ const SMALL_LIMIT = 256
 /** The limit of a node that was idle. Bursts up to this size never wait. */
 export const LIMIT_INITIAL = 32
 /** However long the delay is, this many arrivals proceed, so that busy clients cannot keep new ones out. */
-export const LIMIT_MIN = 8
+export const LIMIT_MIN = 16
 export const LIMIT_MAX = 2_048
 /** The fraction by which the limit grows in one step if there is no delay at all. */
 const GROWTH = 0.5
