@@ -207,9 +207,10 @@ export class OpenListener implements Listener {
     // Closing the server frees the port immediately. The close callback is not used, because it would wait for every
     // open connection.
     if (this.#socket === null) this.#server.close()
-    else this.#socket.close()
+    const released = this.#socket?.close()
     this.#credited?.close()
     this.#stages?.abort()
+    await released
     await new Promise<void>((resolve) => setImmediate(resolve))
   }
 

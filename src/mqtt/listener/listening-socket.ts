@@ -21,6 +21,7 @@ export class ListeningSocket {
   readonly #spares: ServerHandle[] = []
   #active: { parallel: ParallelAccept; close(): void } | null
   #isClosed = false
+  #stopped: Promise<void> = Promise.resolve()
 
   constructor(options: ListeningSocketOptions) {
     this.#options = options
@@ -60,15 +61,18 @@ export class ListeningSocket {
     this.#options.listen(handle, this.#options.backlog)
   }
 
-  close(): void {
+  /** Stops accepting immediately. Resolves when this process no longer holds the port. */
+  close(): Promise<void> {
     this.#isClosed = true
     this.#stop()
     for (const spare of this.#spares.splice(0)) spare.close()
+    return this.#stopped
   }
 
   #stop(): void {
-    this.#active?.close()
-    this.#active?.parallel.close()
+    if (this.#active === null) return
+    this.#active.close()
+    this.#stopped = this.#active.parallel.close()
     this.#active = null
   }
 }

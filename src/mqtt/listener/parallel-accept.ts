@@ -52,6 +52,8 @@ export class ParallelAccept {
   #hadBurst = false
   #isClosed = false
   #cancelTimer = () => {}
+  /** Ends the child process, and resolves when neither it nor its channel holds the socket any more. */
+  #endChild: () => Promise<void> = async () => {}
   readonly #onTurn = this.#endTurn.bind(this)
 
   constructor(options: ParallelAcceptOptions) {
@@ -66,10 +68,12 @@ export class ParallelAccept {
     setImmediate(this.#onTurn)
   }
 
-  close(): void {
+  /** Resolves when all duplicates are closed, including those that the child process has not sent yet. */
+  close(): Promise<void> {
     this.#isClosed = true
     this.#cancelTimer()
     this.#closeDuplicates()
+    return this.#endChild()
   }
 
   #endTurn(): void {
@@ -95,7 +99,12 @@ export class ParallelAccept {
         stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
         timeout: ECHO_MS_MAX,
       })
-      child.on('error', failed)
+      const ended = new Promise<void>((resolve) => child.once('close', () => resolve()))
+      this.#endChild = () => {
+        child.kill('SIGKILL')
+        return ended
+      }
+      child.on('error', (error) => this.#isClosed || failed(error))
       child.on('message', (_count, duplicate) => this.#listen(duplicate as unknown as ServerHandle, duplicates))
       child.send(DUPLICATES, handle as unknown as SendHandle)
     } catch (error) {
