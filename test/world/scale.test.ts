@@ -17,12 +17,28 @@ interface Bounds extends Partial<ScaleOptions> {
 }
 
 /** Each bound is about a third above the count of seed 1. `npm run sim -- scale` prints the counts. */
-// biome-ignore format: one row for each cluster
 const BOUNDS: readonly Bounds[] = [
-  { nodes: 3,  idleFrames: 29,  message: [1.4, 0.046, 0.14], arrival: [14, 0.8, 2.0],  rangesMax: 1, carries: 45 },
-  { nodes: 6,  idleFrames: 38,  message: [3.2, 0.09, 0.28],  arrival: [32, 0.7, 2.1],  rangesMax: 3, carries: 100 },
-  { nodes: 12, idleFrames: 55,  message: [14, 0.58, 1.75],   arrival: [82, 0.76, 3.1], rangesMax: 3, carries: 75, rate: 80 },
-  { nodes: 32, idleFrames: 105, message: [90, 1.2, 3.6],     arrival: [320, 0.7, 4.8], rangesMax: 1, carries: 38, rate: 40, windowSeconds: 10 },
+  { nodes: 3, idleFrames: 29, message: [1.4, 0.046, 0.14], arrival: [14, 0.8, 2.0], rangesMax: 1, carries: 45 },
+  { nodes: 6, idleFrames: 38, message: [3.2, 0.09, 0.28], arrival: [32, 0.7, 2.1], rangesMax: 3, carries: 100 },
+  {
+    nodes: 12,
+    idleFrames: 55,
+    message: [14, 0.58, 1.75],
+    arrival: [82, 0.76, 3.1],
+    rangesMax: 3,
+    carries: 75,
+    rate: 80,
+  },
+  {
+    nodes: 32,
+    idleFrames: 105,
+    message: [90, 1.2, 3.6],
+    arrival: [320, 0.7, 4.8],
+    rangesMax: 1,
+    carries: 38,
+    rate: 40,
+    windowSeconds: 10,
+  },
 ]
 
 for (const seed of seeds(1)) {
