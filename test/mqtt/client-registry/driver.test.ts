@@ -128,7 +128,7 @@ test('a CONNECT on any node closes the previous connection, over real links', as
   expect(nodes.map((node) => figure(node, 'owned'))).toEqual([0, 0, 0])
 })
 
-test('workers hand their client ids to the main process when the gate opens, and take them back without it', async () => {
+test('workers hand their client ids to the main process when the gate opens, and own them again without it', async () => {
   let isOpen = false
   const { world, nodes, see } = cluster(1, (member) => member === 'n1' || !isOpen)
   const [, second, third] = nodes as [FakeNode, FakeNode, FakeNode]
