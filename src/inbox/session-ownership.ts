@@ -1,6 +1,7 @@
 import type { Clock, Random } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { AttachRequest, InboxHead } from './contract.ts'
+import { DetachWindow } from './detach-window.ts'
 import type { InboxRanges } from './feed/types.ts'
 import type { InboxLeaseHolder } from './leases/lease-holder.ts'
 import type { AttachCommand, AttachResponse, DetachCommand, Response } from './store/command.ts'
@@ -61,6 +62,7 @@ export class SessionOwnership {
    * signalled when that node releases the session.
    */
   readonly #waiting = new Map<string, Set<Signal>>()
+  readonly #detaches = new DetachWindow()
 
   constructor(options: SessionOwnershipOptions) {
     this.#options = options
@@ -112,6 +114,7 @@ export class SessionOwnership {
     const { key, connection } = command
     const { clock, ranges } = this.#options
     const { lost = () => {}, suspend = () => {}, waitedMs = 0 } = connecting
+    this.#detaches.startNow(nameOf(key))
     await leases.ready(key, Math.max(LEASE_WAIT_MS_MIN, LEASE_WAIT_MS - waitedMs))
     const { incarnation: nodeIncarnation, discontinuities } = leases
     leases.owners.settleSession(nameOf(key), ranges, nodeIncarnation)
@@ -129,16 +132,24 @@ export class SessionOwnership {
   }
 
   async #detachHere(leases: InboxLeaseHolder, command: DetachCommand): Promise<Response> {
-    const { ranges } = this.#options
-    const { owners, incarnation } = leases
-    const nodeIncarnation = owners.remove(command.connection)?.nodeIncarnation ?? incarnation
-    // The cluster has declared this node failed since the client connected. That releases all of the node's sessions,
-    // so this one needs no command of its own.
-    if (nodeIncarnation < incarnation) return 'done'
+    const { clock, ranges } = this.#options
+    const { owners } = leases
+    const nodeIncarnation = owners.remove(command.connection)?.nodeIncarnation ?? leases.incarnation
+    const untilMs = clock.monotonic() + COMMAND_OPTIONS.deadlineMs
+    const turn = this.#detaches.enter(nameOf(command.key))
+    if (turn !== null) await turn
     try {
-      if (leases.holds(command.key)) return await ranges.mutate(command.key, command, COMMAND_OPTIONS)
+      // The cluster has declared this node failed since the client connected. That releases all of the node's sessions,
+      // so this one needs no command of its own.
+      if (nodeIncarnation < leases.incarnation) return 'done'
+      const deadlineMs = untilMs - clock.monotonic()
+      if (deadlineMs > 0 && leases.holds(command.key)) {
+        return await ranges.mutate(command.key, command, { deadlineMs, independent: true })
+      }
     } catch (error) {
       if (error instanceof BrokerError && error.code === 'CLOSED') throw error
+    } finally {
+      this.#detaches.leave()
     }
     owners.queueDetach(command, nodeIncarnation)
     return 'done'
