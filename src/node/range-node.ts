@@ -78,7 +78,7 @@ export interface RangeNodeOptions {
 }
 
 /** The features that this release supports. A feature is enabled only once every node in the cluster supports it. */
-const FEATURES: readonly string[] = [
+export const FEATURES: readonly string[] = [
   SHORT_LOGS,
   LOAD_BALANCING,
   CPU_BALANCING,

@@ -3,7 +3,14 @@ export { Quotas } from './quota/quotas.ts'
 export type { RateQuota } from './quota/rate-quota.ts'
 export { limitOf, type RateName, RESOURCES, type Resource } from './quota/resources.ts'
 export { NO_QUOTAS, type QuotaIndex, type TenantQuotaUsage } from './quota/tenant-usage.ts'
-export { defaultSettings, parseSettings, SETTING_GROUPS, SETTINGS, validateSettings } from './settings.ts'
+export {
+  defaultSettings,
+  gateOfSetting,
+  parseSettings,
+  SETTING_GROUPS,
+  SETTINGS,
+  validateSettings,
+} from './settings.ts'
 export {
   type ConfiguredSettings,
   SETTING_SOURCES,

@@ -5,5 +5,10 @@ export interface SettingTable {
   readonly [name: string]: (BooleanOption | IntegerOption | ChoiceOption) & {
     readonly default: boolean | number | string
     readonly live: true
+    /**
+     * The feature gate that must be open before the setting is stored in the cluster. Every setting that a release does
+     * not know needs a gate which that release lacks, because it cannot restore a backup that has the setting.
+     */
+    readonly gate?: string
   }
 }

@@ -1,3 +1,5 @@
+import { KEY_SPACES } from '../base/key-spaces.ts'
+import { PRESENCE_GATE } from '../base/presence.ts'
 import type { SettingTable } from './settings-table.ts'
 
 const GIB = 1024 ** 3
@@ -37,12 +39,14 @@ export const TENANT_SETTINGS = {
     type: 'boolean',
     default: true,
     live: true,
+    gate: KEY_SPACES.stream.gate,
     sentence: 'Replays a stream to a client that subscribes to $stream/NAME. If false, such filters are ordinary ones.',
   },
   delayedPublish: {
     type: 'boolean',
     default: true,
     live: true,
+    gate: KEY_SPACES.delayed.gate,
     sentence:
       'Stores a message for $delayed/SECONDS/TOPIC and publishes it to TOPIC when due. If false, such topics are ordinary ones.',
   },
@@ -53,6 +57,7 @@ export const TENANT_SETTINGS = {
     max: 100_000_000,
     unit: 'count',
     live: true,
+    gate: KEY_SPACES.delayed.gate,
     sentence: 'Maximum pending delayed messages; 0 = none are accepted.',
   },
   delayedBytesMax: {
@@ -62,6 +67,7 @@ export const TENANT_SETTINGS = {
     max: 16 * GIB,
     unit: 'bytes',
     live: true,
+    gate: KEY_SPACES.delayed.gate,
     sentence: 'Maximum total size of pending delayed messages, including their topics and properties.',
   },
   queueFanoutMax: {
@@ -134,6 +140,7 @@ export const TENANT_SETTINGS = {
     type: 'boolean',
     default: false,
     live: true,
+    gate: PRESENCE_GATE,
     sentence:
       "Keeps each client's online state in a retained message at $presence/CLIENT_ID. A change applies to a client from its next CONNECT.",
   },
@@ -144,6 +151,7 @@ export const TENANT_SETTINGS = {
     max: 3_650 * 86_400,
     unit: 'seconds',
     live: true,
+    gate: PRESENCE_GATE,
     sentence:
       'How long the presence state of an offline client is kept. A change applies to a client from its next CONNECT.',
   },

@@ -3,6 +3,7 @@ import { parseOption } from '../base/option-value.ts'
 import { QUOTA_SETTINGS } from './quota/resources.ts'
 import { CLIENT_SETTINGS } from './settings-client.ts'
 import { PROTOCOL_SETTINGS } from './settings-protocol.ts'
+import type { SettingTable } from './settings-table.ts'
 import { TENANT_SETTINGS } from './settings-tenant.ts'
 
 /**
@@ -31,6 +32,11 @@ const NAMES = Object.keys(SETTINGS) as (keyof TenantSettings)[]
 export function defaultSettings(): TenantSettings {
   const entries = NAMES.map((name) => [name, SETTINGS[name].default])
   return Object.fromEntries(entries) as unknown as TenantSettings
+}
+
+/** Returns the feature gate that must be open before a setting is stored, or null if every release knows the setting. */
+export function gateOfSetting(name: keyof TenantSettings): string | null {
+  return (SETTINGS as SettingTable)[name]!.gate ?? null
 }
 
 /** Validates setting overrides. Returns one sentence per error. */

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest'
 import { SettingsAdmin } from '../../src/admin/tenants/settings-admin.ts'
 import type { TenantId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
+import { MetaSettings } from '../../src/kv/controller/meta-settings.ts'
 import { REASON } from '../../src/mqtt/codec/index.ts'
 import { connected, ScriptedClient, TENANT } from './scripted-client.ts'
 import { BrokerWorld } from './world.ts'
@@ -12,10 +13,11 @@ async function beforeJoin(seed: number) {
   const [founder, joiner] = it.machines
   it.start(founder!)
   await it.untilReady()
-  const { ranges, settings } = founder!.node!
+  const { ranges, settings, clock } = founder!.node!
   const admin = new SettingsAdmin({
     meta: ranges.metaRanges,
     state: () => ranges.meta.state,
+    gates: new MetaSettings({ meta: ranges.metaRanges, local: ranges.meta }, clock),
     settings,
     limits: { packetBytesMax: 2 ** 20 },
     log: silentLogger,

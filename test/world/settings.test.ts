@@ -4,6 +4,7 @@ import { BalancerAdmin } from '../../src/admin/ranges/balancer-admin.ts'
 import { SettingsAdmin } from '../../src/admin/tenants/settings-admin.ts'
 import type { TenantId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
+import { MetaSettings } from '../../src/kv/controller/meta-settings.ts'
 import { encodePacket } from '../../src/mqtt/codec/index.ts'
 import { connectOf, willOf } from '../mqtt/session/values.ts'
 import type { Node } from './node.ts'
@@ -20,10 +21,11 @@ test('a setting changed on one node takes effect on all others within a second',
   for (const machine of it.machines.slice(1)) it.start(machine)
   const nodes = () => it.machines.map(({ node }) => node!)
   await world.runUntil(() => nodes().every(({ ready, ranges }) => ready && ranges.meta.state.cluster !== null))
-  const deskOf = ({ ranges, settings }: Node) =>
+  const deskOf = ({ ranges, settings, clock }: Node) =>
     new SettingsAdmin({
       meta: ranges.metaRanges,
       state: () => ranges.meta.state,
+      gates: new MetaSettings({ meta: ranges.metaRanges, local: ranges.meta }, clock),
       settings,
       limits: { packetBytesMax: 2 ** 20 },
       log: silentLogger,

@@ -1,8 +1,9 @@
 import type { TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
+import { isMapping } from '../../base/mapping.ts'
 import type { MetaObserver, Setting } from '../../kv/meta/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
-import { parseSettings, type SettingsSource } from '../../tenant/index.ts'
+import { parseSettings, SETTINGS, type SettingsSource } from '../../tenant/index.ts'
 
 /**
  * Tenant settings are stored in two sections of the cluster metadata. `TENANT_SECTION` has one record per tenant.
@@ -32,18 +33,23 @@ export function encodeSettings(settings: Partial<TenantSettings>): Uint8Array | 
 }
 
 /**
- * Decodes a stored record of tenant settings. Settings that only a newer version knows are skipped and reported in
- * `errors`.
+ * Decodes a stored record of tenant settings. It skips the settings that only a newer version knows, and names them in
+ * `unknown`. It also skips invalid values, and describes them in `errors`.
  */
 export function decodeSettings(record: Pick<Setting, 'value'> | null): {
   settings: Partial<TenantSettings>
+  unknown: string[]
   errors: string[]
 } {
-  if (record === null) return { settings: {}, errors: [] }
+  if (record === null) return { settings: {}, unknown: [], errors: [] }
   try {
-    return parseSettings(JSON.parse(new TextDecoder().decode(record.value)) as Record<string, unknown>)
+    const stored: unknown = JSON.parse(new TextDecoder().decode(record.value))
+    if (!isMapping(stored)) throw new Error('The settings are not a JSON object')
+    const known = Object.entries(stored).filter(([name]) => Object.hasOwn(SETTINGS, name))
+    const unknown = Object.keys(stored).filter((name) => !Object.hasOwn(SETTINGS, name))
+    return { ...parseSettings(Object.fromEntries(known)), unknown }
   } catch (error) {
-    return { settings: {}, errors: [(error as Error).message] }
+    return { settings: {}, unknown: [], errors: [(error as Error).message] }
   }
 }
 
@@ -61,8 +67,10 @@ export function followRecords(
     if (name === null || (name.section !== TENANT_SECTION && name.section !== COMMON_SECTION)) return
     const tenant = name.section === COMMON_SECTION ? null : (name.name as TenantId)
     if (change.type !== 'setting') return settings.set(tenant, null)
-    const { settings: known, errors } = decodeSettings(change.setting)
-    if (errors.length > 0) log.warn({ tenant, errors }, 'Ignoring tenant settings that this version does not support')
+    const { settings: known, unknown, errors } = decodeSettings(change.setting)
+    if (unknown.length + errors.length > 0) {
+      log.warn({ tenant, unknown, errors }, 'Ignoring tenant settings that this version does not support')
+    }
     settings.set(tenant, known)
   })
 }

@@ -3,9 +3,11 @@ import type { TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import { ambiguityOf } from '../../base/option-value.ts'
 import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
+import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { MetaState, Setting } from '../../kv/meta/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import {
+  gateOfSetting,
   parseSettings,
   SETTING_GROUPS,
   SETTING_SOURCES,
@@ -21,6 +23,7 @@ export interface SettingsAdminOptions {
   meta: MetaRanges
   /** Returns this node's copy of the cluster metadata, which may lag behind the leader's. */
   state(): MetaState
+  gates: Pick<MetaSettings, 'requireGate'>
   settings: Pick<SettingsSource, 'layers'>
   /** This node's own limits, which cap the tenant settings. Other nodes may be configured differently. */
   limits: NodeLimits
@@ -95,6 +98,11 @@ export class SettingsAdmin {
    */
   async change(tenant: TenantId | null, { settings, version, by }: SettingsChange): Promise<SettingList> {
     const { set, unset } = parseChanges(settings)
+    // Unsetting needs no gate, so that a value which an earlier release stored too soon can be removed.
+    for (const name of Object.keys(set) as SettingName[]) {
+      const gate = gateOfSetting(name)
+      if (gate !== null) await this.#options.gates.requireGate(gate, `Cannot set "${name}" yet`)
+    }
     let record = this.#localRecord(tenant)
     // The change is conditional on a version of the settings, and this node's copy has a different one. That copy may
     // be stale, so read the settings from the leader of the metadata range before reporting a conflict.

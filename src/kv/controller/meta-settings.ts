@@ -14,7 +14,7 @@ const ANY_KEY = new Uint8Array(1)
 /** Maximum time in ms to wait for a stored change to reach this node's copy of the cluster metadata. */
 const CATCH_UP_MS_MAX = 2_000
 
-/** Reads and writes settings in the cluster metadata with compare-and-set, for the catalogs of connectors and streams. */
+/** Reads and writes settings in the cluster metadata with compare-and-set. */
 export class MetaSettings {
   readonly #access: MetaAccess
   readonly #clock: Clock
@@ -53,7 +53,7 @@ export class MetaSettings {
     if (isOpen()) return
     throw new BrokerError(
       'UNAVAILABLE',
-      `${problem}: the feature gate "${gate}" opens once the cluster has formed and every node supports it`,
+      `${problem}: the feature gate "${gate}" opens once the cluster has formed and every node supports it, unless the gates are held (see \`flockmq gates\`)`,
     )
   }
 

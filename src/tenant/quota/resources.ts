@@ -1,3 +1,4 @@
+import { KEY_SPACES } from '../../base/key-spaces.ts'
 import type { IntegerOption, OptionUnit } from '../../base/option.ts'
 
 /**
@@ -70,7 +71,11 @@ export function limitOf(settings: QuotaLimits, resource: Resource): number {
   return limit === 0 && !ZERO_ALLOWS_NOTHING.has(resource) ? Number.POSITIVE_INFINITY : limit
 }
 
-type QuotaOption = Omit<IntegerOption, 'keywords' | 'reload'> & { readonly default: number; readonly live: true }
+type QuotaOption = Omit<IntegerOption, 'keywords' | 'reload'> & {
+  readonly default: number
+  readonly live: true
+  readonly gate?: string
+}
 
 const GIB = 1024 ** 3
 const COUNT_MAX = 1_000_000_000
@@ -93,9 +98,12 @@ export const QUOTA_SETTINGS: { readonly [Name in keyof QuotaSettings]: QuotaOpti
   transientSubscriptionsMax: count('Maximum subscriptions of transient sessions, which end with their connection'),
   persistentSubscriptionsMax: count("Maximum number of subscriptions across the tenant's persistent sessions"),
   sharedSubscriptionsMax: count("Maximum number of members across all of the tenant's shared subscriptions"),
-  streamBytesMax: bytes(
-    "Maximum bytes in all of the tenant's streams, before replication. Above it, publishes that a stream must record are refused",
-  ),
+  streamBytesMax: {
+    ...bytes(
+      "Maximum bytes in all of the tenant's streams, before replication. Above it, publishes that a stream must record are refused",
+    ),
+    gate: KEY_SPACES.stream.gate,
+  },
   connectsPerSecondMax: perSecond('Maximum rate of accepted connections'),
   inboundBytesPerSecondMax: bytesPerSecond(
     'Maximum rate of bytes published by clients. Above it, the broker pauses reading from publishers',

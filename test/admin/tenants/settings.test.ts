@@ -5,13 +5,15 @@ import { checkAllowed } from '../../../src/api/auth.ts'
 import type { ApiRequest } from '../../../src/api/index.ts'
 import { settingsRoutes } from '../../../src/api/v1/tenants.ts'
 import { Validation } from '../../../src/api/validation.ts'
+import type { Clock } from '../../../src/base/clock.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { formatSettings } from '../../../src/cli/commands/settings.ts'
 import type { MetaRanges } from '../../../src/kv/controller/bootstrap.ts'
+import { MetaSettings } from '../../../src/kv/controller/meta-settings.ts'
 import type { MetaCommand, MetaQuery } from '../../../src/kv/meta/index.ts'
 import { SettingsSource } from '../../../src/tenant/index.ts'
-import { LocalMeta } from '../../kv/meta/harness.ts'
+import { host, LocalMeta } from '../../kv/meta/harness.ts'
 
 const acme = 'acme' as TenantId
 type Caller = ApiRequest['caller']
@@ -37,7 +39,21 @@ function world({ before = () => {}, late = false }: { before?: (meta: LocalMeta)
   } as unknown as MetaRanges
   const { observer } = late ? new LocalMeta().found('n1') : meta
   const limits = { packetBytesMax: 2 ** 20 }
-  const desk = new SettingsAdmin({ meta: ranges, state: () => observer.state, settings, limits, log: silentLogger })
+  const impatient = {
+    after: (_ms: number, due: () => void) => {
+      queueMicrotask(due)
+      return () => {}
+    },
+  } as unknown as Clock
+  const gates = new MetaSettings({ meta: ranges, local: observer }, impatient)
+  const desk = new SettingsAdmin({
+    meta: ranges,
+    state: () => observer.state,
+    gates,
+    settings,
+    limits,
+    log: silentLogger,
+  })
   const routes = settingsRoutes(desk)
   const ask = async (method: string, path: string, request: { body?: unknown; caller?: Caller } = {}) => {
     const [, name] = /\/settings\/(.+)$/.exec(path) ?? []
@@ -175,6 +191,24 @@ describe('settings over HTTP', () => {
       /requires a cluster-wide token/,
     )
   })
+})
+
+test.each(['/tenants/acme/settings', '/settings'])('%s stores a setting only once its gate is open', async (path) => {
+  const { meta, settings, set } = world()
+  const change = { settings: { maximumQos: 0, presence: true } }
+  await expect(set(change, path)).rejects.toThrow(/Cannot set "presence" yet: the feature gate "presence" opens/)
+  expect(meta.observer.state.settings.size).toBe(0)
+  meta.one({ type: 'register', host: host('n1'), incarnation: 2, features: ['presence'] })
+  await set(change, path)
+  expect(settings.of(acme).presence).toBe(true)
+})
+
+test('a setting that an earlier release stored before its gate opened can be removed', async () => {
+  const { meta, set } = world()
+  const value = new TextEncoder().encode('{"presence":true}')
+  meta.one({ type: 'set', changes: [{ section: 'tenants', name: 'acme', value, expected: null }] })
+  await set({ settings: { presence: null } })
+  expect(meta.observer.state.settings.size).toBe(0)
 })
 
 test('a newer version may have written settings that this one does not know', () => {

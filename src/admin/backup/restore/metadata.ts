@@ -12,9 +12,10 @@ import {
 import { BrokerError, errorMessage } from '../../../base/errors.ts'
 import type { RecordStore } from '../../../kv/client/record-store.ts'
 import type { MetaRanges } from '../../../kv/controller/bootstrap.ts'
-import type { MetaObserver, Setting } from '../../../kv/meta/index.ts'
+import type { MetaObserver, MetaState, Setting } from '../../../kv/meta/index.ts'
 import { RECORD_LIMITS, type RecordTable, type RecordWrite, recordBytes } from '../../../kv/records/index.ts'
-import { decodeSettings } from '../../tenants/records.ts'
+import { gateOfSetting } from '../../../tenant/index.ts'
+import { decodeSettings, encodeSettings } from '../../tenants/records.ts'
 import { decodeRule } from '../../traffic-rules/records.ts'
 import type { RowRecord, SettingRecord } from '../format/index.ts'
 import { describe, type Outcome, type RestoreOptions, type RestoreReport } from './report.ts'
@@ -65,17 +66,18 @@ export async function hasOnlyFirstUser({ records }: MetadataRestoreParts, nowMs:
 }
 
 export async function restoreSettings(
-  { metaRanges }: MetadataRestoreParts,
+  { meta, metaRanges }: MetadataRestoreParts,
   settings: readonly SettingRecord[],
   options: RestoreOptions,
   report: RestoreReport,
 ): Promise<void> {
   const restoreOne = async (record: SettingRecord) => {
-    const { section, name, value } = record
+    const { section, name } = record
     if (section === 'balancer') {
       return report.leaveOut(record, 'balancer rules depend on the nodes; set them with `flockmq balancers`')
     }
-    checkSetting(record)
+    const value = section === 'traffic' ? checkedRule(record) : storableSettings(record, meta.state, report)
+    if (value === null) return report.leaveOut(record, 'this cluster can store none of them')
     const stored = await readSetting({ metaRanges }, section, name)
     const outcome = outcomeOf(stored, value, options)
     if (isWritten(outcome, options)) {
@@ -144,13 +146,27 @@ function isWritten(outcome: Outcome, { dryRun }: RestoreOptions): boolean {
   return !dryRun && (outcome === 'restored' || outcome === 'replaced')
 }
 
-function checkSetting(record: SettingRecord): void {
-  if (record.section === 'traffic') {
-    if (decodeRule({ ...record, version: 0 }) === null) throw invalid(record, 'it is not a valid rule')
-    return
-  }
-  const { errors } = decodeSettings(record)
+function checkedRule(record: SettingRecord): Uint8Array {
+  if (decodeRule({ ...record, version: 0 }) === null) throw invalid(record, 'it is not a valid rule')
+  return record.value
+}
+
+/**
+ * Returns a record of tenant settings without those that this cluster cannot store, or null if no other is left. A
+ * cluster that went back to an older version may have backed up settings that only the newer one knows.
+ */
+function storableSettings(record: SettingRecord, state: MetaState, report: RestoreReport): Uint8Array | null {
+  const { settings, errors, unknown } = decodeSettings(record)
   if (errors.length > 0) throw invalid(record, errors.join('; '))
+  const omitted = new Map(unknown.map((name) => [name, 'this version does not know it']))
+  for (const name of Object.keys(settings) as (keyof typeof settings)[]) {
+    const gate = gateOfSetting(name)
+    if (gate === null || state.isOpen(gate)) continue
+    omitted.set(name, `the feature gate "${gate}" is closed; set it after \`flockmq gates release\``)
+    delete settings[name]
+  }
+  for (const [name, reason] of omitted) report.warn(`Skipped ${JSON.stringify(name)} in ${describe(record)}: ${reason}`)
+  return omitted.size === 0 ? record.value : encodeSettings(settings)
 }
 
 function checkedValue(row: RowRecord): Uint8Array {
