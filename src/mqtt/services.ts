@@ -38,7 +38,10 @@ export interface MqttServices {
   retain: Retain
   routes: SessionRoutes
   /** The streams that clients can replay. If absent, stream subscriptions are refused. */
-  streams?: { catalog: Pick<StreamCatalog, 'find' | 'isEnabled'>; readers: Pick<StreamReaders, 'locate' | 'open'> }
+  streams?: {
+    catalog: Pick<StreamCatalog, 'find' | 'isEnabled' | 'allowsPrefix'>
+    readers: Pick<StreamReaders, 'locate' | 'open'>
+  }
   /** The registry that records which node of the cluster each client is connected to. Absent on a standalone node. */
   clients?: ClusterClients
   auth: ClientAuth

@@ -43,6 +43,7 @@ import { STORE_HEARTBEATS } from '../kv/store/store-heartbeats.ts'
 import { RESPONSE_CODEC } from '../kv/store/transport/response-codec.ts'
 import { NODE_REGISTRY_GATE } from '../mqtt/index.ts'
 import type { Peers } from '../rpc/index.ts'
+import { STREAM_PREFIX_GATE } from '../stream/index.ts'
 
 /** The part of `ClusterNode` that the range layer uses. */
 export interface RangeCluster {
@@ -90,6 +91,7 @@ export const FEATURES: readonly string[] = [
   SPLIT_POINTS_GATE,
   STORE_HEARTBEATS,
   NODE_REGISTRY_GATE,
+  STREAM_PREFIX_GATE,
   ...KEY_SPACE_NAMES.map((name) => KEY_SPACES[name].gate),
 ]
 /** The services with user data that every cluster has. The bootstrapping node creates their first ranges. */

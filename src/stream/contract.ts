@@ -158,6 +158,8 @@ export interface StreamStore {
 export interface StreamCatalog {
   /** True once the feature gate `streams` is open. */
   readonly isEnabled: boolean
+  /** True once the feature gate `stream-prefix` is open. */
+  readonly allowsPrefix: boolean
   /** Reads this node's copy, which may lag by a moment. */
   get(tenant: TenantId, name: string): Stream | null
   /** Like {@link get}, but asks the metadata's leader before it answers null. */

@@ -1,7 +1,7 @@
 export type { MetadataRanges } from './catalog/index.ts'
 export type { StreamMeter } from './catalog/meter.ts'
 export type { StreamRecorder } from './catalog/recorder.ts'
-export { STREAMS_GATE, STREAMS_SECTION } from './catalog/records.ts'
+export { STREAM_PREFIX_GATE, STREAMS_GATE, STREAMS_SECTION } from './catalog/records.ts'
 export type * from './contract.ts'
 export {
   checkedStreamDefinition,
@@ -16,6 +16,14 @@ export {
 export { queryStream } from './query.ts'
 export { StreamService } from './service.ts'
 export { offsetsBetween, partitionsFor } from './span.ts'
-export { parseStreamFilter, parseStreamOffset, parseStreamStart, parseStreamTime, STREAM_PREFIX } from './start.ts'
+export {
+  PREFIX_OPTION,
+  parseStreamFilter,
+  parseStreamOffset,
+  parseStreamStart,
+  parseStreamTime,
+  STREAM_PREFIX,
+  topicPrefixOf,
+} from './start.ts'
 export { STREAM_RECOVERY } from './store/coprocessor.ts'
 export { verifyStreams } from './store/verify.ts'

@@ -1,4 +1,4 @@
-/** Parses the start of a replay, and the topic filter `$stream/NAME[@START][/FILTER]` that contains it. */
+/** Parses the start of a replay, and the topic filter `$stream/NAME[@START][;OPTION][/FILTER]` that contains it. */
 import { type Clock, toWallMs } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import { findAmbiguity, parseQuantity } from '../base/quantity.ts'
@@ -6,10 +6,14 @@ import type { StreamStart } from './contract.ts'
 
 export const STREAM_PREFIX = '$stream/'
 
-/** The parts of `$stream/NAME[@START][/FILTER]`. They are not validated. */
+/** The option that puts the subscription's first two levels before each delivered topic. */
+export const PREFIX_OPTION = 'prefix'
+
+/** The parts of `$stream/NAME[@START][;OPTION][/FILTER]`. They are not validated. */
 export interface StreamFilter {
   name: string
   start: string | null
+  options: string[]
   filter: string | null
 }
 
@@ -25,13 +29,22 @@ const QUOTED_MAX = 64
 export function parseStreamFilter(subscription: string): StreamFilter | null {
   if (!subscription.startsWith(STREAM_PREFIX)) return null
   const slash = subscription.indexOf('/', STREAM_PREFIX.length)
-  const level = subscription.slice(STREAM_PREFIX.length, slash < 0 ? undefined : slash)
-  const at = level.indexOf('@')
+  const [head = '', ...options] = subscription.slice(STREAM_PREFIX.length, slash < 0 ? undefined : slash).split(';')
+  const at = head.indexOf('@')
+  const start = at < 0 ? null : head.slice(at + 1)
   return {
-    name: at < 0 ? level : level.slice(0, at),
-    start: at < 0 ? null : level.slice(at + 1),
+    name: at < 0 ? head : head.slice(0, at),
+    // `NAME@;prefix` has no start, like `NAME;prefix`.
+    start: start === '' && options.length > 0 ? null : start,
+    options,
     filter: slash < 0 ? null : subscription.slice(slash + 1),
   }
+}
+
+/** Returns the text that precedes the topic of each record that a stream subscription delivers. It may be empty. */
+export function topicPrefixOf(subscription: string): string {
+  if (!parseStreamFilter(subscription)?.options.includes(PREFIX_OPTION)) return ''
+  return `${subscription.split('/', 2).join('/')}/`
 }
 
 /** Parses `earliest`, `latest` or a time as in {@link parseStreamTime}. Throws INVALID_ARGUMENT. */

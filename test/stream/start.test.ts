@@ -9,9 +9,12 @@ test.each([
   ['$stream/t@-1h/a/+/b@c', { name: 't', start: '-1h', filter: 'a/+/b@c' }],
   ['$stream/t/a@b', { name: 't', start: null, filter: 'a@b' }],
   ['$stream/t@/', { name: 't', start: '', filter: '' }],
+  ['$stream/t@-1h;prefix/a;b', { name: 't', start: '-1h', options: ['prefix'], filter: 'a;b' }],
+  ['$stream/t;prefix;x', { name: 't', start: null, options: ['prefix', 'x'], filter: null }],
+  ['$stream/t@;prefix/#', { name: 't', start: null, options: ['prefix'], filter: '#' }],
   ['$streams/t', null],
 ])('splits %s', (text, parts) => {
-  expect(parseStreamFilter(text)).toEqual(parts)
+  expect(parseStreamFilter(text)).toEqual(parts && { options: [], ...parts })
 })
 
 test.each([

@@ -7,7 +7,7 @@
  */
 import { toWallMs } from '../../base/clock.ts'
 import type { TenantId } from '../../base/ids.ts'
-import { NO_BYTES, NO_EXPIRY, remainingExpirySeconds } from '../../base/message.ts'
+import { type Message, NO_BYTES, NO_EXPIRY, type QoS, remainingExpirySeconds } from '../../base/message.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { StreamReader, StreamRecord } from '../../stream/index.ts'
 import type { Client } from '../connection/client-info.ts'
@@ -27,12 +27,16 @@ const OUTPUT_SHARE = 1 / 4
 /** The interval for checking the tenant's rate limit again, and a full socket, which may drain without an event. */
 const RETRY_MS = 100
 const USER_PROPERTY = 0x26
+/** The longest string that MQTT can encode. */
+const TOPIC_BYTES_MAX = 65_535
 
 export type ReplayServices = Services<'clock' | 'replayScheduler'>
 
 /** One stream subscription, as the sender sees it. */
 export interface Replay {
   readonly reader: Pick<StreamReader, 'peek' | 'take'>
+  /** The text that precedes each record's topic. It is empty without the option `;prefix`. */
+  readonly topicPrefix: string
   readonly options: SubscriptionOptions
   readonly subscriptionIds: readonly number[]
   /** Whether records may be sent now. It is read once per slice. */
@@ -46,6 +50,7 @@ interface ReplayTarget {
   readonly outbound: Pick<Outbound, 'hasSpareRoom' | 'sendRecord'>
   readonly output: Pick<WriteBuffer, 'isFull' | 'isLost' | 'suspended'>
   readonly outputBytesMax: number
+  dropped(count: number, reason: 'too-large', topic: string, qos: number): void
 }
 
 const scratch = new Publication()
@@ -119,7 +124,8 @@ export class ReplaySender implements ReplayTask {
     const { clock } = this.#services
     const { options } = replay
     const { message } = record
-    const qos = message.qos < options.qos ? message.qos : options.qos
+    // A stored position may pass only what the client has acknowledged, so it needs a PUBACK for QoS 0 records too.
+    const qos = this.#client.persistent || message.qos > options.qos ? options.qos : message.qos
     // Checking the output may flush it, which sends waiting live messages. So the capacity is checked after it.
     if (output.isFull(message.payload.length, outputBytesMax * OUTPUT_SHARE)) return this.#retryLater()
     if (qos > 0 && (this.#inFlight >= IN_FLIGHT_MAX || !outbound.hasSpareRoom)) return false
@@ -130,8 +136,7 @@ export class ReplaySender implements ReplayTask {
       isAllowed && expirySeconds !== 0 && !(options.noLocal && message.publisher === this.#client.clientId)
     if (isWanted && !this.#takeRate(message.payload.length)) return false
     replay.reader.take()
-    if (isWanted) {
-      scratch.fromMessage(message, expirySeconds)
+    if (isWanted && this.#load(replay.topicPrefix, message, expirySeconds, qos)) {
       if (this.#client.version === 5) scratch.properties = this.#propertiesOf(record)
       const sent = qos === 0 ? null : new SentRecord(this, replay, record)
       const retain = message.retain && options.retainAsPublished
@@ -142,6 +147,14 @@ export class ReplaySender implements ReplayTask {
     }
     replay.settle(record)
     return true
+  }
+
+  /** Loads a message into `scratch`. Returns false, and counts a drop, if MQTT cannot encode its prefixed topic. */
+  #load(prefix: string, message: Message, expirySeconds: number, qos: QoS): boolean {
+    scratch.fromMessage(prefix === '' ? message : { ...message, topic: prefix + message.topic }, expirySeconds)
+    if (scratch.topicEnd <= TOPIC_BYTES_MAX) return true
+    this.#target.dropped(1, 'too-large', message.topic, qos)
+    return false
   }
 
   #propertiesOf({ timeMs, message: { properties } }: StreamRecord): Uint8Array {

@@ -1,4 +1,4 @@
-/** Recognizes, authorizes and validates a request for `$stream/NAME[@START][/FILTER]`. */
+/** Recognizes, authorizes and validates a request for `$stream/NAME[@START][;OPTION][/FILTER]`. */
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { QoS } from '../../base/message.ts'
@@ -7,6 +7,7 @@ import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { Permissions, SubscribeDecision } from '../../plugin/index.ts'
 import {
   isStreamName,
+  PREFIX_OPTION,
   parseStreamFilter,
   parseStreamOffset,
   parseStreamStart,
@@ -23,6 +24,13 @@ import { failureReason } from '../session/refusals.ts'
 
 /** Maximum stream subscriptions of one session. Each has a reader with its own buffer. */
 export const STREAM_SUBSCRIPTIONS_MAX = 16
+
+/** Maximum characters of the input that a refusal repeats. */
+const QUOTED_MAX = 64
+const PREFIX_NOT_AVAILABLE: StreamRefusal = {
+  refusal: REASON.IMPLEMENTATION_SPECIFIC_ERROR,
+  reason: 'The option ";prefix" is not available until every node is upgraded (feature gate "stream-prefix")',
+}
 
 export type StreamRequestServices = Services<'clock' | 'streams'>
 
@@ -67,7 +75,11 @@ export async function locateStream(
 ): Promise<StreamPosition | StreamRefusal> {
   const malformed = checkSyntax(request.filter)
   if (malformed !== null) return malformed
-  const { name, start } = parseStreamFilter(request.filter)!
+  const { name, start, options } = parseStreamFilter(request.filter)!
+  const unknown = options.find((option) => option !== PREFIX_OPTION)
+  if (unknown !== undefined) {
+    return invalid(`Unknown option "${unknown.slice(0, QUOTED_MAX)}": write $stream/NAME[@START];prefix/FILTER`)
+  }
   let from: StreamStart = 'latest'
   try {
     if (start !== null) from = parseStreamStart(start, services.clock)
@@ -77,7 +89,10 @@ export async function locateStream(
   }
   try {
     const stream = await findStream(services, tenant, name)
-    return 'refusal' in stream ? stream : (known ?? (await services.streams!.readers.locate(stream, from)))
+    if ('refusal' in stream) return stream
+    if (known !== null) return known
+    if (options.length > 0 && !services.streams!.catalog.allowsPrefix) return PREFIX_NOT_AVAILABLE
+    return await services.streams!.readers.locate(stream, from)
   } catch (error) {
     // The partitions of a stream that is being created or deleted may be missing. A retry finds out which it was.
     const isChanging = error instanceof BrokerError && error.code === 'NOT_FOUND'
@@ -104,7 +119,8 @@ function checkSyntax(subscription: string): StreamRefusal | null {
     return { refusal: REASON.SHARED_SUBSCRIPTIONS_NOT_SUPPORTED, reason }
   }
   const { name, filter } = parseStreamFilter(subscription)!
-  if (!isStreamName(name)) return invalid(`Write $stream/NAME[@START][/FILTER], where NAME is ${STREAM_NAME_RULE}`)
+  if (!isStreamName(name))
+    return invalid(`Write $stream/NAME[@START][;prefix][/FILTER], where NAME is ${STREAM_NAME_RULE}`)
   if (filter === null || (isValidTopicFilter(filter) && !isShared(filter))) return null
   return invalid(`The filter after stream "${name}" must be a topic filter that is neither empty nor shared`)
 }

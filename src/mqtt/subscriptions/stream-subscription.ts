@@ -1,6 +1,12 @@
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { Permissions, SubscribeDecision } from '../../plugin/index.ts'
-import { parseStreamFilter, type StreamPosition, type StreamReader, type StreamRecord } from '../../stream/index.ts'
+import {
+  parseStreamFilter,
+  type StreamPosition,
+  type StreamReader,
+  type StreamRecord,
+  topicPrefixOf,
+} from '../../stream/index.ts'
 import type { Client } from '../connection/client-info.ts'
 import type { Replay } from '../outbound/replay-sender.ts'
 import type { Services } from '../services.ts'
@@ -21,6 +27,7 @@ interface Owner {
 /** One stream subscription of a connected client: its reader, and what the client may receive from it. */
 export class StreamSubscription implements Replay {
   readonly filter: string
+  readonly topicPrefix: string
   readonly reader: StreamReader
   options: SubscriptionOptions
   subscriptionIds: readonly number[] = []
@@ -51,6 +58,7 @@ export class StreamSubscription implements Replay {
     const { name, filter } = parseStreamFilter(subscription)!
     const { tenant, clientId } = client
     this.filter = subscription
+    this.topicPrefix = topicPrefixOf(subscription)
     this.options = options
     this.setOptions(options)
     this.stored = position

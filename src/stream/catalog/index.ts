@@ -99,6 +99,10 @@ export class StreamCatalogService implements StreamCatalog, MetricSource {
     return this.#copy.isEnabled
   }
 
+  get allowsPrefix(): boolean {
+    return this.#copy.allowsPrefix
+  }
+
   list(tenant: TenantId | null): Stream[] {
     return this.#copy.list(tenant).map((record) => this.#copy.streamOf(record))
   }

@@ -7,6 +7,7 @@ import {
   type CatalogRecord,
   decodeRecord,
   keyOf,
+  STREAM_PREFIX_GATE,
   STREAMS_GATE,
   STREAMS_SECTION,
   TOMBSTONES_SECTION,
@@ -36,6 +37,10 @@ export class LocalCopy {
 
   get isEnabled(): boolean {
     return this.#local?.state.isOpen(STREAMS_GATE) ?? false
+  }
+
+  get allowsPrefix(): boolean {
+    return this.#local?.state.isOpen(STREAM_PREFIX_GATE) ?? false
   }
 
   byId(id: string): CatalogRecord | undefined {

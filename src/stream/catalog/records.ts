@@ -9,6 +9,8 @@ import { isMapping } from '../../base/mapping.ts'
 import type { Stream } from '../contract.ts'
 
 export const STREAMS_GATE = 'streams'
+/** Feature gate for the option `;prefix`. An older node would resume such a subscription without the prefix. */
+export const STREAM_PREFIX_GATE = 'stream-prefix'
 export const STREAMS_SECTION = 'streams'
 export const TOMBSTONES_SECTION = 'streams-deleted'
 

@@ -19,6 +19,7 @@ export class FakeStreams {
   locateError: Error | null = null
   readonly catalog = {
     isEnabled: true,
+    allowsPrefix: true,
     find: async (_tenant: string, name: string) =>
       name === 't' && this.catalog.isEnabled ? ({ name } as Stream) : null,
   }

@@ -190,7 +190,72 @@ describe('delivery', () => {
   })
 })
 
+describe('the option ;prefix', () => {
+  const starts = ['', '@', '@latest', '@earliest', '@-1000000d', '@1970-01-01T00:00:00Z']
+  test.each(starts.flatMap((from) => ([3, 4, 5] as const).map((version) => [from, version] as const)))(
+    'after "%s" makes the topic match the subscribed filter, at MQTT level %i',
+    async (from, version) => {
+      const { harness, streams, received } = await start()
+      const prefix = `$stream/t${from};prefix/`
+      const client = await harness.subscriber(`${prefix}a/#`, 1, { version })
+      for (const topic of ['a', 'b', 'a/ü']) streams.append(1, { topic })
+      expect((await received(client)).map(({ topic }) => topic)).toEqual([`${prefix}a`, `${prefix}a/ü`])
+    },
+  )
+
+  test('stays with a resumed session, and has its own topic aliases', async () => {
+    const { harness, streams, received, leave } = await start()
+    await leave(await harness.subscriber('$stream/t;prefix/#', 1, PERSISTENT))
+    streams.append(2, { topic: 'long/topic' })
+    const properties = { ...PERSISTENT.properties, topicAliasMaximum: 5 }
+    const client = await harness.connect({ ...PERSISTENT, properties })
+    const topics = async () => (await received(client)).map((each) => [each.topic, each.properties.topicAlias].join())
+    expect(await topics()).toEqual(['$stream/t;prefix/long/topic,1', ',1'])
+    await client.subscribe(ALL, 1)
+    expect(await topics()).toEqual(['long/topic,2', ',2'])
+  })
+
+  test.each([
+    ['a topic', 65_535 - '$stream/t;prefix/'.length, {}],
+    ['the Maximum Packet Size', 61, { maximumPacketSize: 100 }],
+  ])('skips and counts a record that the prefix makes too long for %s', async (_, length, limit) => {
+    const { harness, streams, received, leave, stored } = await start()
+    const properties = { ...PERSISTENT.properties, ...limit }
+    const client = await harness.subscriber('$stream/t;prefix/#', 1, { ...PERSISTENT, properties })
+    streams.append(1, { topic: 'x'.repeat(length + 1) })
+    streams.append(1, { topic: 'x'.repeat(length) })
+    const publishes = await received(client)
+    expect(publishes.map(({ payload }) => payload.toString())).toEqual(['1'])
+    expect(harness.metric('flockmq_mqtt_dropped_total', { reason: 'too-large' })).toBe(1)
+    acknowledge(client, publishes)
+    await leave(client)
+    expect(stored().get('$stream/t;prefix/#')!.position!.offsets).toEqual([2])
+  })
+
+  test('is refused by name while a node cannot resume it', async () => {
+    const { harness, streams } = await start()
+    streams.catalog.allowsPrefix = false
+    const client = await harness.connect()
+    subscribe(client, [`${ALL};prefix/#`, ALL])
+    const reasonString = expect.stringContaining('feature gate "stream-prefix"')
+    expect(await client.expect('suback')).toMatchObject({ reasonCodes: [0x83, 1], properties: { reasonString } })
+  })
+})
+
 describe('a persistent session', () => {
+  test.each([4, 5] as const)('at MQTT level %i passes a QoS 0 record only with its PUBACK', async (version) => {
+    const { harness, streams, received, payloads, leave, stored } = await start()
+    streams.append(4, { qos: 0 })
+    const session = { ...PERSISTENT, version, ...(version === 4 && { properties: {} }) }
+    const client = await harness.subscriber(ALL, 1, session)
+    const publishes = await received(client)
+    expect(publishes.map(({ qos }) => qos)).toEqual([1, 1, 1, 1])
+    acknowledge(client, publishes.slice(0, 1))
+    await leave(client)
+    expect(stored().get(ALL)!.position!.offsets).toEqual([1])
+    expect(await payloads(await harness.connect(session))).toBe('1 2 3')
+  })
+
   test('resumes after the last acknowledged record without a SUBSCRIBE or a route', async () => {
     const { harness, streams, received, payloads, leave } = await start()
     const routed = vi.spyOn(harness.dist, 'change')
@@ -322,7 +387,12 @@ describe('refusals', () => {
   test.each([
     ['$stream/none', 0x8f, 'Stream "none" does not exist'],
     ['$stream/t@yesterday', 0x8f, 'Invalid start "yesterday": use earliest'],
-    ['$stream/#', 0x8f, 'Write $stream/NAME[@START][/FILTER]'],
+    ['$stream/#', 0x8f, 'Write $stream/NAME[@START][;prefix][/FILTER]'],
+    ['$stream/t@earliest;prefx/#', 0x8f, 'Unknown option "prefx"'],
+    ['$stream/t@earliest;/#', 0x8f, 'Unknown option ""'],
+    ['$stream/t;prefix@earliest/#', 0x8f, 'Unknown option "prefix@earliest": write $stream/NAME[@START];prefix'],
+    ['$share/g/$stream/t;prefix/#', 0x9e, 'cannot be read through a shared subscription'],
+    ['$oshare/g/$stream/t;prefix/#', 0x9e, 'cannot be read through a shared subscription'],
     ['$stream/t/', 0x8f, 'neither empty nor shared'],
     ['$stream/t/$share/g/a', 0x8f, 'neither empty nor shared'],
     ['$share/g/$stream/t', 0x9e, 'cannot be read through a shared subscription'],
@@ -418,6 +488,9 @@ describe('authorization', () => {
     ['a denied filter', [allow('a/#')], `${ALL}/b/#`, null],
     ['only the literal filter', [allow('$stream/#')], ALL, null],
     ['a denied stream', [deny('$stream/t/#'), allow('#')], `${ALL}/a/1`, null],
+    ['only some topics, and a prefix', [allow('a/#')], `${ALL};prefix/#`, '0'],
+    ['only the prefixed topics', [allow('$stream/#')], `${ALL};prefix/#`, null],
+    ['a denied stream, and a prefix', [deny('$stream/t/#'), allow('#')], '$stream/t;prefix/a/1', null],
     ['another denied stream', [deny('$stream/x/#'), allow('#')], ALL, '0 1'],
     ['an exception among denied streams', [allow('$stream/t/#'), deny('$stream/#'), allow('#')], ALL, '0 1'],
   ])('an ACL with %s', async (_, rules, filter, expected) => {
