@@ -1,4 +1,5 @@
 import { type ClockState, TOLERANCE_MS } from './cluster-clock.ts'
+import { constantTimeline, FULL_RATE, offsetOf, type Timeline } from './timeline.ts'
 
 /** The clocks of a machine at one moment. */
 export interface MachineTime {
@@ -17,11 +18,10 @@ export interface ClockCheckpoint extends ClockState, MachineTime {}
 
 /** Interval at which a running node saves the cluster time (the clock shared by all nodes) to disk. */
 export const CHECKPOINT_MS = 10_000
-/**
- * Maximum number of past offsets between cluster time and the wall clock that are saved. A reboot can change the
- * offset, and old timestamps need the old offset to be displayed as wall clock times.
- */
+/** Maximum number of earlier boots whose wall clock offset is saved. */
 const OFFSETS_MAX = 32
+/** A saved offset that exceeds the latest one by more than this came from a wall clock that was ahead. */
+const OFFSET_EXCESS_MS_MAX = 60_000
 
 /**
  * Returns the cluster-wide time at which a restarted node resumes: the saved time plus the node's downtime. If the
@@ -36,14 +36,43 @@ const OFFSETS_MAX = 32
 export function resumeClock(saved: ClockCheckpoint, machine: MachineTime): ClockState | null {
   const { rank, timeMs, offsets } = saved
   if (rank === 0) return null
+  const timeline = saved.timeline ?? timelineOfOffsets(saved, machine)
   if (saved.bootId === machine.bootId && machine.uptimeMs >= saved.uptimeMs) {
-    return { rank, timeMs: timeMs + machine.uptimeMs - saved.uptimeMs, offsets }
+    return { rank, timeMs: timeMs + machine.uptimeMs - saved.uptimeMs, offsets, timeline, outageMs: saved.outageMs }
   }
   const downMs = Math.max(CHECKPOINT_MS, Math.min(machine.wallMs - saved.wallMs, machine.uptimeMs + CHECKPOINT_MS))
-  const offsetMs = Math.abs(saved.wallMs - timeMs) <= TOLERANCE_MS ? 0 : saved.wallMs - timeMs
+  const offsetMs = wallOffsetOf(saved)
   return {
     rank: rank % 2 === 0 ? rank - 1 : rank,
     timeMs: timeMs + downMs,
     offsets: [...offsets, { untilMs: timeMs + CHECKPOINT_MS - 1, offsetMs }].slice(-OFFSETS_MAX),
+    timeline,
+    outageMs: timeMs + CHECKPOINT_MS,
   }
+}
+
+function wallOffsetOf({ wallMs, timeMs }: ClockCheckpoint): number {
+  return Math.abs(wallMs - timeMs) <= TOLERANCE_MS ? 0 : wallMs - timeMs
+}
+
+/**
+ * Derives a timeline from the checkpoint of a release that has none. A boot whose offset would reverse the order of events
+ * had a wrong wall clock, and keeps the offset of the boot before it.
+ */
+function timelineOfOffsets(saved: ClockCheckpoint, machine: MachineTime): Timeline {
+  const boots = [...saved.offsets, { untilMs: saved.timeMs, offsetMs: wallOffsetOf(saved) }]
+  const limitMs = machine.wallMs - saved.timeMs + OFFSET_EXCESS_MS_MAX
+  // If even the first boot was ahead of the wall clock, the machine may have lost its date. The last boot then decides.
+  const offsetMsMax = limitMs >= boots[0]!.offsetMs ? limitMs : boots.at(-1)!.offsetMs + OFFSET_EXCESS_MS_MAX
+  let timeline: Timeline = []
+  for (const [at, { offsetMs }] of boots.entries()) {
+    const last = timeline.at(-1)
+    const fromMs = (boots[at - 1]?.untilMs ?? 0) + 1
+    if (offsetMs > offsetMsMax) continue
+    if (last === undefined) timeline = constantTimeline(offsetMs)
+    else if (offsetMs > offsetOf(last) + TOLERANCE_MS && fromMs > last.fromMs) {
+      timeline = [...timeline, { fromMs, civilMs: fromMs + offsetMs, rate: FULL_RATE, rank: 0 }]
+    }
+  }
+  return timeline
 }

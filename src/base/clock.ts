@@ -1,5 +1,6 @@
 import { uptime } from 'node:os'
 import { performance } from 'node:perf_hooks'
+import type { Timeline } from './timeline.ts'
 
 /** A source of time and timers. Only drivers hold a Clock; state machines receive the time as a `now` argument. */
 export interface Clock {
@@ -22,16 +23,15 @@ export interface Clock {
    * clock. Otherwise it is absent. See {@link wallClock}.
    */
   readonly system?: Clock
-  /**
-   * Converts a time returned by `now` to wall-clock time. A clock that already returns wall-clock time omits this
-   * method.
-   */
+  /** Relates `now` to civil time. Absent on a clock that returns civil time. Only `civil-time.ts` converts with it. */
+  readonly civil?: { readonly timeline: Timeline; readonly settling: Promise<void> | null }
+  /** Converts a time returned by `now` to civil time, for plugins. Absent on a clock that returns civil time. */
   toWallMs?(timeMs: number): number
 }
 
 /**
- * Returns the wall clock that underlies `clock`. Use it for calendar times, such as the validity period of a token or
- * certificate.
+ * Returns the wall clock that underlies `clock`. Use it only for what another system checks against its own clock, such
+ * as a certificate or a signature. Times that the broker reports or stores come from `civil-time.ts`.
  */
 export function wallClock(clock: Clock): Clock {
   return clock.system ?? clock

@@ -1,5 +1,6 @@
 import type { Clock } from './clock.ts'
 import { HybridClock } from './hlc.ts'
+import { civilMsAt, clusterMsAt, constantTimeline, type Timeline } from './timeline.ts'
 
 /**
  * One node's reading of cluster time (the clock that all nodes share), in the form that nodes exchange to synchronize
@@ -18,8 +19,8 @@ export interface ClockSample {
 }
 
 /**
- * Converts cluster-wide timestamps from an earlier boot of this machine to wall-clock time for display. Add `offsetMs`
- * to a timestamp that is at most `untilMs`.
+ * The offset of the wall clock from cluster time during an earlier boot of this machine, which ended at `untilMs`. It is
+ * what releases without a timeline save and read.
  */
 export interface WallOffset {
   untilMs: number
@@ -28,18 +29,32 @@ export interface WallOffset {
 
 /** The saved state from which a {@link ClusterClock} resumes after a restart. */
 export interface ClockState extends ClockSample {
-  /**
-   * Used to display old timestamps as wall clock times. For each earlier boot of the machine, oldest first, it holds
-   * the offset between the cluster-wide clock and the wall clock.
-   */
+  /** One entry for each earlier boot of the machine, oldest first. */
   offsets: readonly WallOffset[]
+  timeline?: Timeline | undefined
+  /** See {@link CivilState.outageMs}. */
+  outageMs?: number | undefined
+}
+
+/** A node's view of civil time. `TimelineKeeper` maintains it. */
+export interface CivilState {
+  timeline: Timeline
+  /** False while `timeline` is only the default, because the node has neither saved nor received one. */
+  isKnown: boolean
+  /**
+   * After a reboot, the cluster time that separates the events before the outage from those after it. It is 0 once the
+   * timeline accounts for the outage.
+   */
+  outageMs: number
+  /** Pending while the timeline is provisional, and otherwise null. */
+  settling: Promise<void> | null
 }
 
 /**
  * Wall clock readings are clamped to 1 January 2200. A hybrid logical timestamp is the time in ms times 1024, which
  * stops being an exact JavaScript number in 2248.
  */
-const WALL_MS_MAX = 7_258_118_400_000
+export const WALL_MS_MAX = 7_258_118_400_000
 /** Clock differences between two nodes below this many ms are attributed to network delay. */
 export const TOLERANCE_MS = 1_000
 
@@ -58,6 +73,7 @@ export class ClusterClock implements Clock {
   /** The hybrid logical clock that issues this node's message timestamps. */
   readonly hlc = new HybridClock()
   readonly system: Clock
+  readonly civil: CivilState
   readonly #listeners = new Set<() => void>()
   #offsets: readonly WallOffset[]
   #rank: number
@@ -75,35 +91,33 @@ export class ClusterClock implements Clock {
    * Timestamp of the latest Raft log entry applied on this node. The cluster-wide clock never reads earlier than this.
    */
   #floorMs = 1
-  #wallOffsetMs = 0
+  readonly #timelineListeners = new Set<() => void>()
 
   constructor(system: Clock, state: ClockState | null = null) {
     this.system = system
     this.#rank = state?.rank ?? 0
     this.#offsets = state?.offsets ?? []
+    const { timeline, outageMs = 0 } = state ?? {}
+    this.civil = {
+      timeline: timeline ?? constantTimeline(0),
+      isKnown: timeline !== undefined,
+      outageMs,
+      settling: null,
+    }
     this.#baseMs = (state?.timeMs ?? 0) - system.monotonic()
     this.#suspendedMs = this.suspendedMs()
   }
 
   readonly now = (): number => {
     if (this.#rank > 0) return Math.floor(this.#baseMs + this.system.monotonic())
-    return Math.max(this.#floorMs, Math.min(this.system.now(), WALL_MS_MAX))
+    return Math.max(this.#floorMs, clusterMsAt(this.civil.timeline, Math.min(this.system.now(), WALL_MS_MAX)))
   }
 
   readonly monotonic = (): number => this.system.monotonic()
   readonly suspendedMs = (): number => this.system.suspendedMs?.() ?? 0
   readonly after = (delayMs: number, callback: () => void): (() => void) => this.system.after(delayMs, callback)
 
-  /** Converts a timestamp of the clock that all nodes share (cluster time) to this node's wall clock, for display. */
-  readonly toWallMs = (timeMs: number): number => {
-    for (const { untilMs, offsetMs } of this.#offsets) if (timeMs <= untilMs) return timeMs + offsetMs
-    // Update the stored offset between the cluster-wide clock and the wall clock only when it has changed
-    // significantly. Otherwise jitter would make the displayed time of an event vary from call to call.
-    const offsetMs = this.system.now() - this.now()
-    if (Math.abs(offsetMs) <= TOLERANCE_MS) this.#wallOffsetMs = 0
-    else if (Math.abs(offsetMs - this.#wallOffsetMs) > TOLERANCE_MS) this.#wallOffsetMs = offsetMs
-    return timeMs + this.#wallOffsetMs
-  }
+  readonly toWallMs = (timeMs: number): number => civilMsAt(this.civil.timeline, timeMs)
 
   get rank(): number {
     return this.#rank
@@ -115,7 +129,22 @@ export class ClusterClock implements Clock {
 
   state(): ClockState {
     this.countSuspend()
-    return { rank: this.#rank, timeMs: this.now(), offsets: this.#offsets }
+    const { timeline, isKnown, outageMs } = this.civil
+    const state = { rank: this.#rank, timeMs: this.now(), offsets: this.#offsets }
+    return { outageMs, timeline: isKnown ? timeline : undefined, ...state }
+  }
+
+  setTimeline(timeline: Timeline): void {
+    if (this.civil.isKnown && timeline === this.civil.timeline) return
+    this.civil.timeline = timeline
+    this.civil.isKnown = true
+    for (const listener of this.#timelineListeners) listener()
+  }
+
+  /** Calls `listener` when the timeline changes. Returns a function that unsubscribes. */
+  watchTimeline(listener: () => void): () => void {
+    this.#timelineListeners.add(listener)
+    return () => void this.#timelineListeners.delete(listener)
   }
 
   /**
@@ -144,6 +173,7 @@ export class ClusterClock implements Clock {
     // An estimate yields to the clock that kept running, however close it is. If the node kept an estimate that is
     // slightly ahead, the cluster would adopt it, and every pending delay would end early.
     const endsEstimate = this.#rank % 2 === 1 && rank === this.#rank + 1
+    if (endsEstimate) this.civil.outageMs = 0
     const isReplaced = endsEstimate || (rank > this.#rank && timeMs < nowMs - TOLERANCE_MS)
     // A node that has not synchronized with the cluster yet adopts the other node's time, even if its own wall clock is
     // ahead. Otherwise every joining node could push the cluster-wide clock forward.
@@ -192,6 +222,7 @@ export class ClusterClock implements Clock {
   reset(): void {
     this.#floorMs = 1
     this.#offsets = []
+    Object.assign(this.civil, { timeline: constantTimeline(0), isKnown: false, outageMs: 0 })
     this.#set(0, this.now())
   }
 

@@ -6,6 +6,7 @@ import type { Clock } from '../../base/clock.ts'
 import { CHECKPOINT_MS, type ClockCheckpoint, type MachineTime, resumeClock } from '../../base/clock-checkpoint.ts'
 import { ClusterClock } from '../../base/cluster-clock.ts'
 import type { Logger } from '../../base/logging.ts'
+import { timelineFromJson, timelineToJson } from '../../base/timeline.ts'
 
 const FILE = 'clock.json'
 
@@ -18,7 +19,7 @@ export class ClockFile {
   readonly #file: string
   readonly #log: Logger
   readonly #bootId = readBootId()
-  readonly #unwatch: () => void
+  readonly #unwatch: (() => void)[]
   #cancelTimer: () => void = () => {}
   #written: Promise<void> = Promise.resolve()
   #isQueued = false
@@ -29,13 +30,13 @@ export class ClockFile {
     this.#log = log
     const saved = this.#read()
     this.clock = new ClusterClock(system, saved === null ? null : resumeClock(saved, this.#machineTime(system)))
-    this.#unwatch = this.clock.watch(() => this.#save())
+    this.#unwatch = [this.clock.watch(() => this.#save()), this.clock.watchTimeline(() => this.#save())]
     this.#tick()
   }
 
   /** Writes a final checkpoint of the cluster-wide clock at shutdown. */
   async close(): Promise<void> {
-    this.#unwatch()
+    for (const unwatch of this.#unwatch) unwatch()
     this.#cancelTimer()
     this.#save()
     await this.#written
@@ -62,8 +63,9 @@ export class ClockFile {
     // restart. Read the cluster's time first. If the process pauses between the two readings, the restored clock is
     // then slightly behind, never ahead.
     const checkpoint: ClockCheckpoint = { ...this.clock.state(), ...this.#machineTime(this.clock.system) }
+    const text = JSON.stringify({ ...checkpoint, timeline: checkpoint.timeline && timelineToJson(checkpoint.timeline) })
     try {
-      await writeFile(`${this.#file}.new`, `${JSON.stringify(checkpoint)}\n`, { mode: 0o600, flush: true })
+      await writeFile(`${this.#file}.new`, `${text}\n`, { mode: 0o600, flush: true })
       await rename(`${this.#file}.new`, this.#file)
       this.#isFailing = false
     } catch (error) {
@@ -91,15 +93,15 @@ export class ClockFile {
 
 function parseCheckpoint(text: string): ClockCheckpoint {
   const checkpoint = JSON.parse(text) as ClockCheckpoint
-  const { rank, timeMs, uptimeMs, wallMs, bootId, offsets } = checkpoint
+  const { rank, timeMs, uptimeMs, wallMs, bootId, offsets, outageMs = 0 } = checkpoint
   const isValid =
-    [rank, timeMs, uptimeMs].every((value) => Number.isSafeInteger(value) && value >= 0) &&
+    [rank, timeMs, uptimeMs, outageMs].every((value) => Number.isSafeInteger(value) && value >= 0) &&
     Number.isSafeInteger(wallMs) &&
     typeof bootId === 'string' &&
     Array.isArray(offsets) &&
     offsets.every((offset) => Number.isSafeInteger(offset?.untilMs) && Number.isSafeInteger(offset?.offsetMs))
   if (!isValid) throw new Error('A field of the clock checkpoint file is missing or has the wrong type')
-  return checkpoint
+  return { ...checkpoint, timeline: timelineFromJson(checkpoint.timeline) ?? undefined }
 }
 
 function readBootId(): string {
