@@ -10,6 +10,7 @@ import type { OptionTable, OptionValues } from '../option.ts'
 import { loadTls, TLS_OPTIONS } from './client-tls.ts'
 import type { HttpEnvironment } from './http-environment.ts'
 import { pg } from './libraries.ts'
+import { guardPostgres } from './postgres-wire.ts'
 
 const URL_FORM = 'postgres://USER@HOST[:PORT]/DATABASE'
 const SSL_MODES = ['disable', 'require', 'verify-ca', 'verify-full']
@@ -76,6 +77,7 @@ export async function connectPostgres(options: PostgresOptions, context: Postgre
   Object.assign(Reflect.get(client, 'connectionParameters'), { options: undefined, replication: undefined })
   // Without a listener, the loss of an idle connection would end the process.
   client.on('error', () => {})
+  guardPostgres(client)
   try {
     await client.connect()
     return client
@@ -102,7 +104,8 @@ export function cancelPostgres(client: Client): void {
   for (const [index, value] of fields.entries()) request.writeInt32BE(value ?? 0, 4 * index)
   const socket = connect({ host: client.host, port: client.port, timeout: CANCEL_TIMEOUT_MS })
   socket.on('error', () => {}).on('timeout', () => socket.destroy())
-  socket.on('close', () => destroyPostgres(client)).resume()
+  // A server sends no response. One that did could keep the socket from ever timing out.
+  socket.on('close', () => destroyPostgres(client)).on('data', () => socket.destroy())
   socket.write(request)
 }
 
