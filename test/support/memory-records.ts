@@ -35,8 +35,8 @@ export class MemoryRecords extends LocalRecords implements RecordStore {
 
   async sync(): Promise<void> {}
 
-  async write(writes: readonly RecordWrite[], { onConflict }: RecordWriteOptions = {}): Promise<RecordWriteResult> {
-    return this.#run({ type: 'write-records', writes, skipConflicts: onConflict === 'skip' })
+  async write(writes: readonly RecordWrite[], { onConflict, countMax }: RecordWriteOptions = {}): Promise<RecordWriteResult> {
+    return this.#run({ type: 'write-records', writes, skipConflicts: onConflict === 'skip', countMax })
   }
 
   async append(entries: readonly RecordAppend[], keep: number): Promise<void> {

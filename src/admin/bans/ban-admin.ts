@@ -79,11 +79,11 @@ export class BanAdmin {
     const records = this.#records
     await records.sync()
     const expired = this.#bans.expired(write.tenant).filter(({ name }) => name !== write.name)
-    if (records.get(write) === null && records.count('bans', write.tenant) - expired.length >= BAN_LIMITS.bansMax) {
+    const options = { onConflict: 'skip', countMax: BAN_LIMITS.bansMax } as const
+    if ((await records.write([write, ...expired.slice(0, PRUNED_MAX)], options)).isOverLimit) {
       const message = `Cannot add the ban: ${ownerOf(target)} already has ${BAN_LIMITS.bansMax} bans; delete some, or ban a range`
       throw new BrokerError('QUOTA_EXCEEDED', message)
     }
-    await records.write([write, ...expired.slice(0, PRUNED_MAX)], { onConflict: 'skip' })
     return infoOf(decodeBan(write))
   }
 

@@ -3,7 +3,7 @@ import type { TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import { ambiguityOf } from '../../base/option-value.ts'
 import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
-import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
+import { type CountLimit, type MetaSettings, setWithinLimits } from '../../kv/controller/meta-settings.ts'
 import type { MetaState, Setting } from '../../kv/meta/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import {
@@ -139,27 +139,12 @@ export class SettingsAdmin {
       const current = await this.#read(tenant)
       return current === null ? { version: 0 } : { conflict: current }
     }
-    if (value !== null) this.#checkCapacity(tenant, record, value)
     const change = { ...recordOf(tenant), value, expected: versionOf(record) }
-    const response = await this.#options.meta.mutate(ANY_KEY, { type: 'set', changes: [change] })
+    const response = await setWithinLimits(this.#options.meta, this.#options.state(), [change], limitsOf(tenant))
     if (response.type === 'done') return { version: value === null ? 0 : response.revision }
     if (response.reason === 'conflict') return { conflict: response.current ?? null }
     const code = response.reason === 'full' ? 'QUOTA_EXCEEDED' : 'UNAVAILABLE'
     throw new BrokerError(code, `Cannot change settings of ${called(tenant)}: ${response.detail}`)
-  }
-
-  #checkCapacity(tenant: TenantId | null, record: Setting | null, value: Uint8Array): void {
-    if (tenant === null || value.length <= (record?.value.length ?? 0)) return
-    const records = this.#options.state().settings.get(TENANT_SECTION)
-    let bytes = value.length - (record?.value.length ?? 0)
-    for (const other of records?.values() ?? []) bytes += other.value.length
-    const isOver = bytes > BYTES_MAX || (record === null && (records?.size ?? 0) >= TENANTS_MAX)
-    if (!isOver) return
-    const text = `Cannot store more settings for tenant "${tenant}": the limit is reached with ${records!.size} tenants`
-    throw new BrokerError(
-      'QUOTA_EXCEEDED',
-      `${text}; move common values to the defaults for all tenants, or use a settings plugin`,
-    )
   }
 
   #localRecord(tenant: TenantId | null): Setting | null {
@@ -200,6 +185,13 @@ function listOf(tenant: TenantId | null, layers: SettingLayers, version: number,
   const values = Object.fromEntries(settings.map(({ name, value }) => [name, value])) as TenantSettings
   const warnings = [...ineffectiveSettings(values, limits)].map(([name, reason]) => `${name}: has no effect ${reason}`)
   return { tenant, version, settings, warnings }
+}
+
+function limitsOf(tenant: TenantId | null): CountLimit[] {
+  if (tenant === null) return []
+  const text = `Cannot store more settings for tenant "${tenant}": the limit is reached (${TENANTS_MAX} tenants or ${BYTES_MAX} bytes)`
+  const refusal = `${text}; move common values to the defaults for all tenants, or use a settings plugin`
+  return [{ section: TENANT_SECTION, prefix: '', countMax: TENANTS_MAX, bytesMax: BYTES_MAX, refusal }]
 }
 
 function versionOf(record: Setting | null): number {

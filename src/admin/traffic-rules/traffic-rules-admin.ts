@@ -3,13 +3,16 @@ import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import { isRuleTag } from '../../cluster/tags.ts'
 import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
-import type { MetaCommand } from '../../kv/meta/index.ts'
+import { setWithinLimits } from '../../kv/controller/meta-settings.ts'
+import type { MetaState } from '../../kv/meta/index.ts'
 import { EVERY_TENANT, type ServiceDirectory, type TrafficRule } from '../../rpc/index.ts'
 import type { NodeNames } from '../node-names.ts'
 import { encodeRule, TRAFFIC_SECTION } from './records.ts'
 
 export interface TrafficRulesAdminOptions {
   meta: MetaRanges
+  /** Returns this node's copy of the cluster metadata. */
+  state(): MetaState
   directory: ServiceDirectory
   names: NodeNames
   log: Logger
@@ -30,6 +33,12 @@ export interface TrafficList {
 /** The cluster metadata is stored in a single range, so a request with any key reaches it. */
 const ANY_KEY = new Uint8Array(1)
 const RULES_MAX = 1_000
+const LIMIT = {
+  section: TRAFFIC_SECTION,
+  prefix: '',
+  countMax: RULES_MAX,
+  refusal: `Cannot add a traffic rule: the limit of ${RULES_MAX} is reached; remove one first`,
+}
 
 /** Lists, sets and deletes the cluster's traffic rules. */
 export class TrafficRulesAdmin {
@@ -47,19 +56,12 @@ export class TrafficRulesAdmin {
    * Adds a traffic rule, or replaces the rule with the same tenant name prefix. `by` is the caller's name, for the log.
    */
   async set(rule: TrafficRule, by: string): Promise<TrafficRuleInfo> {
-    const { directory, log } = this.#options
+    const { log } = this.#options
     const { prefix, tag } = rule
     checkPrefix(prefix)
     if (!isRuleTag(tag)) {
       const allowed = 'it must be one of node.tags, 1 to 64 letters, digits and _ . : / -, or zone=ZONE'
       throw new BrokerError('INVALID_ARGUMENT', `"${tag.slice(0, 100)}" is not a valid node tag: ${allowed}`)
-    }
-    const { rules } = directory
-    if (rules.length >= RULES_MAX && !rules.some((other) => other.prefix === prefix)) {
-      throw new BrokerError(
-        'QUOTA_EXCEEDED',
-        `Cannot add a traffic rule: the limit of ${RULES_MAX} is reached; remove one first`,
-      )
     }
     await this.#write(prefix, encodeRule(rule))
     log.info({ ...rule, by }, 'Saved a traffic rule')
@@ -84,8 +86,7 @@ export class TrafficRulesAdmin {
     // A traffic rule (which directs tenants to particular nodes) is always replaced as a whole, so the write needs no
     // compare-and-set.
     const change = { section: TRAFFIC_SECTION, name: prefix, value, expected: null }
-    const command: MetaCommand = { type: 'set', changes: [change] }
-    const response = await this.#options.meta.mutate(ANY_KEY, command)
+    const response = await setWithinLimits(this.#options.meta, this.#options.state(), [change], [LIMIT])
     if (response.type === 'done') return
     const code = response.reason === 'full' ? 'QUOTA_EXCEEDED' : 'UNAVAILABLE'
     throw new BrokerError(code, `Cannot change the traffic rule for "${prefix}": ${response.detail}`)

@@ -58,10 +58,9 @@ export class RoleAdmin {
   async set(role: Role): Promise<RoleInfo> {
     const write = encodeRole(role)
     await this.#records.sync()
-    if (this.#records.get(write) === null && this.#records.count('roles', role.tenant) >= ROLES_PER_TENANT_MAX) {
+    if ((await this.#records.write([write], { countMax: ROLES_PER_TENANT_MAX })).isOverLimit) {
       throw new BrokerError('QUOTA_EXCEEDED', `The tenant "${role.tenant}" already has ${ROLES_PER_TENANT_MAX} roles`)
     }
-    await this.#records.write([write])
     return infoOf(decodeRole(write))
   }
 

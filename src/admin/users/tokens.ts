@@ -101,18 +101,19 @@ export class Tokens implements StoredTokens {
       throw new BrokerError('INVALID_ARGUMENT', `Invalid token name ${JSON.stringify(name.slice(0, 100))}: ${rule}`)
     }
     await this.#records.sync()
-    if (this.#records.count('tokens', tenant ?? '') >= TOKENS_MAX) {
-      throw new BrokerError(
-        'QUOTA_EXCEEDED',
-        `There are already ${TOKENS_MAX} tokens ${scopeOf(tenant)}, which is the limit: delete one first`,
-      )
-    }
     const key = Buffer.from(formatPosition({ tenant: tenant ?? '', name }))
     const secret = STORED_TOKEN_PREFIX + Buffer.concat([randomBytes(RANDOM_BYTES), key]).toString('base64url')
     const createdMs = Math.floor(this.#clock.now())
     const expiresMs = expiresSeconds === undefined ? null : createdMs + expiresSeconds * 1000
     const token = { tenant, name, role, createdMs, expiresMs, secretHash: digestOf(secret).toString('hex') }
-    const { conflicts } = await this.#records.write([{ ...encodeToken(token), expected: 0 }])
+    const write = { ...encodeToken(token), expected: 0 }
+    const { conflicts, isOverLimit } = await this.#records.write([write], { countMax: TOKENS_MAX })
+    if (isOverLimit) {
+      throw new BrokerError(
+        'QUOTA_EXCEEDED',
+        `There are already ${TOKENS_MAX} tokens ${scopeOf(tenant)}, which is the limit: delete one first`,
+      )
+    }
     if (conflicts.length === 0) return { ...infoOf(token), token: secret }
     throw new BrokerError('CONFLICT', `A token "${name}" already exists ${scopeOf(tenant)}`)
   }

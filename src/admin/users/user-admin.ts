@@ -110,7 +110,9 @@ export class UserAdmin {
   async create(tenant: string, input: UserInput, checkpoint?: Checkpoint): Promise<UserInfo & { active: boolean }> {
     await this.#validate(tenant, [input])
     const user = this.#merge(tenant, await this.#hashed(tenant, input, checkpoint), null)
-    const { conflicts } = await this.#records.write([{ ...encodeUser(user), expected: 0 }])
+    const write = { ...encodeUser(user), expected: 0 }
+    const { conflicts, isOverLimit } = await this.#records.write([write], { countMax: this.#usersMax })
+    if (isOverLimit) throw this.#overLimit(tenant, 1)
     if (conflicts.length === 0) return { ...infoOf(user), active: this.#active }
     throw new BrokerError('CONFLICT', `The user "${input.name}" already exists in tenant "${tenant}"`)
   }
@@ -195,11 +197,11 @@ export class UserAdmin {
         writes.push({ ...write, expected: stored?.version ?? 0, input })
       }
       if (writes.length === 0) continue
-      this.#checkRoom(tenant, writes.filter(({ expected }) => expected === 0).length)
       const result = await this.#records.write(
         writes.map(({ input: _, ...write }) => write),
-        { onConflict: 'skip' },
+        { onConflict: 'skip', countMax: this.#usersMax },
       )
+      if (result.isOverLimit) throw this.#overLimit(tenant, writes.filter(({ expected }) => expected === 0).length)
       const conflicts = new Set(result.conflicts)
       for (const [index, { expected, input }] of writes.entries()) {
         if (conflicts.has(index)) conflicting.push(input)
@@ -240,15 +242,14 @@ export class UserAdmin {
         }
       }
     }
-    this.#checkRoom(tenant, added)
+    // The store enforces the limit. This check only keeps an import that cannot fit from being applied in part.
+    if (added > 0 && this.#records.count('users', tenant) + added > this.#usersMax) throw this.#overLimit(tenant, added)
   }
 
-  /** Requests that run at the same time can each exceed the limit by one batch. */
-  #checkRoom(tenant: string, added: number): void {
+  #overLimit(tenant: string, added: number): BrokerError {
     const count = this.#records.count('users', tenant)
-    if (added === 0 || count + added <= this.#usersMax) return
     const limit = `the limit is ${this.#usersMax} (api.usersPerTenantMax)`
-    throw new BrokerError('QUOTA_EXCEEDED', `Cannot add ${added} to the ${count} users of tenant "${tenant}": ${limit}`)
+    return new BrokerError('QUOTA_EXCEEDED', `Cannot add ${added} to the ${count} users of tenant "${tenant}": ${limit}`)
   }
 
   async #hashed(tenant: string, { password, ...input }: UserInput, checkpoint?: Checkpoint): Promise<UserInput> {

@@ -3,7 +3,7 @@ import { type Clock, type Random, randomName, within } from '../../base/clock.ts
 import { BrokerError } from '../../base/errors.ts'
 import type { NodeId, TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
-import { type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
+import { type CountLimit, type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { MetaChange, SettingChange } from '../../kv/meta/index.ts'
 import type { Backlog, Connector, ConnectorDefinition, ConnectorQueues } from '../contract.ts'
 import { CONNECTORS_MAX, invalidDefinition, redactDefinition, restoreDefinition } from '../definition.ts'
@@ -150,12 +150,6 @@ export class ConnectorCatalog {
 
   /** Builds the record of a new connector without storing it. Use it in the `edit` callback of {@link change}. */
   created(name: string, definition: ConnectorDefinition): ConnectorRecord {
-    if (this.#records.size >= CONNECTORS_MAX) {
-      throw new BrokerError(
-        'QUOTA_EXCEEDED',
-        `Cannot create connector "${name}": the cluster has the maximum of ${CONNECTORS_MAX}; delete one first`,
-      )
-    }
     const id = randomName(this.#options.random, ID_LENGTH)
     return { id, name, version: 1, paused: false, applied: false, declaredBy: [], definition }
   }
@@ -213,7 +207,8 @@ export class ConnectorCatalog {
           expected: null,
         })
       }
-      if (await this.#settings.write('connector', changes)) return next
+      const limits = record === null && next !== null ? [limitOf(next)] : []
+      if (await this.#settings.write('connector', changes, limits)) return next
     }
     throw busy(key)
   }
@@ -270,6 +265,11 @@ export class ConnectorCatalog {
       `Connector "${key}" was stored by a newer version of FlockMQ; send the request to an upgraded node`,
     )
   }
+}
+
+function limitOf({ name }: ConnectorRecord): CountLimit {
+  const refusal = `Cannot create connector "${name}": the cluster has the maximum of ${CONNECTORS_MAX}; delete one first`
+  return { section: CONNECTORS_SECTION, prefix: '', countMax: CONNECTORS_MAX, refusal }
 }
 
 function busy(key: string): BrokerError {

@@ -1,6 +1,7 @@
 import { type Clock, within } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { MetaObserver, Setting, SettingChange } from '../meta/index.ts'
+import { exceededLimit, type MetaObserver, type MetaResponse, type MetaState, type Setting, type SettingChange, type SettingLimit } from '../meta/index.ts'
+import { COUNT_LIMITS_GATE } from '../records/index.ts'
 import type { MetaRanges } from './bootstrap.ts'
 
 export interface MetaAccess {
@@ -13,6 +14,36 @@ export interface MetaAccess {
 const ANY_KEY = new Uint8Array(1)
 /** Maximum time in ms to wait for a stored change to reach this node's copy of the cluster metadata. */
 const CATCH_UP_MS_MAX = 2_000
+
+export interface CountLimit extends SettingLimit {
+  /** The message of the error for a change that exceeds the limit. */
+  refusal: string
+}
+
+/**
+ * Changes settings atomically, and throws QUOTA_EXCEEDED if that would exceed one of the limits.
+ * @param state this node's copy of the metadata, which decides while {@link COUNT_LIMITS_GATE} is closed
+ */
+export async function setWithinLimits(
+  meta: Pick<MetaRanges, 'mutate'>,
+  state: MetaState,
+  changes: readonly SettingChange[],
+  limits: readonly CountLimit[],
+): Promise<MetaResponse> {
+  const refusal = (index: number) => new BrokerError('QUOTA_EXCEEDED', limits[index]!.refusal)
+  if (limits.length > 0 && state.isOpen(COUNT_LIMITS_GATE)) {
+    const response = await meta.mutate(ANY_KEY, { type: 'set', changes, limits })
+    if (response.type === 'refused' && response.limit !== undefined) throw refusal(response.limit)
+    return response
+  }
+  const exceeded = exceededLimit(limits, changes, {
+    get: (section, name) => state.setting(section, name),
+    list: (section, prefix) =>
+      [...(state.settings.get(section)?.values() ?? [])].filter(({ name }) => name.startsWith(prefix)),
+  })
+  if (exceeded >= 0) throw refusal(exceeded)
+  return meta.mutate(ANY_KEY, { type: 'set', changes })
+}
 
 /** Reads and writes settings in the cluster metadata with compare-and-set. */
 export class MetaSettings {
@@ -35,8 +66,8 @@ export class MetaSettings {
    * caused a version conflict.
    * @param kind what the settings describe, for the error message
    */
-  async write(kind: string, changes: readonly SettingChange[]): Promise<boolean> {
-    const response = await this.#access.meta.mutate(ANY_KEY, { type: 'set', changes })
+  async write(kind: string, changes: readonly SettingChange[], limits: readonly CountLimit[] = []): Promise<boolean> {
+    const response = await setWithinLimits(this.#access.meta, this.#access.local.state, changes, limits)
     if (response.type === 'done') {
       await this.#until(() => this.#access.local.state.revision >= response.revision)
       return true

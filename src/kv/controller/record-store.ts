@@ -3,6 +3,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { RecordStore } from '../client/record-store.ts'
 import type { MetaObserver } from '../meta/index.ts'
 import {
+  COUNT_LIMITS_GATE,
   type RecordAppend,
   type RecordCommand,
   type RecordKey,
@@ -86,8 +87,17 @@ export class MetaRecordStore implements RecordStore {
     if (!(await this.#reach(revision))) throw lagging()
   }
 
-  write(writes: readonly RecordWrite[], { onConflict }: RecordWriteOptions = {}): Promise<RecordWriteResult> {
-    return this.#run({ type: 'write-records', writes, skipConflicts: onConflict === 'skip' })
+  async write(
+    writes: readonly RecordWrite[],
+    { onConflict, countMax }: RecordWriteOptions = {},
+  ): Promise<RecordWriteResult> {
+    const { state, records } = this.#options.local
+    const command = { type: 'write-records', writes, skipConflicts: onConflict === 'skip' } as const
+    if (countMax === undefined) return this.#run(command)
+    if (state.isOpen(COUNT_LIMITS_GATE)) return this.#run({ ...command, countMax })
+    checkRecordCommand(command)
+    const preview = records.preview({ ...command, countMax })
+    return preview.isOverLimit ? preview : this.#run(command)
   }
 
   async append(entries: readonly RecordAppend[], keep: number): Promise<void> {

@@ -4,7 +4,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { NodeId } from '../../base/ids.ts'
 import { createEntryReader, createEntryWriter } from '../range/wire.ts'
 import { readRecordCommand, writeRecordCommand } from '../records/codec.ts'
-import type { MetaCommand, SettingChange } from './contract.ts'
+import type { MetaCommand, SettingChange, SettingLimit } from './contract.ts'
 
 /**
  * The format version of a batch of cluster metadata commands in the Raft log. A batch is this version (1 byte), the
@@ -23,6 +23,8 @@ const OPS = [
   'write-records',
   'append-records',
 ] as const
+/** Set in the operation code of a `set` or `write-records` whose limits precede its other fields. */
+const LIMITED = 0x80
 
 export function encodeCommands(commands: readonly MetaCommand[]): Uint8Array {
   const writer = createEntryWriter()
@@ -33,7 +35,7 @@ export function encodeCommands(commands: readonly MetaCommand[]): Uint8Array {
 }
 
 function writeCommand(writer: BinaryWriter, command: MetaCommand): void {
-  writer.u8(OPS.indexOf(command.type))
+  writeOperation(writer, command)
   switch (command.type) {
     case 'found':
       writer.text(command.id)
@@ -71,6 +73,23 @@ function writeCommand(writer: BinaryWriter, command: MetaCommand): void {
   }
 }
 
+function writeOperation(writer: BinaryWriter, command: MetaCommand): void {
+  const op = OPS.indexOf(command.type)
+  if (command.type === 'set' && command.limits !== undefined) {
+    writer.u8(op | LIMITED)
+    writer.varint(command.limits.length)
+    for (const { section, prefix, countMax, bytesMax = 0 } of command.limits) {
+      writer.text(section)
+      writer.text(prefix)
+      writer.varint(countMax)
+      writer.varint(bytesMax)
+    }
+  } else if (command.type === 'write-records' && command.countMax !== undefined) {
+    writer.u8(op | LIMITED)
+    writer.varint(command.countMax)
+  } else writer.u8(op)
+}
+
 /**
  * Encodes a change of a setting. One byte says whether the change sets a value or removes the setting. `expected` is
  * the version that the setting must have (compare-and-set). It is written plus one, so that 0 can mean no check.
@@ -95,6 +114,9 @@ export function decodeCommands(entry: Uint8Array): MetaCommand[] {
 
 function readCommand(reader: BinaryReader): MetaCommand {
   const op = reader.u8()
+  const limited = OPS[op ^ LIMITED]
+  if (limited === 'set') return { type: limited, limits: reader.list(readLimit), changes: reader.list(readChange) }
+  if (limited === 'write-records') return { countMax: reader.varint(), ...readRecordCommand(reader, limited) }
   const type = OPS[op]
   const host = () => reader.strictText() as NodeId
   switch (type) {
@@ -124,6 +146,12 @@ function readCommand(reader: BinaryReader): MetaCommand {
     default:
       return unreachable(type)
   }
+}
+
+function readLimit(reader: BinaryReader): SettingLimit {
+  const limit = { section: reader.strictText(), prefix: reader.strictText(), countMax: reader.varint() }
+  const bytesMax = reader.varint()
+  return bytesMax === 0 ? limit : { ...limit, bytesMax }
 }
 
 function readChange(reader: BinaryReader): SettingChange {

@@ -81,6 +81,15 @@ export interface SettingChange {
   expected: number | null
 }
 
+/** A limit on the settings of a section whose names start with `prefix`. */
+export interface SettingLimit {
+  section: string
+  prefix: string
+  countMax: number
+  /** Maximum total size of their values. */
+  bytesMax?: number
+}
+
 export type MetaCommand =
   /** Records the identity of a new cluster. This is the first command that any cluster applies. */
   | { type: 'found'; id: string; name: string; founder: NodeId; services: readonly string[] }
@@ -90,8 +99,8 @@ export type MetaCommand =
    */
   | { type: 'assign'; service: string; store: NodeId; expected: NodeId | null }
   | { type: 'created'; service: string; store: NodeId }
-  /** Changes several settings atomically. */
-  | { type: 'set'; changes: readonly SettingChange[] }
+  /** Changes several settings atomically. `limits` needs the feature gate `count-limits`. */
+  | { type: 'set'; changes: readonly SettingChange[]; limits?: readonly SettingLimit[] }
   /**
    * Registers a node's new incarnation number, which it takes whenever it starts or recovers from being declared
    * failed. Its requests with an earlier number are then rejected.
@@ -119,6 +128,7 @@ export type MetaRefusal =
   | 'created'
   | 'conflict'
   | 'full'
+  | 'limit'
   | 'superseded'
   | 'fenced'
   | 'gone'
@@ -130,9 +140,10 @@ export type MetaResponse =
   | { type: 'done'; revision: number; records?: RecordWriteResult }
   /**
    * A rejected metadata command. `detail` explains the rejection to operators. If the reason is a version conflict,
-   * `current` is the stored setting, or null if it does not exist.
+   * `current` is the stored setting, or null if it does not exist. If the reason is `limit`, `limit` is the index of the
+   * {@link SettingLimit} that the command would exceed.
    */
-  | { type: 'refused'; reason: MetaRefusal; detail: string; revision: number; current?: Setting | null }
+  | { type: 'refused'; reason: MetaRefusal; detail: string; revision: number; current?: Setting | null; limit?: number }
 
 export type MetaQuery =
   /**

@@ -39,11 +39,13 @@ import {
   readTotals,
   recordsEnd,
   recordsStart,
+  settingBounds,
   settingKey,
   settingValue,
   totalsKey,
   totalsValue,
 } from './schema.ts'
+import { exceededLimit } from './setting-limits.ts'
 
 export type MetaCoprocessor = Coprocessor<MetaCommand, MetaResponse, MetaQuery, MetaQueryResult, MetaChange>
 
@@ -215,7 +217,7 @@ class Entry {
     return null
   }
 
-  #set({ changes }: MetaCommand & { type: 'set' }): MetaResponse | null {
+  #set({ changes, limits = [] }: MetaCommand & { type: 'set' }): MetaResponse | null {
     for (const { section, name, expected } of changes) {
       const current = this.#setting(section, name)
       if (expected === null || expected === (current?.version ?? 0)) continue
@@ -223,6 +225,13 @@ class Entry {
       const detail = `setting "${section}/${name}" ${is}, not ${expected}`
       return { ...this.#refuse('conflict', detail), current }
     }
+    const limit = exceededLimit(limits, changes, {
+      get: (section, name) => this.#setting(section, name),
+      list: (section, prefix) =>
+        this.#records(settingBounds(section, prefix)).flatMap((each) => (each.type === 'setting' ? [each.setting] : [])),
+      totals: this.#totals,
+    })
+    if (limit >= 0) return { ...this.#refuse('limit', `the section "${limits[limit]!.section}" is full`), limit }
     const totals = { ...this.#totals }
     for (const { section, name, value } of changes) {
       const current = this.#setting(section, name)

@@ -46,6 +46,12 @@ export function settingKey(section: string, name: string): Uint8Array {
   return named(SETTING, `${section}\0${name}`)
 }
 
+/** Returns the keys of a section's settings whose names start with `prefix`. UTF-8 never contains the byte 0xff. */
+export function settingBounds(section: string, prefix: string): { start: Uint8Array; end: Uint8Array } {
+  const start = settingKey(section, prefix)
+  return { start, end: Buffer.concat([start, Buffer.of(0xff)]) }
+}
+
 export function gateKey(gate: string): Uint8Array {
   return named(GATE, gate)
 }

@@ -28,6 +28,9 @@ export function applyRecordCommand(
     if (conflicts.length > 0 && !command.skipConflicts) {
       return { writes: [], result: { version: batch.revision, conflicts } }
     }
+    if (command.countMax !== undefined && batch.exceeds(command.countMax)) {
+      return { writes: [], result: { version: batch.revision, conflicts, isOverLimit: true } }
+    }
   }
   const writes = batch.finish()
   return { writes, result: { version: batch.revision + Number(writes.length > 0), conflicts } }
@@ -92,6 +95,15 @@ class RecordBatch {
     const tenants = this.#added.get(record.table) ?? new Map<string, number>()
     tenants.set(record.tenant, (tenants.get(record.tenant) ?? 0) + Number(value !== null) - Number(exists))
     this.#added.set(record.table, tenants)
+  }
+
+  /** Whether the batch raises the number of a tenant's records in a table above `countMax`. */
+  exceeds(countMax: number): boolean {
+    return [...this.#added].some(([table, tenants]) =>
+      [...tenants].some(
+        ([tenant, added]) => added > 0 && readNumber(this.#reader, countKey(table, tenant)) + added > countMax,
+      ),
+    )
   }
 
   finish(): Write[] {

@@ -11,6 +11,12 @@ export type RecordTable = (typeof RECORD_TABLES)[number]
  */
 export const USERS_GATE = 'users'
 
+/**
+ * The feature gate that lets a command carry a limit on the number of stored records or settings. The state machine
+ * then enforces it, so it holds under concurrent requests. Until the gate opens, a node checks its own copy instead.
+ */
+export const COUNT_LIMITS_GATE = 'count-limits'
+
 /** The position of a record in its table. Records are ordered by tenant, then by name, both as UTF-8 bytes. */
 export interface RecordPosition {
   /** The tenant that owns the record, or '' for a cluster-wide record. It must not contain U+0000. */
@@ -47,6 +53,11 @@ export interface RecordWriteOptions {
    * all. `skip` leaves out only the conflicting writes.
    */
   onConflict?: 'abort' | 'skip'
+  /**
+   * The most records that a tenant may have in a table. A batch that would raise their number above it writes nothing,
+   * and its result has `isOverLimit`.
+   */
+  countMax?: number
 }
 
 export interface RecordWriteResult {
@@ -57,6 +68,7 @@ export interface RecordWriteResult {
    * not throw.
    */
   conflicts: number[]
+  isOverLimit?: true
 }
 
 /**
@@ -114,5 +126,5 @@ export interface RecordReader {
 }
 
 export type RecordCommand =
-  | { type: 'write-records'; writes: readonly RecordWrite[]; skipConflicts: boolean }
+  | { type: 'write-records'; writes: readonly RecordWrite[]; skipConflicts: boolean; countMax?: number | undefined }
   | { type: 'append-records'; entries: readonly RecordAppend[]; keep: number }

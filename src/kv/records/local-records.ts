@@ -1,13 +1,16 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Write } from '../engine/engine.ts'
 import type { Reader } from '../range/coprocessor.ts'
+import { applyRecordCommand } from './apply.ts'
 import type {
+  RecordCommand,
   RecordKey,
   RecordListener,
   RecordPage,
   RecordReader,
   RecordScan,
   RecordTable,
+  RecordWriteResult,
   StoredRecord,
 } from './contract.ts'
 import { scanRecords } from './scan.ts'
@@ -44,6 +47,11 @@ export class LocalRecords implements RecordReader {
 
   count(table: RecordTable, tenant?: string): number {
     return readNumber(this.#open(), countKey(table, tenant))
+  }
+
+  /** Returns the result that a command would have on this replica, and writes nothing. */
+  preview(command: RecordCommand): RecordWriteResult {
+    return applyRecordCommand(command, this.#open()).result
   }
 
   watch(listener: RecordListener): () => void {

@@ -14,7 +14,7 @@ import { type Clock, type Random, randomName } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { streamInbox } from '../../base/stream-inbox.ts'
 import type { Dist, MatchedStream } from '../../dist/index.ts'
-import { type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
+import { type CountLimit, type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { SettingChange } from '../../kv/meta/index.ts'
 import type { StreamDefinition, StreamStore } from '../contract.ts'
 import { invalidStream, STREAM_FILTER_BYTES_MAX, STREAMS_MAX, STREAMS_PER_TENANT_MAX } from '../definition.ts'
@@ -59,17 +59,6 @@ export class StreamChanges {
 
   /** Builds the record of a new stream, for the `edit` callback of {@link change}. */
   created(definition: StreamDefinition): CatalogRecord {
-    const { tenant, name } = definition
-    const full = (who: string, max: number) =>
-      new BrokerError(
-        'QUOTA_EXCEEDED',
-        `Cannot create stream "${name}": ${who} has the maximum of ${max}; delete one first`,
-      )
-    if (!this.#copy.records.has(keyOf(definition))) {
-      if (this.#copy.records.size >= STREAMS_MAX) throw full('the cluster', STREAMS_MAX)
-      if (this.#copy.list(tenant).length >= STREAMS_PER_TENANT_MAX)
-        throw full(`tenant "${tenant}"`, STREAMS_PER_TENANT_MAX)
-    }
     const id = randomName(this.#parts.random, ID_LENGTH)
     const createdMs = Math.floor(this.#parts.clock.now())
     return { ...definition, id, version: 1, createdMs, state: 'starting', declaredBy: [], removedFilters: [] }
@@ -94,7 +83,8 @@ export class StreamChanges {
       ]
       if (record !== null && record.id !== next?.id)
         changes.push({ section: TOMBSTONES_SECTION, name: record.id, value: encodeRecord(record), expected: null })
-      if (await this.#settings.write('stream', changes)) return next
+      const limits = record === null && next !== null ? limitsOf(next) : []
+      if (await this.#settings.write('stream', changes, limits)) return next
     }
     throw busy(key)
   }
@@ -191,6 +181,17 @@ export function redefined(record: CatalogRecord, definition: StreamDefinition): 
   // Unfinished updates must not grow the record without bound. A forgotten route is removed when a publish matches it.
   while (Buffer.byteLength(JSON.stringify(removedFilters)) > 2 * STREAM_FILTER_BYTES_MAX) removedFilters.pop()
   return { ...next, state: 'starting', removedFilters }
+}
+
+function limitsOf({ tenant, name }: CatalogRecord): CountLimit[] {
+  const limit = (who: string, prefix: string, countMax: number) => {
+    const refusal = `Cannot create stream "${name}": ${who} has the maximum of ${countMax}; delete one first`
+    return { section: STREAMS_SECTION, prefix, countMax, refusal }
+  }
+  return [
+    limit('the cluster', '', STREAMS_MAX),
+    limit(`tenant "${tenant}"`, keyOf({ tenant, name: '' }), STREAMS_PER_TENANT_MAX),
+  ]
 }
 
 function without(filters: readonly string[], others: readonly string[]): string[] {

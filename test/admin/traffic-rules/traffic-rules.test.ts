@@ -53,7 +53,7 @@ function world(instances: ServiceInstance[] = []) {
       return { type: 'setting', setting: state.setting(section, name) }
     },
   } as unknown as MetaRanges
-  const desk = new TrafficRulesAdmin({ meta, directory, names: new NodeNames(() => []), log })
+  const desk = new TrafficRulesAdmin({ meta, state: () => state, directory, names: new NodeNames(() => []), log })
   return { desk, directory, log, put }
 }
 
