@@ -34,7 +34,7 @@ import { MatchLeases } from '../kv/lease-driver/match-leases.ts'
 import { type MetaChange, MetaObserver, metaCommandBytes, metaCoprocessor } from '../kv/meta/index.ts'
 import { cutFor } from '../kv/range/boundary.ts'
 import type { Coprocessor, RangeDescriptor, RangeObserver, ServiceName } from '../kv/range/coprocessor.ts'
-import { USERS_GATE } from '../kv/records/index.ts'
+import { COUNT_LIMITS_GATE, USERS_GATE } from '../kv/records/index.ts'
 import { LeaseLinks } from '../kv/remote/lease-links.ts'
 import { RangeCalls } from '../kv/remote/range-calls.ts'
 import { SHORT_LOGS, StoreLinks } from '../kv/remote/store-links.ts'
@@ -88,6 +88,7 @@ export const FEATURES: readonly string[] = [
   BRIDGE_STATE_GATE,
   ...KIND_GATES,
   USERS_GATE,
+  COUNT_LIMITS_GATE,
   SPLIT_POINTS_GATE,
   STORE_HEARTBEATS,
   NODE_REGISTRY_GATE,

@@ -35,7 +35,10 @@ export class MemoryRecords extends LocalRecords implements RecordStore {
 
   async sync(): Promise<void> {}
 
-  async write(writes: readonly RecordWrite[], { onConflict, countMax }: RecordWriteOptions = {}): Promise<RecordWriteResult> {
+  async write(
+    writes: readonly RecordWrite[],
+    { onConflict, countMax }: RecordWriteOptions = {},
+  ): Promise<RecordWriteResult> {
     return this.#run({ type: 'write-records', writes, skipConflicts: onConflict === 'skip', countMax })
   }
 

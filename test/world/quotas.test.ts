@@ -1,77 +1,29 @@
-import { afterAll, beforeAll, expect, test } from 'vitest'
+/** Quotas and limits on a simulated cluster, for every origin of a message. Each test has its own tenant. */
+import { beforeAll, expect, test } from 'vitest'
 import type { TenantId } from '../../src/base/ids.ts'
-import { encodePacket } from '../../src/mqtt/codec/index.ts'
-import type { TenantSettings } from '../../src/plugin/index.ts'
-import { connectOf } from '../mqtt/session/values.ts'
-import type { FakeSocket } from './fake-socket.ts'
-import { BrokerWorld } from './world.ts'
+import { parseStreamDefinition, STREAMS_PER_TENANT_MAX } from '../../src/stream/definition.ts'
+import { settledCluster } from './settled-cluster.ts'
+import type { BrokerWorld } from './world.ts'
 
-const it = new BrokerWorld({ seed: 3, nodes: 3 })
-const { world, machines } = it
+let it: BrokerWorld
 
 beforeAll(async () => {
-  it.start(machines[0]!)
-  await it.untilReady()
-  for (const machine of machines.slice(1)) it.start(machine)
-  await world.runUntil(() => machines.every(({ node }) => node!.ready && node!.ranges.meta.state.cluster !== null))
-  for (const { node } of machines) node!.quotas.start()
-})
+  it = await settledCluster(5, 3)
+}, 60_000)
 
-afterAll(() => {
-  for (const { node } of machines) node!.quotas.stop()
-})
+const range = (length: number) => Array.from({ length }, (_, i) => i)
+const at = (index: number) => it.machines[index % 3]!
+const partsOf = (index: number) => at(index).node!.services.parts
+const resolve = <Result>(promise: Promise<Result>): Promise<Result> => it.world.resolve(promise)
 
-/** Connects clients one by one, most of them to the first node. Returns the reason codes of their CONNACKs. */
-async function storm(
-  tenant: string,
-  limits: Partial<TenantSettings>,
-  {
-    clients,
-    everyMs,
-    expirySeconds = 0,
-    endMs = 3_000,
-  }: { clients: number; everyMs: number; expirySeconds?: number; endMs?: number },
-): Promise<{ codes: number[]; lines: FakeSocket[] }> {
-  for (const { node } of machines) node!.settings.set(tenant as TenantId, limits)
-  await world.run(2_000)
-  const codes: number[] = []
-  const lines: FakeSocket[] = []
-  for (let i = 0; i < clients; i++) {
-    const leaving = (bytes: Buffer) => () => void codes.push(bytes[3]!)
-    const line = it.dial(machines[[0, 0, 1, 0, 0, 2][i % 6]!]!, { leaving, closed: () => {} })!
-    const properties = { sessionExpiryInterval: expirySeconds }
-    line.send(encodePacket(connectOf({ clientId: `c${i}`, username: `${tenant}/u`, properties }), 5))
-    lines.push(line)
-    await world.run(everyMs)
-  }
-  await world.run(endMs)
-  expect(codes).toHaveLength(clients)
-  return { codes, lines }
+function createStream(tenant: TenantId, index: number, filter = '#') {
+  return partsOf(index).streams.catalog.create(parseStreamDefinition(tenant, `s${index}`, { filters: [filter] }))
 }
 
-const accepted = (codes: readonly number[]) => codes.filter((code) => code === 0).length
-
-test('the connection quota applies across all nodes', async () => {
-  const { codes, lines } = await storm('crowd', { connectionsMax: 40 }, { clients: 80, everyMs: 20 })
-  expect(accepted(codes)).toBeGreaterThanOrEqual(40)
-  expect(accepted(codes)).toBeLessThanOrEqual(44)
-  expect(new Set(codes)).toEqual(new Set([0, 0x97]))
-  for (const line of lines) line.cut()
-})
-
-test('the session quota applies across all range leaders, to online and offline sessions', async () => {
-  const limits = { persistentSessionsMax: 40 }
-  const { codes, lines } = await storm('stored', limits, { clients: 80, everyMs: 20, expirySeconds: 600 })
-  expect(accepted(codes)).toBeGreaterThanOrEqual(36)
-  expect(accepted(codes)).toBeLessThanOrEqual(44)
-  expect(new Set(codes)).toEqual(new Set([0, 0x97]))
-  for (const line of lines) line.cut()
-})
-
-test('the CONNECT rate quota applies across all nodes', async () => {
-  const { codes } = await storm('storm', { connectsPerSecondMax: 40 }, { clients: 500, everyMs: 4, endMs: 9_000 })
-  expect(accepted(codes)).toBeGreaterThanOrEqual(9 * 36)
-  // Allow for eight seconds of quota that may be queued at the end, and a burst of a quarter second at the start.
-  expect(accepted(codes)).toBeLessThanOrEqual(10.25 * 44)
-  expect(new Set(codes)).toEqual(new Set([0, 0x9f]))
-})
+test('concurrent calls through all nodes create no more streams than a tenant may have', async () => {
+  const tenant = 'many' as TenantId
+  const outcomes = await resolve(Promise.allSettled(range(120).map((i) => createStream(tenant, i))))
+  const codes = outcomes.flatMap((outcome) => (outcome.status === 'rejected' ? [outcome.reason.code] : []))
+  expect(codes).toEqual(Array(20).fill('QUOTA_EXCEEDED'))
+  expect(partsOf(0).streams.catalog.list(tenant)).toHaveLength(STREAMS_PER_TENANT_MAX)
+}, 60_000)

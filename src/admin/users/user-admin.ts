@@ -249,7 +249,10 @@ export class UserAdmin {
   #overLimit(tenant: string, added: number): BrokerError {
     const count = this.#records.count('users', tenant)
     const limit = `the limit is ${this.#usersMax} (api.usersPerTenantMax)`
-    return new BrokerError('QUOTA_EXCEEDED', `Cannot add ${added} to the ${count} users of tenant "${tenant}": ${limit}`)
+    return new BrokerError(
+      'QUOTA_EXCEEDED',
+      `Cannot add ${added} to the ${count} users of tenant "${tenant}": ${limit}`,
+    )
   }
 
   async #hashed(tenant: string, { password, ...input }: UserInput, checkpoint?: Checkpoint): Promise<UserInput> {

@@ -1,6 +1,14 @@
 import { type Clock, within } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { exceededLimit, type MetaObserver, type MetaResponse, type MetaState, type Setting, type SettingChange, type SettingLimit } from '../meta/index.ts'
+import {
+  exceededLimit,
+  type MetaObserver,
+  type MetaResponse,
+  type MetaState,
+  type Setting,
+  type SettingChange,
+  type SettingLimit,
+} from '../meta/index.ts'
 import { COUNT_LIMITS_GATE } from '../records/index.ts'
 import type { MetaRanges } from './bootstrap.ts'
 

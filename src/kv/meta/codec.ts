@@ -116,7 +116,8 @@ function readCommand(reader: BinaryReader): MetaCommand {
   const op = reader.u8()
   const limited = OPS[op ^ LIMITED]
   if (limited === 'set') return { type: limited, limits: reader.list(readLimit), changes: reader.list(readChange) }
-  if (limited === 'write-records') return { countMax: reader.varint(), ...readRecordCommand(reader, limited) }
+  if (limited === 'write-records')
+    return Object.assign({ countMax: reader.varint() }, readRecordCommand(reader, limited))
   const type = OPS[op]
   const host = () => reader.strictText() as NodeId
   switch (type) {

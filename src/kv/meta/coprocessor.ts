@@ -228,7 +228,9 @@ class Entry {
     const limit = exceededLimit(limits, changes, {
       get: (section, name) => this.#setting(section, name),
       list: (section, prefix) =>
-        this.#records(settingBounds(section, prefix)).flatMap((each) => (each.type === 'setting' ? [each.setting] : [])),
+        this.#records(settingBounds(section, prefix)).flatMap((each) =>
+          each.type === 'setting' ? [each.setting] : [],
+        ),
       totals: this.#totals,
     })
     if (limit >= 0) return { ...this.#refuse('limit', `the section "${limits[limit]!.section}" is full`), limit }

@@ -20,6 +20,8 @@ export function openTraffic({ cluster, ranges, plugins, log }: Omit<NodeParts, '
   const { names } = cluster
   return {
     balancer: new TrafficBalancer({ directory, plugin: plugins.balancer, tags: cluster.tags }),
-    routes: trafficRoutes(new TrafficRulesAdmin({ meta: ranges.metaRanges, state: () => ranges.meta.state, directory, names, log })),
+    routes: trafficRoutes(
+      new TrafficRulesAdmin({ meta: ranges.metaRanges, state: () => ranges.meta.state, directory, names, log }),
+    ),
   }
 }

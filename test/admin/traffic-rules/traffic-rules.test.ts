@@ -121,7 +121,7 @@ test('invalid rules are rejected, and those of a newer version are ignored', asy
   )
   await expect(set('acme', 'zone=')).rejects.toThrow('"zone=" is not a valid node tag: it must be one of node.tags')
   await expect(desk.remove('acme', 'me')).rejects.toMatchObject({ code: 'NOT_FOUND' })
-  for (let i = 0; i < 1_000; i++) directory.set({ prefix: `t${i}`, tag: 'gold', otherwise: 'any' })
+  for (let i = 0; i < 1_000; i++) await set(`t${i}`, 'gold')
   await expect(set('acme', 'gold')).rejects.toMatchObject({ code: 'QUOTA_EXCEEDED' })
   await set('t7', 'silver')
   expect(directory.ruleFor('t7')).toMatchObject({ tag: 'silver' })

@@ -138,7 +138,11 @@ test('above a limit, a record can still be replaced or deleted', async () => {
   const write = async (name: string, value: Uint8Array | null, countMax: number) =>
     (await it.records.write([{ table: 'users', tenant: 'acme', name, value }], { countMax })).isOverLimit ?? false
   for (const name of ['a', 'b', 'c']) await write(name, EMPTY, 3)
-  expect([await write('a', EMPTY, 1), await write('b', null, 1), await write('b', EMPTY, 1)]).toEqual([false, false, true])
+  expect([await write('a', EMPTY, 1), await write('b', null, 1), await write('b', EMPTY, 1)]).toEqual([
+    false,
+    false,
+    true,
+  ])
 })
 
 test('the bytes of commands with limits are frozen', () => {
@@ -148,7 +152,12 @@ test('the bytes of commands with limits are frozen', () => {
   ]
   const commands: MetaCommand[] = [
     { type: 'set', changes: [{ section: 's', name: 'n', value: null, expected: 0 }], limits },
-    { type: 'write-records', writes: [{ table: 'bans', tenant: 't', name: 'n', value: null }], skipConflicts: true, countMax: 7 },
+    {
+      type: 'write-records',
+      writes: [{ table: 'bans', tenant: 't', name: 'n', value: null }],
+      skipConflicts: true,
+      countMax: 7,
+    },
   ]
   const hex = '0102' + '83' + '02017301706400' + '01730001ac02' + '010173016e0001' + '88' + '07' + '0101030174016e0000'
   expect(Buffer.from(encodeCommands(commands)).toString('hex')).toBe(hex)
