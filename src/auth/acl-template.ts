@@ -1,3 +1,4 @@
+import { findStray, withoutStrays } from '../base/stray-characters.ts'
 import { isShared, isValidTopicFilter } from '../base/topic.ts'
 
 /** The client for which the ACL is evaluated. */
@@ -47,8 +48,8 @@ export class TopicTemplate {
     }
     const example = levels.map((level) => level.map((part) => (typeof part === 'string' ? part : 'x')).join(''))
     const filter = example.join('/')
-    if (!isValidTopicFilter(filter)) return 'is not a valid topic filter'
     if (isShared(filter)) return 'is a shared subscription; use the filter without the share prefix'
+    if (!isValidTopicFilter(filter)) return 'is not a valid topic filter'
     return new TopicTemplate(levels)
   }
 
@@ -66,6 +67,15 @@ export class TopicTemplate {
     }
     return filled.join('/')
   }
+}
+
+/**
+ * Returns a pattern without its stray characters, or null if it has none. A denial from a token, a webhook or a database applies
+ * to that too: no check could refuse it when it was written, and `door/unlock ` must not leave the door open.
+ */
+export function meantDenial(text: string): TopicTemplate | null {
+  const meant = findStray(text) === null ? null : TopicTemplate.parse(withoutStrays(text))
+  return typeof meant === 'string' ? null : meant
 }
 
 function parseLevel(level: string): Level | string {

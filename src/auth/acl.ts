@@ -2,6 +2,7 @@ import { hasWildcard, isShared, parseSharedFilter, topicMatches } from '../base/
 import type { AclSubject, TopicTemplate } from './acl-template.ts'
 import { filterCovers, filtersOverlap } from './filter-subset.ts'
 import { globMatches } from './glob.ts'
+import { deniesDelay, deniesGroup, deniesStream, isStreamRule } from './prefix-rules.ts'
 
 /**
  * An ordered list of topic rules. The first rule that matches the client and the topic wins; if none does, `byDefault`
@@ -150,6 +151,11 @@ export class ClientAcl {
     return this.#publish.decide(topic)
   }
 
+  /** Returns whether the client may publish to `$delayed/SECONDS/TOPIC`, given that it may publish to TOPIC. */
+  delay(topic: string): boolean {
+    return !deniesDelay(this.#publish.inOrder, topic)
+  }
+
   receive(topic: string): boolean {
     return this.#subscribe.decide(topic)
   }
@@ -162,7 +168,8 @@ export class ClientAcl {
   subscribe(filter: string): boolean {
     if (!isShared(filter)) return this.#grants === 'any' || this.#grantsFilter(filter)
     const shared = parseSharedFilter(filter)
-    return shared !== null && this.#grantsFilter(shared.filter)
+    if (shared === null || deniesGroup(this.#subscribe.inOrder, shared.group, shared.filter)) return false
+    return this.#grantsFilter(shared.filter)
   }
 
   /**
@@ -182,26 +189,6 @@ export class ClientAcl {
   #grantsFilter(filter: string): boolean {
     return this.#grants === 'full' ? this.#subscribe.decideFilter(filter) : this.#subscribe.mayAllowPart(filter)
   }
-}
-
-/**
- * Whether the rules that begin with `$stream/` deny a replay. No other rule counts, so that a final `deny #` or a
- * default of deny does not keep a client from the history of the topics that it may read.
- */
-export function deniesStream(
-  rules: readonly Pick<AclEntry, 'allow' | 'filter'>[],
-  stream: string,
-  filter: string | null,
-): boolean {
-  const wanted = `$stream/${stream}/${filter ?? '#'}`
-  const first = rules.find(
-    (rule) => isStreamRule(rule) && (rule.allow ? filterCovers : filtersOverlap)(rule.filter, wanted),
-  )
-  return first?.allow === false
-}
-
-function isStreamRule({ filter }: Pick<AclEntry, 'filter'>): boolean {
-  return filter.startsWith('$stream/')
 }
 
 /**

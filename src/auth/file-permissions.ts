@@ -64,6 +64,11 @@ export class FilePermissions implements Permissions {
     return this.#lastDecision
   }
 
+  delay(topic: string): boolean {
+    if (this.#rules !== this.#current.rules) this.#refresh()
+    return this.#acl === null || this.#acl.delay(topic)
+  }
+
   subscribe(filter: string): boolean {
     if (this.#rules !== this.#current.rules) this.#refresh()
     return this.#admitted && (this.#acl === null || this.#acl.subscribe(filter))

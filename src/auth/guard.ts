@@ -1,5 +1,6 @@
 import { types } from 'node:util'
 import { DEFAULT_TENANT } from '../base/ids.ts'
+import type { Logger } from '../base/logging.ts'
 import type { Message, QoS } from '../base/message.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import type {
@@ -17,6 +18,9 @@ import type {
 } from '../plugin/contract.ts'
 import { type GuardOptions, isPromise, type PluginCaller, PluginGuard } from '../plugin/guard.ts'
 import { isTenantName, UNAVAILABLE } from './identity.ts'
+
+/** Maximum different warnings about rules that one provider logs until the node restarts. */
+const WARNINGS_MAX = 1_000
 
 /** Authentication as the MQTT server and the publisher of wills use it. No method throws or exceeds its timeout. */
 export interface ClientAuth extends Pick<AuthPlugin, 'name' | 'generation' | 'authenticate'>, MetricSource {
@@ -48,12 +52,15 @@ export class GuardedAuth implements AuthPlugin, ClientAuth {
   readonly #plugin: AuthPlugin
   readonly #guard: PluginGuard
   readonly #trusted: boolean
+  readonly #logger: Logger
+  readonly #loggedWarnings = new Set<string>()
 
   constructor(plugin: AuthPlugin, options: GuardedAuthOptions) {
     this.name = plugin.name
     this.#plugin = plugin
     this.#guard = new PluginGuard(plugin.name, options)
     this.#trusted = options.trusted
+    this.#logger = options.logger
     if (plugin.authenticateExtended) this.authenticateExtended = (request) => this.#extended(request)
   }
 
@@ -69,7 +76,6 @@ export class GuardedAuth implements AuthPlugin, ClientAuth {
       isAuthResult,
       () => UNAVAILABLE,
     )
-    if (this.#trusted) return answer
     if (isPromise(answer)) return answer.then((result) => this.#guarded(request, result))
     return this.#guarded(request, answer)
   }
@@ -104,7 +110,7 @@ export class GuardedAuth implements AuthPlugin, ClientAuth {
       isExtendedAuthResult,
       () => UNAVAILABLE,
     )
-    return this.#trusted ? answer : this.#guarded(request, answer)
+    return this.#guarded(request, answer)
   }
 
   /**
@@ -115,8 +121,20 @@ export class GuardedAuth implements AuthPlugin, ClientAuth {
     if (result.result !== 'accepted') return result
     const { identity } = result
     const caller = { tenant: identity.tenant, clientId: request.clientId, user: identity.user }
+    if (this.#trusted) {
+      this.#logWarnings(identity)
+      return result
+    }
     const permissions = new GuardedPermissions(identity.permissions, this.#guard, caller)
     return { ...result, identity: { ...identity, permissions } }
+  }
+
+  #logWarnings({ tenant, user, permissions }: Identity): void {
+    for (const warning of permissions.warnings ?? []) {
+      if (this.#loggedWarnings.size === WARNINGS_MAX || this.#loggedWarnings.has(warning)) continue
+      this.#loggedWarnings.add(warning)
+      this.#logger.warn({ provider: this.name, tenant, user, warning }, 'ACL rule looks mistyped')
+    }
   }
 }
 
@@ -202,8 +220,14 @@ class GuardedPermissions implements Permissions {
       )
   }
 
-  receive(topic: string): boolean {
-    return this.#guard.callSync('receive', this.#caller, () => this.#permissions.receive(topic) === true, false)
+  delay(topic: string, qos: QoS, retain: boolean): boolean {
+    const invoke = () => this.#permissions.delay?.(topic, qos, retain) !== false
+    return this.#guard.callSync('delay', this.#caller, invoke, false)
+  }
+
+  receive(topic: string, isShared?: boolean): boolean {
+    const invoke = () => this.#permissions.receive(topic, isShared) === true
+    return this.#guard.callSync('receive', this.#caller, invoke, false)
   }
 }
 

@@ -1,6 +1,6 @@
 import { BrokerError } from '../base/errors.ts'
 import { findStray, findStrayInPattern, strayWarnings } from '../base/stray-characters.ts'
-import { isValidTopicFilter } from '../base/topic.ts'
+import { isShared, isValidTopicFilter } from '../base/topic.ts'
 import { type AclEntry, type AclMode, ClientAcl } from './acl.ts'
 import type { AclSubject } from './acl-template.ts'
 import { splitUserName, type UserNameReader } from './identity.ts'
@@ -11,6 +11,8 @@ interface Rule {
   access: (typeof ACCESS)[number]
   topic: string
 }
+
+const SHARE_ADVICE = 'allows nothing: use the filter without the share prefix'
 
 const MODE: AclMode = { allowByDefault: false, subscriptions: 'any', denyMatchesDollar: false, dropsDeniedWill: true }
 
@@ -58,11 +60,14 @@ export class MosquittoAcl {
     }
   }
 
-  /** Yields a warning for each user name and topic that has a stray character. */
+  /** Yields a warning for each user name and topic that has a stray character, or that has no effect. */
   *warnings(): Generator<string> {
     for (const key of this.#sections.keys()) yield* strayWarnings('user name', key.slice(key.indexOf('\0') + 1))
     for (const rules of [...this.#sections.values(), this.#patterns]) {
-      for (const { topic } of rules) yield* strayWarnings('topic', topic, findStrayInPattern)
+      for (const { access, topic } of rules) {
+        const isIgnored = access !== 'deny' && isShared(topic)
+        yield* strayWarnings('topic', topic, isIgnored ? () => SHARE_ADVICE : findStrayInPattern)
+      }
     }
   }
 

@@ -112,8 +112,8 @@ export function parseStoredPassword(text: string): StoredPassword | null {
 export interface SaltedDigest {
   algorithm: 'sha256' | 'sha512'
   hexDigest: string
-  /** The salt as text, which may be empty. */
-  salt: string
+  /** The salt, which may be empty. */
+  salt: string | Uint8Array
   /** Whether the salt was put before or after the password. */
   saltPosition: 'prefix' | 'suffix'
 }
@@ -129,7 +129,7 @@ export function saltedDigestHash({ algorithm, hexDigest, salt, saltPosition }: S
 export const PBKDF2_PATTERN = '^(sha|sha1|sha256|sha512):([1-9][0-9]{0,6})$'
 
 /** Converts a PBKDF2 hash, as EMQX stores it, to a stored hash. `parameters` must match {@link PBKDF2_PATTERN}. */
-export function hexPbkdf2Hash(parameters: string, salt: string, hexHash: string): string {
+export function hexPbkdf2Hash(parameters: string, salt: string | Uint8Array, hexHash: string): string {
   const [digest, iterations] = parameters.replace('sha:', 'sha1:').split(':')
   const parts = [Buffer.from(salt), Buffer.from(hexHash, 'hex')].map(unpaddedBase64)
   return `$pbkdf2-${digest}$i=${iterations}$${parts.join('$')}`

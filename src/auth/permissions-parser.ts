@@ -1,7 +1,8 @@
+import { findStrayInPattern, strayWarnings } from '../base/stray-characters.ts'
 import type { Permissions } from '../plugin/contract.ts'
 import { type Acl, AclIndex, type AclRule } from './acl.ts'
 import type { AclSubject } from './acl-template.ts'
-import { TopicTemplate } from './acl-template.ts'
+import { meantDenial, TopicTemplate } from './acl-template.ts'
 import { ALL_PERMISSIONS } from './none.ts'
 
 const ACTIONS = ['publish', 'subscribe', 'both'] as const
@@ -31,30 +32,33 @@ export function readGrant(given: unknown, subject: AclSubject): Permissions | st
     ? given
     : Object.entries(given).map(([action, topics]) => ({ allow: action, topics }))
   const rules: AclRule[] = []
-  let patterns = 0
+  const texts: string[] = []
   for (const entry of entries) {
-    const rule = readRule(entry)
+    const rule = readRule(entry, texts)
     if (typeof rule === 'string') return rule
-    patterns += rule.topics.length
-    if (patterns > PATTERNS_MAX) return `contain more than ${PATTERNS_MAX} topic patterns`
+    if (texts.length > PATTERNS_MAX) return `contain more than ${PATTERNS_MAX} topic patterns`
     rules.push(rule)
   }
-  return permissionsOf({ byDefault: 'deny', rules }, subject)
+  const warnings = texts.flatMap((text) => strayWarnings('topic', text, findStrayInPattern))
+  return permissionsOf({ byDefault: 'deny', rules }, subject, warnings)
 }
 
-function permissionsOf(acl: Acl, subject: AclSubject): Permissions {
+function permissionsOf(acl: Acl, subject: AclSubject, warnings: readonly string[]): Permissions {
   const compiled = new AclIndex(acl).compile(subject).acl
   return {
     all: false,
     atHand: true,
+    warnings,
     publish: (topic) => compiled.publish(topic),
+    delay: (topic) => compiled.delay(topic),
     subscribe: (filter) => compiled.subscribe(filter),
     replay: (stream, filter) => compiled.replay(stream, filter),
     receive: (topic) => compiled.receive(topic),
   }
 }
 
-function readRule(entry: unknown): AclRule | string {
+/** Adds the rule's topic patterns to `seen`. */
+function readRule(entry: unknown, seen: string[]): AclRule | string {
   if (typeof entry !== 'object' || entry === null) return 'contain a rule that is not an object'
   const { allow, deny, topics, ...others } = entry as Readonly<Record<string, unknown>>
   const unknown = Object.keys(others)[0]
@@ -69,7 +73,10 @@ function readRule(entry: unknown): AclRule | string {
     if (typeof text !== 'string') return 'contain a topic pattern that is not a string'
     const template = TopicTemplate.parse(text)
     if (typeof template === 'string') return `contain ${JSON.stringify(text)}, which ${template}`
+    seen.push(text)
     templates.push(template)
+    const meant = deny === undefined ? null : meantDenial(text)
+    if (meant !== null) templates.push(meant)
   }
   return {
     effect: allow === undefined ? 'deny' : 'allow',

@@ -9,6 +9,10 @@ const HIDDEN = /(?! )[\p{Cc}\p{Cf}\p{Cs}\p{Z}\p{Default_Ignorable_Code_Point}]/g
 const SPELLING =
   /(?<=\p{Extended_Pictographic})\uFE0F|\uFE0F(?=\u20E3)|(?<=\p{Extended_Pictographic}.?)\u200D(?=\p{Extended_Pictographic})|(?<=(?!\p{sc=Latin})[\p{L}\p{M}])[\u200C\u200D](?=\p{L})/gu
 const QUOTE_AT_END = /^["'`‘’‚“”„«»‹›]|["'`‘’‚“”„«»‹›]$/
+/** A `*` at either end of a level or word, or a level such as `>`, a full-width `#` or `{id}`. */
+const FOREIGN_WILDCARD = /(?:^|[/.])\*|\*(?:[/.]|$)|(?:^|\/)(?:[＃＋>]|\{\w+\})(?:\/|$)/
+/** A comma between digits is part of a number, as in coordinates. The semicolon of `$stream/NAME@START;OPTION` is no list. */
+const LIST_SEPARATOR = /(?<!\d),|,(?!\d)|; |;$/
 
 /** Describes the first stray character of a name or topic, as in `ends with a space`. Returns null if it has none. */
 export function findStray(text: string): string | null {
@@ -23,11 +27,26 @@ export function findStray(text: string): string | null {
   return / \/|\/ /.test(text) ? 'has a space next to a /' : null
 }
 
-/** Like {@link findStray} for the topic pattern of a rule. It also finds other products' syntax, which is literal here. */
+/** Like {@link findStray} for a topic filter. It also finds lists and other products' wildcards, which are literal here. */
+export function findStrayInFilter(filter: string): string | null {
+  if (FOREIGN_WILDCARD.test(filter)) return 'has a level that is not a wildcard: MQTT has + and #'
+  return findStray(filter) ?? (LIST_SEPARATOR.test(filter) ? 'is one topic, not a list' : null)
+}
+
+/** Like {@link findStrayInFilter} for the topic pattern of an ACL rule. */
 export function findStrayInPattern(pattern: string): string | null {
-  if (/(?:^|\/)(?:\*\*?|[＃＋])(?:\/|$)/.test(pattern)) return 'has a level that is not a wildcard: MQTT has + and #'
   if (/\$\{\w+\}/.test(pattern)) return 'has a variable that is not replaced: the variables are %u, %c and %t'
-  return findStray(pattern) ?? (/[,;] |[,;]$/.test(pattern) ? 'is one topic, not a list' : null)
+  if (/^\$delayed\/(?!#$|(?:\+|\d+)\/.)/.test(pattern)) return 'matches no delayed publish: write $delayed/+/TOPIC'
+  return findStrayInFilter(pattern)
+}
+
+/** Removes invisible characters, quotation marks at the ends, and the spaces around each level. */
+export function withoutStrays(topic: string): string {
+  const visible = topic.replace(HIDDEN, '').trim().replace(QUOTE_AT_END, '').replace(QUOTE_AT_END, '')
+  return visible
+    .split('/')
+    .map((level) => level.trim())
+    .join('/')
 }
 
 /**

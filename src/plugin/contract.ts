@@ -120,7 +120,14 @@ export interface Permissions {
   readonly filtersDeliveries?: boolean
   /** If true, a client whose will is denied connects without it, as in mosquitto. By default it is refused with 0x87. */
   readonly dropsDeniedWill?: boolean
+  /** Describes rules that look mistyped. The broker logs each text once, and only for its built-in providers. */
+  readonly warnings?: readonly string[]
   publish(topic: string, qos: QoS, retain: boolean): PublishDecision | Promise<PublishDecision>
+  /**
+   * Can forbid a publish to `$delayed/SECONDS/TOPIC`, and gets that whole topic. Unless it returns false, {@link publish} is
+   * called with TOPIC.
+   */
+  delay?(topic: string, qos: QoS, retain: boolean): boolean
   /**
    * Authorizes a subscription. False denies it with 0x87, and a number (0x80 or higher) with that MQTT 5 reason code.
    * 0x88 and 0x89 mean that the authorizer is unavailable: the connection is closed without a SUBACK, so that the
@@ -146,8 +153,10 @@ export interface Permissions {
    * - all messages, if {@link filtersDeliveries} is set;
    * - all messages to a persistent session, if the rules are evaluated locally ({@link atHand}). Such a session may
    *   still hold subscriptions that are now denied, and those must deliver nothing.
+   *
+   * `isShared` is true if the message arrives through a shared subscription.
    */
-  receive(topic: string): boolean
+  receive(topic: string, isShared?: boolean): boolean
 }
 
 export interface ExtendedAuthRequest extends AuthRequest {

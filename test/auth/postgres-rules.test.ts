@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { ANY_ACCESS, readRules } from '../../src/auth/postgres/acl-rows.ts'
-import { RulePermissions } from '../../src/auth/postgres/permissions.ts'
+import { ACCESS, RulePermissions } from '../../src/auth/postgres/permissions.ts'
 import { compileStatement } from '../../src/auth/postgres/statement.ts'
 import { loadConfig } from '../../src/config/index.ts'
 
@@ -72,7 +72,7 @@ describe('rules', () => {
     const may = permissionsOf(['deny|subscribe|$stream/secret/#', 'allow|all|a/#', 'deny|all|#'])
     expect([may.replay('t', 'a/+', 1), may.replay('t', null, 1), may.replay('secret', 'a/+', 1)]).toEqual([
       true,
-      false,
+      true,
       false,
     ])
   })
@@ -96,7 +96,28 @@ describe('rules', () => {
   test('a row for a shared subscription applies only to its group', () => {
     const may = permissionsOf(['allow|all|$share/g/a'])
     expect(['$share/g/a', '$share/h/a', 'a'].map((filter) => may.subscribe(filter, 0))).toEqual([true, false, false])
-    expect([may.receive('a'), may.publish('a', 0, false)]).toEqual([true, false])
+    expect([may.receive('a', true), may.receive('a'), may.publish('a', 0, false)]).toEqual([true, false, false])
+  })
+
+  test('a topic that only one group may read reaches no wider subscription', () => {
+    const may = permissionsOf(['allow|all|$share/g/a/secret', 'deny|all|a/secret', 'allow|all|a/#'])
+    const filters = ['$share/g/a/secret', '$share/h/a/#', '$share/h/a/b', 'a/#']
+    expect(filters.map((filter) => may.subscribe(filter, 0))).toEqual([true, false, true, true])
+    expect([may.filtersDeliveries, may.receive('a/secret')]).toEqual([true, false])
+  })
+
+  test('a denial of all groups also covers $ topics', () => {
+    const may = permissionsOf(['deny|subscribe|$share/#', 'allow|all|$presence/#'])
+    expect(['$oshare/g/$presence/#', '$presence/#'].map((filter) => may.subscribe(filter, 0))).toEqual([false, true])
+  })
+
+  test('a replay reveals no topic that may be received, but not subscribed to', () => {
+    const results = [
+      { access: ACCESS.read, rows: [{ topic: 'a' }, { topic: 'b' }] },
+      { access: ACCESS.subscribe, rows: [{ topic: 'a' }] },
+    ]
+    const may = new RulePermissions(readRules(results, { tenant: 'acme', user: 'u', clientId: 'c' }, []), false)
+    expect([may.replay('t', null, 1), may.receive('a'), may.receive('b')]).toEqual([true, true, false])
   })
 
   test('noMatch: allow does not open $ topics', () => {

@@ -117,6 +117,37 @@ describe.skipIf(skipsPostgres())('auth: postgres', () => {
     expect([codeOf(await logIn(name)), codeOf(await logIn(name, 'wrong'))]).toEqual([0, 0x86])
   })
 
+  test.each([
+    ['char(16)', `'NaCl'::char(16)`, Buffer.from('NaCl')],
+    ['text that ends with a space', `'NaCl '::text`, Buffer.from('NaCl ')],
+    ['bytea', `'\\xff00fe'::bytea`, Buffer.from('ff00fe', 'hex')],
+  ])('a salt of type %s, with a hash, a tenant and topics of type char(n)', async (_type, column, salt) => {
+    const hash = createHash('sha256').update('secret').update(salt).digest('hex')
+    const { logIn } = provider({
+      loginQuery: `SELECT '${hash}'::char(80) AS password_hash, ${column} AS salt, 'acme'::char(9) AS tenant WHERE $1 = 'alice'`,
+      aclQuery: `SELECT 'allow'::char(9) AS permission, 'all'::char(9) AS action, 'a/#'::char(20) AS topic`,
+    })
+    const { tenant, permissions } = identityOf(await logIn())
+    expect([tenant, permissions.publish('a/b', 0, false), permissions.warnings]).toEqual(['acme', true, []])
+  })
+
+  test.each([
+    ['55P03', 0],
+    ['40001', 0],
+    ['40P01', 0],
+    ['57014', 0],
+    ['22012', 0x88],
+  ])('with whenDown: remember, a known login during SQLSTATE %s gets %d', async (code, expected) => {
+    const define = (body: string) =>
+      server.query(`CREATE OR REPLACE FUNCTION is_up() RETURNS boolean LANGUAGE plpgsql AS 'BEGIN ${body}; END'`)
+    await define('RETURN true')
+    const loginQuery = 'SELECT password_hash, salt FROM mqtt_user WHERE username = $1 AND is_up()'
+    const { logIn } = provider({ whenDown: 'remember', loginQuery })
+    expect(codeOf(await logIn())).toBe(0)
+    await define(`RAISE SQLSTATE ''${code}''`)
+    expect(codeOf(await logIn())).toBe(expected)
+  })
+
   test('an unknown user, a locked one and a wrong password get the same refusal', async () => {
     await Promise.all([addUser('locked', '!'), addUser('null', null)])
     const { logIn } = provider()

@@ -2,8 +2,10 @@ import { type AclSubject, TopicTemplate } from '../../auth/acl-template.ts'
 import { TenantPolicies } from '../../auth/builtin/policy.ts'
 import { DEFAULT_ROLE, type RoleRule } from '../../auth/builtin/records.ts'
 import { filterCovers, filtersOverlap } from '../../auth/filter-subset.ts'
+import { isDelayRule, isStreamRule, replaysOf } from '../../auth/prefix-rules.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { hasWildcard, isShared, isValidTopicFilter, isValidTopicName, parseSharedFilter } from '../../base/topic.ts'
+import { innerTopic, isDelayedTopic } from '../../delayed/index.ts'
 import type { RecordReader } from '../../kv/records/index.ts'
 import { parseStreamFilter, STREAM_PREFIX } from '../../stream/index.ts'
 import type { RoleAdmin, RoleInfo } from './role-admin.ts'
@@ -22,6 +24,8 @@ export interface AccessQuery {
   clientId?: string | undefined
   /** The tenant's setting. If it is false, `$stream/...` is an ordinary filter. */
   streamReplay: boolean
+  /** The tenant's setting. If it is false, `$delayed/...` is an ordinary topic. */
+  delayedPublish: boolean
 }
 
 export interface AccessMatch {
@@ -53,8 +57,9 @@ export function testAccess(records: RecordReader, roles: RoleAdmin, user: UserIn
   const { action, topic, clientId = user.clientId ?? user.name } = query
   const replay = action === 'subscribe' && query.streamReplay ? parseStreamFilter(topic) : null
   const plain = action === 'subscribe' && isShared(topic) ? (parseSharedFilter(topic)?.filter ?? '') : topic
-  const filter = replay === null ? plain : (replay.filter ?? '#')
-  if (!(action === 'publish' ? isValidTopicName(topic) : isValidTopicFilter(filter))) {
+  const isDelayed = action === 'publish' && query.delayedPublish && isDelayedTopic(topic)
+  const filter = isDelayed ? innerTopic(topic) : replay === null ? plain : (replay.filter ?? '#')
+  if (!(action === 'publish' ? isValidTopicName(topic) && filter !== '' : isValidTopicFilter(filter))) {
     const expected = action === 'publish' ? 'a topic name, without wildcards' : 'a topic filter'
     throw new BrokerError('INVALID_ARGUMENT', `"topic" must be ${expected}`)
   }
@@ -69,10 +74,18 @@ export function testAccess(records: RecordReader, roles: RoleAdmin, user: UserIn
   checkExpansion(own, subject)
   const policy = new TenantPolicies(records, user.tenant).of(user.roles)
   const acl = policy?.compile(subject).acl
-  const allowed = acl === undefined || (replay === null ? acl[action](topic) : acl.replay(replay.name, replay.filter))
-  /** A rule that begins with `$stream/` applies to the replay itself, and any other rule to its topics. */
-  const testedBy = (pattern: string) =>
-    replay !== null && pattern.startsWith(STREAM_PREFIX) ? `${STREAM_PREFIX}${replay.name}/${filter}` : filter
+  const allowed =
+    acl === undefined ||
+    (replay !== null
+      ? acl.replay(replay.name, replay.filter)
+      : isDelayed
+        ? acl.delay(topic) && acl.publish(filter)
+        : acl[action](topic))
+  /** A rule that begins with `$stream/` or `$delayed/` applies to the request itself, and any other rule to its topics. */
+  const applies = (rule: { allow: boolean; filter: string }) =>
+    replay !== null && isStreamRule(rule)
+      ? filtersOverlap(replaysOf(rule), `${STREAM_PREFIX}${replay.name}/${filter}`)
+      : filtersOverlap(rule.filter, isDelayed && isDelayRule(rule) ? topic : filter)
   const matches: AccessMatch[] = []
   /**
    * True if one allow rule grants access to the whole topic filter being tested. That rule's pattern must be the first
@@ -84,7 +97,8 @@ export function testAccess(records: RecordReader, roles: RoleAdmin, user: UserIn
       if (rule.action !== 'both' && rule.action !== action) continue
       for (const pattern of rule.topics) {
         const filled = fill(pattern, rule, subject)
-        if (matches.length === MATCHES_MAX || filled === null || !filtersOverlap(filled, testedBy(filled))) continue
+        if (matches.length === MATCHES_MAX || filled === null) continue
+        if (!applies({ allow: rule.effect === 'allow', filter: filled })) continue
         if (matches.length === 0) isWhole = rule.effect === 'allow' && filterCovers(filled, filter)
         matches.push({ role: name, rule: index + 1, effect: rule.effect, pattern })
       }

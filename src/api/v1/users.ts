@@ -108,8 +108,8 @@ function accountRoutes({ records, users, roles, settings }: UserServices) {
           throw new BrokerError('INVALID_ARGUMENT', 'The query must have "action" and "topic"')
         }
         const user = users.show(params.tenant, params.name)
-        const { streamReplay } = settings.of(user.tenant as TenantId)
-        return testAccess(records, roles, user, { action, topic, clientId, streamReplay })
+        const { streamReplay, delayedPublish } = settings.of(user.tenant as TenantId)
+        return testAccess(records, roles, user, { action, topic, clientId, streamReplay, delayedPublish })
       },
     }),
   ]

@@ -1,5 +1,6 @@
 import { InvalidPluginResponse } from '../../base/io/invalid-response.ts'
-import { type AclSubject, TopicTemplate } from '../acl-template.ts'
+import { findStrayInPattern, strayWarnings } from '../../base/stray-characters.ts'
+import { type AclSubject, meantDenial, TopicTemplate } from '../acl-template.ts'
 import type { Row } from './database.ts'
 import { ACCESS, type Rule } from './permissions.ts'
 
@@ -49,12 +50,13 @@ export function readRules(results: readonly AclResult[], subject: AclSubject, bo
       const allow = isTopicOnly || choose('permission', row.permission, PERMISSIONS)
       if (allow && wildcardNames.some((name) => topic.includes(name))) continue
       const exact = !isTopicOnly && topic.startsWith('eq ')
-      const { group, template } = parseTopic(exact ? topic.slice(3) : topic, exact)
+      const { group, template, pattern } = parseTopic(exact ? topic.slice(3) : topic, exact)
       characters += topic.length + template.placeholders * longestName
       if (characters > CHARACTERS_MAX) throw invalid(`topics of more than ${CHARACTERS_MAX} characters in total`)
       const filter = template.fill(subject, allow ? 'allow' : 'deny')
       if (filter === null) continue
-      const rule = { allow, access, qos: 0b111, retain: null as Rule['retain'], filter, exact, group }
+      const [warning = null] = strayWarnings('topic', topic, () => findStrayInPattern(pattern))
+      const rule = { allow, access, qos: 0b111, retain: null as Rule['retain'], filter, exact, group, warning }
       if (isTopicOnly) allowed.set(topic, rule)
       else {
         rule.access &= choose('action', row.action, ACTIONS)
@@ -62,12 +64,14 @@ export function readRules(results: readonly AclResult[], subject: AclSubject, bo
         rule.retain = choose('retain', row.retain ?? 'all', RETAIN)
       }
       rules.push(rule)
+      const meant = allow ? null : meantDenial(pattern)
+      if (meant !== null) rules.push({ ...rule, filter: meant.fill(subject, 'deny')! })
     }
   }
   return rules
 }
 
-function parseTopic(topic: string, exact: boolean): { group: string | null; template: TopicTemplate } {
+function parseTopic(topic: string, exact: boolean): { group: string | null; template: TopicTemplate; pattern: string } {
   const share = /^\$o?share\/(?:([^/#]+)\/|(?=#$))/.exec(topic)
   const filter = topic.slice(share?.[0].length ?? 0)
   const pattern = exact
@@ -79,7 +83,7 @@ function parseTopic(topic: string, exact: boolean): { group: string | null; temp
       })
   const template = TopicTemplate.parse(pattern)
   if (typeof template === 'string') throw invalid(`the topic ${quote(topic)}, which ${template}`)
-  return { group: share && (share[1] ?? '+'), template }
+  return { group: share && (share[1] ?? '+'), template, pattern }
 }
 
 /** Reads a number, a text such as `0,1`, or an array. */

@@ -1,4 +1,4 @@
-import type { Client } from 'pg'
+import type { Client, QueryResult } from 'pg'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { HttpEnvironment } from '../../base/io/http-environment.ts'
@@ -21,8 +21,13 @@ export interface DatabaseOptions extends PostgresOptions {
 
 const WAITING_MAX = 5_000
 const IDLE_MS = 60_000
-/** The SQLSTATE classes that concern the server or the connection, not the query. */
-const OUTAGE = /^(08|28|3D|53|57|58|XX)/
+/**
+ * The SQLSTATE classes that concern the server or the connection, not the query. They include locks that time out (55), as
+ * during a migration, and deadlocks and a standby's recovery conflicts (40).
+ */
+const OUTAGE = /^(08|25P03|28|3D|40|53|55|57|58|72|F0|XX)/
+/** The OID of the type `char(n)`. */
+const BPCHAR = 1042
 
 /**
  * A bounded pool of connections, which are opened on demand. Each runs one unnamed statement at a time and has no session
@@ -85,7 +90,7 @@ export class Database {
       )
       client
         .query(text, values)
-        .then(({ rows }) => resolve(rows), reject)
+        .then((result) => resolve(withoutPadding(result)), reject)
         .finally(cancelTimer)
     })
   }
@@ -114,4 +119,13 @@ export class Database {
     this.#idle = this.#idle.filter((idle) => idle.client !== client)
     if (this.#open.delete(client)) destroyPostgres(client)
   }
+}
+
+/** Removes the spaces with which PostgreSQL pads a `char(n)` value. Its own comparisons and casts ignore them too. */
+function withoutPadding({ rows, fields }: QueryResult): Row[] {
+  for (const { name, dataTypeID } of fields) {
+    if (dataTypeID !== BPCHAR) continue
+    for (const row of rows) if (typeof row[name] === 'string') row[name] = row[name].replace(/(?<! ) +$/, '')
+  }
+  return rows
 }

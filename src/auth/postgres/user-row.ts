@@ -21,7 +21,8 @@ export function readPassword(row: Row, options: HashOptions): StoredPassword | n
   const text = String(row[column] ?? '').trim()
   // Unix and Django mark a locked account with these characters.
   if (text === '' || /^[!*]/.test(text)) return null
-  const stored = parseStoredPassword(withParameters(text, String(row.salt ?? ''), options) ?? '')
+  const salt = Buffer.isBuffer(row.salt) ? row.salt : String(row.salt ?? '')
+  const stored = parseStoredPassword(withParameters(text, salt, options) ?? '')
   if (stored !== null) return stored
   throw new InvalidPluginResponse(
     'loginQuery returned a password hash of an unsupported format or cost; plain text, MD5 and SHA-1 are not supported',
@@ -43,7 +44,7 @@ export function isTrue(value: unknown): boolean {
 /** Converts a hash whose parameters are in the configuration to a format that contains them. */
 function withParameters(
   text: string,
-  salt: string,
+  salt: string | Buffer,
   { saltPosition, pbkdf2, saltEncoding }: HashOptions,
 ): string | null {
   if (saltEncoding === 'utf-8' && text.startsWith('PBKDF2$')) {
@@ -52,7 +53,7 @@ function withParameters(
   if (!/^([0-9a-f]{2})+$/i.test(text)) return text
   if (pbkdf2 !== null) return hexPbkdf2Hash(pbkdf2, salt, text)
   // A guess would refuse correct passwords as wrong.
-  if (salt !== '' && saltPosition === null) {
+  if (salt.length > 0 && saltPosition === null) {
     throw new InvalidPluginResponse('loginQuery returned a salt: set plugins.authPostgres.saltPosition or pbkdf2')
   }
   return saltedDigestHash({

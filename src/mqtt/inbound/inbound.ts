@@ -258,7 +258,7 @@ export class Inbound implements PublishHandler, PublishOrder {
     else this.#publish(slot)
   }
 
-  /** Handles a publish to `$delayed/SECONDS/TOPIC`. The client needs the permission for TOPIC, and no other. */
+  /** Handles a publish to `$delayed/SECONDS/TOPIC`. The client needs the permission for TOPIC, and no rule may deny the delay. */
   #publishDelayed(slot: TopicSlot): void {
     const { delayer } = this.#services.router
     const { tenant, clientId, version } = this.#client
@@ -279,7 +279,7 @@ export class Inbound implements PublishHandler, PublishOrder {
         version === 5 ? parsed.reasonCode : 0,
       )
     }
-    const allowed = this.#authorizer === null || this.#authorizer.check(parsed.topic, qos, retain)
+    const allowed = this.#authorizer === null || this.#authorizer.checkDelayed(topic, parsed.topic, qos, retain)
     if (allowed !== true) return this.#denyOrAwait(slot, allowed)
     this.#count()
     this.#fill(slot)

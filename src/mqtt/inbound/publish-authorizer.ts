@@ -17,6 +17,11 @@ export class PublishAuthorizer {
     this.#permissions = permissions
   }
 
+  /** Authorizes a publish to `$delayed/SECONDS/TOPIC`. `inner` is TOPIC. */
+  checkDelayed(topic: string, inner: string, qos: QoS, retain: boolean): PublishDecision | Promise<PublishDecision> {
+    return this.#permissions.delay?.(topic, qos, retain) !== false && this.check(inner, qos, retain)
+  }
+
   check(topic: string, qos: QoS, retain: boolean): PublishDecision | Promise<PublishDecision> {
     const granted = this.#granted[qos]
     if (!retain && granted.has(topic)) return true

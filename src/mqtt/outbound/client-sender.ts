@@ -115,16 +115,16 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     void this.#client.disconnect(REASON.SERVER_SHUTTING_DOWN, reason)
   }
 
-  mayReceive(topic: string): boolean {
+  mayReceive(topic: string, isShared = false): boolean {
     if (!this.filtersDeliveries) return true
     const { permissions } = this.#client.session.identity!
-    return permissions.all || permissions.receive(topic)
+    return permissions.all || permissions.receive(topic, isShared)
   }
 
   deliver(message: Publication, target: LocalTarget): void {
     // Check the ACL here only for shared subscriptions, because their subscriber is chosen per message. Other
     // subscriptions were checked when the topic's subscribers were looked up.
-    if (this.filtersDeliveries && target.group !== null && !this.mayReceive(message.topic)) {
+    if (this.filtersDeliveries && target.group !== null && !this.mayReceive(message.topic, true)) {
       return this.#reportDenied(message.topic, message.qos)
     }
     if (this.#retained !== null) this.noteLive(message.topic, message.timestamp)
@@ -143,7 +143,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
    */
   #filterEntry(feed: Feed, entry: FeedEntry, queue: 'own' | 'shared'): FeedEntry | [] {
     const { message, qos, dup, packetId, sequence } = entry
-    if (message === null || this.mayReceive(message.topic)) return entry
+    if (message === null || this.mayReceive(message.topic, queue === 'shared')) return entry
     if (dup && qos === 2 && packetId !== 0) return { ...entry, message: null, released: true }
     if (queue === 'shared') this.#reportDenied(message.topic, qos)
     if (qos > 0) feed.acknowledge(sequence)
