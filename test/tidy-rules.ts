@@ -91,19 +91,49 @@ const OWN_FILES = [
   'src/kv/engine/',
   'src/loadgen/proc.ts',
   'src/loadgen/fleet/resources.ts',
+  'src/node/busy-time.ts',
   'src/node/data-dir/',
   'src/node/fd-limit.ts',
   'src/node/memory-limits.ts',
   'src/node/version.ts',
 ]
 
-/** Every other file or stream is read through `base/io/bounded-read.ts`, so that it has a limit. */
+/** The code that opens a path itself: to write it, to read it in parts for a command, or for everyone else. */
+const OPENS_FILES = [
+  'src/admin/backup/format/file.ts',
+  'src/admin/import/mosquitto-db.ts',
+  'src/auth/users-edit.ts',
+  'src/base/io/bounded-read.ts',
+  'src/base/io/sync-directory.ts',
+  'src/cli/',
+]
+/** The code whose reads may wait for a pipe, because it runs in a command, at the start, or within `withoutStalling`. */
+const READS_SYNCHRONOUSLY: readonly [RegExp, readonly string[]][] = [
+  [/\breadBoundedFileSync\b/, ['src/base/io/bounded-read.ts', 'src/cli/']],
+  [
+    /\b(readStartupFileSync|readTextFileSync)\b/,
+    ['src/base/io/bounded-read.ts', 'src/base/io/text-file.ts', 'src/base/io/system-cas.ts', 'src/config/', 'src/cli/'],
+  ],
+]
+
+/** Every other file or stream is read through `base/io/bounded-read.ts`, so that it has limits on size and time. */
 function checkWholeReads(path: string, text: string): string[] {
-  if (OWN_FILES.some((start) => path.startsWith(start))) return []
-  const isUnbounded = /\breadFile(Sync)?\b[^}]*\} from 'node:fs|'node:stream\/consumers'/.test(
-    stripComments(text, false),
-  )
-  return isUnbounded ? [`${path}: reads a whole file or stream without a limit`] : []
+  const isIn = (starts: readonly string[]): boolean => starts.some((start) => path.startsWith(start))
+  if (isIn(OWN_FILES)) return []
+  const code = stripComments(text, false)
+  const problems: string[] = []
+  if (/\breadFile(Sync)?\b[^}]*\} from '(node:)?fs|'node:stream\/consumers'/.test(code)) {
+    problems.push(`${path}: reads a whole file or stream without a limit`)
+  }
+  const byName = /\b((open|copyFile|cp)(Sync)?|openAsBlob|(create)?ReadStream|promises)\b[^{}]*\} from '(node:)?fs/
+  const wholeModule = /(\w from |\()'(node:)?fs(\/promises)?'/
+  if (wholeModule.test(code) || (byName.test(code) && !isIn(OPENS_FILES))) {
+    problems.push(`${path}: may open a named pipe or device; use base/io/bounded-read.ts`)
+  }
+  if (READS_SYNCHRONOUSLY.some(([reader, allowed]) => reader.test(code) && !isIn(allowed))) {
+    problems.push(`${path}: may stall a running node on a pipe; use readBoundedFile or readRegularFile`)
+  }
+  return problems
 }
 
 /** Checks that imports go only to lower layers, and into a service only through its index.ts. */

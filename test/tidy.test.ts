@@ -79,6 +79,17 @@ test('a read of a whole file without a limit is caught', () => {
   expect(checkSource('src/cli/x.ts', text)).toEqual(['src/cli/x.ts: reads a whole file or stream without a limit'])
 })
 
+test.each([
+  ["import { open, stat } from 'node:fs/promises'", 'may open a named pipe'],
+  ["import { createReadStream as read } from 'node:fs'", 'may open a named pipe'],
+  ["import * as fs from 'node:fs'", 'may open a named pipe'],
+  ["const fs = await import('node:fs')", 'may open a named pipe'],
+  ["import { readTextFileSync } from '../base/io/text-file.ts'", 'may stall a running node'],
+  ["import { readBoundedFileSync } from '../base/io/bounded-read.ts'", 'may stall a running node'],
+])('a read that can block is caught: %s', (text, problem) => {
+  expect(checkSource('src/auth/x.ts', text)).toEqual([expect.stringContaining(problem)])
+})
+
 describe('planted violations of the layer table are caught', () => {
   const cases: [string, string, string][] = [
     ['src/base/x.ts', "import { a } from '../kv/engine/engine.ts'", 'above base'],

@@ -1,5 +1,4 @@
 import { accessSync, constants, existsSync, readdirSync, statSync } from 'node:fs'
-import { open } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { chooseAuth } from '../auth/factory.ts'
 import { fileWarnings } from '../auth/file-warnings.ts'
@@ -7,6 +6,7 @@ import { userNameReader } from '../auth/identity.ts'
 import { parseAclFile, parseUsersFile } from '../auth/users-file.ts'
 import { systemClock } from '../base/clock.ts'
 import { errorMessage } from '../base/errors.ts'
+import { requireReadable } from '../base/io/bounded-read.ts'
 import { loadTls } from '../base/io/client-tls.ts'
 import { proxyFor } from '../base/io/http-proxy.ts'
 import { describeFileError, readListFile } from '../base/io/text-file.ts'
@@ -96,13 +96,12 @@ async function attempt(key: string, load: () => unknown): Promise<string[]> {
 }
 
 /** Reports every file that cannot be read. The start-up loaders would stop at the first such file. */
-async function checkReadable(files: Record<string, string | null>): Promise<string[]> {
+function checkReadable(files: Record<string, string | null>): string[] {
   const problems: string[] = []
   for (const [key, path] of Object.entries(files)) {
     if (path === null) continue
     try {
-      const file = await open(path)
-      await file.read(Buffer.alloc(1)).finally(() => file.close())
+      requireReadable(path, { allowsPipe: true })
     } catch (error) {
       // Do not print a very long path. The user has probably configured the private key itself instead of its file
       // name.
@@ -151,7 +150,7 @@ function checkSocketDirectory(key: string, path: string): string[] {
 }
 
 async function checkCertificates(key: string, files: PemFiles): Promise<string[]> {
-  const unreadable = await checkReadable({
+  const unreadable = checkReadable({
     [`${key}.tls.cert`]: files.cert,
     [`${key}.tls.key`]: files.key,
     [`${key}.tls.ca`]: files.ca,
@@ -198,7 +197,7 @@ async function checkProvider(plugins: Config['plugins'], key: string, warnings: 
     case 'jwt': {
       // A JWKS URL is not fetched, because checking the configuration must not depend on the network.
       if (authJwt.keyFile === null || authJwt.jwks !== null) return []
-      const unreadable = await checkReadable({ 'plugins.authJwt.keyFile': authJwt.keyFile })
+      const unreadable = checkReadable({ 'plugins.authJwt.keyFile': authJwt.keyFile })
       return unreadable.length > 0 ? unreadable : await attempt('plugins.authJwt.keyFile', () => load(true))
     }
     case 'http':
@@ -225,8 +224,8 @@ async function checkUsersAndAcl(
       const content = parse(await readListFile(file), file, readName)
       warnings.push(...fileWarnings(content).map((warning) => `${key}.${name}: ${warning}`))
     })
-  const users = await checkReadable({ [`${key}.path`]: path })
-  const rules = await checkReadable({ [`${key}.acl`]: acl })
+  const users = checkReadable({ [`${key}.path`]: path })
+  const rules = checkReadable({ [`${key}.acl`]: acl })
   if (users.length === 0 && path !== null) {
     users.push(...(await read('path', path, parseUsersFile)))
   }

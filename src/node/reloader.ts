@@ -1,5 +1,6 @@
 import type { NodeConfiguration, ReloadResult, RunningConfig } from '../api/v1/config.ts'
 import { BrokerError, errorMessage } from '../base/errors.ts'
+import { withoutStalling } from '../base/io/bounded-read.ts'
 import type { LogLevel } from '../base/logging.ts'
 import { type Config, type LoadedConfig, maskConfig, planReload, printConfig } from '../config/index.ts'
 import type { LeveledLogger } from '../telemetry/logging.ts'
@@ -62,7 +63,7 @@ export class ConfigReloader implements NodeConfiguration {
 
   async #reload(): Promise<ReloadResult> {
     const previous = this.#current
-    const next = this.#source.load()
+    const next = withoutStalling(() => this.#source.load())
     const { effective, applied, restartRequired, problems } = planReload(previous, next)
     const { config } = effective
     problems.push(...(await this.#target.check(config)))

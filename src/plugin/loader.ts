@@ -1,7 +1,9 @@
+import { existsSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { isAbsolute, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { BrokerError } from '../base/errors.ts'
+import { requireReadable } from '../base/io/bounded-read.ts'
 import type { PluginContext } from './contract.ts'
 
 /**
@@ -32,7 +34,10 @@ export function loadPlugin<Plugin>(
   context: PluginContext,
 ): Promise<Plugin> {
   return adoptPlugin(kind, specifier, context, async () => {
-    const module = (await import(locate(specifier, directory))) as { default?: unknown }
+    const path = locate(specifier, directory)
+    // Node.js would block on a pipe and read a device without end. It reports a missing module better itself.
+    if (existsSync(path)) requireReadable(path, { allowsPipe: false })
+    const module = (await import(pathToFileURL(path).href)) as { default?: unknown }
     // CommonJS modules that were compiled from ES modules hold their default export one level deeper.
     const inner = module.default as { __esModule?: boolean; default?: unknown } | undefined
     return inner?.__esModule === true ? inner.default : module.default
@@ -75,6 +80,6 @@ function named(plugin: { name?: unknown }, specifier: string): object {
 }
 
 function locate(specifier: string, directory: string): string {
-  if (specifier.startsWith('.') || isAbsolute(specifier)) return pathToFileURL(resolve(directory, specifier)).href
-  return pathToFileURL(createRequire(`${resolve(directory)}/`).resolve(specifier)).href
+  if (specifier.startsWith('.') || isAbsolute(specifier)) return resolve(directory, specifier)
+  return createRequire(`${resolve(directory)}/`).resolve(specifier)
 }

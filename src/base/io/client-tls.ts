@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto'
 import { createSecureContext, type SecureContext } from 'node:tls'
 import { BrokerError, errorMessage } from '../errors.ts'
 import type { OptionTable, OptionValues } from '../option.ts'
-import { PEM_BYTES_MAX, readBoundedFile } from './bounded-read.ts'
+import { PEM_BYTES_MAX, readRegularFile } from './bounded-read.ts'
 import type { HttpEnvironment } from './http-environment.ts'
 import { systemCas } from './system-cas.ts'
 
@@ -72,7 +72,7 @@ type Pems = Partial<Record<'ca' | 'cert' | 'key', string>>
 async function readPem(name: keyof Pems, path: string): Promise<string> {
   let pem: string
   try {
-    pem = String(await readBoundedFile(path, PEM_BYTES_MAX))
+    pem = String(await readRegularFile(path, PEM_BYTES_MAX))
   } catch (error) {
     throw new BrokerError('UNAVAILABLE', `Cannot read tls.${name}: ${errorMessage(error)}`)
   }

@@ -1,6 +1,6 @@
 import { existsSync, statSync } from 'node:fs'
 import { rootCertificates } from 'node:tls'
-import { PEM_BYTES_MAX } from './bounded-read.ts'
+import { PEM_BYTES_MAX, withoutStalling } from './bounded-read.ts'
 import type { HttpEnvironment } from './http-environment.ts'
 import { readTextFileSync } from './text-file.ts'
 
@@ -35,7 +35,7 @@ export function systemCas(variables: HttpEnvironment['variables']): string {
 
 function readBundle(path: string): string[] {
   try {
-    return readTextFileSync(path, PEM_BYTES_MAX).match(CERTIFICATE) ?? []
+    return withoutStalling(() => readTextFileSync(path, PEM_BYTES_MAX)).match(CERTIFICATE) ?? []
   } catch {
     return []
   }

@@ -1,4 +1,4 @@
-import { readBoundedFile, readBoundedFileSync } from './bounded-read.ts'
+import { readBoundedFile, readStartupFileSync } from './bounded-read.ts'
 import { type ParseLimits, parseLimits, RAISE_HEAP } from './heap-limits.ts'
 
 /**
@@ -20,16 +20,16 @@ export function encodingOf([first, second]: Uint8Array): string {
 
 /**
  * Reads and decodes a file or pipe of at most `bytesMax` bytes, within the limits of the heap. Pass what it throws to
- * {@link describeFileError}.
+ * {@link describeFileError}. A running node calls it only within `withoutStalling`.
  */
 export function readTextFileSync(path: string, bytesMax: number, limits = parseLimits()): string {
-  return decodeWithin(readBoundedFileSync(path, bytesMax), limits)
+  return decodeWithin(readStartupFileSync(path, bytesMax), limits)
 }
 
 /** Reads and decodes a users or ACL file, which may be as large as the heap allows. */
 export async function readListFile(path: string, limits = parseLimits()): Promise<string> {
-  const bytes = await readBoundedFile(path, limits.bytesMax).catch((error: NodeJS.ErrnoException) => {
-    throw error.code === undefined ? new Error(`${error.message}; ${RAISE_HEAP}`) : error
+  const bytes = await readBoundedFile(path, limits.bytesMax).catch((error: unknown) => {
+    throw error instanceof RangeError ? new Error(`${error.message}; ${RAISE_HEAP}`) : error
   })
   return decodeWithin(bytes, limits)
 }
