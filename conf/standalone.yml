@@ -689,6 +689,13 @@ tenants:
     # How a shared subscription picks a member: 'local' prefers members on the publisher's node while they
     # have capacity, and 'even' treats all nodes alike. (one of local, even)
     #groupStrategy: local
+    # Names of $share groups that behave like $oshare: all messages of one publisher go to one member. A
+    # change applies to a group's current members and queue.
+    #orderedGroups: []
+    # What a client receives if several of its subscriptions match a message: 'single' sends one copy with all
+    # subscription identifiers, and 'copy-each' one copy per identifier, up to 32. Node-RED with MQTT 5 needs
+    # 'copy-each'. (one of single, copy-each)
+    #overlappingSubscriptions: single
     # When a QoS 1 or 2 publish is acknowledged: 'quorum-sync' once a majority of replicas has it on disk;
     # 'quorum-mem' once a majority has it in memory, which survives a node failure but not a power cut; 'none'
     # without waiting for replication. (one of quorum-sync, quorum-mem, none)

@@ -97,11 +97,13 @@ function isByteUnit({ unit }: IntegerOption): boolean {
   return unit === 'bytes' || unit === 'bytes per second'
 }
 
-function readList({ choices }: ListOption, raw: unknown): readonly string[] | undefined {
+function readList({ choices, pattern, itemsMax }: ListOption, raw: unknown): readonly string[] | undefined {
   const parts = typeof raw === 'string' ? splitList(raw) : raw
-  if (!Array.isArray(parts)) return undefined
+  if (!Array.isArray(parts) || parts.length > (itemsMax ?? parts.length)) return undefined
   const values = parts.map((part) => (choices ? findChoice(choices, part) : readText(part)))
-  return values.includes(undefined) ? undefined : (values as string[])
+  if (values.includes(undefined)) return undefined
+  const texts = values as string[]
+  return pattern === undefined || texts.every((text) => new RegExp(pattern, 'u').test(text)) ? texts : undefined
 }
 
 function readMapping(raw: unknown): Readonly<Record<string, string>> | undefined {
@@ -167,7 +169,9 @@ export function describeAllowed(spec: ScalarOption): string {
     case 'choice':
       return `one of ${spec.choices.join(', ')}`
     case 'list':
-      return spec.choices ? `a list of ${spec.choices.join(', ')}` : 'a list of texts, separated by commas'
+      return spec.choices
+        ? `a list of ${spec.choices.join(', ')}`
+        : (spec.allowed ?? 'a list of texts, separated by commas')
     case 'mapping':
       return 'a mapping of distinct names to texts, as in "name: value"'
     case 'string':

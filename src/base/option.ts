@@ -96,6 +96,11 @@ export interface ListOption extends Scalar {
   readonly type: 'list'
   readonly default: readonly string[]
   readonly choices?: readonly string[]
+  /** A regular expression that each item must match. `allowed` describes the list for error messages. */
+  readonly pattern?: string
+  readonly allowed?: string
+  /** Maximum number of items. */
+  readonly itemsMax?: number
   /** True if the items are secrets and must never be printed. */
   readonly secret?: true
   /** True if the items are file system paths: a leading `~` is the home directory. */

@@ -61,6 +61,17 @@ export function parseSharedFilter(filter: string): SharedFilter | null {
   return { group, filter: shared, ordered: filter.charCodeAt(1) === 0x6f }
 }
 
+/**
+ * Whether a group keeps each publisher's messages on one member: it is an `$oshare` group, or the tenant lists its name.
+ * A listed group is still a `$share` group, so its members and its queue stay when the list changes.
+ */
+export function keepsOrder(
+  { group, ordered }: Pick<SharedFilter, 'group' | 'ordered'>,
+  settings: { readonly orderedGroups: readonly string[] },
+): boolean {
+  return ordered || (settings.orderedGroups.length > 0 && settings.orderedGroups.includes(group))
+}
+
 /** True if the filter contains `+` or `#`. */
 export function hasWildcard(filter: string): boolean {
   return filter.includes('+') || filter.includes('#')

@@ -132,6 +132,9 @@ export interface Inbox {
    */
   readonly acceptsTransientMembers: boolean
 
+  /** True if {@link InsertTarget.copies} and {@link FeedOptions.isListedOrdered} may be used. All nodes must support them. */
+  readonly acceptsSubscriptionSettings?: boolean
+
   readonly connectors: ConnectorInboxes
 
   /** Lists stored sessions page by page, in key order. */
@@ -454,6 +457,9 @@ export interface Dedup {
   keepsRecent?: true
 }
 
+/** A further copy of a message in one queue, for another subscription identifier. Its QoS is 1 or 2. */
+export type InsertCopy = Pick<InsertTarget, 'qos' | 'retain' | 'subscriptionIds'>
+
 export interface InsertTarget {
   inbox: InboxId
   incarnation: number
@@ -463,6 +469,12 @@ export interface InsertTarget {
   /** True for a retained message that is sent because of a new subscription. Default false: a live publish. */
   standing?: boolean
   subscriptionIds: readonly number[]
+  /** Further copies. They are appended by the same command, so a repeated publish adds all of them or none. */
+  copies?: readonly InsertCopy[]
+  /** True for a QoS 0 copy that follows another target for the same queue, and must not be taken for its duplicate. */
+  isCopy?: boolean
+  /** True for the queue of a `$share` group that the tenant lists in `orderedGroups`. */
+  isListedOrdered?: boolean
 }
 
 /**
@@ -493,6 +505,8 @@ export interface FeedOptions {
    * during delivery, and applies only to shared subscriptions.
    */
   readonly silenceMs?: number
+  /** True for a `$share` group that the tenant lists in `orderedGroups`. Call {@link Feed.renew} when it changes. */
+  readonly isListedOrdered?: boolean
   /**
    * Called when delivery from a shared subscription's queue ends because the session is not a member of the group, or
    * because the queue was deleted. Never called for a session's own queue.
@@ -557,6 +571,8 @@ export interface Feed {
    * calls it if delivery is closed before that.
    */
   whenOpen?(done: () => void): void
+  /** For a shared subscription: applies a change of {@link FeedOptions.isListedOrdered} to the group's queue. */
+  renew?(): void
   /**
    * Stops delivering queued messages to the client. In a shared group, messages whose delivery is incomplete go to
    * other members.

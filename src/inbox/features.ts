@@ -35,6 +35,12 @@ export const INDEXED_SWEEP = 'indexed-sweep'
 /** Feature gate for the query `stored`, which looks up the sessions of many connecting clients. */
 export const SESSION_LOOKUPS = 'session-lookups'
 
+/**
+ * Feature gate for the tenant settings `orderedGroups` and `overlappingSubscriptions`. It extends the commands
+ * `member-open` and `insert`, and a group's record.
+ */
+export const SUBSCRIPTION_SETTINGS = 'subscription-settings'
+
 export const INBOX_FEATURES: readonly string[] = [
   QOS0_ORDER,
   TRANSIENT_MEMBERS,
@@ -45,4 +51,5 @@ export const INBOX_FEATURES: readonly string[] = [
   SESSION_LOOKUPS,
   PRESENCE_GATE,
   INDEXED_SWEEP,
+  SUBSCRIPTION_SETTINGS,
 ]

@@ -104,7 +104,7 @@ function keyOf(tenant: TenantId, inbox: InboxId): Buffer {
 }
 
 export function toCommand(tenant: TenantId, { message, dedup }: Insert, target: InsertTarget): InsertCommand {
-  return {
+  const command: InsertCommand = {
     type: 'insert',
     key: keyOf(tenant, target.inbox),
     incarnation: target.incarnation,
@@ -113,8 +113,10 @@ export function toCommand(tenant: TenantId, { message, dedup }: Insert, target: 
     standing: target.standing === true,
     subscriptionIds: target.subscriptionIds,
     message,
-    dedup,
+    dedup: target.isCopy === true ? null : dedup,
   }
+  if (target.copies !== undefined) command.copies = target.copies
+  return command
 }
 
 /**

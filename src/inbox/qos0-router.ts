@@ -73,6 +73,8 @@ interface WaitingMessage {
   type: 'message'
   tenant: TenantId
   command: InsertCommand
+  /** True if the message goes to a `$share` group that the tenant lists in `orderedGroups`. */
+  isListedOrdered: boolean
   hops: number
   bytes: number
   generation: Generation
@@ -143,7 +145,9 @@ export class Qos0Router implements InsertLog {
     // copy of the payload, so divide its size among them.
     const bytes = MESSAGE_BYTES + Math.ceil(insert.message.payload.length / insert.targets.length)
     const command = toCommand(tenant, insert, target)
-    return this.#enqueue({ tenant, command, hops: 0, bytes, sentTo: insert.sentTo, done }) ? null : 'dropped'
+    const isListedOrdered = target.isListedOrdered === true
+    const waiting = { tenant, command, isListedOrdered, hops: 0, bytes, sentTo: insert.sentTo, done }
+    return this.#enqueue(waiting) ? null : 'dropped'
   }
 
   /**
@@ -194,7 +198,15 @@ export class Qos0Router implements InsertLog {
       if (error !== null || result !== 'ok') this.#options.dropped(key)
     }
     const bytes = MESSAGE_BYTES + message.payload.length
-    const waiting = { tenant: key.tenant, command, hops: follows ? hops + 1 : HOPS_MAX, bytes, sentTo: undefined, done }
+    const waiting = {
+      tenant: key.tenant,
+      command,
+      isListedOrdered: this.#options.observer.groups.get(name)?.[0]?.isListedOrdered === true,
+      hops: follows ? hops + 1 : HOPS_MAX,
+      bytes,
+      sentTo: undefined,
+      done,
+    }
     if (!this.#enqueue(waiting)) this.#options.dropped(key)
   }
 
@@ -213,7 +225,8 @@ export class Qos0Router implements InsertLog {
    * Queues a QoS 0 message until the node to which its target session is connected has been looked up. Returns false if
    * the tenant's waiting messages exceed the memory limit.
    */
-  #enqueue({ tenant, command, hops, bytes, sentTo, done }: Omit<WaitingMessage, 'type' | 'generation'>): boolean {
+  #enqueue(waiting: Omit<WaitingMessage, 'type' | 'generation'>): boolean {
+    const { tenant, command, isListedOrdered, hops, bytes, sentTo, done } = waiting
     const total = (this.#bytes.get(tenant) ?? 0) + bytes
     if (total > WAITING_BYTES_MAX) return false
     this.#bytes.set(tenant, total)
@@ -222,7 +235,7 @@ export class Qos0Router implements InsertLog {
     const name = nameOf(command.key)
     const inbox = this.#inboxes.get(name) ?? this.#addInbox(name, command)
     if (hops > 0) inbox.forwarded++
-    inbox.items.push({ type: 'message', tenant, command, hops, bytes, generation, sentTo, done })
+    inbox.items.push({ type: 'message', tenant, command, isListedOrdered, hops, bytes, generation, sentTo, done })
     return true
   }
 
@@ -343,7 +356,11 @@ export class Qos0Router implements InsertLog {
    * Chooses which subscriber gets a QoS 0 message. An ordered shared subscription (`$oshare`) picks it with the same
    * hash as for queued messages. One publisher's messages thus reach the same subscriber at every QoS.
    */
-  #choose(name: string, { command, hops }: WaitingMessage, receivers: readonly Receiver[]): Receiver | undefined {
+  #choose(
+    name: string,
+    { command, isListedOrdered, hops }: WaitingMessage,
+    receivers: readonly Receiver[],
+  ): Receiver | undefined {
     if (receivers.length <= 1) return receivers[0]
     const { forwarder, scheduler, observer } = this.#options
     // Choose this node only if one of its clients can really take the shared subscription's message. The list of
@@ -353,7 +370,7 @@ export class Qos0Router implements InsertLog {
       node === scheduler.options.node ? isHere : forwarder?.reaches(node as NodeId),
     )
     let candidates = usable.length > 0 ? usable : receivers
-    if (isOrderedGroup(command.key)) return rendezvous(command.message.publisher, candidates)
+    if (isListedOrdered || isOrderedGroup(command.key)) return rendezvous(command.message.publisher, candidates)
     const local = hops > 0 && isHere ? candidates.filter(({ node }) => node === scheduler.options.node) : []
     if (local.length > 0) candidates = local
     return candidates[this.#turn++ % candidates.length]
@@ -376,7 +393,8 @@ export class Qos0Router implements InsertLog {
   }
 
   #anyMember({ key, message }: InsertCommand, members: readonly GroupFeed[]): GroupFeed {
-    return isOrderedGroup(key) ? rendezvous(message.publisher, members) : members[this.#turn++ % members.length]!
+    const isOrdered = members[0]!.isListedOrdered || isOrderedGroup(key)
+    return isOrdered ? rendezvous(message.publisher, members) : members[this.#turn++ % members.length]!
   }
 }
 

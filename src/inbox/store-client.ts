@@ -41,7 +41,13 @@ import type {
   WillPublisher,
 } from './contract.ts'
 import { conflict } from './errors.ts'
-import { RECENT_PUBLISHERS, SESSION_LOOKUPS, TRANSIENT_MEMBERS, WILL_LISTENER } from './features.ts'
+import {
+  RECENT_PUBLISHERS,
+  SESSION_LOOKUPS,
+  SUBSCRIPTION_SETTINGS,
+  TRANSIENT_MEMBERS,
+  WILL_LISTENER,
+} from './features.ts'
 import { GroupFeed, type GroupMemberOptions } from './feed/group-feed.ts'
 import { PacketIdBarrier } from './feed/packet-id-barrier.ts'
 import type { FeedUpdate } from './feed/remote/codec.ts'
@@ -441,6 +447,10 @@ export class InboxStoreClient implements Inbox {
       return open
     }
     return this.#openMember(key, { owner: member, options, sink, gate: this.#barrierOf(member) })
+  }
+
+  get acceptsSubscriptionSettings(): boolean {
+    return this.#isOpen(SUBSCRIPTION_SETTINGS)
   }
 
   get acceptsTransientMembers(): boolean {

@@ -397,6 +397,7 @@ function connectMqttServers(
     peers,
     incarnation: run,
     table,
+    settings: plugins.settings,
     matchOf,
     clock,
     random,

@@ -9,6 +9,7 @@ export {
   parseSettings,
   SETTING_GROUPS,
   SETTINGS,
+  sameSetting,
   validateSettings,
 } from './settings.ts'
 export {

@@ -1,9 +1,9 @@
-import type { BooleanOption, ChoiceOption, IntegerOption } from '../base/option.ts'
+import type { BooleanOption, ChoiceOption, IntegerOption, ListOption } from '../base/option.ts'
 
 /** A table of tenant settings by name. Every setting has a default and can change without a restart. */
 export interface SettingTable {
-  readonly [name: string]: (BooleanOption | IntegerOption | ChoiceOption) & {
-    readonly default: boolean | number | string
+  readonly [name: string]: (BooleanOption | IntegerOption | ChoiceOption | ListOption) & {
+    readonly default: boolean | number | string | readonly string[]
     readonly live: true
     /**
      * The feature gate that must be open before the setting is stored in the cluster. Every setting that a release does

@@ -128,6 +128,27 @@ export const TENANT_SETTINGS = {
     sentence:
       "How a shared subscription picks a member: 'local' prefers members on the publisher's node while they have capacity, and 'even' treats all nodes alike.",
   },
+  orderedGroups: {
+    type: 'list',
+    default: [],
+    pattern: '^[^/+#]{1,128}$',
+    itemsMax: 100,
+    gate: 'subscription-settings',
+    allowed:
+      'a list of up to 100 group names, such as jobs for $share/jobs/#, each of up to 128 characters without /, + and #',
+    live: true,
+    sentence:
+      "Names of $share groups that behave like $oshare: all messages of one publisher go to one member. A change applies to a group's current members and queue.",
+  },
+  overlappingSubscriptions: {
+    type: 'choice',
+    default: 'single',
+    choices: ['single', 'copy-each'],
+    gate: 'subscription-settings',
+    live: true,
+    sentence:
+      "What a client receives if several of its subscriptions match a message: 'single' sends one copy with all subscription identifiers, and 'copy-each' one copy per identifier, up to 32. Node-RED with MQTT 5 needs 'copy-each'.",
+  },
   durability: {
     type: 'choice',
     default: 'quorum-sync',

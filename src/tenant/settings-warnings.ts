@@ -1,5 +1,5 @@
 import { formatInteger } from '../base/option-value.ts'
-import { SETTINGS, type TenantSettings } from './settings.ts'
+import { SETTINGS, sameSetting, type TenantSettings } from './settings.ts'
 
 type SettingName = keyof TenantSettings
 
@@ -39,6 +39,7 @@ const SHARED_ONLY: readonly SettingName[] = [
   'groupMembersMax',
   'groupSilenceSecondsMax',
   'groupStrategy',
+  'orderedGroups',
   'sharedSubscriptionsMax',
 ]
 
@@ -50,7 +51,7 @@ export function ineffectiveSettings(settings: TenantSettings, node: NodeLimits):
   const found = new Map<SettingName, string>()
   const add = (applies: boolean, names: readonly SettingName[], reason: string) => {
     for (const name of applies ? names : []) {
-      if (settings[name] !== SETTINGS[name].default && !found.has(name)) found.set(name, reason)
+      if (!sameSetting(settings[name], SETTINGS[name].default) && !found.has(name)) found.set(name, reason)
     }
   }
   const capped = (name: SettingName, cap: SettingName) => {

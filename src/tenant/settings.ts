@@ -73,5 +73,11 @@ export function parseSettings(overrides: Readonly<Record<string, unknown>>): {
 
 /** True if both settings objects hold the same values. */
 export function sameSettings(a: TenantSettings, b: TenantSettings): boolean {
-  return NAMES.every((name) => a[name] === b[name])
+  return NAMES.every((name) => sameSetting(a[name], b[name]))
+}
+
+/** Compares two values of a setting. Lists are compared by their items. */
+export function sameSetting(a: unknown, b: unknown): boolean {
+  if (!Array.isArray(a) || !Array.isArray(b)) return a === b
+  return a.length === b.length && a.every((item, i) => item === b[i])
 }

@@ -261,6 +261,21 @@ test('every release assigns a publisher to the same member', () => {
 
 // --- records on disk
 
+frozen<Command>(
+  'a command behind the gate subscription-settings',
+  { encode: (command) => encodeCommands([command]), decode: (bytes) => decodeCommands(bytes)[0] },
+  {
+    'insert with copies': [
+      { ...commands.insert[0], copies: [{ qos: 2, retain: true, subscriptionIds: [7] }] },
+      `${commands.insert[1].replace('7dac02', '7fac02')} 01 01 06 0107`,
+    ],
+    'member-open of a listed group': [
+      { ...commands['member-open'][0], isListedOrdered: true },
+      '0100010e057400633100026332027832ac0202026e3103 9083808010',
+    ],
+  },
+)
+
 const session: records.Session = {
   incarnation: 300,
   connection: 'x1',
@@ -402,6 +417,11 @@ frozen<SharedGroupRecord>(
       '0101ac0201026332ac0206010e0000000502783202026e319003050307ad02',
     ],
   },
+)
+frozen<SharedGroupRecord>(
+  'a group behind the gate subscription-settings',
+  { encode: encodeGroup, decode: decodeGroup },
+  { listed: [{ turn: 0, returned: 0, members: [], isListedOrdered: true }, '01 00 00 00 01'] },
 )
 frozen<NodeRecord>(
   'a node record on disk',

@@ -689,3 +689,28 @@ describe('an ordered group', () => {
     expect(moved.sort()).toEqual([...before[2]!].sort())
   })
 })
+
+describe('a group that is listed in orderedGroups', () => {
+  const [ofA, ofB] = [publisherOf('a', ['a', 'b']), publisherOf('b', ['a', 'b'])]
+
+  test('keeps its backlog, and assigns returned messages by their publisher', async () => {
+    const team = new Team()
+    const gone = await team.join('gone')
+    for (const [i, publisher] of [ofA, ofB, ofB, ofA].entries()) await team.put(`m${i}`, 1, publisher)
+    gone.client.feed.close()
+    await team.world.settle()
+    await team.join('a', { isListedOrdered: true, credit: 0 })
+    const b = await team.join('b', { isListedOrdered: true })
+    expect(payloads(b)).toEqual(['m1', 'm2'])
+    expect(payloads(await team.join('a', { isListedOrdered: true }))).toEqual(['m0', 'm3'])
+  })
+
+  test("releases a member's backlog to the others when it is no longer listed", async () => {
+    const team = new Team()
+    await team.join('a', { isListedOrdered: true, credit: 1 })
+    const b = await team.join('b', { isListedOrdered: true })
+    for (const payload of ['m0', 'm1', 'm2']) await team.put(payload, 1, ofA)
+    expect(payloads(b)).toEqual([])
+    expect(payloads(await team.join('b'))).toEqual(['m1', 'm2'])
+  })
+})

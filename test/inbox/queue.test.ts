@@ -553,3 +553,20 @@ describe('QoS 2 from the client', () => {
     expect((await world.inbox.receive(second.owner, 7)).number).toBeGreaterThan(number)
   })
 })
+
+test('the copies of a message are appended together, and a repeat adds none', async () => {
+  const world = new World().start()
+  const owner = await world.owner('c')
+  const copies = [{ qos: 1, retain: true, subscriptionIds: [2] }] as const
+  const targets = [{ ...toTarget(owner, 2), subscriptionIds: [1], copies }]
+  const insert = { message: message('m', { qos: 2 }), targets, dedup: { publisher: owner.inbox, number: 1 } }
+  const results: unknown[] = []
+  for (let i = 0; i < 2; i++) world.inbox.insert(owner.tenant, insert, (_, result) => results.push(result))
+  const client = world.open(owner)
+  await world.settle()
+  expect(results).toEqual([['ok'], ['repeated']])
+  expect(client.got).toMatchObject([
+    { sequence: 1, qos: 2, retain: false, subscriptionIds: [1] },
+    { sequence: 2, qos: 1, retain: true, subscriptionIds: [2] },
+  ])
+})

@@ -16,7 +16,12 @@ const TABLES = { protocol: PROTOCOL_SETTINGS, client: CLIENT_SETTINGS, tenant: T
 
 function settingsTable(settings: SettingTable): string {
   const rows = Object.entries(settings).map(([name, option]) => {
-    const value = option.type === 'integer' ? formatInteger(option, option.default) : String(option.default)
+    const value =
+      option.type === 'integer'
+        ? formatInteger(option, option.default)
+        : option.type === 'list'
+          ? '[]'
+          : String(option.default)
     return [`\`${name}\``, `\`${value}\``, describeAllowed(option), markdownText(option.sentence)]
   })
   return markdownTable(['Setting', 'Default', 'Values', 'Description'], rows)

@@ -25,8 +25,8 @@ const NEVER = 0xffff_ffff
 const READ_AHEAD_BYTES = 4 * 1024
 /** The number of places in the file that are buffered: clients, subscriptions and messages are read alternately. */
 const WINDOWS = 4
-/** Maximum subscription identifiers of a queue entry that the import creates. */
-const SUBSCRIPTION_IDS_MAX = 1_000
+/** Maximum queue entries that the import creates for one message and client. */
+const COPIES_MAX = 32
 /**
  * Maximum number of imported QoS 2 publishes that still await their PUBREL. Further ones are dropped. The number is
  * limited because the import must match each one against every subscription.
@@ -193,29 +193,29 @@ class Converter {
 
   /**
    * Yields a queue entry for each QoS 2 publish that mosquitto had not forwarded yet and that matches this client's
-   * subscriptions.
+   * subscriptions. As with `overlappingSubscriptions: copy-each`, each subscription identifier gets its own.
    */
   *#routedTo({ clientId, subscriptions }: DbClient): Generator<DbEntry> {
-    const entries = new Map<Unrouted, DbEntry>()
+    const entries = new Map<Unrouted, Map<number, DbEntry>>()
     for (const { filter, qos, noLocal, retainAsPublished, subscriptionId } of subscriptions) {
       for (const each of this.#unrouted) {
         if (qos === 0 || (noLocal && each.publisher === clientId) || !topicMatches(filter, each.topic)) continue
-        const entry: DbEntry = entries.get(each) ?? {
+        const copies = entries.get(each) ?? new Map<number, DbEntry>()
+        if (copies.size === COPIES_MAX && !copies.has(subscriptionId)) continue
+        const entry: DbEntry = copies.get(subscriptionId) ?? {
           messageId: each.id,
           packetId: 0,
           qos,
           retain: false,
-          subscriptionIds: [],
+          subscriptionIds: subscriptionId === 0 ? [] : [subscriptionId],
           stage: 'queued',
         }
-        entries.set(each, entry)
+        entries.set(each, copies.set(subscriptionId, entry))
         if (qos > entry.qos) entry.qos = qos
         entry.retain ||= each.retain && retainAsPublished
-        if (subscriptionId !== 0 && entry.subscriptionIds.length < SUBSCRIPTION_IDS_MAX)
-          entry.subscriptionIds.push(subscriptionId)
       }
     }
-    if (entries.size > 0) yield* this.#unrouted.flatMap((each) => entries.get(each) ?? [])
+    if (entries.size > 0) yield* this.#unrouted.flatMap((each) => [...(entries.get(each)?.values() ?? [])])
   }
 
   /**

@@ -36,7 +36,7 @@ type SettingGroup = keyof typeof SETTING_GROUPS
 /** A setting's definition, with its effective value and the source of that value. */
 export type SettingInfo = (typeof SETTINGS)[SettingName] & {
   name: SettingName
-  value: string | number | boolean
+  value: TenantSettings[SettingName]
   source: SettingSource
   /** The group under which the setting is listed. */
   group: SettingGroup

@@ -11,7 +11,7 @@ import { SILENT } from './session-schemas.ts'
 const SETTING = optionSchema({
   name: TEXT,
   group: choice(Object.keys(SETTING_GROUPS) as (keyof typeof SETTING_GROUPS)[]),
-  value: field(['string', 'number', 'boolean'], 'The effective value.'),
+  value: Type.Union([field(['string', 'number', 'boolean']), list(TEXT)], { description: 'The effective value.' }),
   gate: Type.Optional(field('string', 'The feature gate that must be open before the setting can be changed.')),
   source: choice(SETTING_SOURCES, { description: 'Where the effective value comes from.' }),
 })
@@ -22,7 +22,7 @@ const LIST = object({
   warnings: list(field('string'), 'One warning for each setting that has no effect, with the reason.'),
 })
 const CHANGE = object({
-  settings: record(field(['string', 'number', 'boolean', 'null']), {
+  settings: record(Type.Union([field(['string', 'number', 'boolean', 'null']), list(TEXT)]), {
     minProperties: 1,
     description:
       'Values by setting name. Text such as "yes", "10Mi", "100k" or "1m30s" is accepted, and null unsets a setting.',

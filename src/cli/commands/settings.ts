@@ -3,7 +3,7 @@ import type { Result } from '../../api/client.ts'
 import type { IntegerOption, ScalarOption } from '../../base/option.ts'
 import { describeAllowed, formatInteger } from '../../base/option-value.ts'
 import { nearest } from '../../config/keys.ts'
-import { SETTINGS } from '../../tenant/index.ts'
+import { SETTINGS, sameSetting } from '../../tenant/index.ts'
 import { apiRequest } from '../api-client.ts'
 import { examples, integerFrom, withNode } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
@@ -67,7 +67,9 @@ async function settings(
   const list = await apiRequest(flags, 'GET /settings', { to: 'list settings', scope: tenant })
   // A node of an earlier release sends no warnings.
   printWarnings(list.warnings ?? [])
-  const shown = flags.changed ? list.settings.filter((setting) => setting.value !== setting.default) : list.settings
+  const shown = flags.changed
+    ? list.settings.filter((setting) => !sameSetting(setting.value, setting.default))
+    : list.settings
   return show(flags, { ...list, settings: shown }, flags.explain ? explainSettings : formatSettings)
 }
 
@@ -154,5 +156,6 @@ function explainSettings(list: SettingList): string {
 }
 
 function formatValue(setting: SettingInfo, value: SettingInfo['default']): string {
+  if (Array.isArray(value) && value.length === 0) return '[]'
   return setting.type === 'integer' ? formatInteger(setting as IntegerOption, value as number) : String(value)
 }

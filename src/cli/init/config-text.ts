@@ -49,6 +49,7 @@ export function configText(
       },
     },
     api: { port: port('api'), tokenFile: pathOf(FILE_NAMES.token), ...(tls && { host: EVERY_ADDRESS, tls: pem() }) },
+    tenants: { default: { overlappingSubscriptions: 'copy-each' } },
     plugins: { auth: 'builtin', authBuiltin: { firstUser: { name: literal(user), passwordHash } } },
   })
   document.commentBefore =
@@ -62,6 +63,7 @@ export function configText(
         'Passwords travel in clear text on this listener. On an untrusted network, use TLS instead.',
     }),
     'mqtt.listeners.tls': 'The default listeners without TLS stay open too, on loopback only.',
+    'tenants.default.overlappingSubscriptions': 'Sends one copy per subscription identifier, as Node-RED needs.',
     'plugins.authBuiltin.firstUser': 'Created once, at the first start. From then on, use `flockmq users`.',
   }
   for (const [key, comment] of Object.entries(comments)) addComment(document, key.split('.'), comment)

@@ -107,6 +107,8 @@ export class GroupFeed implements Feed, WatchingFeed {
    * The id stays reserved and is proposed again. Later messages also wait here, to keep the order.
    */
   #retrying: Binding[] = []
+  /** The `isListedOrdered` of the latest `member-open` command, or null before the first. */
+  #openedOrdered: boolean | null = null
 
   constructor(scheduler: FeedScheduler, group: { key: Uint8Array; name: string }, member: GroupMemberOptions) {
     this.#scheduler = scheduler
@@ -136,6 +138,10 @@ export class GroupFeed implements Feed, WatchingFeed {
     return this.member.inbox
   }
 
+  get isListedOrdered(): boolean {
+    return this.#options.isListedOrdered === true
+  }
+
   open(): void {
     this.#scheduler.listen(this)
   }
@@ -161,6 +167,8 @@ export class GroupFeed implements Feed, WatchingFeed {
       nodeIncarnation: this.#scheduler.options.nodeIncarnation(),
       credit: this.#options.credit,
     }
+    this.#openedOrdered = this.isListedOrdered
+    if (this.#openedOrdered) command.isListedOrdered = true
     this.#scheduler.ranges.mutateWith(this.key, command, (error, response) => {
       if (this.#state === 'closed') return
       if (error !== null) return this.#scheduler.retry(this, () => this.resync(), error)
@@ -176,6 +184,12 @@ export class GroupFeed implements Feed, WatchingFeed {
         this.#options.absent?.()
       }
     })
+  }
+
+  renew(): void {
+    if (this.#openedOrdered === null || this.#openedOrdered === this.isListedOrdered) return
+    this.resync()
+    if (this.#outstanding.size > 0) this.#watchClient()
   }
 
   assigned(entry: FeedEntry): void {
@@ -305,7 +319,7 @@ export class GroupFeed implements Feed, WatchingFeed {
     this.#hasAcknowledged = false
     this.#unwatch = this.#scheduler.options.clock.after(silenceMs, () => {
       this.#unwatch = null
-      if (this.#state !== 'open' || this.#outstanding.size === 0) return
+      if (this.#state !== 'open' || this.#outstanding.size === 0 || this.#options.silenceMs === 0) return
       // The acknowledgement timer has expired. Treat the client as unresponsive only if it acknowledged nothing in that
       // time, and all messages assigned to it are waiting for its acknowledgement. Otherwise restart the timer.
       if (this.#hasAcknowledged || this.#known.size > this.#outstanding.size) this.#watchClient()

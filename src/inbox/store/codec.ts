@@ -14,7 +14,7 @@ import { BinaryWriter } from '../../base/binary.ts'
 import type { InboxId } from '../../base/ids.ts'
 import type { Message, QoS } from '../../base/message.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
-import type { Dedup, InboxLimits, InboxSubscription, Will } from '../contract.ts'
+import type { Dedup, InboxLimits, InboxSubscription, InsertCopy, Will } from '../contract.ts'
 import type {
   AttachCommand,
   Command,
@@ -82,6 +82,10 @@ const KEEPS_RECENT = 128
  * reason, in its `discardWill` byte. Used only once the feature gate `presence` is enabled.
  */
 const PRESENCE = 4
+/** Takes the place of the QoS in an `insert` that ends with its QoS and its copies (feature gate `subscription-settings`). */
+const HAS_COPIES = 3
+/** Added to the credit of a `member-open`, which is below it (feature gate `subscription-settings`). */
+const LISTED_ORDERED = 2 ** 32
 
 export function encodeCommands(commands: readonly Command[]): Uint8Array {
   const messages: Message[] = []
@@ -214,7 +218,7 @@ function writeMemberCommand(writer: BinaryWriter, command: MemberCommand): void 
       writer.varint(command.attachment)
       writer.text(command.node)
       writer.varint(command.nodeIncarnation)
-      return writer.varint(command.credit)
+      return writer.varint(command.credit + (command.isListedOrdered ? LISTED_ORDERED : 0))
     case 'member-close':
       return
     case 'member-trim':
@@ -229,8 +233,9 @@ function writeMemberCommand(writer: BinaryWriter, command: MemberCommand): void 
 }
 
 function writeInsert(writer: BinaryWriter, command: InsertCommand, messageIndex: number): void {
-  const { qos, retain, standing, subscriptionIds, dedup } = command
-  let flags: number = qos | (retain ? RETAIN : 0) | (subscriptionIds.length > 0 ? IDENTIFIERS : 0)
+  const { qos, retain, standing, subscriptionIds, dedup, copies } = command
+  let flags: number =
+    (copies === undefined ? qos : HAS_COPIES) | (retain ? RETAIN : 0) | (subscriptionIds.length > 0 ? IDENTIFIERS : 0)
   if (standing) flags |= STANDING
   if (dedup !== null) flags |= dedup.floor === undefined ? DEDUP : DEDUP | FLOOR
   if (dedup?.keepsRecent) flags |= KEEPS_RECENT
@@ -238,10 +243,18 @@ function writeInsert(writer: BinaryWriter, command: InsertCommand, messageIndex:
   writer.varint(command.incarnation)
   writer.varint(messageIndex)
   if (subscriptionIds.length > 0) writer.varints(subscriptionIds)
-  if (dedup === null) return
-  writer.text(dedup.publisher)
-  writer.varint(dedup.number)
-  if (dedup.floor !== undefined) writer.varint(dedup.floor)
+  if (dedup !== null) {
+    writer.text(dedup.publisher)
+    writer.varint(dedup.number)
+    if (dedup.floor !== undefined) writer.varint(dedup.floor)
+  }
+  if (copies === undefined) return
+  writer.u8(qos)
+  writer.varint(copies.length)
+  for (const copy of copies) {
+    writer.u8(copy.qos | (copy.retain ? RETAIN : 0))
+    writer.varints(copy.subscriptionIds)
+  }
 }
 
 function writeAttach(writer: BinaryWriter, command: Extract<Command, { type: 'attach' }>, messageIndex: number) {
@@ -430,7 +443,7 @@ function readMemberCommand(reader: RecordReader, type: MemberCommand['type'], ke
         attachment: reader.varint(),
         node: reader.text(),
         nodeIncarnation: reader.varint(),
-        credit: reader.varint(),
+        ...readCredit(reader),
       }
     case 'member-close':
       return { type, key, member, connection }
@@ -454,10 +467,33 @@ function readInsert(reader: RecordReader, key: Uint8Array, messages: readonly Me
   const subscriptionIds = (flags & IDENTIFIERS) !== 0 ? reader.varints() : NO_IDS
   const dedup = (flags & DEDUP) !== 0 ? readDedup(reader, (flags & FLOOR) !== 0) : null
   if (dedup !== null && (flags & KEEPS_RECENT) !== 0) dedup.keepsRecent = true
-  const qos = (flags & 3) as QoS
+  const hasCopies = (flags & 3) === HAS_COPIES
+  const qos = ((hasCopies ? reader.u8() : flags) & 3) as QoS
   const retain = (flags & RETAIN) !== 0
   const standing = (flags & STANDING) !== 0
-  return { type: 'insert', key, incarnation, qos, retain, standing, subscriptionIds, message, dedup }
+  const command: InsertCommand = {
+    type: 'insert',
+    key,
+    incarnation,
+    qos,
+    retain,
+    standing,
+    subscriptionIds,
+    message,
+    dedup,
+  }
+  if (hasCopies) command.copies = reader.list(readCopy)
+  return command
+}
+
+function readCopy(reader: RecordReader): InsertCopy {
+  const flags = reader.u8()
+  return { qos: (flags & 3) as QoS, retain: (flags & RETAIN) !== 0, subscriptionIds: reader.varints() }
+}
+
+function readCredit(reader: RecordReader): { credit: number; isListedOrdered?: true } {
+  const credit = reader.varint()
+  return credit < LISTED_ORDERED ? { credit } : { credit: credit - LISTED_ORDERED, isListedOrdered: true }
 }
 
 function readDedup(reader: RecordReader, hasFloor: boolean): Dedup {

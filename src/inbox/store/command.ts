@@ -12,6 +12,7 @@ import type {
   InboxLimits,
   InboxSubscription,
   InboxUsage,
+  InsertCopy,
   InsertResult,
   PublishNumber,
   QueueSize,
@@ -246,6 +247,8 @@ export interface InsertCommand {
   subscriptionIds: readonly number[]
   message: Message
   dedup: Dedup | null
+  /** Further copies of the message (feature gate `subscription-settings`). */
+  copies?: readonly InsertCopy[]
 }
 
 /**
@@ -288,6 +291,10 @@ export interface MemberOpenCommand extends Member {
   node: string
   nodeIncarnation: number
   credit: number
+  /**
+   * Makes a `$share` group's queue ordered, until a member opens without it (feature gate `subscription-settings`).
+   */
+  isListedOrdered?: true
 }
 
 export interface MemberTrimCommand extends Member {

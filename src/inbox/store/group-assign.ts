@@ -21,6 +21,17 @@ import type { QueueState } from './records.ts'
 import { isOrderedGroup, sequenceOf } from './schema.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
+function isOrdered({ inbox, group }: GroupContext): boolean {
+  return group.isListedOrdered === true || isOrderedGroup(inbox.key)
+}
+
+/** Turns the order of a `$share` group on or off. Messages in flight stay with their members. */
+export function setListedOrdered(txn: InboxTxn, opened: GroupContext, isListed: boolean): void {
+  if (isListed === (opened.group.isListedOrdered === true)) return
+  opened.group.isListedOrdered = isListed
+  if (!isOrdered(opened)) for (const member of opened.group.members) returnBacklog(txn, opened, member)
+}
+
 /** Assigns the waiting messages of a shared subscription to its members, after a message was appended to its queue. */
 export function assign(txn: InboxTxn, inbox: InboxState, queue: QueueState): void {
   const group = inbox.group.get()
@@ -28,7 +39,7 @@ export function assign(txn: InboxTxn, inbox: InboxState, queue: QueueState): voi
   if (group === null || online.length === 0) return
   const opened = { inbox, queue, group }
   inbox.group.set(group)
-  if (isOrderedGroup(opened.inbox.key)) place(txn, opened, online)
+  if (isOrdered(opened)) place(txn, opened, online)
   else assignAny(txn, opened, online)
 }
 
@@ -39,7 +50,7 @@ export function assign(txn: InboxTxn, inbox: InboxState, queue: QueueState): voi
 export function assignAll(txn: InboxTxn, opened: GroupContext): void {
   const online = onlineMembers(opened.group)
   if (online.length === 0) return
-  if (!isOrderedGroup(opened.inbox.key)) return assignAny(txn, opened, online)
+  if (!isOrdered(opened)) return assignAny(txn, opened, online)
   assignBacklogs(txn, opened, online)
   place(txn, opened, online)
 }
@@ -101,7 +112,7 @@ function choose(opened: GroupContext, online: readonly GroupMember[]): GroupMemb
  * messages whose delivery has begun stay with the member.
  */
 export function returnEntries(txn: InboxTxn, opened: GroupContext, member: GroupMember): void {
-  const ordered = isOrderedGroup(opened.inbox.key)
+  const ordered = isOrdered(opened)
   for (const { sequence, packetId } of assignedTo(opened, member)) {
     if (packetId > 0) continue
     assignmentsOf(opened, member).delete(sequence)

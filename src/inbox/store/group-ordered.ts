@@ -44,7 +44,10 @@ function placeSome(txn: InboxTxn, opened: GroupContext, online: readonly GroupMe
   for (const { key, value } of returned) {
     txn.delete(key)
     group.returned--
-    placeOne(txn, opened, online, sequenceOf(key), Buffer.from(value).toString())
+    const sequence = sequenceOf(key)
+    // An entry that was returned before the group became ordered has no publisher beside it.
+    const entry = value.length === 0 ? txn.entry(inbox, queue.incarnation, sequence) : undefined
+    placeOne(txn, opened, online, sequence, entry === undefined ? Buffer.from(value).toString() : publisherIn(entry))
   }
   if (returned.length > 0) return true
   queue.window = Math.max(queue.window, Math.min(queue.droppedTo, queue.tail))

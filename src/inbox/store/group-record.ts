@@ -12,6 +12,8 @@ export interface SharedGroupRecord {
    * unacknowledged or, with `$oshare`, they are reserved for one particular subscriber.
    */
   returned: number
+  /** True while a `$share` group is ordered by the tenant setting `orderedGroups` (feature gate `subscription-settings`). */
+  isListedOrdered?: boolean
 }
 
 export interface GroupMember {
@@ -52,6 +54,7 @@ export interface GroupMember {
 }
 
 const VERSION = 1
+const LISTED_ORDERED = 1
 
 export function encodeGroup(group: SharedGroupRecord): Buffer {
   const writer = new BinaryWriter(64 + group.members.length * 64)
@@ -70,11 +73,12 @@ export function encodeGroup(group: SharedGroupRecord): Buffer {
     writer.varint(member.assigned)
   }
   for (const { nodeIncarnation } of group.members) writer.varint(nodeIncarnation)
-  if (group.members.every(({ waiting }) => waiting === 0)) return writer.finish()
+  if (!group.isListedOrdered && group.members.every(({ waiting }) => waiting === 0)) return writer.finish()
   for (const { waiting, waitsFrom } of group.members) {
     writer.varint(waiting)
     writer.varint(waitsFrom)
   }
+  if (group.isListedOrdered) writer.u8(LISTED_ORDERED)
   return writer.finish()
 }
 
@@ -105,5 +109,6 @@ export function decodeGroup(bytes: Uint8Array): SharedGroupRecord {
       member.waitsFrom = reader.varint()
     }
   }
+  if (reader.left > 0 && reader.u8() === LISTED_ORDERED) group.isListedOrdered = true
   return group
 }

@@ -20,7 +20,7 @@ import { BinaryWriter } from '../../base/binary.ts'
 import type { FeedEntry } from '../contract.ts'
 import type { Command, JoinCommand, Member, MemberOpenCommand, MemberTrimCommand, Response } from './command.ts'
 import { admit } from './fencing.ts'
-import { assignAll, returnEntries } from './group-assign.ts'
+import { assignAll, returnEntries, setListedOrdered } from './group-assign.ts'
 import {
   type Assigned,
   assignedTo,
@@ -150,6 +150,7 @@ export function openMember(txn: InboxTxn, command: MemberOpenCommand): Response 
   }
   if (opened === null || member === undefined || command.incarnation > member.incarnation) return 'none'
   if (command.incarnation < member.incarnation || command.attachment < member.attachment) return 'conflict'
+  setListedOrdered(txn, opened, command.isListedOrdered === true)
   const wasOffline = member.connection === ''
   if (member.connection !== command.connection) returnEntries(txn, opened, member)
   member.connection = command.connection

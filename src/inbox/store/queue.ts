@@ -34,11 +34,20 @@ export function insert(txn: InboxTxn, command: InsertCommand): Response {
   // Reject a message that was meant for an earlier, deleted queue with the same name. Connector queues need no such
   // check, because their names are never reused.
   if (queue === null || (queue.incarnation !== command.incarnation && !inbox.isConnector)) return 'absent'
-  const { message, qos, retain, standing, subscriptionIds } = command
-  if (qos === 0 && !queue.limits.queueQos0) return 'dropped'
+  if (command.qos === 0 && !queue.limits.queueQos0) return 'dropped'
   if (command.dedup !== null && isRepeated(txn, inbox, queue, command.dedup)) return 'repeated'
   if (inbox.isConnector && refuse(txn, inbox, queue)) return 'full'
   if (command.dedup !== null) remember(txn, inbox, queue, command.dedup)
+  let result = append(txn, inbox, queue, command)
+  if (command.copies === undefined) return result
+  for (const copy of command.copies) {
+    if (append(txn, inbox, queue, { ...command, ...copy }) === 'dropped') result = 'dropped'
+  }
+  return result
+}
+
+function append(txn: InboxTxn, inbox: InboxState, queue: QueueState, command: InsertCommand): 'ok' | 'dropped' {
+  const { message, qos, retain, standing, subscriptionIds } = command
   const value = txn.cache.encode(message, command)
   txn.count.inserts++
   inbox.queue.set(queue)

@@ -13,7 +13,7 @@ import { mayRepeat, type UnackedSharedMessage } from '../session/shared-inflight
 import { FlushBarrier } from './flush-barrier.ts'
 import { discardBatch, type Lost, NODE_LIMITS, type NodeLimits, PeerSender } from './peer-sender.ts'
 import { Receipts } from './receipts.ts'
-import { Receiver } from './receiver.ts'
+import { Receiver, type ReceiverParts } from './receiver.ts'
 import { SHARED_DISPATCH_LIMITS, SharedDispatcher, type SharedDispatchLimits } from './shared-dispatch.ts'
 
 const DELIVER: MessageChannel<Uint8Array> = {
@@ -48,6 +48,7 @@ export interface ForwarderOptions {
   /** This node's incarnation, which increases with every start. */
   incarnation: number
   table: LocalTable
+  settings?: ReceiverParts['settings']
   /**
    * Returns a handle to the cached list of a topic's subscribers. Its `alive` field turns false when a matching
    * subscription changes.
@@ -89,11 +90,19 @@ export class Forwarder implements OtherNodes, MetricSource {
   constructor(options: ForwarderOptions) {
     this.#options = options
     this.#limits = { ...NODE_LIMITS, ...options.limits }
-    const { peers, table, matchOf, clock } = options
+    const { peers, table, settings, matchOf, clock } = options
     const dropped = (reason: DropReason, tenant: TenantId, topic: string, qos: QoS, count: number) =>
       this.#drop(reason, tenant, topic, qos, count)
     const redeliver = (message: UnackedSharedMessage) => this.#redeliver(message)
-    this.#receiver = new Receiver({ node: peers.node, table, matchOf, nowMs: () => clock.now(), dropped, redeliver })
+    this.#receiver = new Receiver({
+      node: peers.node,
+      table,
+      settings,
+      matchOf,
+      nowMs: () => clock.now(),
+      dropped,
+      redeliver,
+    })
     this.#dispatcher = this.#createDispatcher()
     this.#barrier = this.#createBarrier()
     this.receipts = this.#createReceipts()

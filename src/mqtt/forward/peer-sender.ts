@@ -400,9 +400,10 @@ export function discardBatch(batch: Buffer, lost: Lost, redeliver: (message: Una
   }
 }
 
+/** A batch has QoS 1 and 2 messages only of ordered groups, because those of other groups are offered in requests. */
 function orderedGroupOf({ tenant, filters, group }: TopicNames): GroupKey | null {
-  if (!group?.ordered) return null
-  return { tenant: tenant as TenantId, group: group.name, filter: filters[0]!, ordered: true }
+  if (group === null) return null
+  return { tenant: tenant as TenantId, group: group.name, filter: filters[0]!, ordered: group.ordered }
 }
 
 /**

@@ -9,6 +9,7 @@ import { hlcToMs } from '../../base/hlc.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { NO_BYTES, NO_EXPIRY, type QoS } from '../../base/message.ts'
 import type { DropReason } from '../../events/index.ts'
+import type { SettingsSource } from '../../tenant/index.ts'
 import { checkTopicName, FRAME_READY, FrameReader, PACKET, PublishView, parsePublish } from '../codec/index.ts'
 import { deliverLocal, mayFanOut, sendQos0 } from '../routing/deliver.ts'
 import { Fanout } from '../routing/fanout.ts'
@@ -42,6 +43,8 @@ export const OUTCOME = { taken: 0, full: 1, absent: 2 } as const
 export interface ReceiverParts {
   node: string
   table: LocalTable
+  /** Without it, only `$oshare` groups are ordered. */
+  settings?: Pick<SettingsSource, 'of'> | undefined
   /**
    * Returns the cached result of matching a topic against the subscriptions. Its `alive` field turns false when the
    * result becomes stale, because a subscription that matches the topic has changed.
@@ -256,7 +259,9 @@ export class Receiver {
     const { group, filters } = topic.names
     const local = this.#parts.table.group(topic.tenant, group!.name, filters[0]!, group!.ordered)
     if (local === undefined) return OUTCOME.absent
-    const chosen = pickLocalMember(local, publication.publisher, ignoreCapacity)
+    const settings = this.#parts.settings?.of(topic.tenant)
+    const ordered = local.ordered || settings?.orderedGroups.includes(group!.name) === true
+    const chosen = pickLocalMember(local, publication.publisher, ignoreCapacity, ordered)
     if (chosen === null) return OUTCOME.full
     this.delivered++
     deliverToMember(local, publication, chosen)

@@ -12,6 +12,7 @@ import type { Client } from '../connection/client-info.ts'
 import type { AckWriter, DeliveryHandler } from '../connection/connection.ts'
 import type { WriteBuffer } from '../connection/write-buffer.ts'
 import type { TrafficCounters } from '../metrics/traffic-counters.ts'
+import { splitTarget } from '../routing/copies.ts'
 import type { Publication } from '../routing/publication.ts'
 import type { LocalTarget, Subscriber } from '../routing/subscriber.ts'
 import type { Services } from '../services.ts'
@@ -128,7 +129,22 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
       return this.#reportDenied(message.topic, message.qos)
     }
     if (this.#retained !== null) this.noteLive(message.topic, message.timestamp)
+    if (target.overlapping !== null && this.#copiesEach(target)) return this.#deliverCopies(message, target)
     this.outbound.deliver(message, target)
+  }
+
+  #copiesEach({ subscriptionIds }: LocalTarget): boolean {
+    return subscriptionIds.length > 0 && this.#client.session.settings!.overlappingSubscriptions === 'copy-each'
+  }
+
+  /** Routing has charged the first copy to the tenant's fan-out rate. The others are charged here. */
+  #deliverCopies(message: Publication, target: LocalTarget): void {
+    const copies = splitTarget(target)
+    const rate = this.#client.quota.rates.transientFanoutBytesPerSecond
+    for (let i = 0; i < copies.length; i++) {
+      if (i === 0 || rate.take(message.payloadBytes)) this.outbound.deliver(message, copies[i]!)
+      else this.dropped(1, 'quota', message.topic, message.qos)
+    }
   }
 
   /** Sends entries of the session's own queue, or of a shared subscription's queue, that the client may receive. */

@@ -407,7 +407,10 @@ export class RetainedStream {
 
   #isOld({ topic, timestamp }: Message): boolean {
     const live = this.#live.get(topic)
-    return live !== undefined && live >= timestamp
+    if (live !== timestamp) return live !== undefined && live > timestamp
+    // The client has this very message, but perhaps only under the identifier of an earlier subscription.
+    const { settings, agreement } = this.#client.session
+    return settings!.overlappingSubscriptions !== 'copy-each' || agreement!.version !== 5
   }
 
   #idle(): void {

@@ -81,6 +81,8 @@ export class Fanout {
    * Null if the recipients can differ from message to message, as with shared subscriptions or No Local.
    */
   readonly inserts: (readonly InsertTarget[] | null)[] | null
+  /** True if a persistent session matches with several subscriptions, of which at least one has an identifier. */
+  readonly overlaps: boolean
   /** The connector queues that receive this topic's messages, or null if there are none. */
   readonly connectors: readonly MatchedInbox[] | null
   /**
@@ -112,6 +114,7 @@ export class Fanout {
     this.empty = this.localOnly && this.targets.length === 0
     this.wide = this.targets.length + entry.inboxes.length + entry.groups.length >= WIDE
     this.connectors = entry.inboxes.some(isConnector) ? entry.inboxes.filter(isConnector) : null
+    this.overlaps = entry.inboxes.some(hasOverlap)
     const same = entry.groups.length === 0 && !entry.inboxes.some(({ noLocal }) => noLocal)
     this.inserts = same ? [null, null, null, null, null, null] : null
   }
@@ -155,6 +158,10 @@ function appended<Item>(list: readonly Item[], item: Item): readonly Item[] {
   if (list === NONE) return [item]
   ;(list as Item[]).push(item)
   return list
+}
+
+export function hasOverlap({ subscriptions, subscriptionIds }: MatchedInbox): boolean {
+  return subscriptions.length > 1 && subscriptionIds.length > 0
 }
 
 function isConnector({ inbox }: MatchedInbox): boolean {

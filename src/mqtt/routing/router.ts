@@ -19,7 +19,7 @@ import { InvalidDelayedTopic, innerTopic } from '../../delayed/index.ts'
 import type { Dist, MatchedGroup, MatchedInbox, MatchedPlugin, Route, TopicEntry } from '../../dist/index.ts'
 import { type EventBus, eventFailureReason, type ReservedTopics } from '../../events/index.ts'
 import { type Dedup, type Inbox, type InsertTarget, ownerNameOf } from '../../inbox/index.ts'
-import type { SubBrokerDispatcher } from '../../plugin/index.ts'
+import type { SubBrokerDispatcher, TenantSettings } from '../../plugin/index.ts'
 import type { Retain } from '../../retain/index.ts'
 import type { StreamRecorder } from '../../stream/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
@@ -27,9 +27,10 @@ import { checkTopicName, REASON } from '../codec/index.ts'
 import type { TenantTraffic } from '../metrics/tenant-metrics.ts'
 import type { UnackedSharedMessage } from '../session/shared-inflight.ts'
 import { ConnectorDelivery } from './connector-delivery.ts'
+import { addCopyTargets, countCopies } from './copies.ts'
 import { Delayer, type DelayerParts } from './delayer.ts'
 import { deliverLocal } from './deliver.ts'
-import { Fanout } from './fanout.ts'
+import { Fanout, hasOverlap } from './fanout.ts'
 import { fanoutExcess, queueExcess } from './fanout-limits.ts'
 import type { LocalTable } from './local-table.ts'
 import { Publication, type PublicationSource } from './publication.ts'
@@ -335,7 +336,14 @@ export class Router {
       const waiter = new PublishCompletion('quorum-sync', done)
       const outcome = this.#groups.deliver(tenant, this.#stored, left, false, () => waiter.expect())
       if (outcome === 'inbox')
-        this.#insert(tenant, this.#stored, [groupTarget(left, this.#stored)], null, entry, waiter)
+        this.#insert(
+          tenant,
+          this.#stored,
+          [groupTarget(left, this.#stored, this.#parts.settings.of(tenant))],
+          null,
+          entry,
+          waiter,
+        )
       waiter.close()
     })
   }
@@ -415,14 +423,15 @@ export class Router {
     waiter: PublishCompletion,
   ): void {
     const repeated = dedup?.repeated ?? false
-    const { inserts } = this.fanout(entry)
+    const { inserts, overlaps } = this.fanout(entry)
+    const copiesEach = overlaps && this.#copiesEach(tenant)
     let targets: readonly InsertTarget[]
-    if (inserts === null) {
-      const own = insertTargets(publication, entry)
+    if (inserts === null || copiesEach) {
+      const own = insertTargets(publication, entry, copiesEach)
       for (const group of entry.groups) {
         const outcome = this.#groups.deliver(tenant, publication, group, repeated, () => waiter.expect())
         if (outcome === 'taken') waiter.matched++
-        else if (outcome === 'inbox') own.push(groupTarget(group, publication))
+        else if (outcome === 'inbox') own.push(groupTarget(group, publication, this.#parts.settings.of(tenant)))
       }
       targets = own
     } else targets = inserts[publication.qos + (publication.retain ? 3 : 0)] ??= this.#cachedTargets(publication, entry)
@@ -433,8 +442,13 @@ export class Router {
     if (targets.length > 0) this.#insert(tenant, publication, targets, dedup, entry, waiter)
   }
 
+  #copiesEach(tenant: TenantId): boolean {
+    const { settings, inbox } = this.#parts
+    return settings.of(tenant).overlappingSubscriptions === 'copy-each' && inbox.acceptsSubscriptionSettings === true
+  }
+
   #cachedTargets(publication: Publication, entry: TopicEntry): InsertTarget[] {
-    const targets = insertTargets(publication, entry)
+    const targets = insertTargets(publication, entry, false)
     this.#parts.dist.addCacheCost(entry, targets.length * INSERT_BYTES)
     return targets.slice() // The copy has no spare capacity.
   }
@@ -460,8 +474,9 @@ export class Router {
   ): void {
     const settle = waiter.expect()
     const traffic = this.#parts.traffic.of(tenant)
-    traffic.queued += targets.length
-    const bytes = targets.length * publication.payloadBytes
+    const copies = countCopies(targets)
+    traffic.queued += copies
+    const bytes = copies * publication.payloadBytes
     traffic.queuedBytes += bytes
     const use = this.#parts.table.quotas.of(tenant)
     use.charge(use.rates.persistentFanoutBytesPerSecond, bytes)
@@ -477,7 +492,7 @@ export class Router {
     // Pause a publisher for slow storage only if its message is written to the Raft log. QoS 0 messages normally are
     // not, so a QoS 0 publisher can continue even while storage is unavailable.
     const isLogged = message.qos > 0 || this.#parts.settings.of(tenant).queueQos0
-    const stored = isLogged ? waiter.storing(this.#backlog, tenant, targets.length, publication.payloadBytes) : null
+    const stored = isLogged ? waiter.storing(this.#backlog, tenant, copies, publication.payloadBytes) : null
     const { receipts } = this.#parts
     // A QoS 0 copy for a persistent session is forwarded to the client's node, and the publisher's acknowledgement
     // waits for that node's confirmation. An `early` acknowledgement, sent before the message is on disk, does not
@@ -581,10 +596,14 @@ export class Router {
 
 const NO_IDS: readonly number[] = []
 
-function insertTargets(publication: Publication, entry: TopicEntry): InsertTarget[] {
+function insertTargets(publication: Publication, entry: TopicEntry, copiesEach: boolean): InsertTarget[] {
   const targets: InsertTarget[] = []
   for (const inbox of entry.inboxes) {
     if (isConnectorInbox(inbox.inbox)) continue
+    if (copiesEach && hasOverlap(inbox)) {
+      addCopyTargets(targets, inbox, publication)
+      continue
+    }
     const target = toInsertTarget(inbox, publication)
     if (target !== null) targets.push(target)
   }
@@ -611,9 +630,12 @@ function toInsertTarget(matched: MatchedInbox, publication: Publication): Insert
   }
 }
 
-function groupTarget(group: MatchedGroup, publication: Publication): InsertTarget {
+function groupTarget(group: MatchedGroup, publication: Publication, settings: TenantSettings): InsertTarget {
   const member = group.members.find((candidate) => candidate.kind === 'inbox')
   assert(member?.kind === 'inbox', 'A group message is queued only if the group has an inbox')
   const { inbox, incarnation } = member
-  return { inbox, incarnation, qos: publication.qos, retain: publication.retain, subscriptionIds: NO_IDS }
+  const { qos, retain } = publication
+  const target: InsertTarget = { inbox, incarnation, qos, retain, subscriptionIds: NO_IDS }
+  if (settings.orderedGroups.includes(group.group)) target.isListedOrdered = true
+  return target
 }

@@ -2,6 +2,7 @@ import type { Random } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
+import { keepsOrder } from '../../base/topic.ts'
 import { type GroupMember, type MatchedGroup, type PickOptions, pickMember } from '../../dist/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import { deliverTo } from './deliver.ts'
@@ -46,7 +47,7 @@ const late = new Publication()
  *
  * If the group has a stored queue, every message goes there, and the queue assigns it to a connected member. That
  * applies once all nodes run a release in which clean sessions can read such a queue. In all other cases:
- * - An ordered group (`$oshare`) chooses by rendezvous hashing of the publisher over all members, regardless of
+ * - An ordered group (`$oshare`, or listed in `orderedGroups`) chooses by rendezvous hashing of the publisher over all members, regardless of
  *   capacity.
  * - An unordered group (`$share`) first tries a member of this process that has capacity, in proportion to this
  *   process's share of the members. With `groupStrategy: local`, only the members on this node count, on whichever of
@@ -89,13 +90,14 @@ export class GroupDelivery {
     if (again || (rest === 'inbox' && this.#parts.queuesServeAll?.())) return rest
     const { table, others, node } = this.#parts
     const local = table.group(tenant, group.group, group.filter, group.ordered)
-    if (group.ordered) return this.#deliverOrdered(tenant, publication, group, local, expect)
+    const settings = this.#parts.settings.of(tenant)
+    if (keepsOrder(group, settings)) return this.#deliverOrdered(tenant, publication, group, local, expect)
     if (others === null || !group.members.some((member) => member.kind === 'node' && member.node !== node)) {
       // Prefer a connected member on this node that has capacity. If there is none, the message goes to the group's
       // stored queue, if it has one.
       return deliverToLocalMember(local, publication, rest === 'nobody') ? 'taken' : rest
     }
-    const siblings = this.#parts.settings.of(tenant).groupStrategy === 'local' ? others.siblings : undefined
+    const siblings = settings.groupStrategy === 'local' ? others.siblings : undefined
     const isTurn = siblings?.size === 0 || this.#isLocalTurn(group, siblings)
     if (isTurn && deliverToLocalMember(local, publication, false)) return 'taken'
     if (publication.qos === 0) return this.#deliverQos0(tenant, publication, group, local, siblings)
@@ -142,14 +144,14 @@ export class GroupDelivery {
     expect: Expect,
   ): GroupOutcome {
     const { node } = this.#parts
-    let member = this.#pick(group, publication.publisher)
+    let member = this.#pick(group, publication.publisher, true)
     if (member?.kind === 'node' && this.#isIdle(member.node, local)) {
       const members = group.members.filter((other) => other.kind === 'inbox' || !this.#isIdle(other.node, local))
-      member = this.#pick({ ...group, members }, publication.publisher)
+      member = this.#pick({ ...group, members }, publication.publisher, true)
     }
     if (member?.kind === 'inbox') return 'inbox'
     if (member === null || member.node === node) {
-      return deliverToLocalMember(local, publication, true) ? 'taken' : hasInbox(group) ? 'inbox' : 'nobody'
+      return deliverToLocalMember(local, publication, true, true) ? 'taken' : hasInbox(group) ? 'inbox' : 'nobody'
     }
     const route = this.#route(member.node, tenant, publication.topic, group)
     const sent = route.send(publication)
@@ -174,7 +176,7 @@ export class GroupDelivery {
     local: LocalGroup | undefined,
     siblings: ReadonlySet<string> | undefined,
   ): GroupOutcome {
-    const member = this.#pick(group, publication.publisher, siblings)
+    const member = this.#pick(group, publication.publisher, false, siblings)
     if (member?.kind === 'inbox') return 'inbox'
     if (member === null) return deliverToLocalMember(local, publication, true) ? 'taken' : 'nobody'
     this.#route(member.node, tenant, publication.topic, group).send(publication)
@@ -187,9 +189,14 @@ export class GroupDelivery {
     return deliverToLocalMember(local, late, ignoreCapacity)
   }
 
-  #pick(group: MatchedGroup, publisherKey: string, siblings?: ReadonlySet<string>): GroupMember | null {
+  #pick(
+    group: MatchedGroup,
+    publisherKey: string,
+    ordered: boolean,
+    siblings?: ReadonlySet<string>,
+  ): GroupMember | null {
     const options = this.#pickOptions
-    options.ordered = group.ordered
+    options.ordered = ordered
     options.publisherKey = publisherKey
     options.siblings = siblings
     this.#pickedGroup = group
@@ -223,8 +230,9 @@ function deliverToLocalMember(
   local: LocalGroup | undefined,
   publication: Publication,
   ignoreCapacity: boolean,
+  ordered = false,
 ): boolean {
-  const chosen = local === undefined ? null : pickLocalMember(local, publication.publisher, ignoreCapacity)
+  const chosen = local === undefined ? null : pickLocalMember(local, publication.publisher, ignoreCapacity, ordered)
   if (chosen === null) return false
   deliverToMember(local!, publication, chosen)
   return true

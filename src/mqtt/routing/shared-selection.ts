@@ -9,11 +9,17 @@ import type { LocalTarget } from './subscriber.ts'
  * rendezvous hashing of the publisher. A publisher thus stays with one member, and few publishers move when members
  * join or leave. Members that are suspended for not acknowledging messages are left out of the hashing.
  * @param ignoreCapacity true to choose a member even if none has capacity
+ * @param ordered also true for a `$share` group that the tenant lists in `orderedGroups`
  */
-export function pickLocalMember(group: LocalGroup, publisher: string, ignoreCapacity: boolean): LocalTarget | null {
+export function pickLocalMember(
+  group: LocalGroup,
+  publisher: string,
+  ignoreCapacity: boolean,
+  ordered: boolean = group.ordered,
+): LocalTarget | null {
   const members = group.members
   if (members.length === 0) return null
-  if (group.ordered) return pickByRendezvous(activeMembers(group), hashName(publisher, FNV_OFFSET), scoreOf)
+  if (ordered) return pickByRendezvous(activeMembers(group), hashName(publisher, FNV_OFFSET), scoreOf)
   let chosen = -1
   for (let i = 0; i < members.length && chosen < 0; i++) {
     const candidate = (group.next + i) % members.length

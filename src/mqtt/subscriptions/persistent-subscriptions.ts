@@ -11,6 +11,7 @@ import { failureReason } from '../session/refusals.ts'
 import { getsRetained } from '../session/subscriptions.ts'
 import { withoutDenied } from './acl-checks.ts'
 import { FilterMap } from './filter-map.ts'
+import { withGroupOrder } from './group-order.ts'
 import { groupOf } from './session-routes.ts'
 import { claimPersistent, type Subscribed, type Subscriptions } from './subscriptions.ts'
 
@@ -127,8 +128,10 @@ export class PersistentSubscriptions implements Subscriptions {
 
   settingsChanged(): void {
     const { routes } = this.#services
-    for (const filter of this.#groups?.keys() ?? [])
+    for (const [filter, feed] of this.#groups ?? []) {
       void routes.renewLimits(this.#owner, filter, this.#filters.get(filter)!.options)
+      feed.renew?.()
+    }
   }
 
   close(): void {
@@ -369,18 +372,13 @@ export class PersistentSubscriptions implements Subscriptions {
       },
       lost: (reason) => closeForLostSession(this.#client, reason),
     }
-    const { session } = this.#client
+    const { inbox } = this.#services
     const options = {
       packetIds: this.#sender.outbound.groupIds,
       ...this.#feedOptions(),
-      // An ordered shared subscription (`$oshare`) needs an acknowledgement timeout: each message waits for one
-      // particular member, so a silent member blocks it. With `$share`, any other member can take the next message.
-      get silenceMs() {
-        return group.ordered ? session.settings!.groupSilenceSecondsMax * 1_000 : 0
-      },
       absent: () => this.#rejoin(filter),
     }
-    return this.#services.inbox.openGroup(group, this.#owner, options, sink)
+    return inbox.openGroup(group, this.#owner, withGroupOrder(options, group, this.#client, inbox), sink)
   }
 
   /**

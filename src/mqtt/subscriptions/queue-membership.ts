@@ -3,6 +3,7 @@ import type { Feed, FeedEntry, GroupKey } from '../../inbox/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'
 import type { Services } from '../services.ts'
+import { withGroupOrder } from './group-order.ts'
 
 /**
  * Maximum unacknowledged messages that the queue of a shared subscription may have in flight to a clean session.
@@ -58,6 +59,10 @@ export class QueueMembership {
     this.#options = options
   }
 
+  settingsChanged(): void {
+    this.#feed?.renew?.()
+  }
+
   close(): void {
     this.#unwatch()
     this.#leave()
@@ -77,18 +82,20 @@ export class QueueMembership {
       credit: Math.min(session.agreement!.clientReceiveMaximum, CREDIT_MAX),
       bytesMax: outputBytesMax,
       packetIds: outbound.groupIds,
-      get silenceMs() {
-        return group.ordered ? session.settings!.groupSilenceSecondsMax * 1_000 : 0
-      },
       subscription: () => this.#options,
       absent: () => routes.removeGroupQueue(group, incarnation),
     }
-    const feed: Feed = inbox.openTransient(group, nextConnectionId(), options, {
-      entries: (entries) => this.#deliver(feed, entries),
-      lost: (reason) => {
-        if (this.#feed === feed && reason !== 'closed') this.#retry(incarnation)
+    const feed: Feed = inbox.openTransient(
+      group,
+      nextConnectionId(),
+      withGroupOrder(options, group, this.#client, inbox),
+      {
+        entries: (entries) => this.#deliver(feed, entries),
+        lost: (reason) => {
+          if (this.#feed === feed && reason !== 'closed') this.#retry(incarnation)
+        },
       },
-    })
+    )
     this.#feed = feed
   }
 

@@ -1,4 +1,4 @@
-import { isShared } from '../../base/topic.ts'
+import { isShared, keepsOrder } from '../../base/topic.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { GroupKey } from '../../inbox/index.ts'
 import { REASON } from '../codec/index.ts'
@@ -26,7 +26,7 @@ export class TransientSubscriptions implements Subscriptions {
   readonly #filters = new FilterMap<true>()
   /**
    * Detects when the client stops acknowledging messages. Created when the client first joins an ordered shared
-   * subscription (`$oshare`).
+   * subscription.
    */
   #ackTimeout: SharedAckTimeout | null = null
   /**
@@ -80,6 +80,14 @@ export class TransientSubscriptions implements Subscriptions {
     for (const filter of this.#filters.keys()) this.#services.table.aclChanged(this.#client.tenant, filter, generation)
   }
 
+  settingsChanged(): void {
+    for (const membership of this.#memberships?.values() ?? []) membership.settingsChanged()
+    for (const group of this.#groups()) {
+      if (keepsOrder(group, this.#client.session.settings!)) this.#watchAcks()
+      else this.#services.table.setSuspended(group, this.#sender, false)
+    }
+  }
+
   close(): void {
     this.#ackTimeout?.close()
     for (const filter of this.#filters.keys()) this.#remove(filter)
@@ -126,16 +134,19 @@ export class TransientSubscriptions implements Subscriptions {
   #add(filter: string, options: SubscriptionOptions): Promise<void> {
     const { tenant } = this.#client
     const group = groupOf(tenant, filter)
-    if (group?.ordered)
-      this.#ackTimeout ??= new SharedAckTimeout(this.#client, this.#reads, this.#sender, this.#services, () =>
-        this.#orderedGroups(),
-      )
+    if (group !== null && keepsOrder(group, this.#client.session.settings!)) this.#watchAcks()
     if (group !== null) this.#joinQueue(filter, group, options)
     return new Promise((resolve, reject) => {
       const done = (error: Error | null) => (error === null ? resolve() : reject(error))
       if (group !== null) this.#services.table.join(group, this.#sender, options, done)
       else this.#services.table.subscribe(tenant, filter, this.#sender, options, done)
     })
+  }
+
+  #watchAcks(): void {
+    this.#ackTimeout ??= new SharedAckTimeout(this.#client, this.#reads, this.#sender, this.#services, () =>
+      this.#orderedGroups(),
+    )
   }
 
   #joinQueue(filter: string, group: GroupKey, options: SubscriptionOptions): void {
@@ -152,9 +163,12 @@ export class TransientSubscriptions implements Subscriptions {
       )
   }
 
+  #groups(): GroupKey[] {
+    return [...this.#filters.keys()].flatMap((filter) => groupOf(this.#client.tenant, filter) ?? [])
+  }
+
   #orderedGroups(): GroupKey[] {
-    const groups = [...this.#filters.keys()].map((filter) => groupOf(this.#client.tenant, filter))
-    return groups.filter((group) => group?.ordered === true) as GroupKey[]
+    return this.#groups().filter((group) => keepsOrder(group, this.#client.session.settings!))
   }
 
   #remove(filter: string): void {

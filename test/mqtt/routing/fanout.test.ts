@@ -119,7 +119,7 @@ describe('the receivers of a message', () => {
   test('are local only if there is no inbox, group, plugin or other node', () => {
     const who = new FakeSubscriber('c')
     const local = [{ who, filter: 'f', options: optionsOf() }]
-    const inbox = { inbox: 'i' } as never
+    const inbox = { inbox: 'i', subscriptions: [] } as never
     expect(fanoutOf(local)).toMatchObject({ localOnly: true, empty: false })
     expect(fanoutOf([])).toMatchObject({ localOnly: true, empty: true })
     for (const more of [{ inboxes: [inbox] }, { groups: [{} as never] }, { plugins: [{} as never] }]) {

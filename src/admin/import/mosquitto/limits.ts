@@ -20,13 +20,14 @@ const LIMITS: readonly (readonly [directive: string, key: string, range: readonl
   ['global_max_connections', 'mqtt.limits.connectionsMax', [1, 10_000_000]],
 ]
 
-/** The tenant settings whose FlockMQ default would refuse or drop something that mosquitto accepts. */
+/** The tenant settings whose FlockMQ default would refuse, drop or merge something that mosquitto does not. */
 const MOSQUITTO_DEFAULTS = {
   queueBytesMax: 64 * 1024 ** 3,
   queueDropPolicy: 'newest',
   topicLevelsMax: 201,
   filtersPerSubscribeMax: 65_535,
   payloadFormatValidation: false,
+  overlappingSubscriptions: 'copy-each',
 } as const
 
 /**

@@ -23,7 +23,11 @@ const NOTES: readonly DirectiveNote[] = [
     false,
   ],
   [/^disable_client_cert_date_checks$/, 'unconverted', 'expired certificates are refused', true],
-  [/^allow_duplicate_messages$/, 'unconverted', 'delivery to overlapping subscriptions is not configurable'],
+  [
+    /^allow_duplicate_messages$/,
+    'unconverted',
+    'a client gets one copy per subscription identifier, so an MQTT 3.x client gets one',
+  ],
   [/^(listener_)?auto_id_prefix$/, 'unconverted', 'assigned client ids have a fixed form'],
   [/^use_identity_as_username$/, 'unconverted', 'it has no effect without a TLS listener', true],
   [/^psk_file$/, 'unconverted', 'FlockMQ has no TLS-PSK'],

@@ -65,7 +65,7 @@ export function Settings({ tenant }: { tenant: string | null }): VNode {
   const edit = ({ name, ...setting }: Setting, value: string | null | undefined) => {
     const { [name]: _, ...values } = draft?.values ?? {}
     setRejected({ ...rejected, [name]: undefined })
-    if (value !== undefined && value !== formatOption(setting, setting.value)) values[name] = value
+    if (value !== undefined && value !== formatSetting(setting, setting.value)) values[name] = value
     setDraft(Object.keys(values).length === 0 ? null : { version: draft?.version ?? list.data!.version, values })
   }
   const save = async ({ version, values }: Draft) => {
@@ -181,6 +181,11 @@ export function Settings({ tenant }: { tenant: string | null }): VNode {
   )
 }
 
+/** A setting is edited on one line, so the items of a list are separated by commas. */
+function formatSetting(setting: { unit?: string }, value: unknown): string {
+  return Array.isArray(value) ? value.join(', ') : formatOption(setting, value)
+}
+
 /** Splits the API's rejection of several settings into the error of each. */
 function errorsBySetting(error: unknown, names: readonly string[]): Record<string, string> {
   if (!(error instanceof ApiError && error.status === 400)) return {}
@@ -199,7 +204,7 @@ function Changes({ settings, draft: { values } }: { settings: readonly Setting[]
       empty={null}
       columns={[
         { header: 'Setting', cell: ({ name }) => <code>{name}</code> },
-        { header: 'Current', cell: (row) => formatOption(row, row.value) },
+        { header: 'Current', cell: (row) => formatSetting(row, row.value) },
         {
           header: 'New',
           cell: ({ name }) => (
@@ -231,7 +236,7 @@ interface RowProps {
 
 function SettingRow({ setting, isOwn, edited, error, onEdit }: RowProps): VNode {
   const { name, sentence, source, type, choices, unit } = setting
-  const current = formatOption(setting, setting.value)
+  const current = formatSetting(setting, setting.value)
   const options = type === 'boolean' ? ['true', 'false'] : choices?.map(String)
   const field = {
     label: name,
@@ -249,7 +254,7 @@ function SettingRow({ setting, isOwn, edited, error, onEdit }: RowProps): VNode 
         <code>{name}</code>
         <small>
           {sentence}
-          {source !== 'default' && ` Built-in: ${formatOption(setting, setting.default)}.`}
+          {source !== 'default' && ` Built-in: ${formatSetting(setting, setting.default) || 'none'}.`}
           {unit === 'seconds' && ' In seconds, or as in 1h30m.'}
         </small>
       </div>
