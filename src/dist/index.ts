@@ -53,6 +53,8 @@ export interface DistService extends Dist {
    * see {@link ready}.
    */
   watch(tenant: TenantId, holder?: Holder): RouteWatch
+  /** Returns the tenants that have a filter which begins with `level` and a slash. Fails unless all routes are current. */
+  tenantsUnder(level: string): Promise<TenantId[]>
   /**
    * Removes the subscription routes that `node` created before `incarnation`, such as before a restart. Resolves with
    * the number removed.

@@ -122,6 +122,13 @@ export class MatchBarrier {
     return this.#starting
   }
 
+  /** True if this node's copy of the routes is current for all tenants. */
+  holdsAll(): boolean {
+    const { leases } = this.#options
+    leases.want()
+    return untilOf(this.#held(leases.now()), FIRST_KEY, LAST_KEY) !== null
+  }
+
   /**
    * Pauses the routing of QoS 1 and 2 publishes, for example while this node registers its subscriptions again. Returns
    * a function that resumes it.

@@ -1,6 +1,6 @@
 import { BrokerError } from '../base/errors.ts'
 import type { Holder } from '../base/fair-pool.ts'
-import type { TenantId } from '../base/ids.ts'
+import { DEFAULT_TENANT, type TenantId } from '../base/ids.ts'
 import { isShared, isValidTopicFilter } from '../base/topic.ts'
 import type { RangeClient } from '../kv/client/client.ts'
 import type { Dist, DistStats, GroupQueues, Receiver, Route, RouteChange, RouteWatch, TopicEntry } from './contract.ts'
@@ -127,6 +127,13 @@ export class DistStoreClient implements Dist {
       'UNAVAILABLE',
       'Cannot stream subscription changes: this node is still loading its routing table; retry later',
     )
+  }
+
+  async tenantsUnder(level: string): Promise<TenantId[]> {
+    // An idle node lets its leases lapse. Waiting for those of any tenant renews them all.
+    await new Promise((resolve) => this.awaitMatchLease(DEFAULT_TENANT, 0, resolve))
+    if (this.#table.ready() && this.#barrier?.holdsAll() !== false) return this.#table.tenantsUnder(level)
+    throw new BrokerError('UNAVAILABLE', "Cannot search the subscriptions: this node's routing table is not current")
   }
 
   /**

@@ -49,6 +49,7 @@ import { startRebalance } from './wiring/rebalance.ts'
 import { createReloader } from './wiring/reload.ts'
 import { nodeRoutes } from './wiring/routes.ts'
 import { startMetrics } from './wiring/telemetry.ts'
+import { startPrefixCheck } from './wiring/tenants.ts'
 import { openTraffic } from './wiring/traffic-rules.ts'
 import { type NodeWorkers, openWorkers, workerControl } from './wiring/workers.ts'
 import { NodeMetrics } from './workers/metrics.ts'
@@ -164,7 +165,11 @@ export async function assemble(assembly: Assembly): Promise<RunningNode> {
     const { catalog } = services.parts.streams
     catalog.configure(config.streams)
     const configured = [connectors.manager, catalog].map((each) => each.configured(CONFIGURED_MS_MAX))
-    await Promise.all([...configured, createFirstUser(core, stops)])
+    await Promise.all([
+      ...configured,
+      createFirstUser(core, stops),
+      startPrefixCheck(serving, stops, CONFIGURED_MS_MAX),
+    ])
   }
 
   const { balancer, routes: trafficRoutes } = openTraffic(serving)

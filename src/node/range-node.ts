@@ -1,3 +1,4 @@
+import { recordChecks } from '../admin/tenants/prefix-gates.ts'
 import type { Random } from '../base/clock.ts'
 import type { ClusterClock } from '../base/cluster-clock.ts'
 import type { HealthReason } from '../base/health.ts'
@@ -19,6 +20,7 @@ import { BalanceController } from '../kv/controller/balance-controller.ts'
 import { MetaBootstrap, type MetaRanges } from '../kv/controller/bootstrap.ts'
 import { RangeCatalog } from '../kv/controller/catalog.ts'
 import { MetaKeySpace } from '../kv/controller/key-space.ts'
+import { MetaSettings } from '../kv/controller/meta-settings.ts'
 import { MetadataCopy } from '../kv/controller/metadata-copy.ts'
 import type { NodeUsage } from '../kv/controller/pressure-meter.ts'
 import { hasMajority } from '../kv/controller/quorum-check.ts'
@@ -509,6 +511,7 @@ export class RangeNode implements MetricSource {
         features: FEATURES,
         state: () => this.meta.state,
         banned,
+        beforeRegister: () => recordChecks(new MetaSettings({ meta: this.metaRanges, local: this.meta }, clock)),
         founded: () => underlay.founded(),
       },
       () => this.#mayBootstrap,

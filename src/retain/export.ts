@@ -1,9 +1,9 @@
 import type { TenantId } from '../base/ids.ts'
 import type { Message } from '../base/message.ts'
-import { laterStart } from '../kv/engine/bytes.ts'
+import { compareBytes, laterStart } from '../kv/engine/bytes.ts'
 import type { RetainRanges } from './ranges.ts'
 import type { ExportResult } from './store/export.ts'
-import { afterSubtree, readSlotMessage, tenantOf, tenantStart } from './store/schema.ts'
+import { afterSubtree, readSlotMessage, tenantOf, tenantStart, topicKey } from './store/schema.ts'
 
 /**
  * The key interval that holds the retained messages of all tenants. It begins at 0x01, because keys that start with
@@ -39,6 +39,22 @@ export class RetainExporter {
     return {
       messages: slots.map(([key, value]) => ({ tenant: tenantOf(key), message: readSlotMessage(key, value) })),
       next,
+    }
+  }
+
+  /** Returns the tenants that have a retained message below the first topic level `level`. It skips all other subtrees. */
+  async tenantsUnder(level: string): Promise<Set<TenantId>> {
+    const found = new Set<TenantId>()
+    for (let position: Uint8Array | null = null; ; ) {
+      const { messages, next } = await this.page(null, position)
+      for (const { tenant, message } of messages) if (message.topic.startsWith(`${level}/`)) found.add(tenant)
+      if (next === null) return found
+      const tenant = messages.at(-1)?.tenant
+      position = next
+      if (tenant === undefined) continue
+      const start = topicKey(tenant, level)
+      const isDone = found.has(tenant) || compareBytes(next, afterSubtree(start)) >= 0
+      position = laterStart(next, isDone ? afterSubtree(tenantStart(tenant)) : start)!
     }
   }
 }

@@ -1,3 +1,4 @@
+export { DEFAULT_PREFIXES, type DefaultPrefix, PREFIX_LEVELS, type PrefixSetting } from './prefixes.ts'
 export type { Report as QuotaReport } from './quota/allocator.ts'
 export { Quotas } from './quota/quotas.ts'
 export type { RateQuota } from './quota/rate-quota.ts'

@@ -3,6 +3,7 @@ import { DEFAULT_TENANT, type TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { SettingsPlugin } from '../plugin/contract.ts'
 import type { PluginFailure, PluginGuard } from '../plugin/guard.ts'
+import type { PrefixSetting } from './prefixes.ts'
 import { defaultSettings, parseSettings, sameSettings, type TenantSettings } from './settings.ts'
 
 /** Overrides from the configuration, by tenant. The entry `default` applies to all tenants. */
@@ -51,6 +52,8 @@ export class SettingsSource {
   /** Overrides set at run time through the API or CLI, by tenant and for all tenants. */
   readonly #set = new Map<TenantId, Partial<TenantSettings>>()
   #setForAll: Partial<TenantSettings> = {}
+  /** The settings that count as false whatever their sources say, because their prefix is still an ordinary one. */
+  #suspended: Partial<TenantSettings> = {}
   /** The settings object shared by all tenants without overrides. */
   #base: TenantSettings
   #pluginFailures = 0
@@ -102,6 +105,13 @@ export class SettingsSource {
     if (settings === null) this.#set.delete(tenant)
     else this.#set.set(tenant, settings)
     if (this.#byTenant.has(tenant)) this.#refreshOne(tenant)
+  }
+
+  /** Makes exactly these settings false for all tenants, whatever their sources say. */
+  suspend(names: readonly PrefixSetting[]): void {
+    if (names.join() === Object.keys(this.#suspended).join()) return
+    this.#suspended = Object.fromEntries(names.map((name) => [name, false]))
+    this.#rebuildBase()
   }
 
   /**
@@ -174,7 +184,7 @@ export class SettingsSource {
   }
 
   #common(): TenantSettings {
-    return mergeLayers(this.layers(null))
+    return Object.assign(mergeLayers(this.layers(null)), this.#suspended)
   }
 
   /**
@@ -214,7 +224,8 @@ export class SettingsSource {
     const configured = this.#configuredOf(tenant)
     const set = this.#set.get(tenant)
     if (provided === null && set === undefined && Object.keys(configured).length === 0) return this.#base
-    return mergeLayers({ default: this.#base, configured, set: set ?? {}, plugin: provided ?? {} })
+    const merged = mergeLayers({ default: this.#base, configured, set: set ?? {}, plugin: provided ?? {} })
+    return Object.assign(merged, this.#suspended)
   }
 
   /** Returns the plugin's valid overrides, or 'failed' if it threw. The tenant then keeps its current settings. */

@@ -93,16 +93,17 @@ export class PresenceAdmin {
 
   /** States that remain from a time when presence was on are no longer updated, so they are not shown. */
   #checkIsOn(tenant: TenantId): void {
+    if (!this.#parts.isOpen(PRESENCE_GATE)) {
+      throw new BrokerError(
+        'UNAVAILABLE',
+        `Presence is not recorded until the feature "${PRESENCE_GATE}" is enabled in the cluster: upgrade all nodes and release the feature gates (see \`flockmq gates\`)`,
+      )
+    }
     if (!this.#parts.settings.of(tenant).presence) {
       throw new BrokerError(
         'CONFLICT',
         `Presence is off for tenant "${tenant}": turn on the tenant setting "presence" (see \`flockmq settings\`)`,
       )
     }
-    if (this.#parts.isOpen(PRESENCE_GATE)) return
-    throw new BrokerError(
-      'UNAVAILABLE',
-      `Presence is not recorded until the feature "${PRESENCE_GATE}" is enabled in the cluster: upgrade all nodes and release the feature gates (see \`flockmq gates\`)`,
-    )
   }
 }

@@ -1,12 +1,16 @@
+import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
-import { GATE_HOLD, type MetaState } from '../../kv/meta/index.ts'
+import { type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
+import { GATE_HOLD } from '../../kv/meta/index.ts'
 import type { NodeNames } from '../node-names.ts'
+import { isOpening } from '../tenants/prefix-gates.ts'
 
 export interface GateInfo {
   feature: string
   /** Whether the feature is enabled. Once it is, nodes whose version lacks it are rejected. */
   open: boolean
+  /** True while the gate has opened, but the feature waits for the check of which tenants already use its topic prefix. */
+  opening: boolean
   /** Names of the nodes whose version does not support the feature. */
   lacking: string[]
 }
@@ -17,10 +21,8 @@ export interface GateList {
   gates: GateInfo[]
 }
 
-export interface FeatureGateAdminOptions {
-  meta: Pick<MetaRanges, 'mutate'>
-  /** Returns this node's copy of the cluster metadata, which may lag behind the leader's. */
-  state(): MetaState
+export interface FeatureGateAdminOptions extends MetaAccess {
+  clock: Clock
   names: Pick<NodeNames, 'of'>
 }
 
@@ -28,6 +30,8 @@ export interface FeatureGateAdminOptions {
  * An arbitrary key for addressing requests to the cluster metadata. Any key works, because one range stores all of it.
  */
 const ANY_KEY = new Uint8Array(1)
+/** Maximum time in ms for which a release waits until the features have taken effect. */
+const OPENING_MS_MAX = 4_000
 
 /**
  * Lists the feature gates, and can keep closed gates from opening. Once a gate opens, nodes cannot be rolled back to a
@@ -41,13 +45,14 @@ export class FeatureGateAdmin {
   }
 
   list(): GateList {
-    const state = this.#options.state()
+    const { state } = this.#options.local
     const members = [...state.members.values()]
     const features = new Set([...state.gates, ...members.flatMap((member) => member.features)])
     const gates = [...features].sort().map((feature): GateInfo => {
       const without = members.filter((member) => !member.features.includes(feature))
       const lacking = [...new Set(without.map(({ host }) => this.#options.names.of(host)))].sort()
-      return { feature, open: state.isOpen(feature), lacking }
+      const opening = isOpening(state, feature)
+      return { feature, open: state.isOpen(feature) && !opening, opening, lacking }
     })
     return { held: state.setting(GATE_HOLD.section, GATE_HOLD.name) !== null, gates }
   }
@@ -59,7 +64,12 @@ export class FeatureGateAdmin {
   async hold(held: boolean): Promise<{ held: boolean }> {
     const change = { ...GATE_HOLD, value: held ? new Uint8Array(0) : null, expected: null }
     const response = await this.#options.meta.mutate(ANY_KEY, { type: 'set', changes: [change] })
-    if (response.type === 'done') return { held }
-    throw new BrokerError('CONFLICT', `Cannot ${held ? 'hold' : 'release'} the feature gates: ${response.detail}`)
+    if (response.type !== 'done') {
+      throw new BrokerError('CONFLICT', `Cannot ${held ? 'hold' : 'release'} the feature gates: ${response.detail}`)
+    }
+    const meta = new MetaSettings(this.#options, this.#options.clock)
+    await meta.until(() => meta.state.revision >= response.revision)
+    await meta.until(() => !this.list().gates.some(({ opening }) => opening), OPENING_MS_MAX)
+    return { held }
   }
 }

@@ -17,6 +17,7 @@ import {
   type SettingsSource,
 } from '../../tenant/index.ts'
 import { ineffectiveSettings, type NodeLimits } from '../../tenant/settings-warnings.ts'
+import { ordinaryPrefixes } from './prefix-gates.ts'
 import { decodeSettings, encodeSettings, recordOf, TENANT_SECTION } from './records.ts'
 
 export interface SettingsAdminOptions {
@@ -88,8 +89,7 @@ export class SettingsAdmin {
 
   /** Lists a tenant's effective settings, or the defaults if `tenant` is null. */
   list(tenant: TenantId | null): SettingList {
-    const { settings, limits } = this.#options
-    return listOf(tenant, settings.layers(tenant), versionOf(this.#localRecord(tenant)), limits)
+    return listOf(tenant, this.#options.settings.layers(tenant), versionOf(this.#localRecord(tenant)), this.#options)
   }
 
   /**
@@ -117,7 +117,7 @@ export class SettingsAdmin {
         this.#options.log.info({ tenant, settings, by }, 'Changed tenant settings')
         const own = tenant === null ? { 'set-for-all': after } : { set: after }
         const layers = { ...this.#options.settings.layers(tenant), ...own }
-        const list = listOf(tenant, layers, written.version, this.#options.limits)
+        const list = listOf(tenant, layers, written.version, this.#options)
         for (const warning of list.warnings) this.#options.log.warn({ tenant }, `Tenant settings: ${warning}`)
         return list
       }
@@ -173,7 +173,12 @@ function parseChanges(given: SettingsChange['settings']): { set: Partial<TenantS
   return { set: settings, unset: unset as SettingName[] }
 }
 
-function listOf(tenant: TenantId | null, layers: SettingLayers, version: number, limits: NodeLimits): SettingList {
+function listOf(
+  tenant: TenantId | null,
+  layers: SettingLayers,
+  version: number,
+  { limits, state }: SettingsAdminOptions,
+): SettingList {
   const sources = SETTING_SOURCES.toReversed()
   const names = Object.keys(SETTINGS) as SettingName[]
   const groups = Object.keys(SETTING_GROUPS) as SettingGroup[]
@@ -184,6 +189,10 @@ function listOf(tenant: TenantId | null, layers: SettingLayers, version: number,
   })
   const values = Object.fromEntries(settings.map(({ name, value }) => [name, value])) as TenantSettings
   const warnings = [...ineffectiveSettings(values, limits)].map(([name, reason]) => `${name}: has no effect ${reason}`)
+  for (const name of ordinaryPrefixes(state())) {
+    const isSet = settings.some((each) => each.name === name && each.value && each.source !== 'default')
+    if (isSet) warnings.push(`${name}: has no effect until the feature gate "${gateOfSetting(name)}" is open`)
+  }
   return { tenant, version, settings, warnings }
 }
 

@@ -9,6 +9,10 @@ const held = field(
 const gate = object({
   feature: field('string'),
   open: field('boolean', 'The feature is enabled, and nodes whose version lacks it are rejected.'),
+  opening: field(
+    'boolean',
+    'The gate has opened, but the feature waits for the check of which tenants already use its topic prefix.',
+  ),
   lacking: list(field('string'), 'Nodes whose version does not support the feature.'),
 })
 

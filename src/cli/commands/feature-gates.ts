@@ -35,9 +35,9 @@ async function hold(held: boolean, flags: ShowFlags): Promise<number> {
 }
 
 function formatGates(found: GateList): string {
-  const rows = found.gates.map(({ feature, open, lacking }) => [
+  const rows = found.gates.map(({ feature, open, opening, lacking }) => [
     feature,
-    open ? 'open' : 'shut',
+    open ? 'open' : opening ? 'opening' : 'shut',
     lacking.join(', ') || '-',
   ])
   return `${formatTable([['FEATURE', 'GATE', 'NODES WITHOUT IT'], ...rows])}\n${formatHold(found)}`

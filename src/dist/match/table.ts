@@ -98,6 +98,10 @@ export class RouteTable implements RangeObserver<RouteChange> {
     this.#cache.invalidate(tenant, filter)
   }
 
+  tenantsUnder(level: string): TenantId[] {
+    return this.#trie.tenantsUnder(level)
+  }
+
   addCacheCost(entry: TopicEntry, bytes: number): void {
     this.#cache.addCost(entry as CachedTopic, bytes)
   }

@@ -124,6 +124,16 @@ export class RouteTrie {
     return this.#tenants.get(node)!
   }
 
+  /** Returns the tenants that have a filter which begins with `level` and a slash. */
+  tenantsUnder(level: string): TenantId[] {
+    this.#levels.levelsOf(level, this.#buffer)
+    const id = this.#buffer.ids[0]!
+    if (id === 0) return []
+    const hasFilters = (node: number) =>
+      node !== 0 && [CHILDREN, PLUS, HASH_ROUTES].some((field) => this.#nodes.get(node, field) !== 0)
+    return [...this.#roots].filter(([, root]) => hasFilters(this.#child(root, id))).map(([tenant]) => tenant)
+  }
+
   /** Reconstructs the topic filter of a route list. */
   filterOf(list: number): string {
     let filter = (list & 1) === 1 ? '#' : ''

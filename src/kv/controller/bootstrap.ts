@@ -21,6 +21,8 @@ export interface MetaBootstrapOptions {
   features: readonly string[]
   /** Called on the node that founds the cluster, once the cluster's first metadata records are durable. */
   founded(): void
+  /** Makes the writes that must precede this node's registration, which may open feature gates. */
+  beforeRegister?(): Promise<void>
   /** Called if the cluster permanently refuses this node. */
   banned(error: Error): void
   clock: Clock
@@ -95,6 +97,7 @@ export class MetaBootstrap {
         for (const service of services) await this.#mutate({ type: 'created', service, store: host })
       }
       if (this.#founds()) this.#options.founded()
+      await this.#options.beforeRegister?.()
       return await this.#register(host, incarnation, features)
     } catch (error) {
       if (!(error instanceof BrokerError) || error.code === 'CONFLICT' || error.code === 'NOT_AUTHORIZED') throw error

@@ -2,6 +2,7 @@ import { type Clock, within } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import {
   exceededLimit,
+  GATE_HOLD,
   type MetaObserver,
   type MetaResponse,
   type MetaState,
@@ -63,6 +64,18 @@ export class MetaSettings {
     this.#clock = clock
   }
 
+  /** This node's copy of the cluster metadata. */
+  get state(): MetaState {
+    return this.#access.local.state
+  }
+
+  /** Waits briefly until this node's copy has all changes that the leader has committed. */
+  async catchUp(): Promise<void> {
+    // Every response has the current revision, so any setting will do.
+    const { revision } = await this.#access.meta.query(ANY_KEY, { type: 'setting', ...GATE_HOLD })
+    await this.until(() => this.state.revision >= revision)
+  }
+
   /** Reads a setting from the leader of the metadata range. */
   async read(section: string, name: string): Promise<Setting | null> {
     const result = await this.#access.meta.query(ANY_KEY, { type: 'setting', section, name })
@@ -77,7 +90,7 @@ export class MetaSettings {
   async write(kind: string, changes: readonly SettingChange[], limits: readonly CountLimit[] = []): Promise<boolean> {
     const response = await setWithinLimits(this.#access.meta, this.#access.local.state, changes, limits)
     if (response.type === 'done') {
-      await this.#until(() => this.#access.local.state.revision >= response.revision)
+      await this.until(() => this.state.revision >= response.revision)
       return true
     }
     if (response.reason === 'conflict') return false
@@ -88,7 +101,7 @@ export class MetaSettings {
   /** Throws UNAVAILABLE if a feature gate is closed. It waits briefly, because a new cluster opens them after start-up. */
   async requireGate(gate: string, problem: string): Promise<void> {
     const isOpen = () => this.#access.local.state.isOpen(gate)
-    await this.#until(isOpen)
+    await this.until(isOpen)
     if (isOpen()) return
     throw new BrokerError(
       'UNAVAILABLE',
@@ -96,12 +109,12 @@ export class MetaSettings {
     )
   }
 
-  /** Waits until this node's copy of the metadata meets the condition, for at most {@link CATCH_UP_MS_MAX}. */
-  async #until(condition: () => boolean): Promise<void> {
+  /** Waits until this node's copy of the metadata meets the condition, for at most `msMax`. */
+  async until(condition: () => boolean, msMax = CATCH_UP_MS_MAX): Promise<void> {
     if (condition()) return
     let unwatch = (): void => {}
     const met = new Promise<void>((resolve) => (unwatch = this.#access.local.watch(() => condition() && resolve())))
-    await within(this.#clock, CATCH_UP_MS_MAX, met)
+    await within(this.#clock, msMax, met)
     unwatch()
   }
 }

@@ -268,6 +268,10 @@ export class Inbound implements PublishHandler, PublishOrder {
     this.#deliverRun()
     const parsed = delayer.parse(tenant, topic)
     if (parsed instanceof Error) {
+      // The cluster metadata may yet show that the topic is an ordinary one, so the message must not be acknowledged.
+      if (qos > 0 && this.#services.exclusions.lacksMetadata) {
+        return void this.#client.disconnect(REASON.SERVER_BUSY, 'This node has not joined its cluster yet: retry')
+      }
       this.#count()
       delayer.refused(tenant, { topic, qos, publisher: clientId }, parsed)
       if (qos === 0) return

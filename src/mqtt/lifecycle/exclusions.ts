@@ -79,6 +79,11 @@ export class Exclusions {
     return this.#bans?.missing ? NOT_LOADED : this.check(client, identity)
   }
 
+  /** True while this node has no cluster metadata, and so knows no feature gates and no stored tenant settings. */
+  get lacksMetadata(): boolean {
+    return this.#metadata?.missing === true
+  }
+
   /** Whether the client was admitted before the metadata arrived. Returns true only once, and only after the arrival. */
   wasAdmittedEarly(client: Connecting): boolean {
     return this.#metadata?.missing === false && this.#early.delete(client)

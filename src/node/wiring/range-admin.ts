@@ -79,7 +79,7 @@ export function createRangeAdminServices(
     storesOf(ranges.balanceController.clusterState(null), (store) => names.of(store), isStopped).filter(
       ({ id }) => !isWorker(id),
     )
-  const gates = new FeatureGateAdmin({ meta: ranges.metaRanges, state: () => ranges.meta.state, names })
+  const gates = new FeatureGateAdmin({ meta: ranges.metaRanges, local: ranges.meta, clock, names })
   return {
     collector,
     balancerAdmin,

@@ -1,7 +1,9 @@
+import { PrefixCheck } from '../../admin/tenants/prefix-check.ts'
 import { QuotaAdmin } from '../../admin/tenants/quota-admin.ts'
 import { SettingsAdmin } from '../../admin/tenants/settings-admin.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { quotaRoute, settingsRoutes } from '../../api/v1/tenants.ts'
+import { hasMatchingRole } from '../../cluster/roles.ts'
 import { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { NodeParts } from './parts.ts'
 
@@ -16,4 +18,22 @@ export function tenantRoutes({ config, cluster, ranges, services, plugins, clock
     ),
     quotaRoute(new QuotaAdmin({ nodes: cluster.nodes, quotas, settings, retain: services.parts.retain })),
   ]
+}
+
+/**
+ * Starts the check for tenants that already use a newer topic prefix, if this node has all routes. If this start opens the
+ * prefix's gate, it waits for the check, for at most `msMax`, so that the node's first client can use the feature.
+ */
+export async function startPrefixCheck(
+  { config, cluster, ranges, services, plugins, clock, log }: Omit<NodeParts, 'mqtt'>,
+  stops: (() => Promise<void>)[],
+  msMax: number,
+): Promise<void> {
+  if (!hasMatchingRole(config.node.roles)) return
+  const { dist, retain } = services.parts
+  const access = { meta: ranges.metaRanges, local: ranges.meta }
+  const check = new PrefixCheck({ ...access, dist, retain: retain.exporter, settings: plugins.settings, clock, log })
+  stops.push(async () => check.stop())
+  check.start()
+  await check.settled(cluster.underlay.self.id, msMax)
 }

@@ -85,6 +85,10 @@ export class Cluster {
     return (await this.#nodes.get(node)!.running.call<{ gates: Gate[] }>('GET', '/gates')).gates
   }
 
+  running(node: number): RunningNode {
+    return this.#nodes.get(node)!.running
+  }
+
   #assertRunning(): void {
     for (const [node, { running }] of this.#nodes) {
       if (!running.process.isRunning) throw new Error(`n${node + 1} exited by itself`)

@@ -6,6 +6,7 @@ import { Command, Option } from 'commander'
 import { Installation, killAll, until } from '../installation.ts'
 import { obtainRelease, RELEASES, type Release } from '../release.ts'
 import { Cluster, NODES } from './cluster.ts'
+import { PrefixUsers } from './prefixes.ts'
 import { Workload } from './workload.ts'
 
 const VIOLATIONS_SHOWN = 30
@@ -16,8 +17,9 @@ const options = new Command('npm run upgrade-test --')
   .addOption(new Option('--from <dir>', 'use the built release in this directory instead').conflicts('release'))
   .addOption(new Option('--engine <name>', 'storage engine').choices(['auto', 'rocksdb', 'lmdb']).default('auto'))
   .option('--kill', 'stop each node with SIGKILL instead of SIGTERM')
+  .option('--hold', 'hold the feature gates, and roll a node back after the last one is upgraded')
   .parse()
-  .opts<{ release: Release; from?: string; engine: string; kill?: boolean }>()
+  .opts<{ release: Release; from?: string; engine: string; kill?: boolean; hold?: boolean }>()
 
 const report = (text: string) => console.log(`${(performance.now() / 1000).toFixed(0).padStart(4)} s  ${text}`)
 
@@ -30,6 +32,8 @@ async function upgrade(release: Installation, cluster: Cluster, workload: Worklo
   report(`Three nodes of ${options.from ?? options.release} are under load`)
 
   const found: string[] = []
+  const prefixes = await PrefixUsers.start(cluster)
+  if (options.hold) await cluster.running(0).call('PUT', '/gates/hold')
   // The second node goes back once: that must work until the last node is upgraded.
   for (const [node, build] of [
     [0, current],
@@ -37,6 +41,12 @@ async function upgrade(release: Installation, cluster: Cluster, workload: Worklo
     [1, release],
     [1, current],
     [2, current],
+    ...(options.hold
+      ? ([
+          [0, release],
+          [0, current],
+        ] as const)
+      : []),
   ] as const) {
     await workload.beforeStop(node)
     await cluster.stop(node, options.kill ? 'SIGKILL' : 'SIGTERM')
@@ -45,12 +55,20 @@ async function upgrade(release: Installation, cluster: Cluster, workload: Worklo
     await cluster.start(node, build)
     await cluster.healthy()
     await workload.exercise()
+    found.push(...(await prefixes.check()))
     for (const { feature, open, lacking } of await cluster.gates(node)) {
       if (open && lacking.length > 0) found.push(`The gate ${feature} is open, but ${lacking} cannot use it`)
     }
     report(`n${node + 1} ${build === current ? 'upgraded' : 'rolled back'}: ${workload.summary()}`)
   }
 
+  if (options.hold) {
+    const isOpen = (await cluster.gates(0)).some(({ feature, open }) => feature === 'presence' && open)
+    const { ok } = await cluster.running(0).fetch('PUT', '/api/v1/settings', { settings: { presence: false } })
+    if (ok !== isOpen) found.push(`The setting presence was ${ok ? 'stored before' : 'refused after'} its gate opened`)
+    const [lost] = await Promise.all([prefixes.check(), cluster.running(0).call('DELETE', '/gates/hold')])
+    found.push(...lost)
+  }
   for (const node of NODES) {
     await until(`all feature gates to open on n${node + 1}`, async () =>
       (await cluster.gates(node)).every(({ open }) => open),
@@ -58,7 +76,7 @@ async function upgrade(release: Installation, cluster: Cluster, workload: Worklo
   }
   report(`All feature gates are open: ${(await cluster.gates(0)).map(({ feature }) => feature).join(', ')}`)
   await workload.exercise()
-  found.push(...(await workload.finish()))
+  found.push(...(await prefixes.check()), ...(await workload.finish()))
   workload.stop()
   for (const node of NODES) {
     await cluster.stop(node, options.kill ? 'SIGKILL' : 'SIGTERM')

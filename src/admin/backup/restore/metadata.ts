@@ -14,7 +14,7 @@ import type { RecordStore } from '../../../kv/client/record-store.ts'
 import type { MetaRanges } from '../../../kv/controller/bootstrap.ts'
 import type { MetaObserver, MetaState, Setting } from '../../../kv/meta/index.ts'
 import { RECORD_LIMITS, type RecordTable, type RecordWrite, recordBytes } from '../../../kv/records/index.ts'
-import { gateOfSetting } from '../../../tenant/index.ts'
+import { DEFAULT_PREFIXES, gateOfSetting } from '../../../tenant/index.ts'
 import { decodeSettings, encodeSettings } from '../../tenants/records.ts'
 import { decodeRule } from '../../traffic-rules/records.ts'
 import type { RowRecord, SettingRecord } from '../format/index.ts'
@@ -76,9 +76,10 @@ export async function restoreSettings(
     if (section === 'balancer') {
       return report.leaveOut(record, 'balancer rules depend on the nodes; set them with `flockmq balancers`')
     }
-    const value = section === 'traffic' ? checkedRule(record) : storableSettings(record, meta.state, report)
-    if (value === null) return report.leaveOut(record, 'this cluster can store none of them')
+    const storable = section === 'traffic' ? checkedRule(record) : storableSettings(record, meta.state, report)
+    if (storable === null) return report.leaveOut(record, 'this cluster can store none of them')
     const stored = await readSetting({ metaRanges }, section, name)
+    const value = section === 'tenants' ? withOrdinaryPrefixes(storable, stored) : storable
     const outcome = outcomeOf(stored, value, options)
     if (isWritten(outcome, options)) {
       const changes = [{ section, name, value, expected: stored?.version ?? 0 }]
@@ -167,6 +168,18 @@ function storableSettings(record: SettingRecord, state: MetaState, report: Resto
   }
   for (const [name, reason] of omitted) report.warn(`Skipped ${JSON.stringify(name)} in ${describe(record)}: ${reason}`)
   return omitted.size === 0 ? record.value : encodeSettings(settings)
+}
+
+/**
+ * Adds the prefix settings that are stored as false and that the backup does not have. A restore stores them itself, so they
+ * must be no conflict when it is repeated.
+ */
+function withOrdinaryPrefixes(value: Uint8Array, stored: Setting | null): Uint8Array {
+  const { settings } = decodeSettings({ value })
+  const kept = Object.entries(decodeSettings(stored).settings).filter(
+    ([name, isOn]) => isOn === false && !(name in settings) && DEFAULT_PREFIXES.some((each) => each === name),
+  )
+  return kept.length === 0 ? value : encodeSettings({ ...settings, ...Object.fromEntries(kept) })!
 }
 
 function checkedValue(row: RowRecord): Uint8Array {

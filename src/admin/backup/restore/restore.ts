@@ -11,19 +11,17 @@ import { checkScope } from '../scope.ts'
 import { type ConnectorRestoreParts, restoreConnector } from './connectors.ts'
 import { type DelayedRestoreParts, restoreDelayed } from './delayed.ts'
 import { hasOnlyFirstUser, type MetadataRestoreParts, restoreRows, restoreSettings } from './metadata.ts'
+import { keepPrefixesOrdinary, type PrefixRestoreParts } from './prefixes.ts'
 import { type QueueRestoreParts, restoreQueues } from './queues.ts'
 import { predicted, type RestoreOptions, RestoreReport } from './report.ts'
 import { restoreStreams, type StreamRestoreParts, withRestoredPositions } from './streams.ts'
 
-export interface BackupRestoreParts
-  extends MetadataRestoreParts,
-    ConnectorRestoreParts,
-    QueueRestoreParts,
-    DelayedRestoreParts,
-    StreamRestoreParts {
-  retain: RetainRestorer
-  clock: Clock
-}
+export type BackupRestoreParts = MetadataRestoreParts &
+  ConnectorRestoreParts &
+  QueueRestoreParts &
+  DelayedRestoreParts &
+  StreamRestoreParts &
+  PrefixRestoreParts & { retain: RetainRestorer; clock: Clock }
 
 /**
  * Maximum number of backup records in one restore request. It limits how many Raft commands that request can propose.
@@ -55,6 +53,7 @@ export async function restoreBatch(
   if (records.length === 0) report.hasOnlyFirstUser = await hasOnlyFirstUser(parts, parts.clock.now())
   await restoreSettings(parts, ofType('setting'), options, report)
   await restoreRows(parts, ofType('row'), options, report)
+  await keepPrefixesOrdinary(parts, records, options, report)
   for (const connector of ofType('connector')) await restoreConnector(parts, connector, options, report)
   await restoreStreams(parts, records, options, report)
   const others = await restorePresence(parts, records, options, report)

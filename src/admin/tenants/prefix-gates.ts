@@ -1,0 +1,67 @@
+/**
+ * Decides from the cluster metadata whether a newer topic prefix, such as `$delayed/`, is still an ordinary one.
+ *
+ *     gate closed ─► gate open, check pending ─► check done
+ *     ordinary       ordinary                    as the tenant's setting says
+ *
+ * The check finds the tenants that already use the prefix. It is recorded as pending before the gate can open, so no node
+ * sees the open gate without it. A new cluster, and one whose gate opened under an earlier release, has no such record.
+ */
+import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
+import { GATE_HOLD, type MetaState, type SettingChange } from '../../kv/meta/index.ts'
+import { DEFAULT_PREFIXES, gateOfSetting, PREFIX_LEVELS, type PrefixSetting } from '../../tenant/index.ts'
+
+/** The section of the cluster metadata that has the state of each check, by gate. Backups do not include it. */
+const CHECK_SECTION = 'prefix-checks'
+const PENDING = 0
+const DONE = 1
+
+/** Returns the settings whose prefix is ordinary for all tenants. */
+export function ordinaryPrefixes(state: MetaState): PrefixSetting[] {
+  return (Object.keys(PREFIX_LEVELS) as PrefixSetting[]).filter((name) => {
+    const gate = gateOfSetting(name)!
+    return isCheckPending(state, gate) || isKeptClosed(state, gate)
+  })
+}
+
+/**
+ * True if the hold or an older node keeps a gate closed. In a new cluster neither does, so its prefixes have their meaning
+ * even before the gates open.
+ * @param except a node whose features do not count
+ */
+export function isKeptClosed(state: MetaState, gate: string, except?: string): boolean {
+  if (state.isOpen(gate)) return false
+  if (state.setting(GATE_HOLD.section, GATE_HOLD.name) !== null) return true
+  return [...state.members.values()].some(({ host, features }) => host !== except && !features.includes(gate))
+}
+
+/** True if a gate is open, but its feature still waits for the check. */
+export function isOpening(state: MetaState, gate: string): boolean {
+  return state.isOpen(gate) && isCheckPending(state, gate)
+}
+
+/** Returns the closed gates whose check is not yet recorded as pending. */
+export function unrecordedChecks(state: MetaState): string[] {
+  const gates = DEFAULT_PREFIXES.map((name) => gateOfSetting(name)!)
+  return gates.filter((gate) => isKeptClosed(state, gate) && state.setting(CHECK_SECTION, gate) === null)
+}
+
+/** Records the checks of the closed gates as pending. A node does so before it registers, because that may open them. */
+export async function recordChecks(meta: MetaSettings): Promise<void> {
+  if (unrecordedChecks(meta.state).length === 0) return
+  // The copy of a node that was down may show a gate as closed that has opened since.
+  await meta.catchUp()
+  for (const gate of unrecordedChecks(meta.state)) await meta.write('the check of gate', [changeOf(gate, PENDING, 0)])
+}
+
+export async function finishCheck(meta: MetaSettings, gate: string): Promise<void> {
+  await meta.write('the check of gate', [changeOf(gate, DONE, null)])
+}
+
+function isCheckPending(state: MetaState, gate: string): boolean {
+  return state.setting(CHECK_SECTION, gate)?.value[0] === PENDING
+}
+
+function changeOf(gate: string, value: number, expected: number | null): SettingChange {
+  return { section: CHECK_SECTION, name: gate, value: Uint8Array.of(value), expected }
+}
