@@ -29,8 +29,9 @@ VOLUME /var/lib/flockmq
 # MQTT, MQTT over WebSocket, HTTP, gossip, RPC.
 EXPOSE 1883 8083 8091 7946/tcp 7946/udp 7947
 # Checks only that the process responds. It does not use /readyz, because restarting a node cannot restore a lost quorum.
+# The pid file has the API's URL. Without it, the check tries HTTP and HTTPS. It sends no secret, so it verifies no certificate.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=3 \
-    CMD ["node", "-e", "fetch(`http://127.0.0.1:${process.env.FLOCKMQ_API_PORT ?? 8091}/healthz`).then(({ ok }) => process.exit(ok ? 0 : 1), () => process.exit(1))"]
+    CMD ["node", "-e", "const { FLOCKMQ_NODE_DATA: data, FLOCKMQ_API_PORT: port = 8091 } = process.env; const urls = [`http://127.0.0.1:${port}`, `https://127.0.0.1:${port}`]; try { urls.unshift(/^http.*/m.exec(fs.readFileSync(`${data}/flockmq.pid`))[0]) } catch {}; const probe = (url = urls.shift() ?? process.exit(1)) => (url.startsWith('https') ? https : http).get(`${url}/healthz`, { rejectUnauthorized: false }, ({ statusCode }) => process.exit(statusCode === 200 ? 0 : 1)).on('error', () => probe()); probe()"]
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["node", "--max-semi-space-size=32", "--initial-heap-size=256", "/opt/flockmq/build/main.js"]
 CMD ["start"]

@@ -15,6 +15,7 @@ mqtt:
       proxyProtocol: required
 api:
   host: 0.0.0.0
+  # If you add `tls`, also change the health checks in haproxy.cfg.
 plugins:
   auth: file
   authFile:

@@ -19,6 +19,7 @@ data:
         ws: { host: 0.0.0.0 }
     api:
       host: 0.0.0.0
+      # If you add `tls`, also add `scheme: HTTPS` to the three probes below.
     plugins:
       auth: file
       authFile: { path: /etc/flockmq/secret/users.yml }
@@ -186,6 +187,7 @@ spec:
             - { name: gossip-tcp, containerPort: 7946, protocol: TCP }
             - { name: gossip-udp, containerPort: 7946, protocol: UDP }
             - { name: rpc, containerPort: 7947, protocol: TCP }
+          # With api.tls, each httpGet needs `scheme: HTTPS`.
           # Allows five minutes to start, because recovering the database after a crash can be slow.
           startupProbe:
             httpGet: { path: /healthz, port: api }

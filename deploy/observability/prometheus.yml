@@ -11,6 +11,9 @@ scrape_configs:
     # A token from `api.tokens` with the role `read`. Remove this block if the nodes have no tokens.
     authorization:
       credentials_file: flockmq-token
+    # If the nodes have `api.tls`:
+    # scheme: https
+    # tls_config: { ca_file: flockmq-ca.pem }
     static_configs:
       # `api.host` and `api.port` of every node, regardless of its roles.
       - targets: ['node-1:8091', 'node-2:8091', 'node-3:8091']

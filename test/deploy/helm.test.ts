@@ -89,6 +89,19 @@ describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without he
     for (const [name, document] of plain) expect(rendered.get(name)).toMatchObject(document)
   })
 
+  test.each([
+    [{ config: { api: { tls: { cert: '/c', key: '/k' } } } }, 'HTTPS'],
+    [{ extraEnv: [{ name: 'FLOCKMQ_API_TLS_CERT', value: '/c' }] }, 'HTTPS'],
+    [{ config: { api: { tls: null } }, tls: { secretName: 'server' } }, undefined],
+  ])('with %j, the scheme of all probes is %s', async (values, scheme) => {
+    const all = await render({ ...values, clientNodes: { replicaCount: 1 } })
+    const schemes = ['flockmq', 'flockmq-clients'].flatMap((name) => {
+      const [container] = all.get(`StatefulSet/${name}`).spec.template.spec.containers
+      return ['startupProbe', 'livenessProbe', 'readinessProbe'].map((probe) => container[probe].httpGet.scheme)
+    })
+    expect(schemes).toEqual(Array(6).fill(scheme))
+  })
+
   test('generates secrets and a users file that `config check` accepts', async () => {
     const all = await render()
     const secret = secretOf(all)

@@ -112,6 +112,15 @@ log:
 {{- mergeOverwrite (include "flockmq.baseConfig" . | fromYaml) (deepCopy .Values.config) | toYaml -}}
 {{- end -}}
 
+{{/* https if the configuration or the environment gives the HTTP API a certificate, and otherwise http. */}}
+{{- define "flockmq.apiScheme" -}}
+{{- $cert := ((include "flockmq.config" . | fromYaml).api.tls | default dict).cert -}}
+{{- range .Values.extraEnv -}}
+{{- if eq .name "FLOCKMQ_API_TLS_CERT" }}{{ $cert = or .value .valueFrom $cert }}{{ end -}}
+{{- end -}}
+{{- empty $cert | ternary "http" "https" -}}
+{{- end -}}
+
 {{/* The ports of the enabled MQTT listeners, by port name. */}}
 {{- define "flockmq.clientPorts" -}}
 {{- $ports := dict -}}

@@ -2,6 +2,7 @@
 {{- $secret := include "flockmq.secretName" . }}
 {{- $config := include "flockmq.config" . | fromYaml }}
 {{- $usersFile := eq $config.plugins.auth "file" }}
+{{- $probeScheme := eq (include "flockmq.apiScheme" .) "https" | ternary ", scheme: HTTPS" "" }}
 {{- $tlsSecrets := dict "tls" .Values.tls.secretName "rpc-tls" .Values.rpcTls.secretName }}
 {{- $stopSeconds := int $config.node.stopSecondsMax }}
 {{- if not $stopSeconds }}{{ fail "config.node.stopSecondsMax must be a number of seconds, without a unit" }}{{ end }}
@@ -125,19 +126,19 @@ spec:
             - { name: rpc, containerPort: {{ $config.rpc.port }}, protocol: TCP }
           # Allows five minutes to start, because recovering the database after a crash can be slow.
           startupProbe:
-            httpGet: { path: /healthz, port: api }
+            httpGet: { path: /healthz, port: api{{ $probeScheme }} }
             periodSeconds: 5
             failureThreshold: 60
             terminationGracePeriodSeconds: {{ $shutdownSeconds }}
           # Checks only that the process responds. Never use /readyz here: a restart cannot restore a lost quorum.
           livenessProbe:
-            httpGet: { path: /healthz, port: api }
+            httpGet: { path: /healthz, port: api{{ $probeScheme }} }
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
             terminationGracePeriodSeconds: {{ $shutdownSeconds }}
           readinessProbe:
-            httpGet: { path: /readyz, port: api }
+            httpGet: { path: /readyz, port: api{{ $probeScheme }} }
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 2
