@@ -19,8 +19,9 @@ node:
   # Roles of this node: mqtt accepts clients; dist, inbox and retain store subscriptions, sessions and
   # retained messages; api serves /api/v1. (a list of mqtt, dist, inbox, retain, api)
   #roles: [ mqtt, dist, inbox, retain, api ]
-  # Number of processes that serve MQTT clients; auto is one per core. With 1, the main process serves them
-  # itself. (an integer from 1 to 32, or auto)
+  # Number of processes that serve MQTT clients; auto is one per core and at most one per 512 MiB of memory,
+  # within the limits of a container. With 1, the main process serves them itself. (an integer from 1 to 32,
+  # or auto)
   #workers: 1
   # First port of the range on which the worker processes (node.workers) listen for other nodes. Each worker
   # uses two consecutive ports, for gossip and RPC. (an integer from 1 to 65472) If unset: the workers use

@@ -92,9 +92,9 @@ const OWN_FILES = [
   'src/loadgen/proc.ts',
   'src/loadgen/fleet/resources.ts',
   'src/node/busy-time.ts',
+  'src/node/cgroup.ts',
   'src/node/data-dir/',
   'src/node/fd-limit.ts',
-  'src/node/memory-limits.ts',
   'src/node/version.ts',
 ]
 

@@ -1,4 +1,4 @@
-import { availableParallelism, hostname } from 'node:os'
+import { hostname } from 'node:os'
 import { BrokerError } from '../base/errors.ts'
 import {
   API_URL_VARIABLE,
@@ -9,6 +9,7 @@ import {
   loadConfig,
 } from '../config/index.ts'
 import { expandHome, readSecretFile, UnresolvedReference } from '../config/references.ts'
+import { cores } from '../node/cgroup.ts'
 import type { ConfigSource } from '../node/contract.ts'
 import { memoryBytes } from '../node/memory-limits.ts'
 import { CommandError, EXIT } from './exit.ts'
@@ -72,7 +73,7 @@ function requestOf(flags: ConfigFlags): ConfigRequest {
       (named === undefined ? null : resolving(CONFIG_FILE_VARIABLE, () => expandHome(named, process.env))),
     settings: settingsOf(flags),
     environment: process.env,
-    machine: { hostName: hostname(), memoryBytes: memoryBytes(), cores: availableParallelism() },
+    machine: { hostName: hostname(), memoryBytes: memoryBytes(), cores: cores() },
   }
 }
 

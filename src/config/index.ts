@@ -61,6 +61,8 @@ export interface InspectedConfig extends LoadedConfig {
  * restart, which leaves the other for later surges of connections.
  */
 const TLS_PROCESSES = 2
+/** The memory that `node.workers: auto` requires per worker: for its heap and clients, and a share of the main process. */
+const WORKER_BYTES = 512 * 2 ** 20
 const PREFIX = 'FLOCKMQ_'
 /**
  * The environment variable that names the configuration file, like the `--config` flag. It does not map to a
@@ -178,7 +180,8 @@ function complete(config: Config, machine: Machine): Config {
     address.host &&= address.host.replace(/^\[(.*:.*)\]$/, '$1')
   }
   if ((config.node.workers as number | 'auto') === 'auto') {
-    config.node.workers = config.node.roles.includes('mqtt') ? Math.min(WORKERS_MAX, machine.cores) : 1
+    const fitting = Math.min(WORKERS_MAX, machine.cores, Math.floor(machine.memoryBytes / WORKER_BYTES))
+    config.node.workers = config.node.roles.includes('mqtt') ? Math.max(1, fitting) : 1
   }
   config.rpc.host ??= config.cluster.host
   config.mqtt.limits.processBytesMax ??= Math.max(PROCESS_BYTES_MIN, Math.floor(machine.memoryBytes * 0.75))

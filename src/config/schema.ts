@@ -65,7 +65,7 @@ export const SCHEMA = {
         max: WORKERS_MAX,
         keywords: ['auto'],
         sentence:
-          'Number of processes that serve MQTT clients; auto is one per core. With 1, the main process serves them itself.',
+          'Number of processes that serve MQTT clients; auto is one per core and at most one per 512 MiB of memory, within the limits of a container. With 1, the main process serves them itself.',
       },
       workerPortsFrom: {
         type: 'integer',

@@ -1,7 +1,6 @@
-import { readFileSync } from 'node:fs'
 import { totalmem } from 'node:os'
-import { posix } from 'node:path'
 import { getHeapStatistics } from 'node:v8'
+import { lowestLimit, type ReadText, readOrEmpty } from './cgroup.ts'
 
 const MIB = 1024 * 1024
 /**
@@ -41,31 +40,9 @@ export function memoryBytes(): number {
   return Math.min(totalmem(), process.constrainedMemory() || Number.POSITIVE_INFINITY, cgroupBytesMax(readOrEmpty))
 }
 
-/**
- * The lowest memory limit of this process's control group and its ancestors, for cgroup v1 and v2. Node looks at the
- * innermost group only, and so misses the limit of a Kubernetes pod or a systemd slice.
- */
-export function cgroupBytesMax(read: (path: string) => string): number {
-  let lowest = Number.POSITIVE_INFINITY
-  for (const line of read('/proc/self/cgroup').split('\n')) {
-    const [, controllers, group] = /^\d+:([^:]*):(\/.*)$/.exec(line) ?? []
-    if (group === undefined) continue
-    const isV1 = controllers!.split(',').includes('memory')
-    if (!isV1 && controllers !== '') continue
-    const [root, file] = isV1 ? ['/sys/fs/cgroup/memory', 'memory.limit_in_bytes'] : ['/sys/fs/cgroup', 'memory.max']
-    for (let path = posix.normalize(group); ; path = posix.dirname(path)) {
-      const bytes = Number(read(posix.join(root, path, file)))
-      if (bytes > 0) lowest = Math.min(lowest, bytes)
-      if (path === '/') break
-    }
-  }
-  return lowest
-}
-
-function readOrEmpty(path: string): string {
-  try {
-    return readFileSync(path, 'utf8')
-  } catch {
-    return ''
-  }
+/** The lowest memory limit of this process's control group and its ancestors. */
+export function cgroupBytesMax(read: ReadText): number {
+  return lowestLimit('memory', read, (readFile, isV1) =>
+    Number(readFile(isV1 ? 'memory.limit_in_bytes' : 'memory.max')),
+  )
 }

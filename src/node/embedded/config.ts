@@ -1,7 +1,8 @@
-import { availableParallelism, homedir, hostname } from 'node:os'
+import { homedir, hostname } from 'node:os'
 import { BrokerError } from '../../base/errors.ts'
 import { isMapping } from '../../base/mapping.ts'
 import { type LoadedConfig, loadConfig } from '../../config/index.ts'
+import { cores } from '../cgroup.ts'
 import { memoryBytes } from '../memory-limits.ts'
 import type { BrokerConfig } from './types.ts'
 
@@ -31,7 +32,7 @@ export function loadEmbeddedConfig(given: BrokerConfig): EmbeddedConfig {
     objects: [defaultsFor(given, isTemporary), { ...given, plugins: withPluginNames(given.plugins, plugins) }],
     settings: [],
     environment: { HOME: homedir() },
-    machine: { hostName: hostname(), memoryBytes: memoryBytes(), cores: availableParallelism() },
+    machine: { hostName: hostname(), memoryBytes: memoryBytes(), cores: cores() },
   })
   const { node, mqtt } = loaded.config
   if (!node.roles.includes('mqtt')) {
