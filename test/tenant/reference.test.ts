@@ -22,7 +22,8 @@ function settingsTable(settings: SettingTable): string {
         : option.type === 'list'
           ? '[]'
           : String(option.default)
-    return [`\`${name}\``, `\`${value}\``, describeAllowed(option), markdownText(option.sentence)]
+    const gate = option.gate === undefined ? '' : ` Feature gate: \`${option.gate}\`.`
+    return [`\`${name}\``, `\`${value}\``, describeAllowed(option), markdownText(option.sentence) + gate]
   })
   return markdownTable(['Setting', 'Default', 'Values', 'Description'], rows)
 }
