@@ -70,7 +70,17 @@ const view = new PublishView()
 const publication = new Publication()
 
 export type InboundServices = Services<
-  'auth' | 'clock' | 'counters' | 'dist' | 'events' | 'hlc' | 'inbox' | 'limits' | 'router' | 'userProperties'
+  | 'auth'
+  | 'clock'
+  | 'counters'
+  | 'dist'
+  | 'events'
+  | 'exclusions'
+  | 'hlc'
+  | 'inbox'
+  | 'limits'
+  | 'router'
+  | 'userProperties'
 > & { clientEvents: Pick<ClientEvents, 'published'> }
 
 /** The part of a connection that incoming publishes need: flow control, and a way to write acknowledgements. */
