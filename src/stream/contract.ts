@@ -39,6 +39,8 @@ export interface StreamRecord {
   offset: number
   /** The cluster time of the log entry that recorded it. It never goes down within a partition. */
   timeMs: number
+  /** See `stamp.ts`. Set only if the read asked for it, and the partition's leader is not of an older release. */
+  stamp?: number | undefined
   /** As published. Its bytes are never modified, and may be views into a larger block. */
   message: Message
 }
@@ -70,6 +72,8 @@ export interface PartitionRead {
   end: number | null
   /** Reads from `end` towards `start`, newest first. */
   reverse?: boolean
+  /** Asks for each record's `stamp`. Only for a forward read. */
+  stamps?: boolean
   messagesMax: number
   /** A page that is not empty may exceed this by one record. */
   bytesMax: number
@@ -87,6 +91,8 @@ export interface PartitionPage extends Pick<PartitionStatus, 'jumps'> {
   /** The partition's bounds. If `start` is below `firstOffset`, the records between them are gone. */
   firstOffset: number
   nextOffset: number
+  /** No record from `nextOffset` on will have an earlier time. A leader of an older release does not report it. */
+  closedMs?: number | undefined
 }
 
 /** `repeated`: its dedup key was recorded before. `absent`: the stream was deleted, or a recovery lost the partition. */
@@ -182,7 +188,8 @@ export interface StreamCatalog {
   finishRestore(tenant: TenantId, name: string): Promise<Stream>
 }
 
-export type StreamStart = 'earliest' | 'latest' | { timeMs: number }
+/** With `micros`, the start is the stamp `timeMs * 1000 + micros`. */
+export type StreamStart = 'earliest' | 'latest' | { timeMs: number; micros?: number }
 
 export interface ReaderOptions {
   tenant: TenantId
@@ -190,6 +197,8 @@ export interface ReaderOptions {
   filter: string | null
   /** If its id is not that of the current stream with this name, the reader starts at that stream's first record. */
   position: StreamPosition
+  /** Merges live records by stamp too. Each then waits until no other partition can have an earlier one. */
+  isOrdered?: boolean
   /** For logs, metrics and listings. `subscription` is the whole topic filter that the client sent. */
   clientId: string
   subscription: string

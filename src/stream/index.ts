@@ -16,7 +16,9 @@ export {
 export { queryStream } from './query.ts'
 export { StreamService } from './service.ts'
 export { offsetsBetween, partitionsFor } from './span.ts'
+export { stampOf } from './stamp.ts'
 export {
+  fixedTimeOf,
   PREFIX_OPTION,
   parseStreamFilter,
   parseStreamOffset,

@@ -1,6 +1,7 @@
 import { partitionOf } from '../base/connector-inbox.ts'
 import { hasWildcard } from '../base/topic.ts'
 import type { Jump, PartitionPage, PartitionRead, StreamRecord } from './contract.ts'
+import { stampOf } from './stamp.ts'
 
 /** Approximate memory of a decoded record, in addition to its text and bytes. */
 const RECORD_OVERHEAD_BYTES = 256
@@ -34,7 +35,7 @@ export class Span {
   end: number
   /** The memory of the buffered pages. A page counts until its last record is consumed, because they share buffers. */
   bytes = 0
-  /** The rank of the next record in the merge, or a lower bound of it while none is buffered. */
+  /** The stamp of the next record, negated in reverse, or a lower bound of it while none is buffered. */
   rank = Number.NEGATIVE_INFINITY
   readonly #reverse: boolean
   #pages: { records: readonly StreamRecord[]; bytes: number }[] = []
@@ -65,7 +66,7 @@ export class Span {
     this.end = Math.min(this.end, nextOffset)
     if (this.#reverse) this.end = done ? this.start : next
     else this.start = done ? this.end : next
-    if (examinedMs !== null) this.#examinedRank = this.#reverse ? -examinedMs : examinedMs
+    if (examinedMs !== null) this.#examinedRank = (this.#reverse ? -examinedMs : examinedMs) * 1_000
     if (records.length > 0) {
       let bytes = 0
       for (const record of records) bytes += recordBytes(record)
@@ -99,7 +100,7 @@ export class Span {
   #updateRank(): void {
     const { first } = this
     if (first === null) this.rank = this.#examinedRank
-    else this.rank = this.#reverse ? -first.timeMs : first.timeMs
+    else this.rank = this.#reverse ? -stampOf(first) : stampOf(first)
   }
 }
 

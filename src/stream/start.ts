@@ -1,5 +1,5 @@
 /** Parses the start of a replay, and the topic filter `$stream/NAME[@START][;OPTION][/FILTER]` that contains it. */
-import { type Clock, toWallMs } from '../base/clock.ts'
+import { asCivil, type CivilMs, civilNow, fromCivilMicros, type TimeSource, toCluster } from '../base/civil-time.ts'
 import { BrokerError } from '../base/errors.ts'
 import { findAmbiguity, parseQuantity } from '../base/quantity.ts'
 import type { StreamStart } from './contract.ts'
@@ -17,11 +17,23 @@ export interface StreamFilter {
   filter: string | null
 }
 
-type TimeSource = Pick<Clock, 'now' | 'toWallMs'>
+/** A time as a user gave it. `unixMicros` is set for a Unix time in microseconds or finer, which may be a record's `ts`. */
+interface GivenTime {
+  time: CivilMs
+  unixMicros?: number
+  isRelative?: boolean
+}
 
 const ISO_TIME =
   /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(?::(\d\d)(?:\.(\d{1,9}))?)?(?:Z|([+-])([01]\d|2[0-3])(?::?([0-5]\d))?)?)?$/i
-const TIME_FORMS = 'a duration such as -15m, or an ISO date or time such as 2026-12-01T08:00:00Z'
+const TIME_FORMS = 'a duration such as -15m, an ISO date or time such as 2026-12-01T08:00:00Z, or Unix time'
+const START_FORMS = `earliest, latest, ${TIME_FORMS}`
+/** By the number of digits of a Unix time, how many more it has in microseconds. This holds from 2001 to 2286. */
+const MISSING_DIGITS: Partial<Record<number, number>> = { 10: 6, 13: 3, 15: 0, 16: 0, 19: -3 }
+/** Before this time, in 1973, Unix microseconds have fewer than 15 digits. Only a clock that was never set shows it. */
+const UNSET_CLOCK_MS = 1e11
+/** A number that is further ahead than this is probably not Unix time, but a date such as 2026120108. */
+const UNIX_AHEAD_MS_MAX = 366 * 86_400_000
 /** Maximum characters of the input that an error message repeats. */
 const QUOTED_MAX = 64
 
@@ -48,39 +60,67 @@ export function topicPrefixOf(subscription: string): string {
 }
 
 /** Parses `earliest`, `latest` or a time as in {@link parseStreamTime}. Throws INVALID_ARGUMENT. */
-export function parseStreamStart(text: string, clock: TimeSource): StreamStart {
-  if (text === 'earliest' || text === 'latest') return text
-  return { timeMs: parseTime(text, clock, 'start', `earliest, latest, ${TIME_FORMS}`) }
+export function parseStreamStart(text: string, clock: TimeSource, what = 'start'): StreamStart {
+  const word = text.trim().toLowerCase()
+  if (word === 'earliest' || word === 'latest') return word
+  const { time, unixMicros } = parseTime(text, clock, what, START_FORMS)
+  return unixMicros === undefined ? { timeMs: toCluster(clock, time) } : fromCivilMicros(clock, unixMicros)
 }
 
-/** Parses the user property `stream-offset`: a start, or Unix time in microseconds. Throws INVALID_ARGUMENT. */
+/** Parses the user property `stream-offset`, which is a start. Throws INVALID_ARGUMENT. */
 export function parseStreamOffset(text: string, clock: TimeSource): StreamStart {
-  if (text === 'earliest' || text === 'latest') return text
-  if (/^\d{1,18}$/.test(text)) return { timeMs: toClusterMs(clock, Math.ceil(Number(text) / 1_000)) }
-  return { timeMs: parseTime(text, clock, 'stream-offset', `earliest, latest, Unix microseconds, ${TIME_FORMS}`) }
+  // A reader that has seen no `ts` yet sends 0, or 0 + 1.
+  return text === '0' || text === '1' ? 'earliest' : parseStreamStart(text, clock, 'stream-offset')
+}
+
+/** Returns the time that a start names. Returns null for a word, a duration and an invalid start. */
+export function fixedTimeOf(start: string, clock: TimeSource): CivilMs | null {
+  const given = readTime(start.trim(), clock)
+  return given === null || typeof given === 'string' || given.isRelative ? null : given.time
 }
 
 /**
- * Converts a duration back from now, such as `-15m`, or an ISO date or time to cluster time, which records have. A time
- * without a zone is UTC. Throws INVALID_ARGUMENT.
+ * Converts a duration back from now, such as `-15m`, an ISO date or time, or Unix time to cluster time, which records
+ * have. A time without a zone is UTC. Throws INVALID_ARGUMENT.
  * @param what names the value in the error message
  */
 export function parseStreamTime(text: string, clock: TimeSource, what = 'time'): number {
-  return parseTime(text, clock, what, TIME_FORMS)
+  return toCluster(clock, parseTime(text, clock, what, TIME_FORMS).time)
 }
 
-function parseTime(text: string, clock: TimeSource, what: string, forms: string): number {
-  const invalid = (advice: string) =>
-    new BrokerError('INVALID_ARGUMENT', `Invalid ${what} "${text.slice(0, QUOTED_MAX)}": ${advice}`)
-  if (/^-\d.*[a-z]$/i.test(text)) {
-    const ambiguity = findAmbiguity(text.slice(1), 'ms')
-    if (ambiguity !== null) throw invalid(ambiguity)
-    const agoMs = parseQuantity(text.slice(1), 'ms')
-    if (agoMs !== undefined) return Math.max(0, Math.floor(clock.now() - agoMs))
+function parseTime(text: string, clock: TimeSource, what: string, forms: string): GivenTime {
+  const given = readTime(text.trim(), clock) ?? `use ${forms}`
+  if (typeof given !== 'string') return given
+  throw new BrokerError('INVALID_ARGUMENT', `Invalid ${what} "${text.slice(0, QUOTED_MAX)}": ${given}`)
+}
+
+/** Returns the time, or advice on a time that is nearly right, or null. */
+function readTime(text: string, clock: TimeSource): GivenTime | string | null {
+  const nowMs = civilNow(clock)
+  const [, whole, fraction = ''] = /^(\d+)(?:\.(\d{1,9}))?$/.exec(text) ?? []
+  if (whole !== undefined) return readUnixTime(whole, fraction, nowMs)
+  const [, sign, duration] = /^([-+]?)(\d.*[a-z])$/i.exec(text) ?? []
+  const agoMs = duration === undefined ? undefined : parseQuantity(duration, 'ms')
+  if (agoMs !== undefined) {
+    if (sign !== '-') return `a duration counts back from now, so write -${duration}`
+    return findAmbiguity(duration!, 'ms') ?? { time: asCivil(Math.floor(nowMs - agoMs)), isRelative: true }
   }
-  const wallMs = parseIsoMs(text)
-  if (wallMs === null) throw invalid(`use ${forms}`)
-  return toClusterMs(clock, wallMs)
+  const isoMs = parseIsoMs(text)
+  return isoMs === null ? null : { time: asCivil(isoMs) }
+}
+
+/** Tells the unit from the number of digits. It shifts digits instead of multiplying, so that nothing is rounded. */
+function readUnixTime(whole: string, fraction: string, nowMs: number): GivenTime | string {
+  const missing = nowMs < UNSET_CLOCK_MS ? 0 : MISSING_DIGITS[whole.length]
+  if (missing === undefined) {
+    return 'a number must be Unix time in seconds, milliseconds, microseconds or nanoseconds (10, 13, 16 or 19 digits), not an offset or a date'
+  }
+  const unixMicros = Number((whole + fraction.padEnd(6, '0')).slice(0, whole.length + missing))
+  const time = asCivil(Math.floor(unixMicros / 1_000))
+  if (time > nowMs + UNIX_AHEAD_MS_MAX && nowMs >= UNSET_CLOCK_MS) {
+    return 'as Unix time it is more than a year ahead; write a date as in 2026-12-01T08:00:00Z'
+  }
+  return missing <= 0 || unixMicros % 1_000 > 0 ? { time, unixMicros } : { time }
 }
 
 function parseIsoMs(text: string): number | null {
@@ -92,10 +132,4 @@ function parseIsoMs(text: string): number | null {
   // Date.parse moves a day that does not exist, such as 30 February, into the next month.
   if (Number.isNaN(ms) || new Date(ms).toISOString() !== utc) return null
   return ms - (sign === '-' ? -1 : 1) * (Number(hours) * 60 + Number(minutes)) * 60_000
-}
-
-/** Inverts `toWallMs`. The second step applies the offset that the clocks had at that time, instead of today's. */
-function toClusterMs(clock: TimeSource, wallMs: number): number {
-  const offsetAt = (timeMs: number) => toWallMs(clock, timeMs) - timeMs
-  return Math.max(0, Math.round(wallMs - offsetAt(wallMs - offsetAt(clock.now()))))
 }

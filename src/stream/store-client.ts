@@ -16,10 +16,11 @@ import type {
 } from './contract.ts'
 import type { StreamObserver } from './observer.ts'
 import { mutate, read, type StreamRanges } from './ranges.ts'
+import { setStamps, slotsPerMs } from './stamp.ts'
 import { decodePage, packMessage } from './store/block.ts'
 import type { Span } from './store/block-scan.ts'
 import type { AppendCommand, StreamResponse } from './store/codec.ts'
-import type { PackedPage } from './store/queries.ts'
+import type { PackedPage, SentRead } from './store/queries.ts'
 import { headKey, OFFSET_MAX, type PartitionName, partitionName, statusOf, streamOf } from './store/schema.ts'
 
 /** Maximum commands that delete records in one step of a purge. */
@@ -118,11 +119,12 @@ export class StreamStoreClient implements StreamStore {
 
   async read(stream: StreamRef, partition: number, request: PartitionRead): Promise<PartitionPage> {
     const wanted = checkRead(request)
+    if (request.stamps && !wanted.reverse) wanted.slotsPerMs = slotsPerMs(stream.partitions)
     const name = await this.#open(stream, partition)
     const scan = wanted.reverse ? undefined : this.#scans.get(name + wanted.start)
     const prefetch = scan?.filter === wanted.filter ? scan.segment : null
     const first = this.#found(stream, await read(this.#ranges, { type: 'read', name, read: wanted, prefetch }))
-    const { nextOffset, elsewhere, jumps } = first
+    const { nextOffset, elsewhere, jumps, closedMs } = first
     const span = {
       start: Math.max(wanted.start, first.firstOffset),
       end: Math.min(wanted.end ?? nextOffset, nextOffset),
@@ -147,13 +149,16 @@ export class StreamStoreClient implements StreamStore {
     const done = wanted.reverse ? next <= span.start : next >= span.end
     if (!done && !wanted.reverse && scanned !== null)
       this.#noteScan(name + next, { segment: scanned, filter: wanted.filter })
+    const records = decodePage(page.records, partition)
+    if (page.slots !== undefined) setStamps(records, page.slots, stream.partitions)
     return {
-      records: decodePage(page.records, partition),
+      records,
       next,
       examinedMs,
       done,
       firstOffset,
       nextOffset,
+      closedMs,
       ...(jumps && { jumps }),
     }
   }
@@ -307,7 +312,7 @@ function namesOf(stream: StreamRef): PartitionName[] {
   return Array.from({ length: stream.partitions }, (_, partition) => nameOf(stream, partition))
 }
 
-function checkRead({ filter, start, end, reverse, messagesMax, bytesMax }: PartitionRead): Required<PartitionRead> {
+function checkRead({ filter, start, end, reverse, messagesMax, bytesMax }: PartitionRead): SentRead {
   if (!(messagesMax >= 1 && bytesMax >= 1)) throw invalid('The page of a stream must hold at least one record')
   return {
     filter: checkFilter(filter),

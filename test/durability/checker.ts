@@ -12,7 +12,7 @@ export interface Publish {
   id: string
   publisher: string
   topic: string
-  qos: 1 | 2
+  qos: 0 | 1 | 2
   /** Its position among its publisher's publishes, in the order in which they were first sent. */
   number: number
   sentMs: number

@@ -143,6 +143,39 @@ describe.skipIf(!hasMosquitto && !process.env.CI)('with mosquitto clients', () =
   })
 })
 
+test.each([1, 4])(
+  'a reader of %i partitions that resumes at its last ts + 1 gets each message once',
+  async (partitions) => {
+    const tenant = `ts${partitions}`
+    const publisher = await record(tenant, numbers(1_500), partitions)
+    const got: string[] = []
+    let [sent, lastTs] = [1_500, 0]
+    while (got.length < 1_700) {
+      const reader = await connectAsync(`mqtt://127.0.0.1:${port}`, {
+        username: `${tenant}/a`,
+        protocolVersion: 5,
+        reconnectPeriod: 0,
+      })
+      onTestFinished(() => reader.endAsync(true))
+      const count = Math.min(1_700, got.length + (got.length < 1_300 ? 233 : 37))
+      const full = new Promise<void>((resolve) =>
+        reader.on('message', (_, payload, { properties }) => {
+          if (got.length >= count) return
+          lastTs = Number(properties!.userProperties!.ts)
+          if (got.push(payload.toString()) === count) resolve()
+        }),
+      )
+      const userProperties = { 'stream-offset': String(lastTs + 1) }
+      await reader.subscribeAsync('$stream/s', { qos: 1, properties: { userProperties } })
+      // The later messages arrive live, and the reader stops in the middle of each batch.
+      for (; sent < Math.min(1_700, count + 10); sent++) publisher.publish(`t/${sent % 7}`, String(sent), { qos: 1 })
+      await full
+      await reader.endAsync(true)
+    }
+    expect(got.toSorted((a, b) => Number(a) - Number(b))).toEqual(numbers(1_700))
+  },
+)
+
 test('flockmq sub replays a stream, and prints the cause of a refusal', async () => {
   await record('sub', ['a', 'b'])
   const sub = (filter: string) =>

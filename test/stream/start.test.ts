@@ -1,5 +1,11 @@
 import { expect, test } from 'vitest'
-import { parseStreamFilter, parseStreamOffset, parseStreamStart, parseStreamTime } from '../../src/stream/start.ts'
+import {
+  fixedTimeOf,
+  parseStreamFilter,
+  parseStreamOffset,
+  parseStreamStart,
+  parseStreamTime,
+} from '../../src/stream/start.ts'
 
 const NOW_MS = Date.parse('2026-12-10T12:00:00Z')
 const clock = { now: () => NOW_MS }
@@ -21,6 +27,10 @@ test.each([
   ['-15m', '2026-12-10T11:45:00.000Z'],
   ['-1h30m', '2026-12-10T10:30:00.000Z'],
   ['-99999d', '1970-01-01T00:00:00.000Z'],
+  [' -15m ', '2026-12-10T11:45:00.000Z'],
+  ['1796112000', '2026-12-01T08:00:00.000Z'],
+  ['1796112000.25', '2026-12-01T08:00:00.250Z'],
+  ['1796112000250', '2026-12-01T08:00:00.250Z'],
   ['2026-12-01', '2026-12-01T00:00:00.000Z'],
   ['2026-12-01T08:30', '2026-12-01T08:30:00.000Z'],
   ['2026-12-01T08:30:15.123456Z', '2026-12-01T08:30:15.123Z'],
@@ -30,7 +40,7 @@ test.each([
   expect(parseStreamStart(text, clock)).toEqual({ timeMs: Date.parse(time) })
 })
 
-test.each(['', 'now', '15m', '-15', '-15x', '2026-02-30', '2026-12-01T25:00', '2026-12', '1700000000'])(
+test.each(['', 'now', '-15', '-15x', '2026-02-30', '2026-12-01T25:00', '2026-12', '1.7e15', 'NaN', 'undefined1'])(
   'refuses the start "%s"',
   (text) => {
     expect(() => parseStreamStart(text, clock)).toThrow(`Invalid start "${text}": use earliest, latest, a duration`)
@@ -41,15 +51,52 @@ test('does not guess whether M means minutes or months', () => {
   expect(() => parseStreamTime('-1M', clock, 'from')).toThrow('Invalid from "-1M": 1M is ambiguous')
 })
 
-test('stream-offset is in microseconds', () => {
-  expect(parseStreamOffset(`${NOW_MS}000`, clock)).toEqual({ timeMs: NOW_MS })
-  expect(parseStreamOffset('earliest', clock)).toBe('earliest')
+test.each([
+  ['15m', 'write -15m'],
+  ['+1h', 'counts back from now'],
+  ['42', 'not an offset or a date'],
+  ['2026', 'not an offset or a date'],
+  ['20261201', 'not an offset or a date'],
+  ['202612010800', 'not an offset or a date'],
+  ['20261201080000', 'not an offset or a date'],
+  ['2026120108', 'more than a year ahead'],
+  ['17961120002500001', '10, 13, 16 or 19 digits'],
+])('explains what is wrong with "%s"', (text, advice) => {
+  for (const parse of [parseStreamStart, parseStreamOffset, parseStreamTime]) {
+    expect(() => parse(text, clock)).toThrow(advice)
+  }
 })
 
-test('a wall time is converted with the offset that cluster time had then, and a duration is not converted', () => {
-  const toWallMs = (timeMs: number) => timeMs + (timeMs <= NOW_MS - 86_400_000 ? 5_000 : 3_600_000)
-  const shifted = { ...clock, toWallMs }
-  expect(parseStreamTime('2026-12-10T12:30', shifted)).toBe(NOW_MS - 1_800_000)
-  expect(parseStreamTime('2026-12-01', shifted)).toBe(Date.parse('2026-12-01') - 5_000)
+test.each([
+  [`${NOW_MS / 1_000}`, { timeMs: NOW_MS }],
+  [`${NOW_MS}`, { timeMs: NOW_MS }],
+  [`${NOW_MS}000`, { timeMs: NOW_MS, micros: 0 }],
+  [`${NOW_MS}007`, { timeMs: NOW_MS, micros: 7 }],
+  [`${NOW_MS}007.0`, { timeMs: NOW_MS, micros: 7 }],
+  [`${NOW_MS}007999`, { timeMs: NOW_MS, micros: 7 }],
+  [`${NOW_MS / 1_000}.000007`, { timeMs: NOW_MS, micros: 7 }],
+  ['0', 'earliest'],
+  ['1', 'earliest'],
+  ['Earliest', 'earliest'],
+])('the stream-offset %s', (text, start) => {
+  expect(parseStreamOffset(text, clock)).toEqual(start)
+})
+
+test('only a date or Unix time is a fixed time', () => {
+  const starts = ['earliest', '-1h', 'x', '2026-12-10T12:00Z', `${NOW_MS}`]
+  expect(starts.map((start) => fixedTimeOf(start, clock))).toEqual([null, null, null, NOW_MS, NOW_MS])
+})
+
+test('times and durations are civil, and one inside an outage means its end', () => {
+  const [outageMs, hourMs] = [NOW_MS - 60_000, 3_600_000]
+  const timeline = [
+    { fromMs: 0, civilMs: 0, rate: 1_000, rank: 0 },
+    { fromMs: outageMs, civilMs: outageMs + hourMs, rate: 1_000, rank: 1 },
+  ]
+  const shifted = { ...clock, civil: { timeline, settling: null } }
+  expect(parseStreamTime('2026-12-01', shifted)).toBe(Date.parse('2026-12-01'))
+  expect(parseStreamTime('2026-12-10T12:30', shifted)).toBe(outageMs)
   expect(parseStreamTime('-1s', shifted)).toBe(NOW_MS - 1_000)
+  expect(parseStreamTime('-2h', shifted)).toBe(NOW_MS - hourMs)
+  expect(parseStreamOffset(`${NOW_MS + hourMs}007`, shifted)).toEqual({ timeMs: NOW_MS, micros: 7 })
 })

@@ -5,9 +5,11 @@ import { NO_BYTES, NO_EXPIRY } from '../../src/base/message.ts'
 import { topicMatches } from '../../src/base/topic.ts'
 import type { Stream, StreamRecord } from '../../src/stream/contract.ts'
 import { queryStream } from '../../src/stream/query.ts'
+import { partitionName } from '../../src/stream/store/schema.ts'
 import { seeds } from '../sim/seeds.ts'
 import { Consumer, offsetsOf } from '../stream/read/consumer.ts'
 import type { Machine } from './node.ts'
+import { oneOf } from './plan.ts'
 import { TENANT } from './scripted-client.ts'
 import { settledCluster } from './settled-cluster.ts'
 import { until, votersOf } from './spread-cluster.ts'
@@ -31,6 +33,19 @@ function append(machine: Machine, stream: Stream, topic: string, payload: Uint8A
       error === null ? resolve(outcome) : reject(error),
     ),
   )
+}
+
+/** Moves the leadership of a random stream range to another node. Returns the number of transfers that it began. */
+function transferLeadership({ world, up }: BrokerWorld): number {
+  const led = up.flatMap((machine) => machine.node!.ranges.led('stream').map(({ id }) => ({ machine, id })))
+  if (led.length === 0) return 0
+  const { machine, id } = oneOf(world.random, led)
+  const target = oneOf(
+    world.random,
+    up.filter((each) => each !== machine),
+  )
+  machine.node!.ranges.store.transfer(id, target.hostId).catch(() => {})
+  return 1
 }
 
 async function queryAll(it: BrokerWorld, machine: Machine, stream: Stream, filter: string | null, reverse: boolean) {
@@ -119,4 +134,48 @@ test('a reader that the retention overtakes reports exactly what it missed', asy
   expect(reported).toBeGreaterThan(100)
   expect(reported).toBe(300 - offsets.length)
   expect(readers.list(tenant, 's')).toMatchObject([{ missed: reported }])
+})
+
+test.each(seeds(2))('seed %i: a reader that resumes after its last stamp misses and repeats nothing', async (seed) => {
+  const it = await settledCluster(seed, 3)
+  const { world } = it
+  const { random } = world
+  const stream = await create(it, 4)
+  const ranges = () => it.up.flatMap(({ node }) => node!.ranges.led('stream'))
+  await until(it, () => ranges().length === 1 && votersOf(ranges()[0]!).length === 3)
+  await world.resolve(leaderOf(it)!.node!.ranges.store.split('stream', Buffer.from(partitionName(stream, 2))))
+  const got: StreamRecord[] = []
+  const resume = async () => {
+    const { readers } = streamsOf(it.up[random.below(3)]!)
+    const stamp = (got.at(-1)?.stamp ?? 0) + 1
+    const start = { timeMs: Math.floor(stamp / 1_000), micros: stamp % 1_000 }
+    const position = await world.resolve(readers.locate(stream, start))
+    return new Consumer(readers, stream, { position, credit: 0, isOrdered: true })
+  }
+  let recorded = 0
+  let moves = 0
+  for (let round = 0; round < 30; round++) {
+    const consumer = await resume()
+    consumer.grant(1 + random.below(250))
+    for (let step = 0; step < 10; step++) {
+      for (let count = random.below(10); count > 0; count--) {
+        void append(it.up[random.below(3)]!, stream, `d/${random.below(20)}`, NO_BYTES).then(() => recorded++)
+      }
+      await world.run(random.below(5))
+    }
+    if (round % 3 === 0) moves += transferLeadership(it)
+    if (round % 2 === 1) await world.run(100)
+    got.push(...consumer.got)
+    consumer.reader.close()
+  }
+  await world.run(3_000)
+  const last = await resume()
+  last.grant(Number.POSITIVE_INFINITY)
+  await world.run(1_000)
+  const all = await queryAll(it, it.up[0]!, stream, null, false)
+  expect(all).toHaveLength(recorded)
+  expect(offsetsOf([...got, ...last.got])).toEqual(offsetsOf(all))
+  expect(new Set(all.map(({ timeMs }) => timeMs)).size).toBeLessThan(all.length / 2)
+  expect(got.length).toBeGreaterThan(all.length / 2)
+  expect(moves).toBeGreaterThan(5)
 })

@@ -1,5 +1,6 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { TenantId } from '../../src/base/ids.ts'
+import { Outbound } from '../../src/mqtt/session/outbound.ts'
 import { PositionWriter } from '../../src/mqtt/subscriptions/stream-positions.ts'
 import { Reader } from '../../src/stream/read/reader.ts'
 import { StreamStoreClient } from '../../src/stream/store-client.ts'
@@ -36,6 +37,7 @@ describe('under faults', { timeout: 120_000 }, () => {
 describe('a planted bug is caught', { timeout: 120_000 }, () => {
   const SHORT: StreamRunOptions = { nodes: 3, meanMs: {}, settleMsMax: 3_000 }
   const { position, offer } = Reader.prototype
+  const { sendRecord } = Outbound.prototype
   const { append } = StreamStoreClient.prototype
 
   test.each<[string, RegExp, () => void]>([
@@ -54,6 +56,21 @@ describe('a planted bug is caught', { timeout: 120_000 }, () => {
       /M14: repeat/,
       () => {
         vi.spyOn(PositionWriter.prototype, 'close').mockImplementation(() => {})
+      },
+    ],
+    [
+      'the position passes a QoS 0 record without a PUBACK',
+      /M14: (gap|lost).* stream-qos0/,
+      () => {
+        vi.spyOn(Outbound.prototype, 'sendRecord').mockImplementation(function (
+          this: Outbound,
+          record,
+          retain,
+          ids,
+          sent,
+        ) {
+          return sendRecord.call(this, record, retain, ids, record.qos === 0 ? null : sent)
+        })
       },
     ],
     [

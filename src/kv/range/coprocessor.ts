@@ -104,6 +104,11 @@ export interface MutateContext {
 
 export interface QueryContext {
   nowMs: number
+  /**
+   * The closed timestamp: a log entry that a linearizable query does not see has this time or a later one, unless the
+   * clock of a later leader is behind. Absent where no replica executes the query.
+   */
+  closedMs?: number | undefined
   boundary: Bounds
 }
 

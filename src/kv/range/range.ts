@@ -332,8 +332,12 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
   }
 
   /** Runs a query against the committed state. */
-  query(query: Query, nowMs: number): QueryResult {
-    return this.#coprocessor.query(query, this.#visibleReader(), { nowMs, boundary: this.#published.descriptor })
+  query(query: Query, nowMs: number, closedMs?: number): QueryResult {
+    return this.#coprocessor.query(query, this.#visibleReader(), {
+      nowMs,
+      closedMs,
+      boundary: this.#published.descriptor,
+    })
   }
 
   due(nowMs: number, limit: number): Command[] {

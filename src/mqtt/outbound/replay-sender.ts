@@ -3,13 +3,13 @@
  * client's flow control lets it out. The client's other messages go first, because `Outbound` offers free capacity here
  * only when none of them waits.
  *
- * Hot path (bench: replay of a stream): a QoS 1 record allocates only what tracks its acknowledgement.
+ * Hot path (bench: replay of a stream): a QoS 1 record allocates only its `ts` and what tracks its acknowledgement.
  */
-import { toWallMs } from '../../base/clock.ts'
+import { type CivilMs, toCivil, toCivilMicros, whenCivilSettled } from '../../base/civil-time.ts'
 import type { TenantId } from '../../base/ids.ts'
-import { type Message, NO_BYTES, NO_EXPIRY, type QoS, remainingExpirySeconds } from '../../base/message.ts'
+import { type Message, NO_EXPIRY, type QoS, remainingExpirySeconds } from '../../base/message.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
-import type { StreamReader, StreamRecord } from '../../stream/index.ts'
+import { type StreamReader, type StreamRecord, stampOf } from '../../stream/index.ts'
 import type { Client } from '../connection/client-info.ts'
 import type { WriteBuffer } from '../connection/write-buffer.ts'
 import { Publication } from '../routing/publication.ts'
@@ -26,7 +26,8 @@ const SLICE_BYTES = 256 * 1024
 const OUTPUT_SHARE = 1 / 4
 /** The interval for checking the tenant's rate limit again, and a full socket, which may drain without an event. */
 const RETRY_MS = 100
-const USER_PROPERTY = 0x26
+/** The user property `ts`, up to the low byte of its value's length. */
+const TS_HEAD = Buffer.from('\x26\0\x02ts\0', 'latin1')
 /** The longest string that MQTT can encode. */
 const TOPIC_BYTES_MAX = 65_535
 
@@ -37,6 +38,8 @@ export interface Replay {
   readonly reader: Pick<StreamReader, 'peek' | 'take'>
   /** The text that precedes each record's topic. It is empty without the option `;prefix`. */
   readonly topicPrefix: string
+  /** Records before this time are skipped. It matters for a start in the future. */
+  readonly notBefore: CivilMs | null
   readonly options: SubscriptionOptions
   readonly subscriptionIds: readonly number[]
   /** Whether records may be sent now. It is read once per slice. */
@@ -66,9 +69,6 @@ export class ReplaySender implements ReplayTask {
   #turn = 0
   #isScheduled = false
   #hasTimer = false
-  /** The latest record's time, and its encoded property. The records of one log entry share their time. */
-  #timeMs = -1
-  #timeProperty = NO_BYTES
 
   constructor(client: Client, target: ReplayTarget, replays: ReadonlyMap<string, Replay>, services: ReplayServices) {
     this.tenant = client.tenant
@@ -90,6 +90,7 @@ export class ReplaySender implements ReplayTask {
     const { output } = this.#target
     // The position moves past a QoS 0 record when it is written, so none goes to output that may be discarded.
     if (this.#client.session.state !== 'open' || output.suspended || output.isLost) return
+    if (whenCivilSettled(this.#services.clock) !== null) return void this.#retryLater()
     try {
       this.#sendSlice([...this.#replays.values()].filter((replay) => replay.isActive()))
     } catch (error) {
@@ -129,7 +130,7 @@ export class ReplaySender implements ReplayTask {
     // Checking the output may flush it, which sends waiting live messages. So the capacity is checked after it.
     if (output.isFull(message.payload.length, outputBytesMax * OUTPUT_SHARE)) return this.#retryLater()
     if (qos > 0 && (this.#inFlight >= IN_FLIGHT_MAX || !outbound.hasSpareRoom)) return false
-    const isAllowed = replay.mayReceive(message.topic)
+    const isAllowed = !this.#isBeforeStart(replay, record) && replay.mayReceive(message.topic)
     if (isAllowed === null) return false
     const expirySeconds = message.expirySeconds < 0 ? NO_EXPIRY : remainingExpirySeconds(message, clock.now())
     const isWanted =
@@ -157,12 +158,23 @@ export class ReplaySender implements ReplayTask {
     return false
   }
 
-  #propertiesOf({ timeMs, message: { properties } }: StreamRecord): Uint8Array {
-    if (timeMs !== this.#timeMs) {
-      this.#timeMs = timeMs
-      this.#timeProperty = encodeTime(toWallMs(this.#services.clock, timeMs))
-    }
-    return properties.length === 0 ? this.#timeProperty : Buffer.concat([properties, this.#timeProperty])
+  /** Returns the record's properties, followed by the user property `ts`: its stamp in Unix microseconds. */
+  #propertiesOf(record: StreamRecord): Uint8Array {
+    const stamp = stampOf(record)
+    const micros = stamp % 1_000
+    const digits = String(toCivilMicros(this.#services.clock, (stamp - micros) / 1_000) + micros)
+    const { properties } = record.message
+    const bytes = Buffer.allocUnsafe(properties.length + TS_HEAD.length + 1 + digits.length)
+    bytes.set(properties)
+    bytes.set(TS_HEAD, properties.length)
+    let at = properties.length + TS_HEAD.length
+    bytes[at++] = digits.length
+    for (let i = 0; i < digits.length; i++) bytes[at++] = digits.charCodeAt(i)
+    return bytes
+  }
+
+  #isBeforeStart({ notBefore }: Replay, record: StreamRecord): boolean {
+    return notBefore !== null && toCivil(this.#services.clock, Math.floor(stampOf(record) / 1_000) + 1) <= notBefore
   }
 
   /** Uses only spare capacity of the tenant's delivery rate, because live messages are dropped or delayed above it. */
@@ -197,13 +209,4 @@ class SentRecord {
   acknowledge(): void {
     this.#sender.acknowledged(this.#replay, this.#record)
   }
-}
-
-/** Encodes the user property `ts`, whose value is Unix time in microseconds. */
-function encodeTime(wallMs: number): Uint8Array {
-  const digits = String(Math.floor(wallMs) * 1_000)
-  return Buffer.from(
-    `${String.fromCharCode(USER_PROPERTY, 0, 2)}ts${String.fromCharCode(0, digits.length)}${digits}`,
-    'latin1',
-  )
 }

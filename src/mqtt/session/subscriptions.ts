@@ -25,7 +25,7 @@ export function checkSubscribe(
   settings: TenantSettings,
 ): FilterRequest[] {
   const identifier = packet.properties.subscriptionIdentifier ?? 0
-  const streamOffset = packet.properties.userProperties?.find(([name]) => name === 'stream-offset')?.[1]
+  const streamOffset = packet.properties.userProperties?.find(([name]) => /^stream[-_]?offset$/i.test(name))?.[1]
   return packet.subscriptions.map((subscription, i) => ({
     filter: subscription.filter,
     options: {

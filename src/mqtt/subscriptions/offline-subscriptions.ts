@@ -89,7 +89,7 @@ export class StoredSubscriptions {
     known: InboxSubscription | undefined,
   ): Promise<number> {
     const { filter } = request
-    const position = await locateStream(this.#streamServices, head.tenant, request, known?.position ?? null)
+    const position = await locateStream(this.#streamServices, head.tenant, request, known?.position ?? null, true)
     if ('refusal' in position) return position.refusal
     const isFull = stored.filter((each) => each.position !== undefined).length >= STREAM_SUBSCRIPTIONS_MAX
     if (known === undefined && (isFull || !this.#reserveQuota(head, filter, stored))) return REASON.QUOTA_EXCEEDED

@@ -1,4 +1,12 @@
 /** Recognizes, authorizes and validates a request for `$stream/NAME[@START][;OPTION][/FILTER]`. */
+import {
+  type CivilMs,
+  civilNow,
+  formatCivil,
+  fromCivilMicros,
+  type TimeSource,
+  whenCivilSettled,
+} from '../../base/civil-time.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { QoS } from '../../base/message.ts'
@@ -6,6 +14,7 @@ import { isShared, isValidTopicFilter, parseSharedFilter } from '../../base/topi
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { Permissions, SubscribeDecision } from '../../plugin/index.ts'
 import {
+  fixedTimeOf,
   isStreamName,
   PREFIX_OPTION,
   parseStreamFilter,
@@ -27,6 +36,10 @@ export const STREAM_SUBSCRIPTIONS_MAX = 16
 
 /** Maximum characters of the input that a refusal repeats. */
 const QUOTED_MAX = 64
+/** How far ahead a persistent session's `stream-offset` may be, because the client's clock may be fast. */
+const OFFSET_AHEAD_MS_MAX = 5_000
+/** A start that was written after the filter, or as a level of its own. */
+const MISPLACED_START = /(@earliest|@latest|@-\d+[a-z]+|;prefix)(\/|$)|^@\d{4}-/
 const PREFIX_NOT_AVAILABLE: StreamRefusal = {
   refusal: REASON.IMPLEMENTATION_SPECIFIC_ERROR,
   reason: 'The option ";prefix" is not available until every node is upgraded (feature gate "stream-prefix")',
@@ -37,6 +50,14 @@ export type StreamRequestServices = Services<'clock' | 'streams'>
 export interface StreamRefusal {
   refusal: number
   reason: string
+}
+
+interface StartRefusal extends StreamRefusal {
+  /**
+   * A short number, read as Unix microseconds. It is accepted after all if the stream has a record before it, which
+   * happens only if the broker once ran with a clock that was not set.
+   */
+  oldTs?: StreamStart
 }
 
 /** True for `$stream/...`, also as the filter of a shared subscription. */
@@ -72,32 +93,66 @@ export async function locateStream(
   tenant: TenantId,
   request: FilterRequest,
   known: StreamPosition | null,
+  isPersistent: boolean,
 ): Promise<StreamPosition | StreamRefusal> {
   const malformed = checkSyntax(request.filter)
   if (malformed !== null) return malformed
-  const { name, start, options } = parseStreamFilter(request.filter)!
-  const unknown = options.find((option) => option !== PREFIX_OPTION)
-  if (unknown !== undefined) {
-    return invalid(`Unknown option "${unknown.slice(0, QUOTED_MAX)}": write $stream/NAME[@START];prefix/FILTER`)
-  }
-  let from: StreamStart = 'latest'
-  try {
-    if (start !== null) from = parseStreamStart(start, services.clock)
-    else if (request.streamOffset !== undefined) from = parseStreamOffset(request.streamOffset, services.clock)
-  } catch (error) {
-    return invalid((error as Error).message)
-  }
+  const { name, options } = parseStreamFilter(request.filter)!
+  const settling = whenCivilSettled(services.clock)
+  if (settling !== null) await settling
+  const from = known === null ? startOf(request, isPersistent, services.clock) : 'latest'
+  if (typeof from === 'object' && 'refusal' in from && from.oldTs === undefined) return from
   try {
     const stream = await findStream(services, tenant, name)
     if ('refusal' in stream) return stream
     if (known !== null) return known
     if (options.length > 0 && !services.streams!.catalog.allowsPrefix) return PREFIX_NOT_AVAILABLE
-    return await services.streams!.readers.locate(stream, from)
+    const { readers } = services.streams!
+    if (typeof from === 'string' || !('refusal' in from)) return await readers.locate(stream, from)
+    const position = await readers.locate(stream, from.oldTs!)
+    const first = await readers.locate(stream, 'earliest')
+    return position.offsets.some((offset, at) => offset > first.offsets[at]!) ? position : invalid(from.reason)
   } catch (error) {
     // The partitions of a stream that is being created or deleted may be missing. A retry finds out which it was.
     const isChanging = error instanceof BrokerError && error.code === 'NOT_FOUND'
     const refusal = isChanging ? REASON.SERVER_UNAVAILABLE : failureReason(error)
     return { refusal, reason: `Stream "${name}" cannot be read now` }
+  }
+}
+
+/**
+ * Returns the civil time before which a subscription skips records, or null. A position cannot express a start in the
+ * future, so a resumed session takes it from the filter again.
+ */
+export function notBeforeOf(
+  { filter, streamOffset }: { filter: string; streamOffset?: string | undefined },
+  clock: TimeSource,
+): CivilMs | null {
+  const start = parseStreamFilter(filter)!.start ?? streamOffset
+  return start === undefined ? null : fixedTimeOf(start, clock)
+}
+
+/** Validates the start and the options of a new subscription. */
+function startOf(request: FilterRequest, isPersistent: boolean, clock: TimeSource): StreamStart | StartRefusal {
+  const { name, start, options, filter } = parseStreamFilter(request.filter)!
+  const unknown = options.find((option) => option !== PREFIX_OPTION)
+  if (unknown !== undefined) {
+    return invalid(`Unknown option "${unknown.slice(0, QUOTED_MAX)}": write $stream/NAME[@START];prefix/FILTER`)
+  }
+  if (start === null && MISPLACED_START.test(filter ?? '')) {
+    return invalid(`The start and ";prefix" follow the name: write $stream/${name}@START;prefix/FILTER`)
+  }
+  const notBefore = start === null && isPersistent ? notBeforeOf(request, clock) : null
+  if (notBefore !== null && notBefore > civilNow(clock) + OFFSET_AHEAD_MS_MAX) {
+    const advice = `write $stream/${name}@${formatCivil(notBefore)} instead`
+    return invalid(`The stream-offset is in the future, which a persistent session cannot keep: ${advice}`)
+  }
+  try {
+    if (start !== null) return parseStreamStart(start, clock)
+    return request.streamOffset === undefined ? 'latest' : parseStreamOffset(request.streamOffset, clock)
+  } catch (error) {
+    const digits = start === null && /^\d{1,14}$/.test(request.streamOffset!) ? request.streamOffset : undefined
+    return { ...invalid((error as Error).message), ...(digits && { oldTs: fromCivilMicros(clock, Number(digits)) }) }
   }
 }
 

@@ -1,3 +1,4 @@
+import type { CivilMs } from '../../base/civil-time.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { Permissions, SubscribeDecision } from '../../plugin/index.ts'
 import {
@@ -12,7 +13,7 @@ import type { Replay } from '../outbound/replay-sender.ts'
 import type { Services } from '../services.ts'
 import { RETRY_DELAY_MS } from '../session/refusals.ts'
 import { isUndecided, reportDenied } from './acl-checks.ts'
-import { mayReplay } from './stream-requests.ts'
+import { mayReplay, notBeforeOf } from './stream-requests.ts'
 import type { Subscribed } from './subscriptions.ts'
 
 export type StreamSubscriptionServices = Services<'auth' | 'clock' | 'events' | 'streams'>
@@ -28,6 +29,7 @@ interface Owner {
 export class StreamSubscription implements Replay {
   readonly filter: string
   readonly topicPrefix: string
+  readonly notBefore: CivilMs | null
   readonly reader: StreamReader
   options: SubscriptionOptions
   subscriptionIds: readonly number[] = []
@@ -52,12 +54,13 @@ export class StreamSubscription implements Replay {
     client: Client,
     owner: Owner,
     services: StreamSubscriptionServices,
-    { filter: subscription, options }: Subscribed,
+    { filter: subscription, options, streamOffset }: Subscribed & { streamOffset?: string },
     position: StreamPosition,
   ) {
     const { name, filter } = parseStreamFilter(subscription)!
     const { tenant, clientId } = client
     this.filter = subscription
+    this.notBefore = notBeforeOf({ filter: subscription, streamOffset }, services.clock)
     this.topicPrefix = topicPrefixOf(subscription)
     this.options = options
     this.setOptions(options)
@@ -67,7 +70,9 @@ export class StreamSubscription implements Replay {
     this.#services = services
     this.#hasFilter = filter !== null
     const readable = () => owner.wake()
-    this.reader = services.streams!.readers.open({ tenant, name, filter, position, clientId, subscription, readable })
+    // Only MQTT 5 carries `ts`, with which a client resumes, so other clients need not wait for its order.
+    const source = { tenant, name, filter, position, isOrdered: client.version === 5 }
+    this.reader = services.streams!.readers.open({ ...source, clientId, subscription, readable })
   }
 
   setOptions(options: SubscriptionOptions): void {

@@ -167,7 +167,7 @@ export class StreamSubscriptions implements Subscriptions {
     if (!this.#isOpen()) return closed
     const { tenant, persistent, owner } = this.#client
     const known = this.#streams.get(filter)
-    const position = await locateStream(this.#services, tenant, request, known?.stored ?? null)
+    const position = await locateStream(this.#services, tenant, request, known?.stored ?? null, persistent)
     if ('refusal' in position) return position
     if (!this.#isOpen()) return closed
     const overQuota = known === undefined ? this.#claimQuota(filter) : null

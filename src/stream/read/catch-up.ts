@@ -73,18 +73,24 @@ export class CatchUp {
   /** The time that the merge has reached, or null if that is unknown. */
   get timeMs(): number | null {
     const rank = nextSpan(this.#lanes)?.rank
-    return rank !== undefined && Number.isFinite(rank) ? rank : null
+    return rank !== undefined && Number.isFinite(rank) ? Math.floor(rank / 1_000) : null
   }
 
-  /** Consumes the next record. Returns null if it has not been read yet, or if there is none. */
+  /** Whether a partition has records left. */
+  covers(partition: number): boolean {
+    return this.#lanes.some((lane) => lane.partition === partition && !lane.isFinished)
+  }
+
+  /** Returns the next record. Returns null if it has not been read yet, or if there is none. */
+  peek(): StreamRecord | null {
+    return this.#nextLane()?.first ?? null
+  }
+
+  /** Like {@link peek}, but consumes the record. */
   next(): StreamRecord | null {
-    const lane = nextSpan(this.#lanes)
-    if (lane === null) return null
-    const record = lane.first
-    if (record === null) {
-      this.#queue(lane)
-      return null
-    }
+    const lane = this.#nextLane()
+    const record = lane?.first ?? null
+    if (lane === null || record === null) return null
     const { bytes } = lane
     lane.shift()
     this.#account(lane.bytes - bytes)
@@ -122,6 +128,13 @@ export class CatchUp {
     this.#parts.memory.spans -= this.#lanes.length
   }
 
+  /** Returns the lane on which the merge continues, and has it read if it is empty. */
+  #nextLane(): Lane | null {
+    const lane = nextSpan(this.#lanes)
+    if (lane?.first === null) this.#queue(lane)
+    return lane
+  }
+
   #queue(lane: Lane): void {
     if (lane.isBusy || lane.start >= lane.end) return
     lane.isBusy = true
@@ -134,7 +147,8 @@ export class CatchUp {
     const { partition, start, end, tail } = lane
     const share = Math.min(stepBytes, memory.pageBytes, BYTES_MAX / 4 / this.#lanes.length)
     const bytesMax = Math.floor(Math.max(PAGE_BYTES_MIN, Math.min(lane.pageBytes, share)))
-    const read = { filter: this.#filter, start, end, bytesMax, messagesMax: Math.floor(bytesMax / BYTES_PER_MESSAGE) }
+    const messagesMax = Math.floor(bytesMax / BYTES_PER_MESSAGE)
+    const read = { filter: this.#filter, start, end, bytesMax, messagesMax, stamps: true }
     const finished = store.read(this.#stream, partition, read).then(
       (page) => this.#received(lane, start, page),
       (error) => this.#failed(lane, error),

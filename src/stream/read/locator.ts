@@ -1,7 +1,10 @@
 import type { StreamPosition, StreamRef, StreamStart, StreamStore } from '../contract.ts'
+import { STAMP_LEAD_MS_MAX } from '../stamp.ts'
 
 /** Maximum concurrent seeks for one stream. */
 const SEEKS_MAX = 16
+
+type Source = Pick<StreamStore, 'status' | 'seek' | 'read'>
 
 interface Request {
   start: StreamStart
@@ -14,11 +17,11 @@ interface Request {
  * share the next, so a fleet that subscribes together costs few queries.
  */
 export class Locator {
-  readonly #store: Pick<StreamStore, 'status' | 'seek'>
+  readonly #store: Source
   /** The requests for each stream's next round, by stream id. */
   readonly #waiting = new Map<string, Request[]>()
 
-  constructor(store: Pick<StreamStore, 'status' | 'seek'>) {
+  constructor(store: Source) {
     this.#store = store
   }
 
@@ -49,13 +52,17 @@ export class Locator {
     for (const { start, resolve } of round) {
       const offsets = statuses.map((each) => (start === 'latest' ? each.nextOffset : each.firstOffset))
       let missing = 0
-      for (const [partition, { oldestMs, newestMs, nextOffset }] of statuses.entries()) {
+      for (const [partition, { oldestMs, newestMs, firstOffset, nextOffset }] of statuses.entries()) {
         if (typeof start === 'string') break
-        if (newestMs === null || start.timeMs > newestMs) offsets[partition] = nextOffset
-        else if (start.timeMs > oldestMs!) {
+        const { timeMs, micros } = start
+        const leadMs = micros === undefined ? 0 : 2 * STAMP_LEAD_MS_MAX
+        if (newestMs === null || timeMs > newestMs + leadMs) offsets[partition] = nextOffset
+        else if (timeMs >= oldestMs!) {
           missing++
           seeks.push(async () => {
-            offsets[partition] = await this.#store.seek(stream, partition, start.timeMs)
+            offsets[partition] = await (micros === undefined
+              ? this.#store.seek(stream, partition, timeMs)
+              : this.#seekStamp(stream, partition, firstOffset, timeMs * 1_000 + micros))
             if (--missing === 0) resolve({ id, offsets })
           })
         }
@@ -64,5 +71,24 @@ export class Locator {
     }
     for (let at = 0; at < seeks.length; at += SEEKS_MAX)
       await Promise.all(seeks.slice(at, at + SEEKS_MAX).map((seek) => seek()))
+  }
+
+  /**
+   * Returns the offset of the first record with at least this stamp. It is usually among the last few of its millisecond,
+   * so the search goes back from there in doubling steps, and then bisects.
+   */
+  async #seekStamp(stream: StreamRef, partition: number, firstOffset: number, stamp: number): Promise<number> {
+    let low = firstOffset
+    let high = await this.#store.seek(stream, partition, Math.floor(stamp / 1_000) + 1)
+    for (let step = 1; low < high; step *= 2) {
+      const start = Math.max(high - step, Math.floor((low + high) / 2))
+      const read = { filter: null, start, end: high, messagesMax: 1, bytesMax: 1, stamps: true }
+      const { records, next, done } = await this.#store.read(stream, partition, read)
+      const [record] = records
+      // A record without a stamp counts as the last of its millisecond, so that it is repeated rather than missed.
+      if (record === undefined ? done : (record.stamp ?? record.timeMs * 1_000 + 999) >= stamp) high = start
+      else low = record === undefined ? next : record.offset + 1
+    }
+    return high
   }
 }

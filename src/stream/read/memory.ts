@@ -66,14 +66,14 @@ export class ReaderMemory {
 
 /** Copies a record out of its block. Otherwise a stalled reader would keep a whole block alive for each small record. */
 export function share(record: StreamRecord): SharedRecord {
-  const { partition, offset, timeMs } = record
+  const { partition, offset, timeMs, stamp } = record
   const { payload, properties } = record.message
   const message = {
     ...record.message,
     payload: new Uint8Array(payload),
     properties: properties.length === 0 ? NO_BYTES : new Uint8Array(properties),
   }
-  return { partition, offset, timeMs, message, bytes: recordBytes(record), holders: 0 }
+  return { partition, offset, timeMs, stamp, message, bytes: recordBytes(record), holders: 0 }
 }
 
 /** Returns a page's records, copied if they keep more than twice their own memory alive. */
@@ -98,8 +98,8 @@ export function compact(records: StreamRecord[]): StreamRecord[] {
     at += source.length
     return target.subarray(at - source.length, at)
   }
-  return records.map(({ partition, offset, timeMs, message }) => {
+  return records.map(({ partition, offset, timeMs, stamp, message }) => {
     const copied = { ...message, payload: copy(message.payload), properties: copy(message.properties) }
-    return { partition, offset, timeMs, message: copied }
+    return { partition, offset, timeMs, stamp, message: copied }
   })
 }

@@ -1,9 +1,11 @@
 import { Fifo } from '../../base/fifo.ts'
 import type { ReaderOptions, StreamPosition, StreamReader, StreamRecord } from '../contract.ts'
 import { offsetsBetween, recordBytes } from '../span.ts'
+import { stampOf } from '../stamp.ts'
 import { CatchUp, type CatchUpOwner } from './catch-up.ts'
 import type { Feed } from './feed.ts'
 import type { MemoryHolder, SharedRecord } from './memory.ts'
+import { MergedFifo } from './merged-fifo.ts'
 import type { CatchUpScheduler, ReadRequester, ScheduledRead } from './scheduler.ts'
 import type { Tail, TailParts } from './tail.ts'
 
@@ -30,6 +32,9 @@ export interface ReaderCounts {
  * starts over in the same way once it has consumed what it has. Each offset is thus covered by exactly one of the two.
  *
  *     settled | unsettled | head | catch-up | live buffer | #offsets (detached) or the tails' offsets (attached)
+ *
+ * An ordered reader of several partitions merges the catch-up and the live buffer by stamp, and holds each record until
+ * all its tails are closed beyond it.
  */
 export class Reader implements StreamReader, CatchUpOwner, ReadRequester, MemoryHolder {
   readonly options: ReaderOptions
@@ -47,7 +52,9 @@ export class Reader implements StreamReader, CatchUpOwner, ReadRequester, Memory
   #isFromFirst = false
   #isAttached = false
   #catchUp: CatchUp | null = null
-  readonly #live = new Fifo<SharedRecord>()
+  #live: Fifo<SharedRecord> | MergedFifo<SharedRecord> = new Fifo()
+  /** For an ordered reader: the catch-up and the live buffer have all unconsumed records with an earlier time. */
+  #closedMs = 0
   #liveBytes = 0
   #head: StreamRecord | null = null
   /** The taken records that are not settled, oldest first, each with `#takenBytes` before it was taken. */
@@ -149,6 +156,7 @@ export class Reader implements StreamReader, CatchUpOwner, ReadRequester, Memory
     }
     this.#feed = feed
     this.#tails = feed?.acquire(this.options.filter) ?? []
+    this.#live = this.#isMerging ? new MergedFifo() : new Fifo()
     this.#resume()
   }
 
@@ -168,6 +176,7 @@ export class Reader implements StreamReader, CatchUpOwner, ReadRequester, Memory
   detach(): void {
     if (!this.#isAttached) return
     this.#isAttached = false
+    this.#closedMs = this.#tailsClosedMs()
     this.#raiseToTails(this.#offsets)
     this.#feed!.detach(this, this.options.filter, this.#tails)
   }
@@ -216,12 +225,67 @@ export class Reader implements StreamReader, CatchUpOwner, ReadRequester, Memory
 
   #pull(): StreamRecord | null {
     if (this.#isTooFarAhead()) return null
-    if (this.#catchUp !== null) {
-      const stored = this.#catchUp.next()
-      if (stored !== null || !this.#catchUp.isFinished) return stored
+    if (this.#isMerging) return this.#pullMerged()
+    const stored = this.#catchUp?.next() ?? null
+    return stored !== null || this.#isCatchingUp() ? stored : this.#pullLive()
+  }
+
+  get #isMerging(): boolean {
+    return this.options.isOrdered === true && this.#tails.length > 1
+  }
+
+  #pullMerged(): StreamRecord | null {
+    const stored = this.#catchUp?.peek() ?? null
+    if (stored === null && this.#isCatchingUp()) return null
+    const live = this.#live.peek()
+    if (stored === null) return live === undefined || this.#isInTurn(live) ? this.#pullLive() : null
+    if (live !== undefined && stampOf(live) < stampOf(stored) && !this.#catchUp!.covers(live.partition)) {
+      return this.#isInTurn(live) ? this.#pullLive() : null
+    }
+    return this.#isInTurn(stored) ? this.#catchUp!.next() : null
+  }
+
+  /** Returns whether no partition can still deliver an earlier record, and otherwise waits for that. */
+  #isInTurn(record: StreamRecord): boolean {
+    const neededMs = Math.floor(stampOf(record) / 1_000) + 1
+    if (neededMs <= this.#closedMs) return true
+    let lagging: Tail | null = null
+    for (const tail of this.#tails) if (tail.closedMs < neededMs) (lagging = tail).closeUntil(neededMs)
+    if (!this.#isAttached) this.#startOver()
+    else if (lagging !== null) lagging.park(this)
+    else {
+      const closedMs = this.#tailsClosedMs()
+      this.#closedMs = Number.isFinite(closedMs) ? closedMs : neededMs
+      return true
+    }
+    return false
+  }
+
+  #tailsClosedMs(): number {
+    let closedMs = Number.POSITIVE_INFINITY
+    for (const tail of this.#tails) closedMs = Math.min(closedMs, tail.closedMs)
+    return closedMs
+  }
+
+  /** Makes a detached reader read its remaining records again, because earlier ones may have been recorded since. */
+  #startOver(): void {
+    this.#dropLive()
+    this.#catchUp?.holdBack(this.#offsets)
+    this.#catchUp?.close()
+    this.#catchUp = null
+    this.#resume()
+  }
+
+  /** Ends a finished catch-up, and returns whether one is left. */
+  #isCatchingUp(): boolean {
+    if (this.#catchUp?.isFinished) {
       this.#catchUp.close()
       this.#catchUp = null
     }
+    return this.#catchUp !== null
+  }
+
+  #pullLive(): StreamRecord | null {
     const record = this.#live.shift()
     if (record === undefined) {
       this.#resume()
@@ -277,12 +341,15 @@ export class Reader implements StreamReader, CatchUpOwner, ReadRequester, Memory
     this.#raiseToTails(this.#offsets)
     for (const tail of this.#tails) tail.confirm(this, this.#offsets[tail.partition]!)
     this.#isAttached = true
+    this.#closedMs = 0
     this.#feed!.attach(this, filter, this.#tails)
   }
 
   /** Only for a detached reader. */
   #dropLive(): void {
     holdBack(this.#offsets, this.#live)
+    const first = this.#live.peek()
+    if (first !== undefined) this.#closedMs = Math.min(this.#closedMs, Math.floor(stampOf(first) / 1_000))
     while (this.#live.length > 0) this.#parts.memory.release(this.#live.shift()!)
     this.#liveBytes = 0
   }

@@ -17,6 +17,8 @@ const INTERVAL_MS = 2
 const INTERVAL_MS_PER_PARTITION = 0.25
 /** The same while no reader follows, and only the end of the partition is tracked. */
 const UNFOLLOWED_INTERVAL_MS = 50
+/** Ordered readers wait this long for a partition, which covers an election, and then continue without it. */
+const HOLD_MS_MAX = 5_000
 const RETRY_MS_MIN = 50
 const RETRY_MS_MAX = 2_000
 const TRUNCATED = 'The partition ends before the position of a reader, as after a recovery: replaying it from its start'
@@ -71,6 +73,13 @@ export class Tail {
   readonly #unwatch: () => void
   #timer: { atMs: number; cancel(): void } | null = null
   #poll: { node: string; cancel(): void } | null = null
+  /** Every record with an earlier time has been offered. Infinite if the leader is too old to report that. */
+  #closedMs = 0
+  /** The value of `#closedMs` that ordered readers wait for. */
+  #wantedMs = 0
+  /** Set while they wait. */
+  #hold: { untilMs: number; sinceMs: number; cancel(): void } | null = null
+  #isOverdue = false
   #isReading = false
   #isStopped = false
   #messagesMax = PAGE_MESSAGES_MAX
@@ -90,6 +99,19 @@ export class Tail {
 
   follow(): void {
     if (++this.followers === 1) this.#grew(this.end)
+  }
+
+  /** Ordered readers may deliver the records of other partitions that are older than this. */
+  get closedMs(): number {
+    return this.#isOverdue ? Number.POSITIVE_INFINITY : this.#closedMs
+  }
+
+  /** Polls the partition until {@link closedMs} reaches a time. A parked reader is woken after each read. */
+  closeUntil(timeMs: number): void {
+    this.#wantedMs = Math.max(this.#wantedMs, timeMs)
+    if (this.#hold !== null) return
+    this.#beginHold()
+    this.#readSoon(0)
   }
 
   /** Wakes a reader once, when the partition is available. */
@@ -128,13 +150,19 @@ export class Tail {
     this.#unwatch()
     this.#timer?.cancel()
     this.#poll?.cancel()
+    this.#hold?.cancel()
   }
 
   #grew(end: number): void {
     if (end > this.end) this.end = end
-    if (this.end <= this.next || this.#failures > 0) return
+    if (this.end > this.next) this.#readSoon(0)
+  }
+
+  /** Schedules a read after the minimum interval, or after `intervalMsMin` if that is longer. */
+  #readSoon(intervalMsMin: number): void {
+    if (this.#failures > 0) return
     const busyMs = Math.max(INTERVAL_MS, INTERVAL_MS_PER_PARTITION * this.#stream.partitions)
-    const intervalMs = this.followers === 0 ? UNFOLLOWED_INTERVAL_MS : busyMs
+    const intervalMs = Math.max(intervalMsMin, this.followers === 0 ? UNFOLLOWED_INTERVAL_MS : busyMs)
     this.#readIn(this.#readAtMs + intervalMs - this.#parts.clock.monotonic())
   }
 
@@ -161,7 +189,7 @@ export class Tail {
     const filter = this.#index.commonFilter
     const isFollowed = this.followers > 0
     const read = isFollowed
-      ? { filter, start: this.next, end: null, messagesMax: this.#messagesMax, bytesMax: PAGE_BYTES_MAX }
+      ? { filter, start: this.next, end: null, messagesMax: this.#messagesMax, bytesMax: PAGE_BYTES_MAX, stamps: true }
       : BOUNDS_ONLY
     void this.#parts.store.read(this.#stream, this.partition, read).then(
       // The page lacks the records of a reader that began to follow with another filter during the read.
@@ -187,6 +215,7 @@ export class Tail {
     }
     if (this.followers === 0) this.next = Math.max(this.next, page.nextOffset)
     else if (isComplete && !isTruncated) this.#dispatch(page, woken)
+    this.#noteClosed(page)
     const suspendedMs = this.#suspendedUntilMs - this.#parts.clock.monotonic()
     if (suspendedMs <= 0) {
       this.isAvailable = true
@@ -196,12 +225,36 @@ export class Tail {
     this.#isReading = false
     this.#readIn(this.next < page.nextOffset ? 0 : this.isAvailable ? POLL_MS : suspendedMs)
     this.#grew(this.end)
+    // The interval grows with the wait, so that a slow leader is not flooded.
+    if (this.#hold !== null) this.#readSoon((this.#readAtMs - this.#hold.sinceMs) / 4)
     this.#pollLeader()
     if (beyond.length > 0) this.#parts.readFailed(this.#stream, this.partition, new Error(TRUNCATED))
     // The new records may begin at any offset, so only the first one is safe.
     for (const follower of beyond) follower.rewind(this, page.firstOffset)
     for (const follower of woken) follower.wake()
     this.#parts.memory.trim()
+  }
+
+  #noteClosed({ nextOffset, closedMs = Number.POSITIVE_INFINITY }: PartitionPage): void {
+    const isAtEnd = this.next >= nextOffset
+    if (isAtEnd) this.#closedMs = closedMs
+    const isReached = this.#closedMs >= this.#wantedMs
+    if (isReached) this.#isOverdue = false
+    if (this.#hold === null || (isAtEnd && this.#closedMs < this.#hold.untilMs)) return
+    this.#hold.cancel()
+    this.#hold = null
+    // Readers want a later time by now, or the tail is working off a backlog. Neither makes it overdue.
+    if (!isReached) this.#beginHold()
+  }
+
+  #beginHold(): void {
+    const { clock } = this.#parts
+    const cancel = clock.after(HOLD_MS_MAX, () => {
+      this.#hold = null
+      this.#isOverdue = true
+      for (const follower of [...this.#parked]) follower.wake()
+    })
+    this.#hold = { untilMs: this.#wantedMs, sinceMs: clock.monotonic(), cancel }
   }
 
   /** Returns the followers whose position is beyond the end that a read found. */
@@ -214,11 +267,12 @@ export class Tail {
     return beyond
   }
 
-  #dispatch({ records, next }: PartitionPage, woken: Set<Follower>): void {
+  #dispatch({ records, next, examinedMs }: PartitionPage, woken: Set<Follower>): void {
     let offers = 0
     for (const [at, record] of records.entries()) {
       // A follower whose buffer is full detaches at this offset.
       this.next = record.offset
+      this.#closedMs = record.timeMs
       if (offers >= OFFERS_MAX) {
         this.#messagesMax = at + 1
         return
@@ -235,6 +289,7 @@ export class Tail {
       }
     }
     this.next = Math.max(this.next, next)
+    this.#closedMs = examinedMs ?? this.#closedMs
     this.#messagesMax = Math.min(PAGE_MESSAGES_MAX, 2 * this.#messagesMax)
   }
 

@@ -92,7 +92,13 @@ export function decodePage(page: Uint8Array, partition: number): StreamRecord[] 
   const reader = new BinaryReader(asBuffer(page), FORMAT)
   const records: StreamRecord[] = []
   while (!reader.done) {
-    records.push({ partition, offset: reader.varint(), timeMs: reader.varint(), message: reader.message() })
+    records.push({
+      partition,
+      offset: reader.varint(),
+      timeMs: reader.varint(),
+      stamp: undefined,
+      message: reader.message(),
+    })
   }
   return records
 }

@@ -20,13 +20,17 @@ import {
   statusOf,
   withNumber,
 } from './schema.ts'
+import { SlotFinder } from './slots.ts'
+
+/** A read as it is sent. With `slotsPerMs`, its page has `slots`. */
+export type SentRead = Omit<PartitionRead, 'stamps'> & { slotsPerMs?: number }
 
 /** `read` and `seek` go to a partition's head. If it names a segment in another range, the segment's query follows. */
 export type StreamQuery = { name: PartitionName } & (
   | { type: 'status' }
   /** `prefetch` is the number of the segment that the read is expected to scan. Such a read skips the index. */
-  | { type: 'read'; read: PartitionRead; prefetch: number | null }
-  | { type: 'readSegment'; read: PartitionRead; prefetch: number | null; segment: Segment; fromMs: number }
+  | { type: 'read'; read: SentRead; prefetch: number | null }
+  | { type: 'readSegment'; read: SentRead; prefetch: number | null; segment: Segment; fromMs: number }
   | { type: 'seek'; timeMs: number }
   | { type: 'seekSegment'; timeMs: number; segment: Segment }
 )
@@ -37,6 +41,8 @@ export interface PackedPage extends Pick<PartitionPage, 'next' | 'examinedMs'> {
   firstOffset: number
   /** The number of the segment in which the page ended, if it was scanned without the index. */
   scanned: number | null
+  /** See {@link SlotFinder.found}. A leader of an older release leaves it out. */
+  slots?: number[]
 }
 
 /** The result of each query. Those of a head are null if the partition does not exist. */
@@ -44,7 +50,9 @@ export interface Results {
   status: PartitionStatus | null
   read:
     | (PackedPage &
-        Pick<PartitionStatus, 'nextOffset' | 'jumps'> & { elsewhere: { segment: Segment; fromMs: number } | null })
+        Pick<PartitionPage, 'nextOffset' | 'jumps' | 'closedMs'> & {
+          elsewhere: { segment: Segment; fromMs: number } | null
+        })
     | null
   readSegment: PackedPage
   seek: number | Segment | null
@@ -52,7 +60,11 @@ export interface Results {
 }
 export type StreamQueryResult = Results[keyof Results]
 
-export function query(request: StreamQuery, reader: Reader, { nowMs, boundary }: QueryContext): StreamQueryResult {
+export function query(
+  request: StreamQuery,
+  reader: Reader,
+  { nowMs, closedMs, boundary }: QueryContext,
+): StreamQueryResult {
   const { name } = request
   if (request.type === 'seekSegment') return seekSegment(reader, name, request.segment, request.timeMs)
   if (request.type === 'readSegment') {
@@ -88,6 +100,7 @@ export function query(request: StreamQuery, reader: Reader, { nowMs, boundary }:
         nextOffset,
         elsewhere,
         ...(jumps && { jumps }),
+        ...(closedMs !== undefined && { closedMs }),
       }
     }
     default:
@@ -123,6 +136,7 @@ class PageBuilder {
   readonly #reader: Reader
   readonly #name: PartitionName
   readonly #scan: BlockScan
+  readonly #slots: SlotFinder | null
   readonly #reverse: boolean
   readonly #fromMs: number
   readonly #bytesMax: number
@@ -134,13 +148,14 @@ class PageBuilder {
   #firstOffset = 0
   #scanned: number | null = null
 
-  constructor(reader: Reader, name: PartitionName, read: PartitionRead, fromMs: number, isScan: boolean) {
+  constructor(reader: Reader, name: PartitionName, read: SentRead, fromMs: number, isScan: boolean) {
     this.#reader = reader
     this.#name = name
     this.#reverse = read.reverse === true
     this.#scan = new BlockScan(reader, name, read.filter, this.#reverse)
     // Finding out again that the filter is too broad would cost more than the page itself.
     if (isScan) this.#scan.usesIndex = false
+    this.#slots = read.slotsPerMs === undefined ? null : new SlotFinder(reader, name, read.slotsPerMs)
     this.#fromMs = fromMs
     this.#bytesMax = read.bytesMax
     this.#messagesLeft = read.messagesMax
@@ -166,7 +181,7 @@ class PageBuilder {
     let isEmpty = true
     const reached = this.#scan.run(segment.number, span, (end, value) => {
       isEmpty = false
-      return this.#addBlock(span, end, value)
+      return this.#addBlock(segment.number, span, end, value)
     })
     if (isEmpty && !this.#reverse && this.#isLost(segment)) {
       // A page can report a gap only before its records.
@@ -189,11 +204,12 @@ class PageBuilder {
       examinedMs: this.#examinedMs,
       firstOffset: this.#firstOffset,
       scanned: this.#scanned,
+      ...(this.#slots && { slots: this.#slots.found }),
     }
   }
 
   get #isFull(): boolean {
-    return this.#messagesLeft <= 0 || this.#writer.length >= this.#bytesMax
+    return this.#messagesLeft <= 0 || this.#writer.length >= this.#bytesMax || this.#slots?.isExhausted === true
   }
 
   /** Whether a listed segment has no keys, as after the loss of its range. A purged segment keeps its totals. */
@@ -207,7 +223,7 @@ class PageBuilder {
     else this.#left.start = offset
   }
 
-  #addBlock(span: Span, end: number, value: Uint8Array): number | null {
+  #addBlock(segment: number, span: Span, end: number, value: Uint8Array): number | null {
     const first = firstOfBlock(value)
     if (first.offset >= span.end) return null
     this.#examinedMs = first.timeMs
@@ -216,14 +232,18 @@ class PageBuilder {
       return null
     }
     const { timeMs, offsets, messages } = decodeBlock(value, this.#scan.selects)
-    for (let count = 0; count < offsets.length; count++) {
+    const before = this.#writer.length
+    let stopped: number | null = null
+    for (let count = 0; count < offsets.length && stopped === null; count++) {
       const at = this.#reverse ? offsets.length - 1 - count : count
       const offset = offsets[at]!
       if (offset < span.start || offset >= span.end) continue
       addToPage(this.#writer, offset, timeMs, messages[at]!)
       this.#messagesLeft--
-      if (this.#isFull) return this.#reverse ? offset : offset + 1
+      if (this.#isFull) stopped = this.#reverse ? offset : offset + 1
     }
-    return null
+    // The search for the slot moves other cursors, so it follows the last use of `value`.
+    if (this.#writer.length > before) this.#slots?.add(segment, first, end)
+    return stopped
   }
 }

@@ -69,7 +69,7 @@ export class Reader extends Peer {
   }
 
   protected override received(packet: Packet): void {
-    if (packet.cmd === 'publish' && packet.qos === 1) return this.#receive(packet)
+    if (packet.cmd === 'publish' && packet.qos < 2) return this.#receive(packet)
     if (packet.cmd !== 'suback') return this.notice('protocol', `unexpected ${packet.cmd}`)
     if (packet.granted[0] !== 1) return this.notice('protocol', `SUBACK with ${packet.granted[0]}`)
     const reading = this.readings.at(-1)!
@@ -82,6 +82,8 @@ export class Reader extends Peer {
     const receipt = { id: idOf(packet), topic, connection: this.connection, atMs: this.around.now(), confirmedMs: null }
     this.readings.at(-1)!.receipts.push(receipt)
     if (this.version === 5 && properties?.userProperties?.ts === undefined) this.notice('protocol', 'no ts property')
+    // The checker reports a gap if a persistent session loses a record that it could not acknowledge.
+    if (packet.qos === 0) return
     const count = this.#unacknowledged.push({ receipt, messageId: messageId! })
     if (count > this.receiveMaximum) this.notice('protocol', `${count} messages in flight`)
     if (count === 1) this.#acknowledgeSoon()

@@ -5,7 +5,7 @@ import type { TenantId } from '../../../src/base/ids.ts'
 import type { StreamDefinition } from '../../../src/stream/contract.ts'
 import { partitionName, segmentKey } from '../../../src/stream/store/schema.ts'
 import { newHistory, type Publish } from '../../durability/checker.ts'
-import { type ClientEnvironment, type Peer, type PeerOptions, payloadOf } from '../../durability/peer.ts'
+import { type ClientEnvironment, Peer, type PeerOptions, payloadOf } from '../../durability/peer.ts'
 import { Publisher } from '../../durability/publisher.ts'
 import { WillClient } from '../clients.ts'
 import { CLOCK_SKEW_MS, type Excuses, type Listed, StreamChecker } from './checker.ts'
@@ -51,6 +51,29 @@ class PaddedPublisher extends Publisher {
   }
 }
 
+/** Publishes at QoS 0. Any of its messages may be lost, but each one that is recorded must reach the readers. */
+class Qos0Publisher extends Peer {
+  #number = 0
+
+  publish(topic: string): void {
+    const { way, clientId: publisher } = this
+    if (!this.online || way === undefined) return
+    const number = ++this.#number
+    const id = `${publisher}-${number}`
+    const unanswered = { sends: 1, sentMs: this.around.now(), answeredMs: null, outcome: 'unknown' } as const
+    this.around.history.publishes.push({ id, publisher, topic, qos: 0, number, ways: [way], ...unanswered })
+    this.send({ cmd: 'publish', topic, qos: 0, dup: false, retain: false, payload: payloadOf(id) })
+  }
+
+  protected override connected(): void {}
+
+  protected override forgotten(): void {}
+
+  protected override received(packet: Packet): void {
+    this.notice('protocol', `unexpected ${packet.cmd}`)
+  }
+}
+
 /** Writes to one stream that keeps everything and two that expire, and reads them in every way that a client can. */
 export class StreamWorkload {
   readonly readers: Reader[] = []
@@ -64,6 +87,7 @@ export class StreamWorkload {
   #splits = 0
   readonly #histories = { kept: newHistory(), brief: newHistory() }
   readonly #publishers: Publisher[]
+  readonly #qos0: Qos0Publisher
   readonly #wills: WillClient[]
   /** The readers that keep moving between nodes. */
   readonly #movers: Reader[] = []
@@ -86,12 +110,13 @@ export class StreamWorkload {
         return new PaddedPublisher({ ...this.#options(`padder${i}`, 5, 'brief'), ...own })
       }),
     ]
+    this.#qos0 = new Qos0Publisher({ ...this.#options('qos0', 5), transient: true })
     this.#wills = [0, 1].map((i) => new WillClient(this.#options(`will${i}`, i === 0 ? 5 : 4), i === 0, 'kept/will'))
     this.#addReaders()
   }
 
   get clients(): Peer[] {
-    return [...this.readers, ...this.#publishers, ...this.#wills]
+    return [...this.readers, ...this.#publishers, this.#qos0, ...this.#wills]
   }
 
   /** Creates the streams and connects the publishers. */
@@ -101,7 +126,7 @@ export class StreamWorkload {
       for (let at = 0; at < definition.partitions; at++)
         this.#partitions.push(partitionName({ tenant: TENANT, id }, at))
     }
-    for (const peer of this.#publishers) peer.join()
+    for (const peer of [...this.#publishers, this.#qos0]) peer.join()
   }
 
   /** Starts a period of load, which lasts until {@link calm} is called. */
@@ -120,6 +145,7 @@ export class StreamWorkload {
     const step = () => {
       const publisher = oneOf(this.#publishers)
       if (publisher.budget < WINDOW) publisher.produce(1 + random.below(2))
+      if (random.below(2) === 0) this.#qos0.publish(oneOf(['kept/1/a', 'kept/0/a']))
       if (random.below(100) === 0) publisher.drop()
       if (random.below(100) === 0) oneOf(this.#wills).drop()
       if (random.below(40) === 0) oneOf(this.#movers)[random.below(3) === 0 ? 'stray' : 'drop']()

@@ -70,6 +70,8 @@ describe('delivery', () => {
     ['$stream/t', undefined, ''],
     ['$stream/t', '1001000', '1 2'],
     ['$stream/t', 'earliest', '0 1 2'],
+    ['$stream/t', '1000000000', ''],
+    ['$stream/t', '1000000000000', ''],
     ['$stream/t@latest', 'earliest', ''],
   ])('%s with stream-offset %s starts with "%s"', async (filter, offset, expected) => {
     const { harness, streams, payloads } = await start()
@@ -77,6 +79,37 @@ describe('delivery', () => {
     const client = await harness.connect()
     subscribe(client, [filter], offset === undefined ? {} : { userProperties: [['stream-offset', offset]] })
     expect(await payloads(client)).toBe(expected)
+  })
+
+  test.each(['stream-offset', 'stream_offset', 'Stream-Offset'])('%s is refused if it is an offset', async (name) => {
+    const { harness, streams } = await start()
+    streams.append(3)
+    const client = await harness.connect()
+    subscribe(client, ['$stream/t'], { userProperties: [[name, '2']] })
+    const reasonString = expect.stringContaining('Invalid stream-offset "2": a number must be Unix time')
+    expect(await client.expect('suback')).toMatchObject({ reasonCodes: [0x8f], properties: { reasonString } })
+  })
+
+  test('a start in the future skips the records before it, also in a resumed session', async () => {
+    const { harness, streams, payloads, leave } = await start()
+    const startMs = harness.clock.now() + 3_600_000
+    const append = (timeMs: number) => {
+      streams.append(1)
+      streams.records.at(-1)!.timeMs = timeMs
+    }
+    const filter = `$stream/t@${new Date(startMs).toISOString()}`
+    const persistent = await harness.subscriber(filter, 1, PERSISTENT)
+    const properties = { userProperties: [['stream-offset', `${startMs}000`]] } as Subscribe['properties']
+    subscribe(persistent, ['$stream/t'], properties)
+    const reasonString = expect.stringContaining(`write ${filter} instead`)
+    expect(await persistent.expect('suback')).toMatchObject({ reasonCodes: [0x8f], properties: { reasonString } })
+    await leave(persistent)
+    const clean = await harness.connect()
+    subscribe(clean, ['$stream/t'], properties)
+    await clean.expect('suback')
+    for (const aheadMs of [-3_600_000, -1, 0, 1]) append(startMs + aheadMs)
+    expect(await payloads(clean)).toBe('2 3')
+    expect(await payloads(await harness.connect(PERSISTENT))).toBe('2 3')
   })
 
   test('appends ts to repeated user properties, and applies the subscription options and topic aliases', async () => {
@@ -393,6 +426,10 @@ describe('refusals', () => {
     ['$stream/t;prefix@earliest/#', 0x8f, 'Unknown option "prefix@earliest": write $stream/NAME[@START];prefix'],
     ['$share/g/$stream/t;prefix/#', 0x9e, 'cannot be read through a shared subscription'],
     ['$oshare/g/$stream/t;prefix/#', 0x9e, 'cannot be read through a shared subscription'],
+    ['$stream/t@2026/12/01', 0x8f, 'not an offset or a date'],
+    ['$stream/t/@earliest/a', 0x8f, 'follow the name'],
+    ['$stream/t/a/b@-1h', 0x8f, 'follow the name'],
+    ['$stream/t/a;prefix', 0x8f, 'follow the name'],
     ['$stream/t/', 0x8f, 'neither empty nor shared'],
     ['$stream/t/$share/g/a', 0x8f, 'neither empty nor shared'],
     ['$share/g/$stream/t', 0x9e, 'cannot be read through a shared subscription'],

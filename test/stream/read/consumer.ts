@@ -10,7 +10,13 @@ export class Consumer {
   constructor(
     readers: StreamReaders,
     { tenant, name, id, partitions }: Stream,
-    options: { filter?: string | null; position?: StreamPosition; credit?: number; clientId?: string } = {},
+    options: {
+      filter?: string | null
+      position?: StreamPosition
+      credit?: number
+      clientId?: string
+      isOrdered?: boolean
+    } = {},
   ) {
     const { filter = null, position = { id, offsets: new Array(partitions).fill(0) }, clientId = 'c' } = options
     const subscription = `$stream/${name}`
@@ -20,6 +26,7 @@ export class Consumer {
       name,
       filter,
       position,
+      isOrdered: options.isOrdered === true,
       clientId,
       subscription,
       readable: () => this.grant(0),

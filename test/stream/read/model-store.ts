@@ -21,6 +21,8 @@ export class ModelStore {
   reads = 0
   inFlight = 0
   inFlightMax = 0
+  /** How long the records of a partition may take from their time until they are appended. */
+  commitMsOf = (_partition: number) => 0
   readonly #world: World
   readonly #streams = new Map<string, Stream>()
   readonly #partitions = new Map<string, Partition[]>()
@@ -100,8 +102,9 @@ export class ModelStore {
         records.push({ ...record })
         bytes += record.message.payload.length
       }
+      const closedMs = this.#world.clock.now() - this.commitMsOf(partition)
       const next = read.reverse ? end : start
-      return { records, next, examinedMs, done: start >= end, firstOffset, nextOffset: all.length }
+      return { records, next, examinedMs, done: start >= end, firstOffset, nextOffset: all.length, closedMs }
     })
   }
 

@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { partitionOf } from '../../../src/base/connector-inbox.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { MetricLabels } from '../../../src/base/metrics.ts'
@@ -109,6 +110,62 @@ test('stored records of all partitions come in time order, before live ones', as
   consumer.grant(Number.POSITIVE_INFINITY)
   await world.runUntil(() => consumer.got.length === 2_001)
   expect(consumer.got.map(({ timeMs }) => timeMs)).toEqual(Array.from({ length: 2_001 }, (_, at) => 1_000 + at))
+})
+
+describe('an ordered reader', () => {
+  test.each(seeds(4))('seed %i: gets records by time, although partitions commit at different speeds', async (seed) => {
+    const { world, random, store, readers, metric } = setUp(seed)
+    const stream = store.create('s', 4)
+    store.commitMsOf = (partition) => 1 + partition * 15
+    const open = (filter: string | null, credit: number) => ({
+      filter,
+      consumer: new Consumer(readers, stream, { filter, credit, isOrdered: true }),
+    })
+    const clients = [open(null, 1e9), open('d/+/0', 1e9), open(null, 0)]
+    const all: StreamRecord[] = []
+    const payload = new Uint8Array(30_000)
+    for (let step = 0; step < 1_000; step++) {
+      const [topic, timeMs] = [`d/${random.below(9)}/${random.below(2)}`, world.clock.now()]
+      const delayMs = partitionOf(topic, 4) * 15
+      world.clock.after(delayMs, () => void all.push(store.append(stream, topic, payload, timeMs)))
+      if (step % 200 === 150) clients.push(open(null, 1e9))
+      if (random.below(100) === 0) clients[2]!.consumer.grant(random.below(300))
+      await world.run(1 + random.below(2))
+    }
+    clients[2]!.consumer.grant(1e9)
+    await world.run(500)
+    for (const { filter, consumer } of clients) {
+      const expected = all.filter(({ message }) => filter === null || topicMatches(filter, message.topic))
+      expect(consumer.got.map(({ timeMs }) => timeMs)).toEqual(expected.map(({ timeMs }) => timeMs).sort())
+    }
+    expect(metric('reader_buffered_bytes')).toEqual([0])
+    const { reads } = store
+    await world.run(1_000)
+    expect(store.reads - reads).toBeLessThanOrEqual(4)
+  })
+
+  test.each(['failing', 'hanging'] as const)(
+    'waits once for a %s partition, and again after it is back',
+    async (fault) => {
+      const { world, store, readers } = setUp()
+      const stream = store.create('s', 2)
+      const consumer = new Consumer(readers, stream, { isOrdered: true })
+      await world.run(100)
+      const other = store.partition(stream, 1 - partitionOf('a', 2))
+      const countAfter = async (ms: number) => {
+        store.append(stream, 'a')
+        await world.run(ms)
+        return consumer.got.length
+      }
+      other.fault = fault
+      expect([await countAfter(4_000), await countAfter(1_100), await countAfter(50)]).toEqual([0, 2, 3])
+      other.fault = null
+      await world.run(35_000)
+      expect(await countAfter(50)).toBe(4)
+      other.fault = fault
+      expect(await countAfter(1_000)).toBe(4)
+    },
+  )
 })
 
 test('the position waits for the oldest unsettled record, and so does a reader that is far ahead of it', async () => {

@@ -56,6 +56,8 @@ export class Proposals {
    * such as a session expiry. With an earlier timestamp, the state machine would treat those as not yet due.
    */
   #dueMs = Number.NEGATIVE_INFINITY
+  /** The timestamp of the last entry whose commands were answered. Later entries have no earlier one. */
+  #answeredMs = 0
 
   constructor(range: ErasedRange, limits: StoreLimits, group: RaftGroup) {
     this.#range = range
@@ -82,6 +84,11 @@ export class Proposals {
   /** The number and total bytes of the commands that are queued for proposal to Raft or in flight. */
   get load(): { commands: number; bytes: number } {
     return { commands: this.#commands, bytes: this.#bytes }
+  }
+
+  /** Returns the earliest timestamp that a pending or future command can get from this leader. */
+  closedMs(nowMs: number): number {
+    return this.#commands > 0 ? this.#answeredMs : Math.max(this.#answeredMs, Math.floor(nowMs))
   }
 
   /** Queues a batch of commands for proposal to Raft. Returns an error if the batch is rejected, and otherwise null. */
@@ -161,6 +168,7 @@ export class Proposals {
 
   #answer(proposal: Proposal, outcome: ErasedResult): void {
     if (proposal.type === 'admin') return proposal.answer(outcome.error)
+    this.#answeredMs = outcome.nowMs
     proposal.taken.forEach(({ batch, answer }, i) => {
       this.#release(batch)
       const { error, responses } = outcome.runs[i]!

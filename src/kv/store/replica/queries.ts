@@ -4,19 +4,28 @@ import type { QueryCallback, QueryRequest } from '../../client/transport.ts'
 import { isReadFailure } from '../../engine/disk/errors.ts'
 import type { ErasedRange } from '../erased-types.ts'
 import type { LoadStats } from './load-stats.ts'
+import type { Proposals } from './proposals.ts'
 import type { RaftGroup } from './raft-group.ts'
 
 /** Executes queries on one replica's applied state. */
 export class Queries {
   readonly #range: ErasedRange
   readonly #group: RaftGroup
+  readonly #proposals: Pick<Proposals, 'closedMs'>
   readonly #loadStats: LoadStats
   readonly #log: Logger
   #corruptionLogged = false
 
-  constructor(range: ErasedRange, group: RaftGroup, loadStats: LoadStats, log: Logger) {
+  constructor(
+    range: ErasedRange,
+    group: RaftGroup,
+    proposals: Pick<Proposals, 'closedMs'>,
+    loadStats: LoadStats,
+    log: Logger,
+  ) {
     this.#range = range
     this.#group = group
+    this.#proposals = proposals
     this.#loadStats = loadStats
     this.#log = log
   }
@@ -28,7 +37,7 @@ export class Queries {
     this.#loadStats.queries++
     let found: unknown
     try {
-      found = this.#range.query(request.query, nowMs)
+      found = this.#range.query(request.query, nowMs, this.#proposals.closedMs(nowMs))
     } catch (cause) {
       return answer(this.#failed(cause), null)
     }

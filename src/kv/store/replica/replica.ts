@@ -71,7 +71,7 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     this.#coprocessor = owner.coprocessor
     this.#proposals = new Proposals(range, context.limits, group)
     this.#scheduled = new ScheduledCommands(range, group)
-    this.queries = new Queries(range, group, this.loadStats, context.log)
+    this.queries = new Queries(range, group, this.#proposals, this.loadStats, context.log)
     this.checkpointer = new Checkpointer(this, range.deferred, range.applied.index, context)
     this.applier = new Applier(this, owner, this.#proposals, this.#scheduled, context.merges)
     group.log.snapshotMeta = () => this.snapshot()
