@@ -1,3 +1,4 @@
+import { sslModeConflict } from '../base/io/postgres.ts'
 import { defaultSettings, type TenantSettings } from '../tenant/settings.ts'
 import { ineffectiveSettings } from '../tenant/settings-warnings.ts'
 import { authProviders, usesAuth } from './auth-providers.ts'
@@ -29,7 +30,18 @@ export function findWarnings(config: Config, changed: ReadonlySet<string>): stri
     ...(servesClients ? checkListeners(listeners) : []),
     ...checkTenants(config),
     ...checkSecretLengths(config),
+    ...checkSslModes(config),
   ]
+}
+
+/** Finds the PostgreSQL URLs whose `sslmode` conflicts with the `tls` options. */
+function checkSslModes(config: Config): string[] {
+  const users = Object.entries(config.connectors).map(([name, options]) => [`connectors.${name}`, options] as const)
+  const auth = usesAuth(config, 'postgres') ? [['plugins.authPostgres', config.plugins.authPostgres] as const] : []
+  return [...users, ...auth].flatMap(([key, options]) => {
+    const conflict = 'url' in options && sslModeConflict({ url: String(options.url), tls: options.tls })
+    return conflict ? `${key}.url: ${conflict}. Until then, every connection to the database is refused` : []
+  })
 }
 
 function under(prefix: string, ...names: string[]): string[] {

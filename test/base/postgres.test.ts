@@ -7,6 +7,10 @@ test.each([
   'postgres://u@db/d',
   'postgresql://u:p%40%2F@[::1]:6432/d?sslmode=verify-full&application_name=a',
   'postgres://u:p@ss@db_1.example/d',
+  'postgresql://u:p@db/d?sslmode=require&channel_binding=require&options=endpoint%3Dep-1',
+  'postgres://u.ref:p@db:6543/d?pgbouncer=true&connection_limit=1&supa=base-pooler.x&schema=public',
+  'postgres://u%40server:p@db/d?ssl=true&connect_timeout=10&ApplicationName=a&prepareThreshold=0',
+  'postgres://u@db/d?sslrootcert=system&gssencmode=disable&target_session_attrs=any',
 ])('%s is valid', (url) => {
   expect(postgresProblems({ url, password: null, tls: TLS })).toEqual([])
 })
@@ -22,7 +26,16 @@ test.each([
   ['postgres:///d', 'one host'],
   ['postgres://db/d', 'a user'],
   ['postgres://u:hunter2@db', 'a database'],
-  ['postgres://u@db/d?password=hunter2', 'only the parameters'],
+  ['postgres://u@db/d?password=hunter2', 'parameter password'],
+  ['postgres://u@db/d?hunter2', 'NAME=VALUE'],
+  ['postgres://db/d?user=u&password=hunter2', 'parameter user'],
+  ['jdbc:postgresql://db/d?user=u&password=hunter2', 'jdbc:'],
+  ['postgres://u@db/d?sslrootcert=hunter2.pem', 'sslrootcert=system; certificate files belong in tls.ca'],
+  ['postgres://u@db/d?schema=hunter2', 'SCHEMA.TABLE'],
+  ['postgres://u@db/d?replication=hunter2', 'parameter replication, which is not supported; remove it'],
+  ['postgres://u@db/d?constructor=hunter2', 'parameter constructor'],
+  ['postgres://u@db/d?channel_binding=hunter2', 'as channel_binding'],
+  ['postgres://u@db/d?channel_binding=require&sslmode=disable', 'needs TLS'],
   ['postgres://u@db/d?sslmode=prefer', 'as sslmode'],
   ['postgres://u@db/d?sslmode=disable', 'tls options are set'],
 ])('%s is refused without quoting it', (url, cause) => {

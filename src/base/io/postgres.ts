@@ -10,10 +10,9 @@ import type { OptionTable, OptionValues } from '../option.ts'
 import { loadTls, TLS_OPTIONS } from './client-tls.ts'
 import type { HttpEnvironment } from './http-environment.ts'
 import { pg } from './libraries.ts'
+import { type PostgresUrl, parsePostgresUrl } from './postgres-url.ts'
 import { guardPostgres } from './postgres-wire.ts'
 
-const URL_FORM = 'postgres://USER@HOST[:PORT]/DATABASE'
-const SSL_MODES = ['disable', 'require', 'verify-ca', 'verify-full']
 const KEEP_ALIVE_MS = 30_000
 const CANCEL_REQUEST_CODE = 80_877_102
 const CANCEL_TIMEOUT_MS = 1_000
@@ -35,26 +34,36 @@ export const POSTGRES_OPTIONS = {
 
 export type PostgresOptions = OptionValues<typeof POSTGRES_OPTIONS> & { url: string }
 
-interface PostgresUrl {
-  host: string
-  port: number
-  user: string
-  password: string
-  database: string
-  sslMode: string | null
-  applicationName: string | null
-}
-
 /** Validates the options without I/O, and without loading `pg`. Each problem continues a sentence that begins with its key. */
 export function postgresProblems({ url, tls }: PostgresOptions): { key: string; problem: string }[] {
-  const parsed = parseUrl(url)
+  const parsed = parsePostgresUrl(url)
   if (typeof parsed === 'string') return [{ key: 'url', problem: parsed }]
-  if (parsed.sslMode === 'disable' && asksForTls(tls)) {
+  if (parsed.sslModes[0] === 'disable' && asksForTls(tls)) {
     return [{ key: 'url', problem: 'has sslmode=disable, but tls options are set' }]
   }
   if (tls.cert !== null && tls.key === null) return [{ key: 'tls.key', problem: 'must be set together with tls.cert' }]
   if (tls.key !== null && tls.cert === null) return [{ key: 'tls.cert', problem: 'must be set together with tls.key' }]
   return []
+}
+
+/**
+ * Says why valid options would verify less than their `sslmode` promises, or returns null. The text continues a sentence
+ * about the URL. Such options refuse every connection. They are not invalid, because released versions have accepted and
+ * stored them, and a node must still start.
+ */
+export function sslModeConflict({ url, tls }: Omit<PostgresOptions, 'password'>): string | null {
+  const parsed = parsePostgresUrl(url)
+  if (typeof parsed === 'string') return null
+  const { sslModes, usesSystemCas } = parsed
+  const [mode] = sslModes
+  if (sslModes.length > 1) return 'has several values of sslmode; keep one'
+  if (usesSystemCas && (mode === 'verify-ca' || tls.ca !== null || !tls.verify))
+    return 'has sslrootcert=system, which excludes sslmode=verify-ca, tls.ca and tls.verify: false'
+  if (mode?.startsWith('verify-') && !tls.verify)
+    return `has sslmode=${mode}, but tls.verify is false; remove tls.verify, or use sslmode=require`
+  if (mode === 'verify-ca' && tls.ca === null)
+    return 'has sslmode=verify-ca without tls.ca, so any publicly signed certificate would pass; set tls.ca, or use sslmode=verify-full'
+  return null
 }
 
 export interface PostgresContext {
@@ -72,20 +81,42 @@ export interface PostgresContext {
  */
 export async function connectPostgres(options: PostgresOptions, context: PostgresContext): Promise<Client> {
   const settings = await settingsOf(options, context)
+  const url = parsePostgresUrl(options.url) as PostgresUrl
   const client = new (pg().Client)(settings)
   // No setting can switch off PGOPTIONS and PGREPLICATION, because `pg` treats an empty one as absent.
-  Object.assign(Reflect.get(client, 'connectionParameters'), { options: undefined, replication: undefined })
+  Object.assign(Reflect.get(client, 'connectionParameters'), { options: url.options, replication: undefined })
   // Without a listener, the loss of an idle connection would end the process.
   client.on('error', () => {})
   guardPostgres(client)
   try {
-    await client.connect()
+    await (url.channelBinding === 'require' ? connectWithChannelBinding(client) : client.connect())
     return client
   } catch (cause) {
     destroyPostgres(client)
     const message = `Cannot connect to PostgreSQL at ${settings.host}:${settings.port}: ${describeFailure(cause, context)}`
     throw new BrokerError('UNAVAILABLE', message, { cause })
   }
+}
+
+/** Connects only with SCRAM-SHA-256-PLUS. `pg` merely prefers it, and would send the password to a server that asks for it. */
+async function connectWithChannelBinding(client: Client): Promise<void> {
+  const { connection } = client
+  const refusal = new Error('the URL has channel_binding=require, but the server does not use SCRAM-SHA-256-PLUS')
+  let isOffered = false
+  let isBound = false
+  // These listeners run before those of `pg`, which `connect` adds.
+  const refuse = (): void => void connection.stream.destroy(refusal)
+  connection.on('authenticationCleartextPassword', refuse).on('authenticationMD5Password', refuse)
+  connection.on('authenticationSASL', ({ mechanisms }: { mechanisms: string[] }) => {
+    isOffered = mechanisms.includes('SCRAM-SHA-256-PLUS')
+    if (!isOffered) refuse()
+  })
+  // `pg` fails the connection if this message has a wrong signature.
+  connection.on('authenticationSASLFinal', () => {
+    isBound = isOffered
+  })
+  await client.connect()
+  if (!isBound) throw refusal
 }
 
 /** Closes a connection immediately and rejects its queries. `client.end()` would wait for a server that may never respond. */
@@ -112,17 +143,21 @@ export function cancelPostgres(client: Client): void {
 async function settingsOf(options: PostgresOptions, context: PostgresContext): Promise<ClientConfig> {
   const [invalid] = postgresProblems(options)
   if (invalid) throw new BrokerError('CONFIG_INVALID', `The PostgreSQL option ${invalid.key} ${invalid.problem}`)
-  const { host, port, user, database, sslMode, applicationName, ...url } = parseUrl(options.url) as PostgresUrl
+  const conflict = sslModeConflict(options)
+  if (conflict !== null) throw new BrokerError('CONFIG_INVALID', `The PostgreSQL option url ${conflict}`)
+  const url = parsePostgresUrl(options.url) as PostgresUrl
+  const { host, port, user, database, applicationName } = url
+  const [sslMode] = url.sslModes
   const password = options.password || url.password
   let ssl: ConnectionOptions | false = false
-  if (sslMode === null ? asksForTls(options.tls) : sslMode !== 'disable') {
-    const tls = await loadTls(options.tls, context.environment)
+  if (sslMode === undefined ? asksForTls(options.tls) : sslMode !== 'disable') {
+    // As in libpq, `require` with a CA file always verifies the chain.
+    const verify = options.tls.verify || (sslMode === 'require' && options.tls.ca !== null)
+    const checksName = options.tls.verify && sslMode !== 'verify-ca'
+    const tls = await loadTls({ ...options.tls, verify }, context.environment)
     // `pg` replaces `servername` with the host, so the expected name is checked here.
     const name = tls.servername ?? host
-    ssl = {
-      ...tls,
-      checkServerIdentity: (_host, peer) => (sslMode === 'verify-ca' ? undefined : checkServerIdentity(name, peer)),
-    }
+    ssl = { ...tls, checkServerIdentity: (_host, peer) => (checksName ? checkServerIdentity(name, peer) : undefined) }
   }
   const settings = {
     host,
@@ -135,6 +170,7 @@ async function settingsOf(options: PostgresOptions, context: PostgresContext): P
       return password
     },
     ssl,
+    enableChannelBinding: ssl !== false && url.channelBinding !== 'disable',
     sslnegotiation: 'postgres' as const,
     client_encoding: 'utf8',
     application_name: applicationName || context.applicationName,
@@ -147,39 +183,6 @@ async function settingsOf(options: PostgresOptions, context: PostgresContext): P
 
 function asksForTls({ ca, cert, serverName, verify }: PostgresOptions['tls']): boolean {
   return ca !== null || cert !== null || serverName !== null || !verify
-}
-
-/** Returns the parts of the URL, or its problem. A problem quotes nothing: with an unescaped `/` or `?`, any part may be the password. */
-function parseUrl(text: string): PostgresUrl | string {
-  const malformed = `must have the form ${URL_FORM}, with special characters percent-encoded`
-  if (!/^postgres(ql)?:\/\//.test(text) || !URL.canParse(text)) return malformed
-  const { hostname, port, username, password, pathname, search, searchParams, hash } = new URL(text)
-  if (hash !== '' || `${pathname}${search}`.includes('@')) return malformed
-  if (!/^([\w.-]+|\[.+\])$/.test(hostname)) return `must name one host, as in ${URL_FORM}`
-  if (port === '0') return 'must have a port from 1 to 65535'
-  if (username === '') return `must name a user, as in ${URL_FORM}`
-  if (pathname.length <= 1) return `must name a database, as in ${URL_FORM}`
-  if ([...searchParams.keys()].some((name) => name !== 'sslmode' && name !== 'application_name')) {
-    return 'may have only the parameters sslmode and application_name; certificates belong in the tls options'
-  }
-  const sslMode = searchParams.get('sslmode')
-  if (sslMode !== null && !SSL_MODES.includes(sslMode))
-    return `must have one of these as sslmode: ${SSL_MODES.join(', ')}`
-  // A NUL would end a field of the startup message and begin another.
-  if (text.includes('%00')) return malformed
-  try {
-    return {
-      host: hostname.replace(/^\[(.+)\]$/, '$1'),
-      port: Number(port || 5432),
-      user: decodeURIComponent(username),
-      password: decodeURIComponent(password),
-      database: decodeURIComponent(pathname.slice(1)),
-      sslMode,
-      applicationName: searchParams.get('application_name'),
-    }
-  } catch {
-    return malformed
-  }
 }
 
 function describeFailure(error: unknown, { connectTimeoutMs }: PostgresContext): string {

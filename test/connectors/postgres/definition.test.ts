@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { inspectConfig } from '../../../src/config/index.ts'
 import {
   maskSecrets,
   parseDefinition,
@@ -35,7 +36,7 @@ test.each([
   [{}, { events: { types: ['client.*'] } }, 'events.table: is required'],
   [{}, { events: { types: ['client.*'], table: 't' } }, 'events.table: must differ'],
   [{}, { events: { types: ['client.*'], table: 'e', columns: { a: 'topic' } } }, 'events.columns.a'],
-  [{}, { url: `${url}&sslrootcert=ca.pem` }, 'url: may have only the parameters'],
+  [{}, { url: `${url}&sslrootcert=ca.pem` }, 'url: may have only sslrootcert=system'],
   [{}, { url: 'postgres://mqtt@%2Fdirectory/main' }, 'url: must name one host'],
 ])('the rule %j with %j is refused', (rule, rest, problem) => {
   expect(() => parse(rule, rest)).toThrow(problem)
@@ -47,4 +48,21 @@ test('the password is masked and kept by an update, while errors still name the 
   expect(JSON.stringify(shown)).not.toContain('%40ssword')
   expect(parseDefinition(shown, definition)).toEqual(definition)
   expect(maskSecrets(definition, 'mqtt_data required p@ssword p%40ssword')).toBe('mqtt_data required ******** ********')
+})
+
+test('an sslmode that would verify too little is a warning, so that a node with a released configuration starts', () => {
+  const weak = 'postgres://u@127.0.0.1/d?sslmode=verify-ca'
+  const settings = [
+    ...['type=postgres', `url=${weak}`, 'events.types=client.*', 'events.table=e'].map(
+      (each) => `connectors.db.${each}`,
+    ),
+    ...['auth=postgres', `authPostgres.url=${weak}`, 'authPostgres.loginQuery=SELECT $1'].map(
+      (each) => `plugins.${each}`,
+    ),
+  ]
+  const machine = { hostName: 'box', memoryBytes: 4e9, cores: 4 }
+  const { problems, warnings } = inspectConfig({ file: null, settings, environment: {}, machine })
+  expect(problems).toEqual([])
+  for (const key of ['connectors.db', 'plugins.authPostgres'])
+    expect(warnings).toContainEqual(expect.stringContaining(`${key}.url: has sslmode=verify-ca without tls.ca`))
 })
