@@ -114,7 +114,14 @@ export interface OutboundMessage {
  * A connector may defer messages only if it sends one batch at a time (`batchesMax` is 1). To keep their order, it must
  * also defer all later messages of the same topic. It must not defer a message indefinitely.
  */
-export type SendResult = null | { rejected: string } | 'deferred'
+export type SendResult = null | Rejection | 'deferred'
+
+export interface Rejection {
+  /** The reason. It is logged and shown in the status, so it must not quote the payload. */
+  rejected: string
+  /** The remote system's own words, which may quote the payload. Only the dead letter carries them. */
+  detail?: string
+}
 
 /** A message that a connector received from the remote system. Its topic is already mapped to the local topic. */
 export type InboundMessage = Omit<Message, 'timestamp' | 'publisher'>
@@ -178,6 +185,11 @@ export interface OpenContext<Definition extends ConnectorDefinition = ConnectorD
    * that was opened before and is not resumed counts as lost.
    */
   sessionOpened(clientId: string | null, isResumed: boolean): void
+  /**
+   * Returns the messages that have been read from the queue and wait behind the batches in flight, and starts to read
+   * more for the next call. A driver can compare a failing message with them.
+   */
+  readAhead(): OutboundMessage[]
   /** Logs a problem that does not stop the connection, and shows it as the partition's last error. */
   warn(message: string, problem: string): void
 }
@@ -209,7 +221,7 @@ export interface RemoteConnection {
 
 /**
  * Connects to one type of remote system. A driver leaves retries and reconnects to its caller. Its errors must
- * not contain secrets.
+ * not contain secrets, or text from the remote system that may quote a payload.
  */
 export interface ConnectorDriver<Definition extends ConnectorDefinition = ConnectorDefinition> {
   open(context: OpenContext<Definition>): Promise<RemoteConnection>

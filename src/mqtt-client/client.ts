@@ -351,11 +351,14 @@ export class MqttClient {
       case 'pubrel':
         this.#received.delete(packet.packetId)
         return this.#write({ ...packet, type: 'pubcomp', reasonCode: REASON.SUCCESS, properties: {} })
-      case 'disconnect':
+      case 'disconnect': {
+        // The Reason String may quote a forwarded payload, and a bridge logs this error.
+        const reasonString = this.#onUnreadable === undefined ? packet.properties.reasonString : undefined
         return this.#fail(
-          `Disconnected by the broker: ${describeReasonCode(packet.reasonCode, packet.properties.reasonString)}`,
+          `Disconnected by the broker: ${describeReasonCode(packet.reasonCode, reasonString)}`,
           packet.reasonCode,
         )
+      }
       default: // Unexpected packets are ignored.
     }
   }

@@ -200,7 +200,7 @@ export class KafkaProducer {
       write.records = records.filter(({ outcome }) => outcome === undefined)
     } else if (SIZE_ERRORS.includes(error)) {
       if (inFlight > 1) this.#batchBytesMax.set(topic, inFlightBytes / 2)
-      else reject(records.shift()!, error, `the record has about ${inFlightBytes} bytes`)
+      else reject(records.shift()!, `${error} (the record has about ${inFlightBytes} bytes)`, null)
     } else if (RECORD_ERRORS.includes(error)) {
       // A record is rejected only on its second refusal, because the network can also corrupt a batch.
       const isIsolated = write.recordsMax === 1
@@ -256,7 +256,7 @@ function addBatch(write: PartitionWrite, bytesMax: number, request: MessageRecor
 function retryWithFreshMetadata(topic: Topic, records: OutboundRecord[], error: string, call: Call): void {
   topic.isStale = true
   call.stale.push(records)
-  call.staleCause = describe(topic.metadata.name, error, null)
+  call.staleCause = describe(topic.metadata.name, error)
 }
 
 /**
@@ -270,16 +270,17 @@ function refuse(records: readonly OutboundRecord[], error: string, detail: Detai
   for (const record of records) {
     const isPermanent = error === 'INVALID_TOPIC_EXCEPTION' || (record.isTopicDerived && ACCESS_ERRORS.includes(error))
     if (isPermanent) reject(record, error, detail)
-    else call.failure ??= new BrokerError('UNAVAILABLE', describe(record.topic, error, detail))
+    else call.failure ??= new BrokerError('UNAVAILABLE', describe(record.topic, error))
   }
 }
 
 function reject(record: OutboundRecord, error: string, detail: Detail): void {
-  record.outcome = { rejected: describe(record.topic, error, detail) }
+  record.outcome = { rejected: describe(record.topic, error), ...(detail && { detail }) }
 }
 
-function describe(topic: string, error: string, detail: Detail): string {
-  return `Kafka refused a write to topic ${topic}: ${error}${detail ? ` (${detail})` : ''}`
+/** Leaves out Kafka's own message, because a server that validates records may quote them in it. */
+function describe(topic: string, error: string): string {
+  return `Kafka refused a write to topic ${topic}: ${error}`
 }
 
 function append<Key, Value>(groups: Map<Key, Value[]>, key: Key, value: Value): void {

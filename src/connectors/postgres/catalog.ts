@@ -1,4 +1,5 @@
 /** Reads a table's definition from the system catalogs, which needs no privilege on the table. */
+import type { TimeType } from './device-time.ts'
 import type { TypeGroup } from './parameters.ts'
 import type { Session } from './session.ts'
 
@@ -9,10 +10,19 @@ export interface Column {
    * whereas the assignment in an INSERT rejects it.
    */
   type: string
+  /** The same with its length or precision. */
+  sizedType: string
+  /** The OID of the declared type. */
+  typeId: string
   group: TypeGroup
+  /** The date or time type of the column, or of the items of its arrays or ranges. */
+  timeType: TimeType | null
   isNotNull: boolean
   hasDefault: boolean
   isGenerated: boolean
+  /** Whether it is generated from other columns. */
+  isComputed: boolean
+  /** Whether a partition key at any level uses the column, also in an expression. */
   isPartitionKey: boolean
   mayInsert: boolean
 }
@@ -28,6 +38,10 @@ export interface UniqueIndex {
 }
 
 export interface Table {
+  /** The type of its rows, as SQL. */
+  rowType: string
+  /** The session's `TimeZone`, or `UTC` if it is equivalent to that. */
+  timeZone: string
   columns: Column[]
   /** Includes exclusion constraints. */
   uniqueIndexes: UniqueIndex[]
@@ -41,9 +55,23 @@ export interface Table {
 
 const DESCRIBE = `
 SELECT
+  c.reltype::regtype::text AS "rowType",
+  CASE WHEN '2025-01-01'::timestamptz = '2025-01-01Z' AND '2025-07-01'::timestamptz = '2025-07-01Z'
+    THEN 'UTC' ELSE current_setting('TimeZone') END AS "timeZone",
   (SELECT coalesce(json_agg(json_build_object(
       'name', a.attname,
       'type', format_type(b.oid, -1),
+      'sizedType', format_type(b.oid, greatest(a.atttypmod, t.typtypmod)),
+      'typeId', a.atttypid,
+      'timeType', (
+        WITH RECURSIVE parts AS (
+          SELECT b.oid
+          UNION SELECT coalesce(nullif(p.typbasetype, 0), nullif(p.typelem, 0), (
+            -- rngmultitypid exists from PostgreSQL 14 on.
+            SELECT rngsubtype FROM pg_range r WHERE p.oid::text IN (rngtypid::text, to_jsonb(r) ->> 'rngmultitypid')
+          )) FROM pg_type p JOIN parts USING (oid)
+        ) SELECT typname FROM pg_type WHERE oid = ANY (ARRAY(SELECT oid FROM parts)) AND oid = ANY ('{date,time,timetz,timestamp,timestamptz}'::regtype[]::oid[])
+      ),
       'group', CASE
         WHEN b.oid = 'bytea'::regtype THEN 'bytes'
         WHEN b.oid IN ('json'::regtype, 'jsonb'::regtype) THEN 'json'
@@ -53,7 +81,13 @@ SELECT
       'isNotNull', a.attnotnull,
       'hasDefault', a.atthasdef OR a.attidentity <> '' OR t.typdefault IS NOT NULL,
       'isGenerated', a.attgenerated <> '' OR a.attidentity = 'a',
-      'isPartitionKey', EXISTS (SELECT FROM pg_partitioned_table WHERE partrelid = c.oid AND a.attnum = ANY (partattrs)),
+      'isComputed', a.attgenerated <> '',
+      'isPartitionKey', c.relkind = 'p' AND EXISTS (
+        SELECT FROM pg_partitioned_table p
+        JOIN pg_attribute k ON k.attrelid = p.partrelid AND k.attname = a.attname
+        WHERE c.oid IN (SELECT pg_partition_ancestors(p.partrelid))
+          AND (k.attnum = ANY (p.partattrs) OR p.partexprs::text LIKE '%:varattno ' || k.attnum || ' %')
+      ),
       'mayInsert', has_column_privilege(c.oid, a.attnum, 'INSERT')
     ) ORDER BY a.attnum), '[]')
     FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid, LATERAL (
@@ -97,6 +131,20 @@ export async function describeTable(session: Session, name: string): Promise<Tab
 export async function uniqueIndexesOf(session: Session, schema: string, table: string): Promise<UniqueIndex[]> {
   const query = `${DESCRIBE} JOIN pg_namespace s ON s.oid = c.relnamespace WHERE s.nspname = $1 AND c.relname = $2`
   return (await session.run<Table>(query, [schema, table]))[0]?.uniqueIndexes ?? []
+}
+
+/** Returns the columns that a constraint uses. */
+export async function constraintColumns(
+  session: Session,
+  schema: string,
+  table: string,
+  name: string,
+): Promise<string[]> {
+  const query = `SELECT attname FROM pg_constraint
+    JOIN pg_class c ON c.oid = conrelid JOIN pg_namespace s ON s.oid = c.relnamespace
+    JOIN pg_attribute ON attrelid = conrelid AND attnum = ANY (conkey)
+    WHERE s.nspname = $1 AND c.relname = $2 AND conname = $3`
+  return (await session.run<{ attname: string }>(query, [schema, table, name])).map(({ attname }) => attname)
 }
 
 /** @param schema null for the first schema of the user's `search_path` */

@@ -8,10 +8,11 @@ import type {
   SendLimits,
   SendResult,
 } from '../contract.ts'
+import type { Row } from './blame.ts'
 import type { Destination, PostgresDefinition } from './definition.ts'
 import { quoteTable } from './identifiers.ts'
 import { Session } from './session.ts'
-import { checkTable, type Row, TableWriter } from './table-writer.ts'
+import { checkTable, TableWriter } from './table-writer.ts'
 
 /**
  * After this share of `timeoutMs`, a batch starts no further INSERT and defers its remaining messages. Finding many bad
@@ -112,9 +113,13 @@ class PostgresConnection implements RemoteConnection {
       if (rows === undefined) pending.set(row.destination, [row])
       else rows.push(row)
     }
+    const waiting = (): Row[] => {
+      const later = this.#context.readAhead().map((outbound) => begun.get(outbound) ?? this.#rowsOf(outbound))
+      return [...rowsByMessage, ...later].flat().filter(({ outcome }) => outcome === undefined)
+    }
     try {
       for (const [destination, rows] of pending) {
-        await this.#writerOf(destination).write(rows, deadlineMs)
+        await this.#writerOf(destination).write(rows, deadlineMs, waiting)
         if (clock.monotonic() >= deadlineMs) break
       }
     } catch (error) {

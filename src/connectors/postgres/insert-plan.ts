@@ -2,9 +2,11 @@
 import { errorMessage } from '../../base/errors.ts'
 import type { Column, Table, UniqueIndex } from './catalog.ts'
 import type { Destination } from './definition.ts'
+import type { ServerError } from './failures.ts'
 import { quoteIdentifier, quoteTable } from './identifiers.ts'
-import { type Cell, cellOf } from './parameters.ts'
+import { arrayParameter, type Cell, type CellType, cellOf } from './parameters.ts'
 import { isPayloadField, parseSource, type Source, type SourceInput } from './sources.ts'
+import { namedZone, type Zone } from './time-zones.ts'
 
 type StandardColumn = readonly [name: string, source: string, type: string]
 
@@ -35,8 +37,15 @@ const STANDARD_COLUMNS: Record<Destination['kind'], readonly StandardColumn[]> =
 /** The sources that are never null. A unique key does not reject a second row that has a null in it. */
 const ALWAYS_PRESENT = ['id', 'time', 'tenant', 'clientId', 'topic', 'qos', 'retain', 'type']
 
-export interface PlannedColumn extends Column {
+/** The sources whose values no client chooses. */
+const BROKER_SOURCES = ['id', 'time', 'tenant']
+/** The INSERT fails with this text if a column no longer has the type that its values were converted for. */
+const OUTDATED = 'flockmq: a column type has changed'
+
+export interface PlannedColumn extends Column, CellType {
   source: string
+  /** Whether the value depends on what a client has sent. */
+  isContent: boolean
   read: Source
 }
 
@@ -54,18 +63,41 @@ export class InsertPlan {
   /** True if a payload that is not JSON would leave nothing of itself in the row. */
   readonly #needsJson: boolean
 
-  /** Throws if the table would refuse every row. The error says what to change. */
-  constructor(destination: Destination, table: Table) {
-    const columns = planColumns(destination, table)
+  /**
+   * Throws if the table would refuse every row. The error says what to change.
+   * @param isZoneChosen whether the connector's URL sets the session's time zone
+   */
+  constructor(destination: Destination, table: Table, isZoneChosen = false) {
+    const zone = isZoneChosen || table.timeZone === 'UTC' ? namedZone(table.timeZone) : null
+    const columns = planColumns(destination, table, zone)
     const sources = columns.map(({ source }) => source)
     const names = columns.map(({ name }) => quoteIdentifier(name))
     const casts = columns.map(({ type }, index) => `c${index}::${type}`)
     const arrays = columns.map(({ group }, index) => `$${index + 1}::${group === 'bytes' ? 'bytea' : 'text'}[]`)
     const rows = `unnest(${arrays.join(', ')}) AS batch (${columns.map((_, index) => `c${index}`).join(', ')})`
+    // After an ALTER TABLE, PostgreSQL would silently convert the old type to the new one. It resolves the row type
+    // after locking the table, so this check cannot miss a change, and it costs no round trip.
+    const types = columns.map(({ name }) => `pg_typeof((NULL::${table.rowType}).${quoteIdentifier(name)})::oid`)
+    const isCurrent = `ARRAY[${types.join(', ')}] = '{${columns.map(({ typeId }) => typeId).join()}}'`
+    const guard = `(CASE WHEN ${isCurrent} THEN 'true' ELSE '${OUTDATED}' END)::boolean`
     this.table = table
     this.columns = columns
-    this.statement = `INSERT INTO ${quoteTable(destination.table)} (${names.join(', ')}) SELECT ${casts.join(', ')} FROM ${rows}`
+    this.statement = `INSERT INTO ${quoteTable(destination.table)} (${names.join(', ')}) SELECT ${casts.join(', ')} FROM ${rows} WHERE ${guard}`
     this.#needsJson = sources.some(isPayloadField) && !sources.includes('payload')
+  }
+
+  parametersOf(rows: readonly (readonly Cell[])[]): Buffer[] {
+    return this.columns.map(({ group }, index) =>
+      arrayParameter(
+        rows.map((row) => row[index] as Cell),
+        group,
+      ),
+    )
+  }
+
+  /** Whether the INSERT failed because a column's type has changed. A payload can fake this, so compare with a new plan. */
+  isOutdatedBy({ routine, message }: ServerError): boolean {
+    return routine === 'boolin' && message.includes(OUTDATED)
   }
 
   /** Whether a conflict in this index proves that the same message is already stored. */
@@ -89,17 +121,17 @@ export class InsertPlan {
   /** Returns a row's cells. Throws if the table can never hold the message. */
   cellsOf(input: SourceInput): Cell[] {
     if (this.#needsJson && input.json === null) throw new Error('the payload is not JSON')
-    return this.columns.map(({ name, read, group }) => {
+    return this.columns.map((column) => {
       try {
-        return cellOf(read(input), group)
+        return cellOf(column.read(input), column)
       } catch (error) {
-        throw new Error(`the value for column "${name}" ${errorMessage(error)}`)
+        throw new Error(`the value for column "${column.name}" ${errorMessage(error)}`)
       }
     })
   }
 }
 
-function planColumns({ kind, columns: given }: Destination, table: Table): PlannedColumn[] {
+function planColumns({ kind, columns: given }: Destination, table: Table, zone: Zone | null): PlannedColumn[] {
   const find = (name: string): Column | undefined => table.columns.find((column) => column.name === name)
   const mapping =
     given === null ? STANDARD_COLUMNS[kind].filter(([name]) => !find(name)?.isGenerated) : Object.entries(given)
@@ -108,7 +140,13 @@ function planColumns({ kind, columns: given }: Destination, table: Table): Plann
     const advice = given === null ? 'map the existing ones with the option columns' : 'correct the option columns'
     throw new Error(`it has no column ${missing.join(', ')}; add what is missing, or ${advice}`)
   }
-  const planned = mapping.map(([name, source]) => ({ ...find(name)!, source, read: parseSource(kind, source)! }))
+  const planned = mapping.map(([name, source]) => ({
+    ...find(name)!,
+    source,
+    zone,
+    isContent: !BROKER_SOURCES.includes(source),
+    read: parseSource(kind, source)!,
+  }))
   for (const column of planned) {
     const { name, source, type, isGenerated, mayInsert } = column
     if (isGenerated) throw new Error(`column "${name}" is generated; remove it from the option columns`)

@@ -17,10 +17,10 @@ export class JsonText {
   readonly text: string
   #children: Map<string, JsonText> | null = null
 
-  /** Returns null unless the bytes are valid JSON in UTF-8. */
+  /** Returns null unless the bytes are valid JSON in UTF-8, after an optional byte order mark. */
   static parse(bytes: Buffer): JsonText | null {
     if (!isUtf8(bytes)) return null
-    const text = bytes.toString()
+    const text = withoutByteOrderMark(bytes).toString()
     // Most payloads that are not JSON fail here, which is much cheaper than an exception.
     if (!/^\s*(?:[[{"\d-]|true|false|null)/.test(text)) return null
     try {
@@ -84,6 +84,10 @@ export class JsonText {
     }
     return true
   }
+}
+
+export function withoutByteOrderMark(bytes: Buffer): Buffer {
+  return bytes[0] === 0xef && bytes[1] === 0xbb && bytes[2] === 0xbf ? bytes.subarray(3) : bytes
 }
 
 function depthChange(character: string): number {

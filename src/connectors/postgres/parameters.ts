@@ -1,8 +1,10 @@
 /** Converts values to the input that a column's type accepts, and a column's values to one bound array. */
 import { isUtf8 } from 'node:buffer'
 import { utf8Length, writeUtf8 } from '../../base/utf8.ts'
-import { JsonText } from './json-text.ts'
+import { type TimeType, timeOfIso, timeOfNumber, timeOfText } from './device-time.ts'
+import { JsonText, withoutByteOrderMark } from './json-text.ts'
 import type { Value } from './sources.ts'
+import type { Zone } from './time-zones.ts'
 
 /** The groups of column types that need different conversions. PostgreSQL parses the result, and so validates it. */
 export type TypeGroup = 'bytes' | 'json' | 'text' | 'integer' | 'number' | 'time' | 'array' | 'other'
@@ -10,23 +12,34 @@ export type TypeGroup = 'bytes' | 'json' | 'text' | 'integer' | 'number' | 'time
 /** The input text for a column, or its bytes. For a column that is not `bytea`, bytes are valid UTF-8. */
 export type Cell = string | Buffer | null
 
+/** What a conversion needs to know about a column. */
+export interface CellType {
+  group: TypeGroup
+  timeType: TimeType | null
+  /** The zone of a time that names none, or null if that is unknown. */
+  zone: Zone | null
+}
+
 const BYTEA_OID = 17
 const TEXT_OID = 25
 const ARRAY_HEADER_BYTES = 20
 /** PostgreSQL's limit. */
 const DIMENSIONS_MAX = 6
-/** As seconds, this is in the year 5138, and as milliseconds in 1973. So the size of a Unix time shows its unit. */
-const UNIX_SECONDS_MAX = 1e11
+/** An item in the literal of an array or a range, with or without quotes. */
+const LITERAL_ITEM = /"([^"]*)"|[^{}[\](),"\s][^{}[\](),"]*/g
 
 /** Throws if the column can never hold the value. The error continues a sentence about the value. */
-export function cellOf(value: Value, group: TypeGroup): Cell {
+export function cellOf(value: Value, type: CellType): Cell {
+  const { group } = type
   if (value === null) return null
   if (Buffer.isBuffer(value)) {
     if (group !== 'bytes' && !isUtf8(value)) throw new Error('is not valid UTF-8; use a bytea column')
-    return group === 'bytes' ? value : withoutNul(value)
+    if (group === 'bytes') return value
+    const bytes = withoutNul(group === 'text' ? value : withoutByteOrderMark(value))
+    return type.timeType === null ? bytes : textOf(bytes.toString(), type)
   }
   if (group === 'json') return value instanceof JsonText ? value.text : JSON.stringify(value)
-  const text = value instanceof JsonText ? textOfJson(value, group) : textOf(value, group)
+  const text = value instanceof JsonText ? textOfJson(value, type) : textOf(value, type)
   return group === 'bytes' ? text : withoutNul(text)
 }
 
@@ -56,9 +69,14 @@ function withoutNul<Text extends string | Buffer>(text: Text): Text {
   return text
 }
 
-function textOf(value: string | number | boolean | Date, group: TypeGroup): string {
+function textOf(value: string | number | boolean | Date, { group, timeType, zone }: CellType): string {
   if (group === 'integer' || group === 'number') return typeof value === 'string' ? value : String(Number(value))
-  return value instanceof Date ? isoTimeOf(value) : String(value)
+  if (value instanceof Date) return timeOfIso(isoTimeOf(value), timeType)
+  if (timeType === null) return String(value)
+  if (group === 'time') return timeOfText(String(value), timeType, zone)
+  return String(value).replaceAll(LITERAL_ITEM, (item, quoted?: string) =>
+    /^(null|empty)\s*$/i.test(item) ? item : `"${timeOfText(quoted ?? item, timeType, zone)}"`,
+  )
 }
 
 /** Formatting a time is slow, and under load many consecutive messages have the same one. */
@@ -69,14 +87,15 @@ function isoTimeOf(time: Date): string {
   return lastTime.text
 }
 
-function textOfJson(value: JsonText, group: TypeGroup): string {
+function textOfJson(value: JsonText, cellType: CellType): string {
   const { type, text } = value
-  if (type === 'string') return JSON.parse(text) as string
-  if (type === 'boolean') return textOf(text === 'true', group)
-  if (type === 'array' && group === 'array') return arrayLiteral(value, 1)
-  if (type === 'number' && group === 'time') return timeOfUnix(Number(text))
+  const { group, timeType } = cellType
+  if (type === 'string') return textOf(JSON.parse(text) as string, cellType)
+  if (type === 'boolean') return textOf(text === 'true', cellType)
+  if (type === 'array' && group === 'array') return arrayLiteral(value, cellType, 1)
+  if (type === 'number' && group === 'time') return timeOfNumber(text, timeType ?? 'timestamptz')
   if (type === 'number' && group === 'integer') return integerOf(text)
-  return text
+  return timeType === null ? text : textOf(text, cellType)
 }
 
 /** Rewrites a whole number such as `21.0` or `1e3`, which the integer types would refuse. A fraction is never rounded. */
@@ -84,21 +103,14 @@ function integerOf(text: string): string {
   return /e/i.test(text) && Number.isSafeInteger(Number(text)) ? String(Number(text)) : text.replace(/\.0+$/, '')
 }
 
-/** Reads a Unix time in seconds, milliseconds, microseconds or nanoseconds, and keeps its microseconds. */
-function timeOfUnix(time: number): string {
-  const microsPerUnit = [1e6, 1e3, 1, 1e-3].find((_, index) => Math.abs(time) < UNIX_SECONDS_MAX * 1_000 ** index)
-  if (microsPerUnit === undefined) throw new Error('is too large for a Unix time')
-  const micros = Math.round(time * microsPerUnit)
-  const rest = ((micros % 1_000) + 1_000) % 1_000
-  return new Date((micros - rest) / 1_000).toISOString().replace('Z', `${String(rest).padStart(3, '0')}Z`)
-}
-
-function arrayLiteral(array: JsonText, dimension: number): string {
+function arrayLiteral(array: JsonText, type: CellType, dimension: number): string {
   if (dimension > DIMENSIONS_MAX) throw new Error(`is an array of more than ${DIMENSIONS_MAX} dimensions`)
   const items = [...array.children.values()].map((item) => {
     if (item.type === 'null') return 'NULL'
-    if (item.type === 'array') return arrayLiteral(item, dimension + 1)
-    return `"${textOfJson(item, 'text').replaceAll(/["\\]/g, '\\$&')}"`
+    if (item.type === 'array') return arrayLiteral(item, type, dimension + 1)
+    // An item that starts with a bracket is a range.
+    const group = type.timeType === null || /^"([[(]|empty)/.test(item.text) ? 'other' : 'time'
+    return `"${textOfJson(item, { ...type, group }).replaceAll(/["\\]/g, '\\$&')}"`
   })
   return `{${items.join(',')}}`
 }

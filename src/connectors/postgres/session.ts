@@ -2,6 +2,7 @@ import type { Client, QueryResultRow } from 'pg'
 import { connectPostgres, destroyPostgres } from '../../base/io/postgres.ts'
 import type { DriverContext } from '../contract.ts'
 import type { PostgresDefinition } from './definition.ts'
+import { asServerError, isOutage, type ServerError } from './failures.ts'
 
 /** The server cancels a statement after this share of `timeoutMs`, so that its error arrives before the runner's timeout. */
 const STATEMENT_SHARE = 0.75
@@ -43,18 +44,31 @@ export class Session {
   }
 
   /** Runs one statement in its own transaction, and resolves once that is committed. */
-  async run<Row extends QueryResultRow>(text: string, values: unknown[] = []): Promise<Row[]> {
+  run<Row extends QueryResultRow>(text: string, values: unknown[] = []): Promise<Row[]> {
+    return this.#transact(text, values, 'COMMIT')
+  }
+
+  /** Like `run`, but returns an error that the statement or its values may have caused. Throws in an outage. */
+  attempt(text: string, values: unknown[]): Promise<ServerError | null> {
+    return failureOf(this.run(text, values))
+  }
+
+  /** Like `attempt`, but rolls the statement back after checking its deferred constraints. */
+  trial(text: string, values: unknown[]): Promise<ServerError | null> {
+    return failureOf(this.#transact(text, values, 'SET CONSTRAINTS ALL IMMEDIATE; ROLLBACK'))
+  }
+
+  async #transact<Row extends QueryResultRow>(text: string, values: unknown[], end: string): Promise<Row[]> {
     await this.#client.query(this.#begin)
-    let rows: Row[]
     try {
-      rows = (await this.#client.query<Row>(text, values)).rows
+      const { rows } = await this.#client.query<Row>(text, values)
+      await this.#client.query(end)
+      return rows
     } catch (error) {
       // If the connection is lost, the statement's error names the cause better.
       await this.#client.query('ROLLBACK').catch(() => {})
       throw error
     }
-    await this.#client.query('COMMIT')
-    return rows
   }
 
   onLost(listener: (error: Error) => void): void {
@@ -63,5 +77,16 @@ export class Session {
 
   close(): void {
     destroyPostgres(this.#client)
+  }
+}
+
+async function failureOf(statement: Promise<unknown>): Promise<ServerError | null> {
+  try {
+    await statement
+    return null
+  } catch (error) {
+    const failure = asServerError(error)
+    if (failure === null || isOutage(failure)) throw error
+    return failure
   }
 }

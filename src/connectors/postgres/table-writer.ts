@@ -1,30 +1,33 @@
-import type { DatabaseError } from 'pg'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
-import type { OpenContext, OutboundMessage } from '../contract.ts'
+import { type PostgresUrl, parsePostgresUrl } from '../../base/io/postgres-url.ts'
+import type { OpenContext } from '../contract.ts'
+import { Blame, type FailedInsert, findMisfit, type Row } from './blame.ts'
 import { describeTable, mayCreateIn, type Table, type UniqueIndex, uniqueIndexesOf } from './catalog.ts'
 import type { Destination, PostgresDefinition } from './definition.ts'
-import { asServerError, isCausedByRow, isJsonLimit } from './failures.ts'
+import {
+  asServerError,
+  describeServerError,
+  isJsonLimit,
+  isSameFailure,
+  mayQuoteValues,
+  type ServerError,
+} from './failures.ts'
 import { quoteTable, splitTable } from './identifiers.ts'
 import { createStatement, InsertPlan } from './insert-plan.ts'
-import { arrayParameter, type Cell, cellBytes } from './parameters.ts'
+import { type Cell, cellBytes } from './parameters.ts'
 import type { Session } from './session.ts'
 import { SourceInput } from './sources.ts'
 
-/** A table that is in use is described again after this time, so that the writer follows an ALTER TABLE. */
+/** A table that is in use is described again after this time, so that the writer notices a dropped key. */
 const PLAN_AGE_MS_MAX = 60_000
 const WARNING_INTERVAL_MS = 600_000
 /** Keeps a statement far below PostgreSQL's limit of 1 GiB, even if many columns hold the payload. */
 const ROW_BYTES_MAX = 128 * 1024 * 1024
 const UNIQUE_VIOLATION = '23505'
+const EXCLUSION_VIOLATION = '23P01'
 const QUERY_CANCELED = '57014'
 
-/** One message on its way to one table. */
-export interface Row {
-  readonly outbound: OutboundMessage
-  readonly destination: Destination
-  /** Null once the row is committed, and undefined while it is pending. */
-  outcome: null | { rejected: string } | undefined
-}
+const blames = new WeakMap<Destination, Blame>()
 
 /** The rows of one INSERT, and their cells by row. */
 interface Chunk {
@@ -36,7 +39,7 @@ type Context = Pick<OpenContext<PostgresDefinition>, 'connector' | 'clock' | 'wa
 
 /**
  * Writes rows to one table, in order. One bad row fails a whole INSERT, so the number of rows is halved after such a
- * failure and doubled after a success. A row that fails alone is rejected.
+ * failure and doubled after a success. A row that fails alone is rejected if it is at fault, and otherwise waits.
  *
  * The first attempt has no ON CONFLICT clause. With a conflict target, that clause needs the SELECT privilege. Without
  * one, it would silently drop a message that violates any other unique key.
@@ -45,6 +48,7 @@ export class TableWriter {
   readonly #session: Session
   readonly #destination: Destination
   readonly #context: Context
+  readonly #blame: Blame
   #plan: InsertPlan | null = null
   #plannedAtMs = 0
   #warnedAtMs = Number.NEGATIVE_INFINITY
@@ -58,6 +62,8 @@ export class TableWriter {
     this.#session = session
     this.#destination = destination
     this.#context = context
+    this.#blame = blames.get(destination) ?? new Blame(context.connector, context.clock)
+    blames.set(destination, this.#blame)
     this.#rowsMax = context.connector.definition.batch.messagesMax
   }
 
@@ -69,26 +75,32 @@ export class TableWriter {
   /**
    * Sets the outcomes of the rows. It runs at least one INSERT, and leaves the remaining rows pending after `deadlineMs`.
    * Throws on a failure that no row has caused.
+   * @param waiting returns the pending rows of all tables, also those behind this batch
    */
-  async write(rows: readonly Row[], deadlineMs: number): Promise<void> {
+  async write(rows: readonly Row[], deadlineMs: number, waiting: FailedInsert['waiting']): Promise<void> {
     const { clock } = this.#context
     this.#isPlanFresh = false
     this.#indexes.clear()
     if (this.#plan === null || clock.monotonic() - this.#plannedAtMs > PLAN_AGE_MS_MAX) await this.prepare()
     let next = 0
     do {
-      const chunk = this.#encode(rows, next)
-      if (chunk.rows.length > 0) await naming(this.#destination, this.#writeChunk(chunk))
+      let chunk = this.#encode(rows, next)
+      while (chunk === null) {
+        await this.prepare()
+        chunk = this.#encode(rows, next)
+      }
+      if (chunk.rows.length > 0) await naming(this.#destination, this.#writeChunk(chunk, waiting))
       while (next < rows.length && rows[next]!.outcome !== undefined) next++
     } while (next < rows.length && clock.monotonic() < deadlineMs)
   }
 
   async #replan(): Promise<void> {
-    const { clock, warn } = this.#context
+    const { clock, warn, connector } = this.#context
     const name = quoteTable(this.#destination.table)!
     const table = (await describeTable(this.#session, name)) ?? (await createTable(this.#session, this.#destination))
     this.#isPlanFresh = true
-    this.#plan = new InsertPlan(this.#destination, table)
+    const { options = '' } = parsePostgresUrl(connector.definition.url) as PostgresUrl
+    this.#plan = new InsertPlan(this.#destination, table, /\btimezone=/i.test(options))
     this.#plannedAtMs = clock.monotonic()
     const problem = this.#plan.missingKeyProblem()
     if (problem === null || this.#plannedAtMs - this.#warnedAtMs < WARNING_INTERVAL_MS) return
@@ -96,8 +108,8 @@ export class TableWriter {
     warn('Connector table has no unique key: duplicates are possible', `Table ${name} ${problem}`)
   }
 
-  /** Encodes the next pending rows, and rejects those that cannot be encoded. */
-  #encode(rows: readonly Row[], from: number): Chunk {
+  /** Encodes the next pending rows, and rejects those that cannot be encoded. Returns null if that needs a fresh plan. */
+  #encode(rows: readonly Row[], from: number): Chunk | null {
     const { tenant, definition } = this.#context.connector
     const chunk: Chunk = { rows: [], cells: [] }
     let bytes = 0
@@ -114,17 +126,18 @@ export class TableWriter {
         chunk.rows.push(row)
         chunk.cells.push(cells)
       } catch (error) {
-        this.#reject(row, error)
+        if (!this.#isPlanFresh) return null
+        row.outcome = { rejected: describeFailure(this.#destination, error) }
       }
     }
     return chunk
   }
 
   /** Commits the rows, rejects the only one, or leaves them pending for a smaller or corrected INSERT. */
-  async #writeChunk({ rows, cells }: Chunk): Promise<void> {
+  async #writeChunk({ rows, cells }: Chunk, waiting: FailedInsert['waiting']): Promise<void> {
     const plan = this.#plan!
     let failure = await this.#insert(plan, cells)
-    if (failure !== null && !this.#isPlanFresh) {
+    if (failure !== null && (!this.#isPlanFresh || plan.isOutdatedBy(failure))) {
       // Do not blame a row before checking that the table is still as it was described.
       await this.#replan()
       if (this.#plan!.statement !== plan.statement) return
@@ -134,40 +147,57 @@ export class TableWriter {
       else if (await this.#maySkipConflicts(plan, failure))
         failure = await this.#insert(plan, cells, ' ON CONFLICT DO NOTHING')
     }
+    let lastCells = cells[0]!
     if (failure !== null && rows.length === 1 && isJsonLimit(failure)) {
-      const withoutJson = cells[0]!.map((cell, index) => (plan.columns[index]!.source === 'payloadJson' ? null : cell))
-      failure = await this.#insert(plan, [withoutJson])
+      lastCells = lastCells.map((cell, index) => (plan.columns[index]!.source === 'payloadJson' ? null : cell))
+      failure = await this.#insert(plan, [lastCells])
       if (failure !== null && (await this.#isResend(plan, failure))) failure = null
     }
     if (failure === null) {
       for (const row of rows) row.outcome = null
+      this.#blame.recordAccepted(rows.at(-1)!.outbound)
       this.#rowsMax = Math.min(2 * this.#rowsMax, this.#context.connector.definition.batch.messagesMax)
       return
     }
     this.#rowsMax = Math.ceil(rows.length / 2)
-    if (rows.length === 1) this.#reject(rows[0]!, failure)
+    if (rows.length === 1)
+      await this.#settle({ session: this.#session, plan, row: rows[0]!, cells: lastCells, failure, waiting })
   }
 
-  /** Returns the error if a row has caused one, and throws any other. */
-  async #insert(plan: InsertPlan, cells: readonly Cell[][], clause = ''): Promise<DatabaseError | null> {
-    const arrays = plan.columns.map(({ group }, index) =>
-      arrayParameter(
-        cells.map((row) => row[index] as Cell),
-        group,
-      ),
-    )
-    try {
-      await this.#session.run(plan.statement + clause, arrays)
-      return null
-    } catch (error) {
-      const failure = asServerError(error)
-      if (failure !== null && isCausedByRow(failure, plan)) return failure
-      throw error
+  /** Rejects a row that has failed alone, or throws if the table is at fault. The row stays pending if the table changes. */
+  async #settle(insert: FailedInsert): Promise<void> {
+    const { plan, row, cells, failure } = insert
+    const misfit = await findMisfit(insert)
+    if (misfit === undefined && !(await this.#isDuplicate(plan, failure))) {
+      if (!(await this.#blame.isRowAtFault(insert))) throw failure
+      // The table may have been repaired between the failure and the trials.
+      const again = await this.#insert(plan, [cells])
+      if (again === null) row.outcome = null
+      if (again === null || !isSameFailure(again, failure)) return
     }
+    const column =
+      misfit === undefined ? '' : `the value for column "${misfit.name}" (${misfit.sizedType}) does not fit: `
+    const rejected = describeFailure(this.#destination, column + describeServerError(failure))
+    row.outcome = mayQuoteValues(failure) ? { rejected, detail: failure.message } : { rejected }
+  }
+
+  #insert(plan: InsertPlan, cells: readonly (readonly Cell[])[], clause = ''): Promise<ServerError | null> {
+    return this.#session.attempt(plan.statement + clause, plan.parametersOf(cells))
+  }
+
+  /** Whether a stored row has the same values from its message. Throws if it has only the same defaults, as after a sequence was reset. */
+  async #isDuplicate({ columns, table }: InsertPlan, failure: ServerError): Promise<boolean> {
+    if (![UNIQUE_VIOLATION, EXCLUSION_VIOLATION].includes(failure.code) || failure.where !== undefined) return false
+    const keys = (await this.#indexesOf(failure)).find(({ name }) => name === failure.constraint)?.columns ?? [null]
+    if (columns.some(({ name }) => keys.includes(name))) return true
+    const hasDefault = (key: string | null): boolean =>
+      table.columns.some(({ name, hasDefault, isComputed }) => name === key && hasDefault && !isComputed)
+    if (!table.hasBeforeTrigger && keys.every(hasDefault)) throw failure
+    return false
   }
 
   /** Whether the INSERT failed because one of its messages is already stored. */
-  async #isResend(plan: InsertPlan, failure: DatabaseError): Promise<boolean> {
+  async #isResend(plan: InsertPlan, failure: ServerError): Promise<boolean> {
     // An error with a context comes from a statement in a trigger, and so concerns another row.
     if (failure.code !== UNIQUE_VIOLATION || failure.where !== undefined) return false
     const index = (await this.#indexesOf(failure)).find(({ name }) => name === failure.constraint)
@@ -175,20 +205,16 @@ export class TableWriter {
   }
 
   /** Whether every conflict that ON CONFLICT DO NOTHING could skip is that of a resent message. */
-  async #maySkipConflicts(plan: InsertPlan, failure: DatabaseError): Promise<boolean> {
+  async #maySkipConflicts(plan: InsertPlan, failure: ServerError): Promise<boolean> {
     const indexes = await this.#indexesOf(failure)
     return !plan.table.hasRules && indexes.every((index) => index.isArbiter && plan.identifiesMessage(index))
   }
 
   /** Returns the unique indexes of the table that an error names, which may be a partition or the table behind a view. */
-  async #indexesOf({ schema = '', table = '' }: DatabaseError): Promise<UniqueIndex[]> {
+  async #indexesOf({ schema = '', table = '' }: ServerError): Promise<UniqueIndex[]> {
     const key = `${schema}\0${table}`
     if (!this.#indexes.has(key)) this.#indexes.set(key, await uniqueIndexesOf(this.#session, schema, table))
     return this.#indexes.get(key)!
-  }
-
-  #reject(row: Row, error: unknown): void {
-    row.outcome = { rejected: describeFailure(this.#destination, error) }
   }
 }
 
@@ -227,8 +253,8 @@ async function naming(destination: Destination, operation: Promise<void>): Promi
   }
 }
 
-/** Leaves out the error's detail, which can quote other rows, and so the messages of another tenant. */
+/** The result has no value of any row, because it is logged and shown to the role `read`. */
 function describeFailure({ table }: Destination, error: unknown): string {
-  const code = asServerError(error)?.code
-  return `Cannot write to table ${quoteTable(table)}: ${errorMessage(error)}${code ? ` (SQLSTATE ${code})` : ''}`
+  const failure = asServerError(error)
+  return `Cannot write to table ${quoteTable(table)}: ${failure ? describeServerError(failure) : errorMessage(error)}`
 }

@@ -55,16 +55,18 @@ export class DeadLetters {
   /**
    * Publishes a dead letter for a rejected message, and retries temporary failures. If that is impossible, counts the
    * message as dropped. Resolves once the message may be removed from its queue, or after `close`. Never rejects.
+   * @param detail text that may quote the payload. It is added to the dead letter's reason, and never logged.
    */
-  async add(message: Message, reason: string): Promise<void> {
+  async add(message: Message, reason: string, detail?: string): Promise<void> {
     const { connector, queues, clock, random, status } = this.#options
     const topic = deadLetterTopic(connector)
     const fields = { topic: message.topic.slice(0, LOGGED_TOPIC_LENGTH_MAX), deadLetterTopic: topic }
+    const fullReason = detail ? `${reason}: ${detail}` : reason
     const startMs = clock.monotonic()
     for (let attempt = 1; !this.#isClosed; attempt++) {
       let letter: InboundMessage | null = null
       try {
-        letter = deadLetterOf(connector, message, maskSecrets(connector.definition, reason))
+        letter = deadLetterOf(connector, message, maskSecrets(connector.definition, fullReason))
         if (letter === null) {
           this.#queue.reportDropped(message, 'undeliverable')
           return status.warn('Connector dead letter rejected: dropping it', reason, fields)

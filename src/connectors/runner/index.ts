@@ -174,6 +174,7 @@ class Runner implements PartitionRunner {
         },
         discard: (message, reason) => this.#ownership?.opened?.queue.reportDropped(message, reason),
         lost,
+        readAhead: () => sender.readAhead(),
         sessionOpened: (clientId, isResumed) => this.#session.opened(clientId, isResumed),
         warn: (message, problem) => this.#status.warn(message, problem),
       })

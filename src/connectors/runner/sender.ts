@@ -126,6 +126,13 @@ export class Sender {
     else void this.#send(connection, [probe], true)
   }
 
+  /** Returns the unsent messages, and starts to read more from the queue. */
+  readAhead(): OutboundMessage[] {
+    if (this.#connection !== null)
+      void this.#read(this.#connection.limits.messagesMax, this.#connection.limits.bytesMax)
+    return this.#unsent.flat().map(({ outbound }) => outbound)
+  }
+
   /** Adapts the next attempt to a failure of the connection. Call it before `detach`. */
   recordFailure(error: unknown): void {
     this.#probe = null
@@ -327,7 +334,7 @@ export class Sender {
         deferred.push(entry)
         this.#messageRate.spend(-1)
         this.#byteRate.spend(-bytesOf(entry))
-      } else this.#reject(entry, result.rejected)
+      } else this.#reject(entry, result.rejected, result.detail)
     }
     if (deferred.length > 0) this.#unsent.unshift(deferred)
   }
@@ -347,8 +354,8 @@ export class Sender {
     for (const probe of this.#sentAhead) if (probe.outbound.message.topic === topic) this.#sentAhead.delete(probe)
   }
 
-  #reject(entry: Entry, reason: string): void {
-    void this.#deadLetters.add(entry.outbound.message, reason).then(() => {
+  #reject(entry: Entry, reason: string, detail?: string): void {
+    void this.#deadLetters.add(entry.outbound.message, reason, detail).then(() => {
       if (this.#isClosed) return
       entry.isDone = true
       this.#acknowledge()

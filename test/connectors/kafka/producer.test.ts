@@ -210,3 +210,13 @@ describe('no batch size blocks the connector', () => {
     expect(kafka.stored).toHaveLength(topics.length)
   })
 })
+
+test("Kafka's own message, which may quote a record, is only in the dead letter", async () => {
+  const kafka = await FakeKafka.start(1, { a: [0] })
+  kafka.refuse = () => 'INVALID_RECORD'
+  kafka.errorMessage = 'bad value 4711'
+  const { deliver, reasons, runner } = run(kafka, BY_FIRST_LEVEL)
+  await deliver(messageOf('a', '4711'))
+  expect(reasons()).toEqual(['Kafka refused a write to topic a: INVALID_RECORD: bad value 4711'])
+  expect(runner.status().lastError?.message).toBe('Kafka refused a write to topic a: INVALID_RECORD')
+})

@@ -29,6 +29,7 @@ async function sendWith(apiKey: number, respond: (socket: Socket, correlationId:
     reject: async () => {},
     discard: () => {},
     lost: () => {},
+    readAhead: () => [],
     sessionOpened: () => {},
     warn: () => {},
   })

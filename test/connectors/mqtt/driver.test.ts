@@ -120,7 +120,7 @@ function bridge(input: object, id = `id${connectors++}`) {
   const discard = ({ topic }: { topic: string }, reason: string) => void discarded.push(`${topic} ${reason}`)
   const open = async (partition = 0) => {
     const warn = (_: string, problem: string) => void warnings.push(problem)
-    const reports = { reject: receive, discard, lost() {}, sessionOpened() {}, warn }
+    const reports = { reject: receive, discard, lost() {}, readAhead: () => [], sessionOpened() {}, warn }
     const connection = await mqttDriver.open({ ...context, partition, receive, ...reports })
     onTestFinished(() => connection.close())
     return connection
@@ -232,6 +232,14 @@ describe('outbound', () => {
     const batch = ['first', 'denied', 'quota', 'last'].map((name) => outbound(name))
     expect(await bridge({ url: peer.url }).deliver(batch)).toEqual([null, rejected('not authorized'), null, null])
     expect(topics(peer.seen('publish'))).toEqual(['first', 'denied', 'quota', 'last', 'quota', 'last', 'quota', 'last'])
+  })
+
+  test('an error omits the Reason String of a DISCONNECT, which may quote the payload', async () => {
+    const disconnect = { type: 'disconnect', reasonCode: 0x99, properties: { reasonString: 'bad value 4711' } } as const
+    const peer = await scriptedBroker((packet) => (packet.type === 'publish' ? disconnect : undefined))
+    const results = JSON.stringify(await bridge({ url: peer.url }).deliver([outbound('a')]))
+    expect(results).toContain('payload format invalid')
+    expect(results).not.toContain('4711')
   })
 
   test.each([

@@ -2,7 +2,8 @@ import { readFileSync } from 'node:fs'
 import { connectAsync } from 'mqtt'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
-import { systemClock, systemRandom } from '../../../src/base/clock.ts'
+import { type Clock, systemClock, systemRandom } from '../../../src/base/clock.ts'
+import { connectPostgres, destroyPostgres } from '../../../src/base/io/postgres.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { Message } from '../../../src/base/message.ts'
 import type { Connector } from '../../../src/connectors/contract.ts'
@@ -31,6 +32,7 @@ describe.skipIf(skipsPostgres())('the PostgreSQL connector', { timeout: 60_000 }
     db = await PostgresServer.start({
       tls: { cert: readFileSync(cert, 'utf8'), key: readFileSync(key, 'utf8') },
       settings: { synchronous_commit: 'off', wal_writer_delay: '10s' },
+      hba: ['host all plain 127.0.0.1/32 password', 'host all trusted 127.0.0.1/32 trust'],
     })
     await db.query("CREATE ROLE writer LOGIN PASSWORD 'pass/word'")
   }, 60_000)
@@ -49,11 +51,11 @@ describe.skipIf(skipsPostgres())('the PostgreSQL connector', { timeout: 60_000 }
     })
 
   /** Runs a partition whose queue has the ids 1, 2 and so on. So a second run resends the messages of the first. */
-  function run(connector: Connector, messages: readonly Message[] = []) {
+  function run(connector: Connector, messages: readonly Message[] = [], clock: Clock = systemClock) {
     const [logger, queues, { loadDriver }] = [recordingLogger(), new FakeQueues(), kindOf('postgres')]
     queues.add(...messages)
     const runner = startRunner(
-      { queues, loadDriver, clusterId: 'c', clock: systemClock, random: systemRandom, logger },
+      { queues, loadDriver, clusterId: 'c', clock, random: systemRandom, logger },
       connector,
       0,
     )
@@ -65,6 +67,10 @@ describe.skipIf(skipsPostgres())('the PostgreSQL connector', { timeout: 60_000 }
       drained: () =>
         until(() => expect(queues.acknowledged, runner.status().lastError?.message).toBe(queues.messages.length)),
       reports: (problem: RegExp) => until(() => expect(runner.status().lastError?.message).toMatch(problem)),
+      retried: (count: number) => {
+        const before = runner.status().retries
+        return until(() => expect(runner.status().retries).toBeGreaterThanOrEqual(before + count))
+      },
       reasons: () => queues.published.map(({ properties }) => decodeForwarded(properties).userProperties?.at(-1)?.[1]),
     }
   }
@@ -121,6 +127,7 @@ describe.skipIf(skipsPostgres())('the PostgreSQL connector', { timeout: 60_000 }
       '1e-16383',
       deep(1000),
       ' null ',
+      '\ufeff{}',
     ]
     const other = [
       '',
@@ -132,7 +139,7 @@ describe.skipIf(skipsPostgres())('the PostgreSQL connector', { timeout: 60_000 }
       '[1e-16384]',
       '0e99999999999',
       deep(100_000),
-      '\ufeff1',
+      '\ufeff',
       '{',
       Buffer.from([0x22, 0xff, 0x22]),
     ]
@@ -386,6 +393,336 @@ describe.skipIf(skipsPostgres())('the PostgreSQL connector', { timeout: 60_000 }
       await drained()
       expect([await countOf(`pooled${index}`), reasons()]).toEqual([700, []])
     }
+  })
+
+  const trigger = (table: string, body: string) => `
+    CREATE FUNCTION ${table}_f() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN ${body}; RETURN NEW; END $$;
+    CREATE TRIGGER f BEFORE INSERT ON ${table} FOR EACH ROW EXECUTE FUNCTION ${table}_f()`
+  const reading = (n: number, ts = '2025-02-01T00:00:00Z', topic = 'a') => messageOf(topic, JSON.stringify({ n, ts }))
+  const READING = { id: 'id', time: 'time', n: 'payload.n', ts: 'payload.ts' }
+  const createReadings = (table: string, definition: string) =>
+    db.query(`CREATE TABLE ${table} (id text, time timestamptz, ts timestamptz, ${definition.replaceAll('@', table)};
+      GRANT INSERT ON ${table} TO writer`)
+  /** A clock that a test can move forward, beyond the waits of the connector. */
+  function skippingClock() {
+    let skippedMs = 0
+    const clock: Clock = { ...systemClock, monotonic: () => systemClock.monotonic() + skippedMs }
+    return { clock, skip: (ms: number) => (skippedMs += ms) }
+  }
+
+  const addPartition = 'CREATE TABLE @_rest PARTITION OF @ DEFAULT'
+  test.each([
+    ['default_key', 'n int, at timestamptz DEFAULT now()) PARTITION BY RANGE (at)', /no partition/, addPartition],
+    ['expression_key', "n int) PARTITION BY RANGE (timezone('UTC', time))", /no partition/, addPartition],
+    ['payload_key', 'n int) PARTITION BY RANGE (ts)', /no partition/, addPartition],
+    [
+      'hash_key',
+      'n int) PARTITION BY HASH (n)',
+      /no partition/,
+      'CREATE TABLE @_0 PARTITION OF @ FOR VALUES WITH (MODULUS 1, REMAINDER 0)',
+    ],
+    [
+      'nested_key',
+      'n int) PARTITION BY LIST (n); CREATE TABLE @_all PARTITION OF @ DEFAULT PARTITION BY RANGE (time)',
+      /no partition/,
+      'CREATE TABLE @_rest PARTITION OF @_all DEFAULT',
+    ],
+    [
+      'unsourced',
+      `n int, site text NOT NULL); ${trigger('@', 'NULL')}`,
+      /column "site"/,
+      "ALTER TABLE @ ALTER site SET DEFAULT ''",
+    ],
+    ['checked', 'n int CONSTRAINT c CHECK (n < 0))', /check constraint "c"/, 'ALTER TABLE @ DROP CONSTRAINT c'],
+    [
+      'referring',
+      'n int); CREATE TABLE @_n (n int PRIMARY KEY); ALTER TABLE @ ADD FOREIGN KEY (n) REFERENCES @_n INITIALLY DEFERRED',
+      /foreign key/,
+      'INSERT INTO @_n SELECT generate_series(0, 99)',
+    ],
+    [
+      'secured',
+      'n int); ALTER TABLE @ ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON @ WITH CHECK (false)',
+      /security policy/,
+      'ALTER POLICY p ON @ WITH CHECK (true)',
+    ],
+    [
+      'domained',
+      'm int); CREATE DOMAIN @_d AS int CONSTRAINT c CHECK (VALUE < 0); ALTER TABLE @ ADD n @_d',
+      /domain/,
+      'ALTER DOMAIN @_d DROP CONSTRAINT c',
+    ],
+    [
+      'overflowing',
+      "n int); CREATE SEQUENCE @_s START 40000; GRANT USAGE ON @_s TO writer; ALTER TABLE @ ADD k smallint DEFAULT nextval('@_s')",
+      /out of range/,
+      'ALTER TABLE @ ALTER k TYPE int',
+    ],
+    [
+      'raising',
+      `n int); ${trigger('@', "RAISE 'closed'")}`,
+      /exception in raising_f\(\) line 1/,
+      'DROP TRIGGER f ON @',
+    ],
+    [
+      'broken',
+      `n int); ${trigger('@', 'PERFORM FROM gone')}`,
+      /table does not exist in broken_f/,
+      'DROP TRIGGER f ON @',
+    ],
+    [
+      'narrow',
+      'n int); ALTER TABLE @ ALTER id TYPE uuid USING NULL',
+      /cannot hold the source id/,
+      'ALTER TABLE @ ALTER id TYPE text',
+    ],
+  ])('a table that refuses every row keeps the backlog waiting: %s', async (table, definition, problem, fix) => {
+    await createReadings(table, definition)
+    const { clock, skip } = skippingClock()
+    const messages = [1, 2, 3].map((n) => reading(n))
+    const { reports, retried, drained, reasons, runner } = run(
+      connectorFor(table, READING, asWriter()),
+      messages,
+      clock,
+    )
+    await reports(problem)
+    skip(86_400_000)
+    await retried(2)
+    expect(runner.status()).toMatchObject({ state: 'retrying', sent: 0 })
+    await db.query(fix.replaceAll('@', table))
+    await drained()
+    expect([await countOf(table), reasons()]).toEqual([3, []])
+  })
+
+  test("a partition for the devices' next month waits, and a device with a wrong clock is a dead letter", async () => {
+    const month = (n: number) =>
+      `CREATE TABLE monthly_${n} PARTITION OF monthly FOR VALUES FROM ('2025-0${n}-01Z') TO ('2025-0${n + 1}-01Z')`
+    await createReadings('monthly', `n int) PARTITION BY RANGE (ts); ${month(1)}`)
+    const january = reading(1, '2025-01-31T23:59:59Z')
+    const first = [january, reading(2, '2000-01-01T00:00:09Z'), january]
+    const { drained, queues, reasons, retried } = run(connectorFor('monthly', READING), first)
+    await drained()
+    queues.add(reading(3), january, reading(4), reading(5))
+    await retried(3)
+    await db.query(month(2))
+    await drained()
+    expect([await countOf('monthly'), reasons()]).toEqual([6, [expect.stringContaining('no partition')]])
+  })
+
+  test.each([
+    [
+      'by_trigger',
+      `n int); ${trigger('@', "IF NEW.ts > '1970-01-01 00:00:05Z' THEN RAISE 'no table'; END IF")}`,
+      'DROP TRIGGER f ON @',
+    ],
+    [
+      'by_expression',
+      `n int) PARTITION BY LIST (id); CREATE TABLE @_all PARTITION OF @ DEFAULT PARTITION BY RANGE (timezone('UTC', ts));
+        CREATE TABLE @_old PARTITION OF @_all FOR VALUES FROM (MINVALUE) TO ('1970-01-01 00:00:05')`,
+      'CREATE TABLE @_new PARTITION OF @_all DEFAULT',
+    ],
+  ])(
+    "a row with the broker's time waits for its partition, although older rows fit: %s",
+    async (table, definition, fix) => {
+      await createReadings(table, definition)
+      const { clock, skip } = skippingClock()
+      const [old, current] = [reading(1, '1970-01-01T00:00:01Z'), reading(2, '1970-01-01T00:00:09Z')]
+      const { drained, queues, retried, reasons } = run(connectorFor(table, READING), [old], clock)
+      await drained()
+      queues.add(current, ...(table === 'by_trigger' ? [] : [old, old]))
+      await retried(1)
+      skip(300_000)
+      await retried(2)
+      await db.query(fix.replaceAll('@', table))
+      await drained()
+      expect(reasons()).toEqual([])
+    },
+  )
+
+  test('a rare key without a partition becomes a dead letter after the grace period', async () => {
+    await createReadings(
+      'listed',
+      'n int) PARTITION BY LIST ((n + 0)); CREATE TABLE @_1 PARTITION OF @ FOR VALUES IN (1)',
+    )
+    const { drained, runner } = run(
+      connectorFor('listed', READING),
+      [2, 1, 1].map((n) => reading(n)),
+    )
+    await drained()
+    expect(runner.status()).toMatchObject({ sent: 2, deadLetters: 1, retries: expect.toSatisfy((count) => count > 0) })
+  })
+
+  test('bad rows without an accepted row before them do not block the queue', async () => {
+    await createReadings('first_bad', 'n int NOT NULL CHECK (n > 0))')
+    const out = [
+      { filter: 'a', table: 'first_bad', columns: READING },
+      { filter: 'b', table: 'first_bad_other' },
+    ]
+    const start = (...messages: Message[]) => {
+      const { clock, skip } = skippingClock()
+      return { skip, ...run(connectorFor('', undefined, { out, batch: { messagesMax: 2 } }), messages, clock) }
+    }
+    const beforeGood = start(...[0, 0, 0, 0, 0, 1].map((n) => reading(n)))
+    await beforeGood.drained()
+    expect(beforeGood.runner.status()).toMatchObject({ sent: 1, deadLetters: 5 })
+
+    const alone = start(reading(0))
+    await alone.retried(1)
+    alone.skip(5_000)
+    await alone.drained()
+
+    const beforeOtherTable = start(reading(0), reading(0), messageOf('b', ''))
+    await beforeOtherTable.retried(3)
+    await until(() => {
+      beforeOtherTable.skip(600_000)
+      expect(beforeOtherTable.runner.status()).toMatchObject({ sent: 1, deadLetters: 2 })
+    })
+  })
+
+  test('a table that breaks after it has accepted rows keeps even a single message waiting', async () => {
+    await createReadings('breaking', 'n int)')
+    const { clock, skip } = skippingClock()
+    const { drained, queues, retried, reasons } = run(connectorFor('breaking', READING), [reading(1)], clock)
+    await drained()
+    await db.query('ALTER TABLE breaking ADD CONSTRAINT c CHECK (n < 0) NOT VALID')
+    queues.add(reading(2))
+    await retried(1)
+    skip(86_400_000)
+    await retried(2)
+    await db.query('ALTER TABLE breaking DROP CONSTRAINT c')
+    await drained()
+    expect([await countOf('breaking'), reasons()]).toEqual([2, []])
+  })
+
+  test.each(['direct', 'bounced'])('rows are right immediately after ALTER COLUMN: %s', async (table) => {
+    await db.query(`CREATE DATABASE ${table}`)
+    await db.query(`ALTER DATABASE ${table} SET timezone = 'Asia/Tokyo'`)
+    const direct = db.url.replace(/postgres$/, table)
+    const url = table === 'direct' ? direct : (await db.startPgBouncer()).replace(/postgres$/, table)
+    const admin = new pg.Client(direct)
+    await admin.connect()
+    onTestFinished(() => admin.end())
+    await admin.query('CREATE TABLE point (time timestamp, x real, day date, raw text)')
+    const columns = { time: 'time', x: 'payload.x', day: 'time', raw: 'payload' }
+    const message = messageOf('a', '{"x":1.23456789012}')
+    const { drained, queues, reasons, runner } = run(connectorFor('public.point', columns, { url }), [message])
+    await drained()
+    const [{ at }] = (await admin.query("SELECT time AT TIME ZONE 'UTC' AS at FROM public.point")).rows
+    await admin.query(
+      'BEGIN; TRUNCATE public.point; ALTER TABLE public.point ALTER time TYPE timestamptz, ALTER x TYPE float8, ALTER day TYPE timestamptz',
+    )
+    queues.add(message)
+    await until(async () =>
+      expect(await db.query("SELECT FROM pg_stat_activity WHERE wait_event_type = 'Lock'")).toHaveLength(1),
+    )
+    await admin.query('COMMIT')
+    await drained()
+    await admin.query('ALTER TABLE public.point ALTER raw TYPE bytea USING NULL')
+    queues.add(messageOf('a', Buffer.from([0xff])))
+    await drained()
+    expect((await admin.query('SELECT * FROM public.point')).rows).toEqual([
+      { time: at, x: 1.23456789012, day: at, raw: null },
+      { time: at, x: null, day: at, raw: Buffer.from([0xff]) },
+    ])
+    expect([reasons(), runner.status().retries]).toEqual([[], 0])
+  })
+
+  test("devices' times do not depend on the database's settings, in any kind of column", async () => {
+    await db.query(`CREATE DOMAIN moment AS timestamptz; CREATE ROLE tokyo SUPERUSER LOGIN PASSWORD 'password';
+      ALTER ROLE tokyo SET timezone = 'Asia/Tokyo'; ALTER ROLE tokyo SET datestyle = 'SQL, DMY';
+      CREATE TABLE times (at moment, plain timestamp, day date, clock time, zoned timetz, list moment[], span tstzrange)`)
+    const names = ['at', 'plain', 'day', 'clock', 'zoned', 'list', 'span']
+    const columns = Object.fromEntries(names.map((name) => [name, `payload.${name}`]))
+    const url = `postgres://tokyo:password@127.0.0.1:${db.port}/postgres`
+    const ts = '1801011212'
+    const good = {
+      at: ts,
+      plain: '2025-12-01T09:20+09:00',
+      day: '12/25/2025',
+      clock: ts,
+      zoned: '9:20 PM +01',
+      list: [ts, 5, null],
+      span: `[${ts},)`,
+    }
+    const bad = [
+      { at: '01.12.2025 09:20' },
+      { at: '2025-12-01 09:20' },
+      { day: '01.12.25' },
+      { list: ['now'] },
+      { list: '{now}' },
+      { span: '[now,)' },
+    ]
+    const messages = [good, ...bad].map((each) => messageOf('a', `\ufeff${JSON.stringify(each)}`))
+    const { drained, reasons } = run(connectorFor('times', columns, { url }), messages)
+    await drained()
+    expect(reasons()).toEqual(bad.map(() => expect.stringContaining('is an ambiguous time')))
+    await run(connectorFor('times', columns, { url: `${url}?options=-c%20TimeZone%3DEurope/Berlin` }), [
+      messages[2]!,
+    ]).drained()
+    const at = '2027-01-27T00:53:32+00:00'
+    expect(await db.query("SET timezone = 'UTC'; SELECT jsonb_strip_nulls(to_jsonb(times)) AS row FROM times")).toEqual(
+      [
+        {
+          row: {
+            ...{ at, plain: '2025-12-01T00:20:00', day: '2025-12-25', clock: '00:53:32', zoned: '21:20:00+01' },
+            ...{ list: [at, '1970-01-01T00:00:05+00:00', null], span: '["2027-01-27 00:53:32+00",)' },
+          },
+        },
+        { row: { at: '2025-12-01T08:20:00+00:00' } },
+      ],
+    )
+  })
+
+  test('the status and the log name the cause without the payload, and the dead letter has both', async () => {
+    await db.query(`CREATE TABLE discreet (n int, short varchar(3) NOT NULL, words tsvector, note text);
+      ${trigger('discreet', "IF NEW.note = '4711-a' THEN RAISE 'bad %', NEW.note USING ERRCODE = '55000', COLUMN = NEW.note; END IF; PERFORM NEW.note::json")}`)
+    const columns = { n: 'payload.n', short: 'payload.short', words: 'payload.words', note: 'payload.note' }
+    const { drained, queues, runner, logger, reasons } = run(connectorFor('discreet', columns))
+    const cases = [
+      [{ n: '4711-x' }, /column "n" \(integer\) does not fit: invalid input syntax/],
+      [{ n: 47110000000 }, /column "n" .* out of range/],
+      [{ short: '4711-' }, /column "short" .* too long/],
+      [{ short: null, note: '4711' }, /column "short" .* not-null/],
+      [{ words: "'4711-" }, /column "words"/],
+      [{}, /column "words"/],
+      [{ note: '4711-a' }, /raised an exception in discreet_f\(\) line 1/],
+      [{ note: '4711-b' }, /invalid input syntax in discreet_f/],
+    ] as const
+    for (const [fields, cause] of cases) {
+      queues.add(messageOf('a', JSON.stringify({ short: '', ...fields })))
+      await drained()
+      expect(runner.status().lastError?.message).toMatch(cause)
+      expect(runner.status().lastError?.message).not.toContain('4711')
+    }
+    expect(JSON.stringify(logger)).not.toContain('4711')
+    expect(reasons()).toContainEqual(expect.stringContaining('bad 4711-a'))
+  })
+
+  test('sslmode verifies what it promises, and channel binding and options take effect', async () => {
+    await db.query("CREATE ROLE plain LOGIN PASSWORD 'password'; CREATE ROLE trusted LOGIN")
+    const [ca, otherCa] = [authority.ca.cert, new Authority().ca.cert]
+    const connect = async (query: string, tls: object, url = db.url) => {
+      const options = { url: `${url}?${query}`, password: null, tls: { ...connectorFor('t').definition.tls, ...tls } }
+      const client = await connectPostgres(options, { connectTimeoutMs: 30_000, applicationName: 'test' })
+      onTestFinished(() => destroyPostgres(client))
+      return (await client.query('SHOW search_path')).rows[0].search_path
+    }
+    const as = (user: string) => `postgres://${user}:password@127.0.0.1:${db.port}/postgres`
+    for (const [query, tls, problem, url] of [
+      ['sslmode=verify-ca', {}, 'verify-ca without tls.ca'],
+      ['sslmode=verify-ca', { ca, verify: false }, 'tls.verify is false'],
+      ['sslmode=verify-full', { verify: false }, 'tls.verify is false'],
+      ['sslmode=disable&sslmode=verify-full', {}, 'several values'],
+      ['sslrootcert=system', { ca }, 'excludes'],
+      ['sslmode=verify-ca', { ca: otherCa }, 'certificate'],
+      ['sslmode=require', { ca: otherCa, verify: false }, 'certificate'],
+      ['channel_binding=require', { ca }, 'SCRAM-SHA-256-PLUS', as('plain')],
+      ['channel_binding=require', { ca }, 'SCRAM-SHA-256-PLUS', as('trusted')],
+    ] as const)
+      await expect(connect(query, tls, url), query).rejects.toThrow(problem)
+    const options = 'options=-c%20search_path%3Diot'
+    expect(await connect(`channel_binding=require&pgbouncer=true&${options}`, { ca })).toBe('iot')
+    expect(await connect(`sslmode=require&${options}`, { ca, verify: false, serverName: 'other.test' })).toBe('iot')
   })
 
   test('a wrong password is reported without the password', async () => {

@@ -34,6 +34,8 @@ export class FakeKafka {
   readonly stored: FakeRecord[] = []
   /** Returns the name of the error with which a batch is refused, or null. */
   refuse: (batch: FakeBatch) => string | null = () => null
+  /** The text that accompanies a refused batch. */
+  errorMessage: string | null = null
   /** Returns the name of the error that a broker's metadata has for a topic, or null. */
   hide: (topic: string, broker: number) => string | null = () => null
   /** Returns true if it has dealt with the request, which then gets no other response. */
@@ -124,7 +126,7 @@ export class FakeKafka {
       const error = leader === broker ? this.refuse(batch) : misdirected
       if (error === null) this.stored.push(...batch.records)
       w.appendInt32(batch.partition).appendInt16(codeOf(error)).append(Buffer.alloc(24))
-      w.appendArray([], () => {}).appendString(null)
+      w.appendArray([], () => {}).appendString(error === null ? null : this.errorMessage)
       // Like Kafka since 3.7, name the current leader and its epoch in a tagged field.
       if (error !== 'NOT_LEADER_OR_FOLLOWER') w.appendTaggedFields()
       else

@@ -37,7 +37,7 @@ export function hexDump(bytes: Uint8Array): string {
 
 function parseJson(text: string | undefined): unknown {
   try {
-    return JSON.parse(text ?? '')
+    return JSON.parse(text?.replace(/^\uFEFF/, '') ?? '')
   } catch {
     // A parse error is expected here, because most payloads are not JSON.
     return undefined

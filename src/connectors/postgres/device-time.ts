@@ -1,0 +1,152 @@
+/**
+ * Reads the times that devices send, and writes them in ISO 8601. PostgreSQL would guess: its reading depends on
+ * `DateStyle`, `TimeZone` and the time of the INSERT. Errors continue a sentence about the value, and never quote it.
+ */
+import { offsetOf, readZone, type Zone } from './time-zones.ts'
+
+export type TimeType = 'date' | 'time' | 'timetz' | 'timestamp' | 'timestamptz'
+
+/** A time as it was written. */
+interface Reading {
+  /** The start of the day, as if it were in UTC. */
+  dayMs: number | null
+  /** Whole seconds since midnight. */
+  seconds: number | null
+  /** The digits after the seconds, with their point. */
+  fraction: string
+  zone: Zone | null
+}
+
+/** As seconds, this is in the year 5138, and as milliseconds in 1973. So the size of a Unix time shows its unit. */
+const UNIX_SECONDS_MAX = 1e11
+/** The lengths of a Unix time of our era in seconds, milliseconds, microseconds and nanoseconds. */
+const UNIX_TEXT = /^(\d{9,10}|\d{13}|\d{16}|\d{19})(\.\d+)?$/
+const LENGTH_MAX = 128
+const ADVICE = 'send ISO 8601 with a UTC offset, or a Unix time'
+const ISO_UTC = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?Z$/
+const COMPACT_DATE = /^(19|20)\d\d(0[1-9]|1[0-2])(0[1-9]|[12]\d|3[01])(\d{4}|\d{6})?$/
+/** A time of day without colons: after a date, or alone. */
+const COMPACT_TIME = /^(\d{8}(?=\d{6})|\d{8}[T ]|\d{4}-\d\d-\d\d[T ]|T?(?=\d{4}$|\d{6}))(\d\d)(\d\d)(\d\d)?(?![\d:])/i
+const CLOCK = /(?:^T?|(?<=\d)T|[\s,_])(\d\d?):(\d\d?)(?::(\d\d?)(?:[.,](\d+))?)?(?:\s*([ap])m\b)?/i
+const WEEKDAY = /^(sun|mon|tues?|wed(nes)?|thu(rs?)?|fri|sat(ur)?)(day)?$/
+const MONTHS = 'january february march april may june july august september october november december'.split(' ')
+
+/**
+ * Returns the input text for a date or time column.
+ * @param zone the zone of a time that names none, or null if that is unknown
+ */
+export function timeOfText(input: string, type: TimeType, zone: Zone | null): string {
+  if (type === 'timestamptz' && ISO_UTC.test(input)) return input
+  const text = input.trim()
+  if (text.length > LENGTH_MAX) throw unknownForm()
+  if (/^-?infinity$/i.test(text)) return text
+  if (UNIX_TEXT.test(text)) return timeOfUnix(Number(text), type)
+  if (/^(now|today|tomorrow|yesterday|epoch|allballs)\b/i.test(text))
+    throw ambiguous('it is a word that stands for a time')
+  const isClock = (type === 'time' || type === 'timetz') && /^\d{4}(\d\d(\.\d+)?)?$/.test(text)
+  if (/^-?\d+(\.\d+)?$/.test(text) && !isClock && (text.length === 12 || !COMPACT_DATE.test(text)))
+    throw ambiguous('its digits can be a date or a Unix time')
+  return format(read(text), type, zone)
+}
+
+/** Reads a JSON number as a Unix time. */
+export function timeOfNumber(text: string, type: TimeType): string {
+  const isClock = (type === 'time' || type === 'timetz') && Math.abs(Number(text)) < 1e8
+  if (isClock || COMPACT_DATE.test(text)) throw ambiguous('its digits can be a date, a time of day or a Unix time')
+  return timeOfUnix(Number(text), type)
+}
+
+/** Reduces a time in the form of `toISOString` to what the column's type accepts. */
+export function timeOfIso(text: string, type: TimeType | null): string {
+  return type === 'time' || type === 'timetz' ? text.slice(text.indexOf('T') + 1) : text
+}
+
+/** Reads a Unix time in seconds, milliseconds, microseconds or nanoseconds, and keeps its microseconds. */
+function timeOfUnix(time: number, type: TimeType): string {
+  const microsPerUnit = [1e6, 1e3, 1, 1e-3].find((_, index) => Math.abs(time) < UNIX_SECONDS_MAX * 1_000 ** index)
+  if (microsPerUnit === undefined) throw new Error('is too large for a Unix time')
+  const micros = Math.round(time * microsPerUnit)
+  const rest = ((micros % 1_000) + 1_000) % 1_000
+  const text = new Date((micros - rest) / 1_000).toISOString()
+  return timeOfIso(text.replace('Z', `${String(rest).padStart(3, '0')}Z`), type)
+}
+
+function read(input: string): Reading {
+  const text = input.replace(
+    COMPACT_TIME,
+    (_, date, hours, minutes, seconds = '00') => `${date.replace(/T/i, '')} ${hours}:${minutes}:${seconds}`,
+  )
+  const clock = CLOCK.exec(text)
+  if (clock === null) {
+    const [, date = text, zone = ''] = /^(\d{4}-\d\d-\d\d)\s*(.+)$/.exec(text) ?? []
+    return { dayMs: readDate(date), seconds: null, fraction: '', zone: readZone(zone) }
+  }
+  const [{ length }, hoursText, minutes, seconds = '0', fraction, half] = clock
+  let hours = Number(hoursText)
+  if (hours > (half ? 12 : 24) || Number(minutes) > 59 || Number(seconds) > 60) throw impossible()
+  if (half) hours = (hours % 12) + (half.toLowerCase() === 'p' ? 12 : 0)
+  const total = hours * 3_600 + Number(minutes) * 60 + Number(seconds)
+  if (total > 86_400) throw impossible()
+  // `date` and `ctime` put the year last.
+  const [, zone, year = ''] = /^(.*?)(\s\d{4})?$/s.exec(text.slice(clock.index + length))!
+  const date = (text.slice(0, clock.index) + year).trim()
+  const dayMs = date === '' ? null : readDate(date)
+  return { dayMs, seconds: total, fraction: fraction ? `.${fraction}` : '', zone: readZone(zone!.trim()) }
+}
+
+function readDate(text: string): number {
+  const words = text
+    .toLowerCase()
+    .replace(/^(\d{4})(\d\d)(\d\d)$/, '$1-$2-$3')
+    .split(/[\s,./-]+/)
+    .filter((word) => word !== '' && !WEEKDAY.test(word))
+  const numbers = words.filter((word) => /^(\d\d?|\d{4})$/.test(word))
+  const name = words.find((word) => !numbers.includes(word))
+  const named = name === undefined || name.length < 3 ? 0 : MONTHS.findIndex((month) => month.startsWith(name)) + 1
+  if (words.length !== 3 || numbers.length !== (named === 0 ? 3 : 2)) throw unknownForm()
+  const yearAt = numbers.findIndex(({ length }) => length === 4)
+  if (yearAt < 0) throw ambiguous('its year has only two digits')
+  const year = Number(numbers.splice(yearAt, 1)[0])
+  const [first = 0, second = 0] = numbers.map(Number)
+  if (named > 0) return dayOf(year, named, first)
+  if (yearAt === 1) throw unknownForm()
+  if (yearAt === 0 || second > 12 || first === second) return dayOf(year, first, second)
+  if (first > 12) return dayOf(year, second, first)
+  throw ambiguous('the day or the month can come first')
+}
+
+function dayOf(year: number, month: number, day: number): number {
+  const date = new Date(0)
+  date.setUTCFullYear(year, month - 1, day)
+  if (year === 0 || date.getUTCMonth() !== month - 1 || date.getUTCDate() !== day) throw impossible()
+  return date.getTime()
+}
+
+function format({ dayMs, seconds, fraction, zone: written }: Reading, type: TimeType, assumed: Zone | null): string {
+  const isClock = type === 'time' || type === 'timetz'
+  if (isClock ? seconds === null : dayMs === null) throw new Error(isClock ? 'has no time of day' : 'has no date')
+  if (type === 'date') return new Date(dayMs!).toISOString().slice(0, 10)
+  const localMs = (dayMs ?? 0) + (seconds ?? 0) * 1_000
+  const clock = seconds === 86_400 ? '24:00:00' : new Date(localMs).toISOString().slice(11, 19) + fraction
+  if (type === 'time') return clock
+  const zone = written ?? (type === 'timestamp' ? 0 : assumed)
+  if (zone === null) throw ambiguous("it has no UTC offset, and the database's time zone is not UTC")
+  if (dayMs === null && typeof zone !== 'number') throw ambiguous('the offset of its time zone depends on the date')
+  const offset = offsetOf(zone, localMs)
+  if (offset === null) throw ambiguous('a change of daylight saving time repeats or skips it')
+  if (type === 'timetz')
+    return `${clock}${offset < 0 ? '-' : '+'}${new Date(Math.abs(offset)).toISOString().slice(11, 19)}`
+  return `${new Date(localMs - offset).toISOString().slice(0, -5)}${fraction}Z`
+}
+
+function ambiguous(why: string): Error {
+  return new Error(`is an ambiguous time: ${why}; ${ADVICE}`)
+}
+
+function unknownForm(): Error {
+  return new Error(`is not a time in a known form; ${ADVICE}`)
+}
+
+function impossible(): Error {
+  return new Error('is a date or time that does not exist')
+}
