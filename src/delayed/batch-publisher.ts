@@ -17,6 +17,10 @@ export type DropReason = 'not-authorized' | 'banned' | 'quota' | 'undeliverable'
 export interface DelayedOutlet {
   /** Returns null if the tenant's messages can be authorized and routed now, and otherwise a promise of that. */
   whenReady(tenant: TenantId): Promise<void> | null
+  /** Whether the tenant has a rate quota that its due messages could have to wait for. */
+  hasRates(tenant: TenantId): boolean
+  /** Returns null if the tenant's rate quotas allow the message now, and otherwise a promise of that. */
+  whenWithinRates(due: DelayedMessage): Promise<void> | null
   /** Returns why the sender may no longer publish the message, or null if it may. */
   refusal(due: DelayedMessage): 'not-authorized' | 'banned' | null
   /** Returns the number of queues that the message may be copied to. */
@@ -37,6 +41,8 @@ export interface DelayedOutlet {
  */
 export class BatchPublisher {
   readonly firstNumber: number
+  /** True if a message had to wait for a rate quota. */
+  wasThrottled = false
   readonly #outlet: DelayedOutlet
   readonly #clock: Clock
   /** The messages before this position were routed. A retry skips their subscribers that cannot drop duplicates. */
@@ -65,6 +71,11 @@ export class BatchPublisher {
           copies = 0
         }
         sliceEndsMs = this.#clock.monotonic() + SLICE_MS
+      }
+      const throttled = this.#outlet.whenWithinRates(due)
+      if (throttled !== null) {
+        this.wasThrottled = true
+        await throttled.catch((error: unknown) => errors.push(error))
       }
       for (let wait = this.#outlet.whenReady(due.tenant); wait !== null && errors.length === 0; ) {
         await wait.catch((error: unknown) => errors.push(error))

@@ -44,6 +44,11 @@ interface Lane {
   turn: number
   notBeforeMs: number
   batch: BatchPublisher | null
+  /**
+   * The batch size that the tenant's rates allow. A batch that waited for long could not be cancelled meanwhile, and the
+   * next leader would repeat it.
+   */
+  batchMax: number
 }
 
 /**
@@ -119,11 +124,16 @@ export class DelayedScheduler {
       if (led?.has(range) === false) continue
       for (const { tenant, dueMs } of tenants.values()) {
         if (dueMs! > nowMs) nextMs = Math.min(nextMs, dueMs!)
-        else lanes.set(tenant, this.#lanes.get(tenant) ?? { turn: this.#turnCount, notBeforeMs: 0, batch: null })
+        else lanes.set(tenant, this.#lanes.get(tenant) ?? this.#newLane(tenant))
       }
     }
     this.#lanes = lanes
     if (nextMs !== Number.POSITIVE_INFINITY) this.#wakeIn(nextMs - nowMs)
+  }
+
+  #newLane(tenant: TenantId): Lane {
+    const batchMax = this.#parts.outlet.hasRates(tenant) ? 1 : BATCH_MAX
+    return { turn: this.#turnCount, notBeforeMs: 0, batch: null, batchMax }
   }
 
   async #takeTurn(tenant: TenantId, lane: Lane): Promise<void> {
@@ -145,7 +155,8 @@ export class DelayedScheduler {
     if (lane.batch === null) {
       // A claimed message cannot be cancelled, so none is claimed while it could not be routed.
       await outlet.whenReady(tenant)
-      const claim = { type: 'claim', tenant, messagesMax: this.#batchSize, bytesMax: BATCH_BYTES_MAX } as const
+      const messagesMax = Math.min(this.#batchSize, lane.batchMax)
+      const claim = { type: 'claim', tenant, messagesMax, bytesMax: BATCH_BYTES_MAX } as const
       const { outcome, firstNumber } = await mutate(ranges, claim)
       if (outcome === 'none-due') return
       lane.batch = new BatchPublisher(firstNumber, outlet, clock)
@@ -158,6 +169,7 @@ export class DelayedScheduler {
     const { rows } = await read(ranges, { type: 'batch', tenant, firstNumber })
     await lane.batch.attempt(rows.map(toMessage))
     await mutate(ranges, { type: 'finish', tenant, firstNumber })
+    lane.batchMax = lane.batch.wasThrottled ? Math.ceil(rows.length / 2) : Math.min(BATCH_MAX, 2 * lane.batchMax)
     lane.batch = null
     this.#pace(rows.length)
   }

@@ -33,6 +33,18 @@ export function delayedOutlet({ router, dist, events, auth, bans }: OutletParts)
   }
   return {
     whenReady,
+    hasRates: (tenant) => router.hasRates(tenant),
+    whenWithinRates: ({ tenant, message }) => {
+      let isWithin = false
+      const within = new Promise<void>((resolve, reject) => {
+        router.awaitRates(tenant, message, (error) => {
+          isWithin = error === null
+          if (isWithin) resolve()
+          else reject(error)
+        })
+      })
+      return isWithin ? null : within
+    },
     refusal: ({ tenant, message, sender }) => {
       if (sender === null) return null
       const { user, listener, address, fingerprint } = sender
@@ -46,7 +58,7 @@ export function delayedOutlet({ router, dist, events, auth, bans }: OutletParts)
       const { inboxes, groups, streams } = router.match(tenant, message.topic)
       return inboxes.length + groups.length + streams.length
     },
-    publish: (tenant, message, dedup) => router.publishMessage(tenant, message, dedup),
+    publish: (tenant, message, dedup) => router.publishDue(tenant, message, dedup),
     report: ({ tenant, message: { publisher, topic, qos } }, dropped) => {
       // The router has already reported a message that exceeds a quota.
       if (dropped === null || dropped === 'quota') return

@@ -9,7 +9,6 @@ import { encodePresence, presenceTopic } from '../base/presence.ts'
 import { TaskTracker } from '../base/task-tracker.ts'
 import { PRESENCE_RETRY_MS, type PresenceChange, type PresencePublisher } from '../inbox/index.ts'
 import type { Router } from '../mqtt/index.ts'
-import type { Retain } from '../retain/index.ts'
 
 /** States are collected for this long, so that their commands share log entries and a superseded one is skipped. */
 const BATCH_MS = 20
@@ -18,12 +17,8 @@ const IN_FLIGHT_MAX = 256
 /** Maximum states that wait in memory. Further ones stay on disk until their ranges announce them again. */
 const WAITING_MAX = 100_000
 
-/** The tenant's quotas never refuse a state, because the stored one would then be wrong. */
-const NO_LIMITS = { topicsMax: Number.POSITIVE_INFINITY, bytesMax: Number.POSITIVE_INFINITY }
-
 export interface PresenceParts {
-  router: Pick<Router, 'publishPresence'>
-  retain: Pick<Retain, 'set'>
+  router: Pick<Router, 'retainPresence' | 'publishPresence'>
   clock: Clock
   log: Logger
 }
@@ -110,7 +105,7 @@ export class Presence implements PresencePublisher {
    * seen. Returns false if a newer state is retained.
    */
   async #publish({ tenant, state, retentionSeconds }: PresenceChange): Promise<boolean> {
-    const { router, retain, clock } = this.#parts
+    const { router, clock } = this.#parts
     const { clientId, online, version } = state
     const message: Message = {
       topic: presenceTopic(clientId),
@@ -125,7 +120,7 @@ export class Presence implements PresencePublisher {
     // Only the retained copy expires. If a queued copy did, its subscriber could be left with an older `online`.
     const ageSeconds = Math.max(0, Math.floor((clock.now() - hlcToMs(version)) / 1_000))
     const retained = online ? message : { ...message, expirySeconds: ageSeconds + retentionSeconds }
-    if ((await retain.set(tenant, retained, NO_LIMITS)) !== 'stored') return false
+    if (!(await router.retainPresence(tenant, retained))) return false
     try {
       // With `floor`, a queue drops every older version. No stored session has a name that begins with U+0001.
       const publisher = `\u0001${clientId}` as InboxId

@@ -291,7 +291,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
   ranges.readiness?.require(loading)
   const nodes = new NodeRouteGc({ dist, table, clock, log })
   const wills = new Wills({ router, routes, hlc, nodes }, plugins, clock)
-  const presence = new Presence({ router, retain, clock, log })
+  const presence = new Presence({ router, clock, log })
   inbox.start(wills, presence)
   delayed.start(delayedOutlet({ router, dist, events: plugins.events, auth: plugins.auth, bans: options.bans }))
   streams.start()

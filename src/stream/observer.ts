@@ -1,9 +1,10 @@
+import type { TenantId } from '../base/ids.ts'
 import { within } from '../kv/engine/bytes.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../kv/range/coprocessor.ts'
 import type { StoredBytes } from './contract.ts'
 import type { HeadUpdate } from './store/partition.ts'
 import { mayExpire } from './store/retention.ts'
-import { decodeHead, type Head, headKey, type PartitionName, partitionsIn, streamOf } from './store/schema.ts'
+import { decodeHead, type Head, headKey, type PartitionName, partitionsIn, storedBytesOf, streamOf } from './store/schema.ts'
 
 export interface LocalHead {
   /** The id of the range that holds the head. */
@@ -23,6 +24,8 @@ export class StreamObserver implements RangeObserver<HeadUpdate> {
   readonly storedBytes = new Map<string, Map<string, StoredBytes>>()
   /** Called with each head that is opened or changed. `leader` is true if this node is known to lead its range. */
   onHead: (head: Head, before: Head | null, leader: boolean) => void = () => {}
+  /** Called when the stored bytes of a partition that this node leads have changed by `bytes`. */
+  onBytes: (tenant: TenantId, bytes: number) => void = () => {}
   readonly #listeners = new Map<PartitionName, Set<(nextOffset: number) => void>>()
 
   watch(name: PartitionName, listener: (nextOffset: number) => void): () => void {
@@ -61,6 +64,8 @@ export class StreamObserver implements RangeObserver<HeadUpdate> {
     const before = this.heads.get(name)?.head ?? null
     this.#set(name, { range: range.id, head })
     this.onHead(head, before, leader)
+    const added = storedBytesOf(head) - (before === null ? 0 : storedBytesOf(before))
+    if (leader && added !== 0 && head.removedMs === 0) this.onBytes(streamOf(name).tenant, added)
     if (head.nextOffset <= (before?.nextOffset ?? 0)) return
     for (const listener of this.#listeners.get(name) ?? []) listener(head.nextOffset)
   }
@@ -77,12 +82,13 @@ export class StreamObserver implements RangeObserver<HeadUpdate> {
   }
 
   #addBytes(name: PartitionName, { range, head }: LocalHead, sign: 1 | -1): void {
-    if (head.bytes === 0 || head.removedMs > 0) return
+    const bytes = storedBytesOf(head)
+    if (bytes === 0 || head.removedMs > 0) return
     const streams = this.storedBytes.get(range) ?? new Map<string, StoredBytes>()
     this.storedBytes.set(range, streams)
     const prefix = name.slice(0, -1)
     const total = streams.get(prefix) ?? { ...streamOf(name), bytes: 0 }
-    total.bytes += sign * head.bytes
+    total.bytes += sign * bytes
     if (total.bytes === 0) streams.delete(prefix)
     else streams.set(prefix, total)
   }

@@ -4,7 +4,7 @@ import type { Logger } from '../base/logging.ts'
 import type { StreamRepairer } from './catalog/repairer.ts'
 import type { StreamObserver } from './observer.ts'
 import { mutate, type StreamRanges } from './ranges.ts'
-import { isOverRetention, isTombstoneExpired } from './store/retention.ts'
+import { areMarksExpired, hasUncountedMarks, isOverRetention, isTombstoneExpired } from './store/retention.ts'
 import { type Head, type PartitionName, streamOf } from './store/schema.ts'
 
 const POLL_MS = 1_000
@@ -21,6 +21,8 @@ export interface RetentionParts {
   repairer: Pick<StreamRepairer, 'check' | 'isOutdated'>
   /** Returns the ids of the ranges that this node leads, or undefined if it leads all. */
   led(): ReadonlySet<string> | undefined
+  /** Whether the feature gate `stream-marks` is open. */
+  countsMarks(): boolean
   clock: Clock
   log: Logger
 }
@@ -73,7 +75,8 @@ export class RetentionDriver {
     for (const [name, { range, head }] of observer.expiring) {
       if (led?.has(range) === false) continue
       const hasWork = head.dropFrom < head.dropTo || isOverRetention(head, nowMs) || isTombstoneExpired(head, nowMs)
-      if (hasWork && !this.#running.has(name)) this.#waiting.add(name)
+      const hasMarkWork = areMarksExpired(head, nowMs) || this.#mustCountMarks(head)
+      if ((hasWork || hasMarkWork) && !this.#running.has(name)) this.#waiting.add(name)
     }
     this.#startWaiting()
     if (observer.expiring.size > 0 || this.#mayBeOutdated) this.#pollIn(POLL_MS)
@@ -110,8 +113,14 @@ export class RetentionDriver {
     }
   }
 
-  async #clean(name: PartitionName, { dropFrom, dropTo }: Head): Promise<void> {
+  #mustCountMarks(head: Head): boolean {
+    return hasUncountedMarks(head) && this.#parts.countsMarks()
+  }
+
+  async #clean(name: PartitionName, head: Head): Promise<void> {
     const { ranges } = this.#parts
+    const { dropFrom, dropTo } = head
+    if (this.#mustCountMarks(head)) await mutate(ranges, { type: 'countMarks', name })
     if (dropFrom === dropTo) return void (await mutate(ranges, { type: 'expire', name }))
     let segment = dropFrom
     // Reporting to the head also applies its retention.

@@ -1,6 +1,7 @@
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import type { KeySpace } from '../kv/client/key-space.ts'
 import { type CatalogOptions, StreamCatalogService } from './catalog/index.ts'
+import { STREAM_MARKS_GATE } from './catalog/records.ts'
 import type { StreamStore, Streams } from './contract.ts'
 import { StreamObserver } from './observer.ts'
 import type { StreamRanges } from './ranges.ts'
@@ -34,12 +35,15 @@ export class StreamService implements Streams, MetricSource {
     const observer = new StreamObserver()
     const ranges = options.serve(streamCoprocessor, observer, { commandBytes })
     const store = new StreamStoreClient(ranges, options.space(), observer, options.led)
+    const countsMarks = () => options.ranges.meta?.state.isOpen(STREAM_MARKS_GATE) ?? false
+    store.countsMarks = countsMarks
     this.store = store
     this.catalog = new StreamCatalogService({ ...options, store })
     this.readers = new StreamReaderService({ ...options, store, catalog: this.catalog })
-    const { repairer } = this.catalog
+    const { repairer, meter } = this.catalog
+    observer.onBytes = (tenant, bytes) => meter.add(tenant, bytes)
     store.onAbsent = ({ id }) => repairer.check(id, 0)
-    this.#retention = new RetentionDriver({ ...options, ranges, observer, repairer })
+    this.#retention = new RetentionDriver({ ...options, ranges, observer, repairer, countsMarks })
     this.catalog.watch(() => this.#retention.catalogChanged())
   }
 

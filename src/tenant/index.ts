@@ -1,9 +1,10 @@
 export { DEFAULT_PREFIXES, type DefaultPrefix, PREFIX_LEVELS, type PrefixSetting } from './prefixes.ts'
 export type { Report as QuotaReport } from './quota/allocator.ts'
+export type { GaugeQuota } from './quota/gauge-quota.ts'
 export { Quotas } from './quota/quotas.ts'
 export type { RateQuota } from './quota/rate-quota.ts'
 export { limitOf, type RateName, RESOURCES, type Resource } from './quota/resources.ts'
-export { NO_QUOTAS, type QuotaIndex, type TenantQuotaUsage } from './quota/tenant-usage.ts'
+export { NO_QUOTAS, publishRates, type QuotaIndex, storageRates, type TenantQuotaUsage } from './quota/tenant-usage.ts'
 export {
   defaultSettings,
   gateOfSetting,

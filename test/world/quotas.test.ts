@@ -1,7 +1,10 @@
 /** Quotas and limits on a simulated cluster, for every origin of a message. Each test has its own tenant. */
-import { beforeAll, expect, test } from 'vitest'
+import { beforeAll, describe, expect, test } from 'vitest'
 import type { TenantId } from '../../src/base/ids.ts'
+import { type Message, NO_BYTES, NO_EXPIRY } from '../../src/base/message.ts'
+import type { TenantSettings } from '../../src/plugin/index.ts'
 import { parseStreamDefinition, STREAMS_PER_TENANT_MAX } from '../../src/stream/definition.ts'
+import { connected, PERSISTENT_SESSION } from './scripted-client.ts'
 import { settledCluster } from './settled-cluster.ts'
 import type { BrokerWorld } from './world.ts'
 
@@ -9,6 +12,7 @@ let it: BrokerWorld
 
 beforeAll(async () => {
   it = await settledCluster(5, 3)
+  for (const { node } of it.up) node!.quotas.start()
 }, 60_000)
 
 const range = (length: number) => Array.from({ length }, (_, i) => i)
@@ -16,8 +20,33 @@ const at = (index: number) => it.machines[index % 3]!
 const partsOf = (index: number) => at(index).node!.services.parts
 const resolve = <Result>(promise: Promise<Result>): Promise<Result> => it.world.resolve(promise)
 
-function createStream(tenant: TenantId, index: number, filter = '#') {
-  return partsOf(index).streams.catalog.create(parseStreamDefinition(tenant, `s${index}`, { filters: [filter] }))
+const KIB = 1024
+const MIB = 1024 * KIB
+
+async function tenantWith(name: string, settings: Partial<TenantSettings>): Promise<TenantId> {
+  for (const { node } of it.up) node!.settings.set(name as TenantId, settings)
+  await it.world.run(1_100)
+  return name as TenantId
+}
+
+function clientOf(tenant: TenantId, index: number, fields: Partial<Parameters<typeof connected>[2]> = {}) {
+  return connected(it, at(index), { id: `c${index}`, username: `${tenant}/u`, ...fields })
+}
+
+function messageOf(bytes: number): Message {
+  const fields = { qos: 1, retain: false, properties: NO_BYTES, expirySeconds: NO_EXPIRY, timestamp: 1 } as const
+  return { ...fields, topic: 't', payload: Buffer.alloc(bytes), publisher: 'api' }
+}
+
+function streamBytes(tenant: TenantId): number {
+  const usage = range(3).flatMap((index) => partsOf(index).streams.store.usage())
+  return usage.reduce((sum, each) => sum + (each.tenant === tenant ? each.bytes : 0), 0)
+}
+
+function createStream(tenant: TenantId, index: number, filter = '#', more = {}) {
+  return partsOf(index).streams.catalog.create(
+    parseStreamDefinition(tenant, `s${index}`, { filters: [filter], ...more }),
+  )
 }
 
 test('concurrent calls through all nodes create no more streams than a tenant may have', async () => {
@@ -27,3 +56,155 @@ test('concurrent calls through all nodes create no more streams than a tenant ma
   expect(codes).toEqual(Array(20).fill('QUOTA_EXCEEDED'))
   expect(partsOf(0).streams.catalog.list(tenant)).toHaveLength(STREAMS_PER_TENANT_MAX)
 }, 60_000)
+
+describe('stored bytes', { timeout: 60_000 }, () => {
+  test.each([
+    { nodes: 1, bytes: 4 * KIB },
+    { nodes: 3, bytes: 4 * KIB },
+    { nodes: 1, bytes: 0 },
+  ])('a burst of $bytes-byte messages to 20 streams through $nodes nodes stays within the quota', async (run) => {
+    const tenant = await tenantWith(`burst-${run.nodes}-${run.bytes}`, { streamBytesMax: MIB })
+    await resolve(Promise.all(range(20).map((i) => createStream(tenant, i))))
+    const clients = []
+    for (const i of range(run.nodes)) clients.push(await clientOf(tenant, i + 1))
+    // Without a payload, the topic and the index are the whole cost.
+    const topicOf = (i: number) => (run.bytes === 0 ? `${'level/'.repeat(10)}${i}` : 't')
+    const count = run.bytes === 0 ? 400 : 100
+    const sent = clients.flatMap((client) => range(count).map((i) => client.publish(topicOf(i), 'x'.repeat(run.bytes))))
+    const codes = (await resolve(Promise.all(sent))).map(({ code }) => code)
+    expect(new Set(codes)).toEqual(new Set([0, 0x97]))
+    expect(streamBytes(tenant)).toBeGreaterThan(0.8 * MIB)
+    // This is the bound of docs/tenants.md.
+    expect(streamBytes(tenant)).toBeLessThanOrEqual(1.15 * MIB + (run.nodes - 1) * 20 * run.bytes)
+    const stream = partsOf(0).streams.catalog.get(tenant, 's7')!
+    const [status] = await resolve(partsOf(0).streams.store.status(stream))
+    expect(status!.messages).toBe(codes.filter((code) => code === 0).length)
+  })
+
+  test('publishes without a connection reserve the quota too', async () => {
+    const tenant = await tenantWith('api', { streamBytesMax: MIB })
+    await resolve(Promise.all(range(10).map((i) => createStream(tenant, i))))
+    const sent = range(30).map(() => partsOf(1).router.publishMessage(tenant, messageOf(20 * KIB)))
+    const outcomes = await resolve(Promise.allSettled(sent))
+    expect(outcomes.filter(({ status }) => status === 'fulfilled')).toHaveLength(5)
+  })
+
+  test('a stream whose retention is below the quota is never refused', async () => {
+    const tenant = await tenantWith('steady', { streamBytesMax: MIB })
+    await resolve(createStream(tenant, 0, '#', { retentionBytes: 700 * KIB }))
+    const client = await clientOf(tenant, 1)
+    const answers = await resolve(Promise.all(range(500).map(() => client.publish('t', 'x'.repeat(8 * KIB)))))
+    expect(new Set(answers.map(({ code }) => code))).toEqual(new Set([0]))
+  })
+
+  test('a burst to persistent sessions stays within their quota', async () => {
+    const tenant = await tenantWith('queues', { persistentSessionBytesMax: MIB })
+    for (const i of range(10))
+      (await clientOf(tenant, i, { ...PERSISTENT_SESSION, filters: ['t'] })).leave('disconnect')
+    await it.world.run(500)
+    const sent = range(30).map(() => partsOf(1).router.publishMessage(tenant, messageOf(20 * KIB)))
+    const outcomes = await resolve(Promise.allSettled(sent))
+    expect(outcomes.filter(({ status }) => status === 'fulfilled')).toHaveLength(5)
+  })
+
+  test.each([{ retainBytesMax: 2_000 }, { retainTopicsMax: 8 }])('presence states stay within %o', async (limit) => {
+    const tenant = await tenantWith(Object.keys(limit)[0]!, { presence: true, ...limit })
+    const watcher = await clientOf(tenant, 0, { id: 'watcher', filters: ['$presence/#'] })
+    const devices = []
+    for (const i of range(30)) devices.push(await clientOf(tenant, i))
+    await it.world.run(1_000)
+    const { retain } = partsOf(0)
+    const full = await resolve(retain.usage(tenant))
+    expect(full.bytes).toBeLessThanOrEqual(limit.retainBytesMax ?? Number.POSITIVE_INFINITY)
+    expect(full.topics).toBeLessThanOrEqual(limit.retainTopicsMax ?? 20)
+    expect(full.topics).toBeGreaterThan(5)
+
+    for (const device of devices) device.leave('cut')
+    await it.world.run(1_000)
+    const offlineOf = (payloads: string[]) => payloads.map((text) => JSON.parse(text)).filter(({ online }) => !online)
+    expect(new Set(offlineOf(watcher.got).map(({ clientId }) => clientId)).size).toBe(30)
+    const page = await resolve(retain.match(tenant, '$presence/#', { after: null, messagesMax: 100, bytesMax: MIB }))
+    const retained = page.messages.map(({ payload }) => Buffer.from(payload).toString())
+    expect([retained.length, offlineOf(retained).length]).toEqual([full.topics, full.topics - 1])
+  })
+
+  test('a presence state that a longer user name would take over the quota is deleted, and not left wrong', async () => {
+    const tenant = await tenantWith('growing', { presence: true, retainBytesMax: 250 })
+    const stateOf = async (username: string) => {
+      await clientOf(tenant, 0, { username })
+      await it.world.run(1_000)
+      return resolve(partsOf(0).retain.get(tenant, '$presence/c0'))
+    }
+    expect(await stateOf(`${tenant}/u`)).not.toBeNull()
+    expect(await stateOf(`${tenant}/${'u'.repeat(200)}`)).toBeNull()
+  })
+})
+
+describe('rates', { timeout: 60_000 }, () => {
+  const COUNT = 60
+  const PAYLOADS = range(COUNT).map((i) => String(i).padStart(100, '0'))
+  /** Each allows 10 messages per second. */
+  const RATES = [
+    { name: 'sets', retain: true, streams: 0, settings: { retainSetsPerSecondMax: 10 } },
+    { name: 'set-bytes', retain: true, streams: 0, settings: { retainSetBytesPerSecondMax: 1_000 } },
+    { name: 'copies', retain: false, streams: 4, settings: { persistentFanoutBytesPerSecondMax: 4_000 } },
+  ]
+
+  async function setUp(origin: string, { name, streams, settings }: (typeof RATES)[number]) {
+    const tenant = await tenantWith(`${origin}-${name}`, settings)
+    await resolve(Promise.all(range(streams).map((i) => createStream(tenant, i))))
+    return { tenant, watcher: await clientOf(tenant, 0, { id: 'watcher', filters: ['t/#'] }) }
+  }
+
+  async function expectPaced(got: readonly string[]): Promise<void> {
+    await it.world.runUntil(() => got.length > 0)
+    await it.world.run(2_000)
+    expect(got.length).toBeGreaterThan(10)
+    expect(got.length).toBeLessThanOrEqual(30)
+    await it.world.run(8_000)
+  }
+
+  test.each(RATES)('publishers wait for the rate of $name', async (rate) => {
+    const { tenant, watcher } = await setUp('publish', rate)
+    const client = await clientOf(tenant, 1)
+    for (const payload of PAYLOADS) void client.publish('t/x', payload, { retain: rate.retain })
+    await expectPaced(watcher.got)
+    expect(watcher.got).toEqual(PAYLOADS)
+  })
+
+  test.each(RATES)('due delayed messages wait for the rate of $name, in order', async (rate) => {
+    const { tenant, watcher } = await setUp('delayed', rate)
+    const client = await clientOf(tenant, 1)
+    await resolve(Promise.all(PAYLOADS.map((text) => client.publish('$delayed/3/t/x', text, { retain: rate.retain }))))
+    await expectPaced(watcher.got)
+    expect(watcher.got).toEqual(PAYLOADS)
+  })
+
+  test.each(RATES)('wills wait for the rate of $name, and none is lost', async (rate) => {
+    const { tenant, watcher } = await setUp('will', rate)
+    const devices = []
+    for (const [i, text] of PAYLOADS.entries()) {
+      const will = { topic: `t/${i}`, payload: Buffer.from(text), qos: 1, retain: rate.retain } as const
+      devices.push(await clientOf(tenant, i, { will }))
+    }
+    for (const device of devices) device.leave('cut')
+    await expectPaced(watcher.got)
+    expect(watcher.got.toSorted()).toEqual(PAYLOADS)
+  })
+
+  test('a waiting delayed message can still be cancelled, and holds up no other tenant', async () => {
+    const { tenant, watcher } = await setUp('cancel', RATES[0]!)
+    const other = await clientOf('unlimited' as TenantId, 2, { filters: ['t'] })
+    const client = await clientOf(tenant, 1)
+    await resolve(Promise.all(PAYLOADS.map((text) => client.publish('$delayed/1/t/x', text, { retain: true }))))
+    await resolve(other.publish('$delayed/1/t', 'on time'))
+    await it.world.run(1_600)
+    expect(other.got).toEqual(['on time'])
+    const { cancelled } = await resolve(
+      partsOf(0).delayed.cancelMatching(tenant, { filter: null, after: null, limit: 100 }),
+    )
+    await it.world.run(2_000)
+    expect(cancelled).toBeGreaterThan(40)
+    expect(watcher.got).toEqual(PAYLOADS.slice(0, COUNT - cancelled))
+  })
+})

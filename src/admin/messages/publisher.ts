@@ -10,21 +10,13 @@ import type { Router, TenantTraffic } from '../../mqtt/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { Message as PublishedMessage } from '../../rpc/generated/message.ts'
 import type { PublishResponse } from '../../rpc/generated/mqtt.ts'
-import type { QuotaIndex, RateName, SettingsSource } from '../../tenant/index.ts'
+import { publishRates, type QuotaIndex, type SettingsSource } from '../../tenant/index.ts'
 import { quote, toMessage } from './dto.ts'
 
 /** Maximum total size of pending API publishes. A quarter is reserved for operators. */
 const WAITING_BYTES_MAX = 128 * 1024 * 1024
 /** Estimated memory overhead per pending message. */
 const MESSAGE_BYTES = 256
-
-/** The tenant rate quotas that apply to every publish. A retained publish is also subject to {@link RETAIN_RATES}. */
-const PUBLISH_RATES: readonly RateName[] = [
-  'inboundMessagesPerSecond',
-  'inboundBytesPerSecond',
-  'persistentFanoutBytesPerSecond',
-]
-const RETAIN_RATES: readonly RateName[] = ['retainSetsPerSecond', 'retainSetBytesPerSecond']
 
 export interface PublisherParts {
   router: Router
@@ -116,7 +108,7 @@ export class ApiPublisher {
     const bytes = packetBytes(message)
     this.#check(settings.of(tenant), message, bytes, isText)
     const use = quotas.of(tenant)
-    const spent = use.spent(PUBLISH_RATES) ?? (message.retain ? use.spent(RETAIN_RATES) : null)
+    const spent = use.spent(publishRates(message.retain))
     if (spent !== null) {
       const why = `tenant "${tenant}" has exceeded its quota ${spent}; retry later`
       throw new BrokerError('QUOTA_EXCEEDED', `Cannot publish to ${quote(message.topic)}: ${why}`)

@@ -24,7 +24,7 @@ export interface QuotaExchangeOptions {
   quotas: Quotas
   peers: Peers
   stored: InboxUsageByTenant
-  streams?: Pick<StreamMeter, 'changes' | 'bytesOf'> | undefined
+  streams?: Pick<StreamMeter, 'changes' | 'bytesOf' | 'watch'> | undefined
   /** Returns the ranges that store sessions and that this node leads. */
   led: () => readonly RangeDescriptor[]
   /** Returns the other nodes that currently have the `mqtt` role. */
@@ -47,6 +47,7 @@ export function joinQuotas({ quotas, peers, stored, streams, led, others }: Quot
     // A tenant usage report that fails to send is not retried, because the next report follows within a second.
     for (const node of others()) for (const message of messages) peers.send(node as NodeId, QUOTAS, message)
   }
+  streams?.watch((tenant) => quotas.storedChanged(tenant))
   quotas.connect(
     { send },
     {

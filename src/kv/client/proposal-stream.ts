@@ -3,6 +3,7 @@ import type { LOST } from '../range/client-sessions.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 import type { Run } from '../range/entry.ts'
 import type { Done, Received } from './client.ts'
+import { TenantShares } from './tenant-shares.ts'
 
 /** A command submitted to a range whose caller is still waiting for the response. */
 export interface Call<Command, Response> {
@@ -98,10 +99,10 @@ export class ProposalStream<Command, Response> {
   answeredMs = 0
   bytes = 0
   /**
-   * The number of rejected commands whose callers have not received the error yet. A command is rejected when too many
-   * are pending for its range.
+   * The tenants with a rejected command whose caller has not received the error yet, and the number of such commands. A
+   * command is rejected when too many are pending for its range.
    */
-  refusals = 0
+  readonly refusals = new Map<string, number>()
   /**
    * The order in which several command queues for the same range are sent. Queues left over from a range split or merge
    * have a positive age and go first, lowest first. The queue for new commands has age 0 and goes last.
@@ -123,6 +124,8 @@ export class ProposalStream<Command, Response> {
   #head = 0
   #sent = 0
   #sentBytes = 0
+  /** Kept only from the first call to {@link shares} until the queue is empty, so that other commands do not pay for it. */
+  #shares: TenantShares | null = null
 
   constructor(descriptor: RangeDescriptor, stream: string) {
     this.descriptor = descriptor
@@ -175,6 +178,15 @@ export class ProposalStream<Command, Response> {
     return this.#sentBytes
   }
 
+  /** Returns how much of the queue each tenant holds. */
+  shares(): TenantShares {
+    if (this.#shares === null) {
+      this.#shares = new TenantShares()
+      for (let at = this.#head; at < this.#calls.length; at++) this.#shares.count(this.#calls[at]!, 1)
+    }
+    return this.#shares
+  }
+
   push(call: Call<Command, Response>): void {
     call.number = this.#next++
     this.adopt(call)
@@ -189,6 +201,7 @@ export class ProposalStream<Command, Response> {
     assert(last === null || last.number < call.number, 'The sequence numbers of a stream must increase')
     this.#calls.push(call)
     this.bytes += call.bytes
+    this.#shares?.count(call, 1)
     if (call.number >= this.#next) this.#next = call.number + 1
   }
 
@@ -286,8 +299,10 @@ export class ProposalStream<Command, Response> {
       this.#sentBytes -= call.bytes
     }
     this.bytes -= call.bytes
+    this.#shares?.count(call, -1)
     this.#answered = call.number
     if (this.#head === this.#calls.length) {
+      this.#shares = null
       this.#calls = []
       this.#head = 0
     } else if (this.#head > 1024 && this.#head * 2 > this.#calls.length) {
@@ -315,6 +330,7 @@ export class ProposalStream<Command, Response> {
       this.#sentBytes -= call.bytes
     }
     if (taken.length === 0) return taken
+    this.#shares = null
     this.#calls = kept
     this.#head = 0
     this.#sent = sent

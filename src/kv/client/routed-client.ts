@@ -14,6 +14,7 @@ import { Queries } from './queries.ts'
 import { RangeCache } from './range-cache.ts'
 import { CUT_OFF_MS, RangeMonitor } from './range-monitor.ts'
 import { nextTimeoutFactor, type RetryLimits, resendAfterMs, retryDelayMs } from './retry.ts'
+import { tenantOfKey } from './tenant-shares.ts'
 import { type RangeTransport, refusesGrowth } from './transport.ts'
 
 export interface RoutedClientOptions<Command, Response, Query, QueryResult> {
@@ -55,6 +56,7 @@ export interface ClientLimits extends ProposalStreamLimits, RetryLimits {
   /**
    * Maximum pending commands and bytes per range. Further calls fail with OVERLOADED. Default 262,144 and 64 MiB.
    * Backpressure pauses a client only after its request, so there must be space for one from every connection.
+   * A tenant that holds little of a full queue may use a reserve of the same size.
    */
   commandsMax: number
   bytesMax: number
@@ -77,6 +79,8 @@ export const CLIENT_LIMITS: ClientLimits = {
 /** Interval in ms at which pending calls to ranges are checked for expired deadlines and overdue responses. */
 const TICK_MS = 100
 const REFRESH_INTERVAL_MS = 100
+/** A tenant may use a full queue's reserve until it holds this fraction of the queue's limits. */
+const RESERVE_SHARE = 1 / 16
 
 /**
  * Sends a service's commands to the ranges that hold their keys. Commands are queued per range in a {@link
@@ -159,12 +163,15 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     }
     const stream = this.#unrouted.length > 0 ? null : this.#streamOf(key)
     if (
-      stream === null ? this.#closed || this.#unrouted.length >= this.#limits.commandsMax : this.#isFull(stream, bytes)
+      stream === null ? this.#closed || this.#unrouted.length >= this.#limits.commandsMax : this.#isFull(stream, call)
     ) {
       const error = this.#refusal(stream)
-      if (stream !== null) stream.refusals++
+      const tenant = tenantOfKey(key)
+      const refusals = stream?.refusals
+      refusals?.set(tenant, (refusals.get(tenant) ?? 0) + 1)
       this.#options.transport.schedule(() => {
-        if (stream !== null) stream.refusals--
+        if (refusals?.get(tenant) === 1) refusals.delete(tenant)
+        else refusals?.set(tenant, refusals.get(tenant)! - 1)
         this.#finish({ done, tag }, error, null)
       })
       return
@@ -220,13 +227,17 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   /**
-   * Whether to reject a new write because too many are pending for the range. After one rejection, all writes are
-   * rejected until that error has reached the caller. Otherwise a smaller write could overtake the retry of the
-   * rejected one.
+   * Whether to reject a new write because too many are pending for the range. Only the tenants that fill the queue are
+   * rejected. After one rejection, all writes of that tenant are rejected until the error has reached the caller.
+   * Otherwise a smaller write could overtake the retry of the rejected one.
    */
-  #isFull(stream: ProposalStream<Command, Response>, bytes: number): boolean {
+  #isFull(stream: ProposalStream<Command, Response>, { key, bytes }: Call<Command, Response>): boolean {
     const { commandsMax, bytesMax } = this.#limits
-    return stream.refusals > 0 || stream.length >= commandsMax || (stream.length > 0 && stream.bytes + bytes > bytesMax)
+    if (stream.refusals.size > 0 && stream.refusals.has(tenantOfKey(key))) return true
+    if (stream.length === 0 || (stream.length < commandsMax && stream.bytes + bytes <= bytesMax)) return false
+    if (stream.length >= 2 * commandsMax || stream.bytes + bytes > 2 * bytesMax) return true
+    const held = stream.shares().of(tenantOfKey(key))
+    return held.commands >= commandsMax * RESERVE_SHARE || held.bytes >= bytesMax * RESERVE_SHARE
   }
 
   #push(stream: ProposalStream<Command, Response>, call: Call<Command, Response>): void {
@@ -251,7 +262,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
       const stream = this.#streamOf(call.key)
       const before = waiting.get(stream)
       if (before !== undefined) before.push(call)
-      else if (stream === null || this.#isFull(stream, call.bytes)) waiting.set(stream, [call])
+      else if (stream === null || this.#isFull(stream, call)) waiting.set(stream, [call])
       else this.#push(stream, call)
     }
     const isDue = (calls: readonly Call<Command, Response>[]) => calls.some(({ deadlineMs }) => deadlineMs <= nowMs)

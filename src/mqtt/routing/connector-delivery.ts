@@ -1,19 +1,21 @@
 /**
  * Appends messages to the queues of connectors. Unlike a session's queue, such a queue stores messages of every QoS,
- * does not count towards the tenant's storage quota, and can refuse the publisher when it is full.
+ * is limited by the connector's backlog instead of the tenant's storage quota, and can refuse the publisher when it is full.
  */
 import { parseConnectorInbox } from '../../base/connector-inbox.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
-import type { Message } from '../../base/message.ts'
+import { type Message, messageBytes } from '../../base/message.ts'
 import type { MatchedInbox } from '../../dist/index.ts'
 import { type EventBus, eventFailureReason } from '../../events/index.ts'
 import { type Dedup, type Inbox, type InsertTarget, ownerNameOf } from '../../inbox/index.ts'
+import type { LocalTable } from './local-table.ts'
 import type { Publication } from './publication.ts'
 import type { PublishCompletion } from './publish-completion.ts'
 import type { TenantBackpressure } from './tenant-backpressure.ts'
 
 interface Parts {
+  table: Pick<LocalTable, 'quotas'>
   inbox: Pick<Inbox, 'insert' | 'connectors'>
   events: Pick<EventBus, 'drop' | 'report'>
 }
@@ -77,8 +79,10 @@ export class ConnectorDelivery {
     // Always mark the queue entry as QoS 1, so that it stays queued until the connector acknowledges it. The message
     // itself keeps the QoS with which it was published.
     const target: InsertTarget = { inbox, incarnation, qos: 1, retain: message.retain, subscriptionIds: NO_IDS }
+    const use = this.#parts.table.quotas.of(tenant)
+    use.charge(use.rates.persistentFanoutBytesPerSecond, message.payload.length)
     const settle = waiter.expect()
-    const stored = waiter.storing(this.#backlog, tenant, 1, message.payload.length)
+    const stored = waiter.storing(this.#backlog, tenant, 1, messageBytes(message))
     this.#parts.inbox.insert(tenant, { message, targets: [target], dedup }, (error, results) => {
       const result = results?.[0]
       if (result === 'full') this.#parts.inbox.connectors.markFull({ tenant, inbox })

@@ -74,13 +74,20 @@ export class PublishCompletion {
    * Counts a storage write caused by a publish, so that one publisher cannot fill the Raft proposal queue that all
    * tenants share. Reads from the publisher's socket slow down if its tenant has many pending writes, or if it does not
    * wait for acknowledgements.
+   * @param mustPause whether the publisher pauses until the write has finished, whatever the tenant's backlog
    * @returns a function to call when the write has finished or failed
    */
-  storing(backlog: TenantBackpressure, tenant: TenantId, commands: number, payloadBytes: number): () => void {
+  storing(
+    backlog: TenantBackpressure,
+    tenant: TenantId,
+    commands: number,
+    bytes: number,
+    mustPause = false,
+  ): () => void {
     const source = this.#source
     if (source === null) return ignore
-    const size = commands + (payloadBytes >> 10)
-    const isOver = backlog.add(tenant, size)
+    const size = commands + (bytes >> 10)
+    const isOver = backlog.add(tenant, size) || mustPause
     if (isOver) source.pause()
     if (!this.waits) source.requestBegan(size)
     return () => {

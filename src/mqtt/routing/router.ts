@@ -22,7 +22,7 @@ import { type Dedup, type Inbox, type InsertTarget, ownerNameOf } from '../../in
 import type { SubBrokerDispatcher, TenantSettings } from '../../plugin/index.ts'
 import type { Retain } from '../../retain/index.ts'
 import type { StreamRecorder } from '../../stream/index.ts'
-import type { SettingsSource } from '../../tenant/index.ts'
+import { type SettingsSource, storageRates } from '../../tenant/index.ts'
 import { checkTopicName, REASON } from '../codec/index.ts'
 import type { TenantTraffic } from '../metrics/tenant-metrics.ts'
 import type { UnackedSharedMessage } from '../session/shared-inflight.ts'
@@ -264,7 +264,7 @@ export class Router {
   /**
    * Publishes a message that did not come from a PUBLISH packet, such as a will or an HTTP publish. Always waits until
    * the message's writes to storage are committed.
-   * @param dedup the key by which duplicates are detected; set only for a will or a due delayed message
+   * @param dedup the key by which duplicates are detected; set only for a will, which waits for the tenant's rates
    * @param origin if a connector is the publisher, the name prefix of its queues, so that it does not receive its own
    * message
    */
@@ -274,8 +274,47 @@ export class Router {
     dedup: DedupKey = null,
     origin: string | null = null,
   ): Promise<number> {
-    if (dedup === null && this.delayer.handles(tenant, message.topic)) return this.#delay(tenant, message, origin)
-    return this.#publishCommitted(tenant, message, dedup, origin)
+    if (dedup !== null) {
+      return new Promise((resolve, reject) => {
+        this.awaitRates(tenant, message, (error) =>
+          error === null ? resolve(this.#publishCommitted(tenant, message, dedup, origin)) : reject(error),
+        )
+      })
+    }
+    if (this.delayer.handles(tenant, message.topic)) return this.#delay(tenant, message, origin)
+    return this.#publishCommitted(tenant, message, null, origin)
+  }
+
+  /** Routes a due delayed message. The caller has called {@link awaitRates}, because it must keep the messages in order. */
+  publishDue(tenant: TenantId, message: Message, dedup: DedupKey): Promise<number> {
+    return this.#publishCommitted(tenant, message, dedup, null)
+  }
+
+  /**
+   * Calls `done` once the tenant's rates allow a will or a due delayed message, synchronously if they do now. Such a
+   * message was accepted earlier, so it waits instead of being refused. The error is temporary.
+   */
+  awaitRates(tenant: TenantId, { topic, retain }: Message, done: (error: Error | null) => void): void {
+    const use = this.#parts.table.quotas.of(tenant)
+    const { inboxes, groups, streams } = this.match(tenant, topic)
+    use.whenAvailable(storageRates(retain, inboxes.length + groups.length + streams.length > 0), (isAvailable) =>
+      done(
+        isAvailable
+          ? null
+          : new BrokerError('OVERLOADED', `Too many messages wait for the rates of tenant "${tenant}"`),
+      ),
+    )
+  }
+
+  /** Whether the tenant has a rate that {@link awaitRates} could wait for. */
+  hasRates(tenant: TenantId): boolean {
+    const { limitedRates } = this.#parts.table.quotas.of(tenant)
+    return limitedRates.length > 0 && storageRates(true, true).some((name) => limitedRates.includes(name))
+  }
+
+  /** Retains a presence state within the tenant's quotas. Returns false if a newer state is retained. */
+  retainPresence(tenant: TenantId, message: Message): Promise<boolean> {
+    return this.#retainer.setPresence(tenant, message)
   }
 
   /** Routes a presence state that the caller has already retained. Its timestamp is its version, and is never changed. */
@@ -492,7 +531,11 @@ export class Router {
     // Pause a publisher for slow storage only if its message is written to the Raft log. QoS 0 messages normally are
     // not, so a QoS 0 publisher can continue even while storage is unavailable.
     const isLogged = message.qos > 0 || this.#parts.settings.of(tenant).queueQos0
-    const stored = isLogged ? waiter.storing(this.#backlog, tenant, copies, publication.payloadBytes) : null
+    const reserved = message.qos > 0 ? bytes : 0
+    const mustPause = reserved > 0 && use.totals.persistentSessionBytes.reserve(reserved)
+    const stored = isLogged
+      ? waiter.storing(this.#backlog, tenant, copies, message.payload.length, mustPause)
+      : null
     const { receipts } = this.#parts
     // A QoS 0 copy for a persistent session is forwarded to the client's node, and the publisher's acknowledgement
     // waits for that node's confirmation. An `early` acknowledgement, sent before the message is on disk, does not
@@ -500,6 +543,7 @@ export class Router {
     const confirms = receipts !== undefined && waiter.waits && !waiter.early
     const sentTo = confirms ? (node: string) => receipts.wait(node, waiter.expect()) : undefined
     this.#parts.inbox.insert(tenant, { message, targets, dedup, received, sentTo }, (error, results) => {
+      if (reserved > 0) use.totals.persistentSessionBytes.reserve(-reserved)
       for (let i = 0; i < (results?.length ?? 0); i++) {
         const target = targets[i]!
         const result = results![i]

@@ -4,11 +4,12 @@
  */
 import { type BrokerError, MessageOverQuota } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
-import type { Message } from '../../base/message.ts'
+import { type Message, messageBytes } from '../../base/message.ts'
 import type { MatchedStream } from '../../dist/index.ts'
 import { type EventBus, eventFailureReason } from '../../events/index.ts'
 import type { Dedup } from '../../inbox/index.ts'
 import type { StreamRecorder } from '../../stream/index.ts'
+import type { GaugeQuota } from '../../tenant/index.ts'
 import type { LocalTable } from './local-table.ts'
 import type { Publication } from './publication.ts'
 import type { PublishCompletion } from './publish-completion.ts'
@@ -18,6 +19,9 @@ interface Parts {
   table: Pick<LocalTable, 'quotas'>
   events: Pick<EventBus, 'drop' | 'report'>
 }
+
+/** An upper bound on a record's framing and index entry, without the tenant and the topic that the entry repeats. */
+const RECORD_OVERHEAD_BYTES = 56
 
 export class StreamDelivery {
   readonly #parts: Parts
@@ -40,7 +44,7 @@ export class StreamDelivery {
     streams: readonly MatchedStream[],
     waiter: PublishCompletion,
   ): BrokerError | null {
-    if (publication.qos === 0 || !waiter.waits || !waiter.refusable || this.#fits(tenant, publication)) return null
+    if (!isRefusable(publication, waiter) || this.#fits(tenant, publication, streams.length)) return null
     const stream = streams.find((matched) => this.#recorder.records(matched, publication.topic))
     if (stream === undefined) return null
     this.#overQuota(stream, publication)
@@ -58,26 +62,47 @@ export class StreamDelivery {
   ): void {
     // Reporting a drop can publish an event, which reuses the publication.
     const message = publication.message()
-    const fits = this.#fits(tenant, publication)
+    // A publish that `refusal` has let pass is recorded, even if its delivery has caused others that used up the quota.
+    const fits = isRefusable(message, waiter) || this.#fits(tenant, publication, streams.length)
+    const { topic, payload } = message
+    const use = this.#parts.table.quotas.of(tenant)
+    const bytes =
+      messageBytes(message) +
+      tenant.length +
+      topic.length +
+      RECORD_OVERHEAD_BYTES +
+      (dedup === null ? 0 : markBytes(tenant, dedup))
     for (let i = 0; i < streams.length; i++) {
       const stream = streams[i]!
-      if (!this.#recorder.records(stream, message.topic)) continue
+      if (!this.#recorder.records(stream, topic)) continue
       waiter.matched++
-      if (fits) this.#append(stream, message, dedup, waiter)
-      else this.#overQuota(stream, message)
+      if (fits) {
+        use.charge(use.rates.persistentFanoutBytesPerSecond, payload.length)
+        this.#append(stream, { message, dedup }, use.totals.streamBytes, bytes, waiter)
+      } else this.#overQuota(stream, message)
     }
   }
 
-  #fits(tenant: TenantId, { payloadBytes }: Publication): boolean {
-    return this.#parts.table.quotas.of(tenant).totals.streamBytes.fits(payloadBytes)
+  #fits(tenant: TenantId, { topic, properties, payloadBytes }: Publication, copies: number): boolean {
+    const bytes = topic.length + properties.length + payloadBytes
+    return this.#parts.table.quotas.of(tenant).totals.streamBytes.fits(copies * bytes)
   }
 
-  #append(stream: MatchedStream, message: Message, dedup: Dedup | null, waiter: PublishCompletion): void {
+  /** Appends one copy, and reserves its `bytes` in the quota until the partition's leader has counted them. */
+  #append(
+    stream: MatchedStream,
+    entry: { message: Message; dedup: Dedup | null },
+    quota: GaugeQuota,
+    bytes: number,
+    waiter: PublishCompletion,
+  ): void {
+    const { message } = entry
     const counts = this.#recorder.countsOf(stream.id)
     const settle = waiter.expect()
-    const stored = waiter.storing(this.#backlog, stream.tenant, 1, message.payload.length)
+    const stored = waiter.storing(this.#backlog, stream.tenant, 1, bytes, quota.reserve(bytes))
     const done = (error: Error | null, outcome: string | null): void => {
       if (outcome === 'absent') return void this.#recorder.absent(stream).then((failure) => done(failure, null))
+      quota.reserve(-bytes)
       if (outcome === 'recorded') counts.recorded++
       const publisherWaits = settle(error)
       if (error !== null) {
@@ -86,7 +111,7 @@ export class StreamDelivery {
       }
       stored()
     }
-    this.#recorder.store.append(stream, stream.partition, { message, dedup }, done)
+    this.#recorder.store.append(stream, stream.partition, entry, done)
   }
 
   #overQuota({ tenant, id }: MatchedStream, { publisher, topic, qos }: Publication | Message): void {
@@ -100,4 +125,13 @@ export class StreamDelivery {
     events.report('deliver.failed', tenant, publisher, 0, detail)
     if (!publisherWaits) events.drop('unavailable', tenant, publisher, topic, qos)
   }
+}
+
+function isRefusable({ qos }: Publication | Message, waiter: PublishCompletion): boolean {
+  return qos > 0 && waiter.waits && waiter.refusable
+}
+
+/** Estimates the size of the mark by which a partition recognizes a repeat of the message. */
+function markBytes(tenant: TenantId, { publisher }: Dedup): number {
+  return tenant.length + publisher.length + RECORD_OVERHEAD_BYTES
 }

@@ -10,7 +10,7 @@ interface MeterParts {
   clock: Clock
 }
 
-/** Minimum interval between measurements for the quota. */
+/** Minimum interval between full measurements for the quota. They notice deleted streams and changes of leadership. */
 const MEASURE_MS = 250
 
 /** Measures what the streams store in the partitions that this node leads, for the quota and the metrics. */
@@ -20,6 +20,7 @@ export class StreamMeter {
   readonly #recorder: StreamRecorder
   #bytes = new Map<TenantId, number>()
   #dueMs = 0
+  #listener: (tenant: TenantId) => void = () => {}
 
   constructor(parts: MeterParts, copy: LocalCopy, recorder: StreamRecorder) {
     this.#parts = parts
@@ -27,9 +28,22 @@ export class StreamMeter {
     this.#recorder = recorder
   }
 
-  /** Returns a tenant's stored bytes as of the last call to {@link changes}. */
   bytesOf(tenant: TenantId): number {
     return this.#bytes.get(tenant) ?? 0
+  }
+
+  /** Sets the function that is called after each {@link add}. */
+  watch(listener: (tenant: TenantId) => void): void {
+    this.#listener = listener
+  }
+
+  /**
+   * Counts what a log entry has added to a partition that this node leads, or removed from it. This happens before the
+   * append is acknowledged and its reservation ends, so the quota never loses sight of a record.
+   */
+  add(tenant: TenantId, bytes: number): void {
+    this.#bytes.set(tenant, Math.max(0, this.bytesOf(tenant) + bytes))
+    this.#listener(tenant)
   }
 
   /** Measures again if that is due, and returns the tenants whose bytes have changed. */

@@ -11,6 +11,8 @@ import type { Stream } from '../contract.ts'
 export const STREAMS_GATE = 'streams'
 /** Feature gate for the option `;prefix`. An older node would resume such a subscription without the prefix. */
 export const STREAM_PREFIX_GATE = 'stream-prefix'
+/** Feature gate for counting and expiring dedup marks. It adds the command `countMarks` and version 2 of a head. */
+export const STREAM_MARKS_GATE = 'stream-marks'
 export const STREAMS_SECTION = 'streams'
 export const TOMBSTONES_SECTION = 'streams-deleted'
 

@@ -31,6 +31,8 @@ export type HeadCommand =
       | { type: 'restore'; after: number; offset: number; timeMs: number; message: Buffer }
       /** Raises the next offset, on the same condition. */
       | { type: 'advance'; after: number; offset: number }
+      /** Makes the partition count and expire its dedup marks from now on. It needs the feature gate `stream-marks`. */
+      | { type: 'countMarks' }
       /** Applies the retention. */
       | { type: 'expire' }
       /** Reports that no segment below this number has keys any more. */
@@ -70,6 +72,7 @@ export interface Responses {
   remove: null
   restore: AppendOutcome | 'early'
   advance: null | 'absent' | 'early'
+  countMarks: null | 'absent'
   expire: null | 'absent'
   dropped: null | 'absent'
   seal: Segment | null | 'absent'
@@ -102,6 +105,7 @@ const NUMBERS = {
   purge: ['segment', 'start', 'end'],
   repair: ['version', 'retentionMs', 'retentionBytes'],
   recovered: [],
+  countMarks: [],
 } as const satisfies { [Type in StreamCommand['type']]: readonly (keyof Extract<StreamCommand, { type: Type }>)[] }
 const OPS = Object.keys(NUMBERS) as StreamCommand['type'][]
 const DEDUP = { none: 0, withoutFloor: 1, withFloor: 2 } as const

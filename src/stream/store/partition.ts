@@ -5,9 +5,9 @@ import { NO_BYTES } from '../../base/message.ts'
 import { within } from '../../kv/engine/bytes.ts'
 import { type Block, encodeBlock, indexKeysOf } from './block.ts'
 import type { HeadCommand, Purged, StreamResponse } from './codec.ts'
-import { Deduplicator } from './dedup.ts'
+import { countMarks, Deduplicator, nextGeneration } from './dedup.ts'
 import { Directory } from './directory.ts'
-import { isOverRetention, isTombstoneExpired, segmentBytesMax, segmentMsMax } from './retention.ts'
+import { areMarksExpired, isOverRetention, isTombstoneExpired, segmentBytesMax, segmentMsMax } from './retention.ts'
 import {
   createHead,
   decodeHead,
@@ -107,6 +107,9 @@ export class Partition {
       case 'advance':
         if (!isLive) return 'absent'
         return command.after > head.nextOffset ? 'early' : this.#advance(command.offset)
+      case 'countMarks':
+        if (isLive) countMarks(head)
+        return isLive ? null : 'absent'
       case 'expire':
         // Every entry that touches a head applies its retention.
         return this.#exists ? null : 'absent'
@@ -134,6 +137,7 @@ export class Partition {
     this.#storeBlock()
     this.#dedup?.flush(writes, nowMs)
     for (let count = 0; count < EXPIRED_MAX && isOverRetention(head, nowMs); count++) this.#expireFirst()
+    if (areMarksExpired(head, nowMs)) nextGeneration(this.#name, head, writes, nowMs)
     writes.push({ type: 'put', key: this.#key, value: encodeHead(head) })
     return { name: this.#name, head }
   }
@@ -189,7 +193,7 @@ export class Partition {
     const name = this.#name
     this.#txn.write({ type: 'deleteRange', start: headPartKey(name, HEAD_PART.directory), end: partitionEnd(name) })
     const tombstone = { removedMs: Math.max(1, this.#txn.nowMs), dropFrom, dropTo: nextSegment, nextSegment }
-    Object.assign(this.#head, createHead(), tombstone)
+    Object.assign(this.#head, createHead(), tombstone, { marks: undefined })
     this.#dedup = null
     this.#exists = true
     return null

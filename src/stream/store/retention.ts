@@ -1,4 +1,4 @@
-import type { Head } from './schema.ts'
+import { type Head, markBytesOf } from './schema.ts'
 
 /** A segment closes at this fraction of the retention, by size or by age, within the bounds below. */
 const SEGMENTS = 16
@@ -8,6 +8,9 @@ const SEGMENT_MS = { min: 100, max: 24 * 3_600_000 }
 const LATE_MS = 5_000
 /** The head of a deleted partition stays this long, so that a delayed `configure` cannot create it again. */
 const TOMBSTONE_MS = 3_600_000
+
+/** A generation of dedup marks lasts at least this long, unless it reaches a quarter of the retention, and this size. */
+const MARKS_MIN = { ms: 3_600_000, bytes: 64 * 1024 }
 
 export function segmentBytesMax({ retentionBytes }: Head): number {
   return Math.min(Math.max(Math.floor(retentionBytes / SEGMENTS), SEGMENT_BYTES.min), SEGMENT_BYTES.max)
@@ -22,17 +25,33 @@ export function readableFromMs(head: Head, nowMs: number): number {
   return nowMs - head.retentionMs - segmentMsMax(head) - LATE_MS
 }
 
-/** Whether the first segment must go. The size limit spares a lone record in the open segment, however large. */
+/**
+ * Whether the first segment must go. Dedup marks take up to half of the size limit from the records. The limit spares a
+ * lone record in the open segment, however large.
+ */
 export function isOverRetention(head: Head, nowMs: number): boolean {
   if (head.messages === 0) return false
   if (head.expiryBaseMs + head.retentionMs <= nowMs) return true
-  if (head.bytes <= head.retentionBytes) return false
+  if (head.bytes + Math.min(markBytesOf(head), head.retentionBytes / 2) <= head.retentionBytes) return false
   return head.closed > 0 || head.messages > 1
 }
 
-/** Whether the partition has records, expired segments or a tombstone. Otherwise retention has nothing to do for it. */
+/** Whether the previous generation of dedup marks must go. The marks of a stored record never do. */
+export function areMarksExpired(head: Head, nowMs: number): boolean {
+  if (markBytesOf(head) === 0 || (head.messages > 0 && head.oldestMs <= head.generationMs)) return false
+  const isFull = head.marks!.current >= Math.max(head.retentionBytes / 4, MARKS_MIN.bytes)
+  return isFull || nowMs - head.generationMs >= MARKS_MIN.ms
+}
+
+/** Whether the partition has marks from before the feature gate `stream-marks` was open. */
+export function hasUncountedMarks(head: Head): boolean {
+  return head.marks === undefined && head.publishers + head.generation > 0
+}
+
+/** Whether the partition has records, marks, expired segments or a tombstone. Otherwise retention has nothing to do. */
 export function mayExpire(head: Head): boolean {
-  return head.messages > 0 || head.dropFrom < head.dropTo || head.removedMs > 0
+  const hasMarks = markBytesOf(head) > 0 || hasUncountedMarks(head)
+  return head.messages > 0 || hasMarks || head.dropFrom < head.dropTo || head.removedMs > 0
 }
 
 export function isTombstoneExpired(head: Head, nowMs: number): boolean {

@@ -8,8 +8,8 @@
  *     segment 'i' topic 00 end u48             index      empty: the block with this end has a record of the topic
  *     segment 'p'                              purged     version u8 | messages varint | bytes varint
  *     partition 'z' 'd' end u48                directory  version u8 | the fields of a closed segment, as varints
- *     partition 'z' 'h'                        head       version u8 | fields, as varints | has open u8 | [open segment]
- *                                                         | { start varint | end varint }, for each jump
+ *     partition 'z' 'h'                        head       version u8 | fields, as varints | [sizes of marks, in version 2]
+ *                                                         | has open u8 | [open segment] | { start varint | end varint }, for each jump
  *     partition 'z' 'q' generation u48 client  marks      version u8 | floor varint | count varint | gaps between numbers
  *
  * An `end` is the offset after the last record, so a seek to `offset + 1` finds what holds `offset`. A range splits only
@@ -35,6 +35,7 @@ const ID_BYTES = 12
 /** No range starts at a higher segment number, so the numbers that follow a split cannot overflow. */
 const SPLIT_NUMBER_MAX = 2 ** 40
 const VERSION = 1
+const HEAD_WITH_MARKS_VERSION = 2
 const FORMAT = binaryFormat('a record of the stream store', 'STORAGE_FAILED')
 
 /** Names a partition in commands and queries. Its UTF-8 encoding is the prefix of the partition's keys. */
@@ -83,6 +84,8 @@ export interface Head extends Totals {
   generation: number
   generationMs: number
   publishers: number
+  /** The bytes of the marks in the current and the previous generation. Absent until the command `countMarks`. */
+  marks?: { current: number; previous: number } | undefined
   open: Segment | null
   jumps?: readonly Jump[]
 }
@@ -120,6 +123,7 @@ const HEAD_FIELDS = [
   'publishers',
 ] as const
 const JUMP_FIELDS = ['start', 'end'] as const
+const MARKS_FIELDS = ['current', 'previous'] as const
 const TOTALS_FIELDS = ['messages', 'bytes'] as const
 
 export function partitionName({ tenant, id }: Pick<StreamRef, 'tenant' | 'id'>, partition: number): PartitionName {
@@ -243,6 +247,15 @@ export function createHead(): Head {
   return { ...fieldsOf(HEAD_FIELDS, () => 0), open: null }
 }
 
+export function markBytesOf({ marks }: Head): number {
+  return marks === undefined ? 0 : marks.current + marks.previous
+}
+
+/** Returns what a partition counts against its tenant's quota. */
+export function storedBytesOf(head: Head): number {
+  return head.bytes + markBytesOf(head)
+}
+
 export function statusOf({
   firstOffset,
   nextOffset,
@@ -257,8 +270,9 @@ export function statusOf({
 }
 
 export function encodeHead(head: Head): Uint8Array {
-  const writer = createWriter()
+  const writer = createWriter(head.marks === undefined ? VERSION : HEAD_WITH_MARKS_VERSION)
   for (const field of HEAD_FIELDS) writer.varint(head[field])
+  if (head.marks !== undefined) for (const field of MARKS_FIELDS) writer.varint(head.marks[field])
   writer.u8(head.open === null ? 0 : 1)
   if (head.open !== null) for (const field of SEGMENT_FIELDS) writer.varint(head.open[field])
   for (const jump of head.jumps ?? []) for (const field of JUMP_FIELDS) writer.varint(jump[field])
@@ -266,12 +280,15 @@ export function encodeHead(head: Head): Uint8Array {
 }
 
 export function decodeHead(bytes: Uint8Array): Head {
-  return decode(bytes, (reader) => {
+  const hasMarks = bytes[0] === HEAD_WITH_MARKS_VERSION
+  const read = (reader: BinaryReader): Head => {
     const head = fieldsOf(HEAD_FIELDS, () => reader.varint()) as Head
+    if (hasMarks) head.marks = fieldsOf(MARKS_FIELDS, () => reader.varint())
     head.open = reader.flag() ? fieldsOf(SEGMENT_FIELDS, () => reader.varint()) : null
     while (!reader.done) head.jumps = [...(head.jumps ?? []), fieldsOf(JUMP_FIELDS, () => reader.varint())]
     return head
-  })
+  }
+  return decode(bytes, read, hasMarks ? HEAD_WITH_MARKS_VERSION : VERSION)
 }
 
 export function encodeSegment(segment: Segment): Uint8Array {
@@ -316,15 +333,15 @@ function fieldsOf<Field extends string>(fields: readonly Field[], next: () => nu
   return record
 }
 
-function createWriter(): BinaryWriter {
+function createWriter(version = VERSION): BinaryWriter {
   const writer = new BinaryWriter(160)
-  writer.u8(VERSION)
+  writer.u8(version)
   return writer
 }
 
-function decode<Result>(bytes: Uint8Array, read: (reader: BinaryReader) => Result): Result {
+function decode<Result>(bytes: Uint8Array, read: (reader: BinaryReader) => Result, version = VERSION): Result {
   const reader = new BinaryReader(bytes, FORMAT)
-  reader.expectVersion(VERSION)
+  reader.expectVersion(version)
   const result = read(reader)
   reader.end()
   return result

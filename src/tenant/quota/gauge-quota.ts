@@ -29,6 +29,8 @@ export class GaugeQuota {
    * nodes immediately.
    */
   #stepMax = Number.POSITIVE_INFINITY
+  /** The reservations above which publishers are paused: this node's part of a tenth of the limit. */
+  #reservedMax = Number.POSITIVE_INFINITY
   readonly #reportNow: () => void
   readonly #allows: () => boolean
 
@@ -71,6 +73,16 @@ export class GaugeQuota {
     if (Math.abs(this.own - this.#reported) >= this.#stepMax) this.#reportNow()
   }
 
+  /**
+   * Counts a write in flight as used, on this node and in its reports. A negative amount ends the reservation. It is for
+   * quotas on stored bytes, which have no other use of {@link setOwn}.
+   * @returns true if the publisher must pause until its write has finished. That bounds what nodes admit at the same time.
+   */
+  reserve(amount: number): boolean {
+    this.setOwn(this.#own + amount)
+    return this.#own > this.#reservedMax
+  }
+
   setStored(stored: number): void {
     this.#settle(stored - this.#stored)
     this.#stored = stored
@@ -96,6 +108,7 @@ export class GaugeQuota {
    */
   setLimit(limit: number, nodes: number): void {
     this.limit = limit
+    this.#reservedMax = limit / 10 / nodes
     this.#stepMax = nodes > 1 ? Math.max(1, limit / 20 / nodes) : Number.POSITIVE_INFINITY
   }
 

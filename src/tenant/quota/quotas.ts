@@ -125,6 +125,11 @@ export class Quotas implements QuotaIndex, MetricSource {
     this.#stored = stored
   }
 
+  /** Recounts a tenant's stored data now, instead of at the next tick. */
+  storedChanged(tenant: TenantId): void {
+    this.#allocator.storedChanged(tenant)
+  }
+
   setOthers(nodes: readonly string[]): void {
     this.#allocator.setOthers(nodes)
   }

@@ -123,7 +123,7 @@ export const QUOTA_SETTINGS: { readonly [Name in keyof QuotaSettings]: QuotaOpti
     'Maximum rate of bytes delivered to transient sessions. Above it, messages are dropped',
   ),
   persistentFanoutBytesPerSecondMax: bytesPerSecond(
-    'Maximum rate of bytes queued for persistent sessions. Above it, publishers wait',
+    'Maximum rate of bytes copied to persistent sessions, connectors and streams. Above it, publishers wait',
   ),
   retainSetsPerSecondMax: perSecond('Maximum rate of retained messages stored. Above it, publishers wait'),
   retainSetBytesPerSecondMax: bytesPerSecond(

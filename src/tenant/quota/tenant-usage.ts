@@ -84,6 +84,18 @@ export class TenantQuotaUsage {
     return null
   }
 
+  /**
+   * Calls `done` once none of the rate quotas `names` is used up, synchronously if possible. Use this for messages that
+   * were accepted earlier, and have no publisher to pause or refuse. `done` must charge the rates before it returns, or
+   * all waiting callers are released together. It gets false if too many are waiting.
+   */
+  whenAvailable(names: readonly RateName[], done: (isAvailable: boolean) => void): void {
+    const name = names.find((each) => this.rates[each].tokens <= 0)
+    if (name === undefined) return done(true)
+    const retry = (isGranted: boolean) => (isGranted ? this.whenAvailable(names, done) : done(false))
+    this.rates[name].acquire(0, Number.POSITIVE_INFINITY, retry)
+  }
+
   /** Pauses a publisher until the tenant is within its quotas. Publishers are resumed one at a time, in order. */
   hold(who: PausedPublisher): void {
     this.#held.add(who)
@@ -198,14 +210,20 @@ const sharedUsage = new TenantQuotaUsage(
 /** A tenant quota lookup that enforces no limits: it returns the same unlimited usage object for every tenant. */
 export const NO_QUOTAS: QuotaIndex = { of: () => sharedUsage }
 
-/** The rate quotas that apply to publishing. A tenant's publishers are paused while it exceeds any of them. */
-const PUBLISH_RATES = [
-  'inboundBytesPerSecond',
-  'inboundMessagesPerSecond',
-  'persistentFanoutBytesPerSecond',
-  'retainSetsPerSecond',
-  'retainSetBytesPerSecond',
-] as const satisfies RateName[]
+/** Returns the rate quotas that a message is charged to when it is retained, or copied to queues and streams. */
+export function storageRates(isRetained: boolean, isCopied: boolean): RateName[] {
+  const rates: RateName[] = isCopied ? ['persistentFanoutBytesPerSecond'] : []
+  if (isRetained) rates.push('retainSetsPerSecond', 'retainSetBytesPerSecond')
+  return rates
+}
+
+/** Returns the rate quotas that a new publish must be within. */
+export function publishRates(isRetained: boolean): RateName[] {
+  return ['inboundMessagesPerSecond', 'inboundBytesPerSecond', ...storageRates(isRetained, true)]
+}
+
+/** A tenant's publishers are paused while it exceeds any of these. */
+const PUBLISH_RATES = publishRates(true)
 
 function record<Name extends string, Value>(names: readonly Name[], make: (name: Name) => Value): Record<Name, Value> {
   return Object.fromEntries(names.map((name) => [name, make(name)])) as Record<Name, Value>

@@ -392,6 +392,36 @@ describe('commands', () => {
     expect(takeSent().flatMap(({ batch }) => batch.commands)).toEqual(['a1', 'a4'])
   })
 
+  test.each([{ commandsMax: 32 }, { bytesMax: 32 * 64 }])(
+    'a tenant that fills %o gets only its own calls rejected',
+    async (limits) => {
+      const { client, flush, takeSent } = setup(limits)
+      const rejected: string[] = []
+      const call = (tenant: string, count: number, terminator = '\0') => {
+        for (let i = 0; i < count; i++)
+          client.mutateWith(
+            bytes(`${tenant}${terminator}${i}`),
+            tenant,
+            (error) => void (error && rejected.push(tenant)),
+          )
+      }
+      call('noisy', 34)
+      call('quiet', 2)
+      call('retained', 3, '\x01')
+      await flush()
+      expect(rejected.splice(0)).toEqual(['noisy', 'noisy', 'retained'])
+      // The reserve is as large as the queue, and 4 of its 32 places are taken.
+      for (let i = 0; i < 30; i++) call(`t${i}`, 1)
+      await flush()
+      expect(rejected.splice(0)).toEqual(['t28', 't29'])
+      for (const batch of takeSent()) batch.ok()
+      call('quiet', 32)
+      call('noisy', 1)
+      await flush()
+      expect(rejected).toEqual([])
+    },
+  )
+
   test('many commands are sent in several batches', async () => {
     const { call, takeSent, flush } = setup({ batchCommandsMax: 2, batchBytesMax: 1_000 })
     for (const word of ['a1', 'a2', 'a3']) call(word)

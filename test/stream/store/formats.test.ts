@@ -61,6 +61,10 @@ frozen(
       { ...head, open: null, jumps: [{ start: 6, end: 8 }] },
       '0101020304050903ac020a80d095ffbc3181d095ffbc310b0c0d0e0f101112000608',
     ],
+    'with counted marks': [
+      { ...head, marks: { current: 19, previous: 20 }, open: null, jumps: [{ start: 6, end: 8 }] },
+      '0201020304050903ac020a80d095ffbc3181d095ffbc310b0c0d0e0f1011121314000608',
+    ],
     open: [
       head,
       '0101020304050903ac020a80d095ffbc3181d095ffbc310b0c0d0e0f1011120104050980d095ffbc3181d095ffbc3103ac020164',
@@ -119,6 +123,7 @@ const commands: EachType<StreamCommand> = {
     '010103000f74006162636465666768696a6b6c02040580d095ffbc311e01013ff0000000000000ffffffff00030001000000000000612f62706869',
   ],
   advance: [{ type: 'advance', name, after: 4, offset: 5 }, '010104000f74006162636465666768696a6b6c020405'],
+  countMarks: [{ type: 'countMarks', name }, '01010d000f74006162636465666768696a6b6c02'],
   expire: [{ type: 'expire', name }, '010105000f74006162636465666768696a6b6c02'],
   dropped: [{ type: 'dropped', name, segment: 4 }, '010106000f74006162636465666768696a6b6c0204'],
   seal: [{ type: 'seal', name, start: 5, end: 9 }, '010107000f74006162636465666768696a6b6c020509'],
