@@ -752,8 +752,8 @@ tenants:
     # Maximum rate of bytes delivered to transient sessions. Above it, messages are dropped; 0 = no limit.
     # (bytes per second from 0 to 1024GiB)
     #transientFanoutBytesPerSecondMax: 0
-    # Maximum rate of bytes queued for persistent sessions. Above it, publishers wait; 0 = no limit. (bytes
-    # per second from 0 to 1024GiB)
+    # Maximum rate of bytes copied to persistent sessions, connectors and streams. Above it, publishers wait;
+    # 0 = no limit. (bytes per second from 0 to 1024GiB)
     #persistentFanoutBytesPerSecondMax: 0
     # Maximum rate of retained messages stored. Above it, publishers wait; 0 = no limit. (an integer from 0 to
     # 1000000000 per second)

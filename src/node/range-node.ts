@@ -45,7 +45,7 @@ import { STORE_HEARTBEATS } from '../kv/store/store-heartbeats.ts'
 import { RESPONSE_CODEC } from '../kv/store/transport/response-codec.ts'
 import { NODE_REGISTRY_GATE } from '../mqtt/index.ts'
 import type { Peers } from '../rpc/index.ts'
-import { STREAM_PREFIX_GATE } from '../stream/index.ts'
+import { STREAM_MARKS_GATE, STREAM_PREFIX_GATE } from '../stream/index.ts'
 
 /** The part of `ClusterNode` that the range layer uses. */
 export interface RangeCluster {
@@ -91,6 +91,7 @@ export const FEATURES: readonly string[] = [
   ...KIND_GATES,
   USERS_GATE,
   COUNT_LIMITS_GATE,
+  STREAM_MARKS_GATE,
   SPLIT_POINTS_GATE,
   STORE_HEARTBEATS,
   NODE_REGISTRY_GATE,

@@ -4,7 +4,15 @@ import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../kv/rang
 import type { StoredBytes } from './contract.ts'
 import type { HeadUpdate } from './store/partition.ts'
 import { mayExpire } from './store/retention.ts'
-import { decodeHead, type Head, headKey, type PartitionName, partitionsIn, storedBytesOf, streamOf } from './store/schema.ts'
+import {
+  decodeHead,
+  type Head,
+  headKey,
+  type PartitionName,
+  partitionsIn,
+  storedBytesOf,
+  streamOf,
+} from './store/schema.ts'
 
 export interface LocalHead {
   /** The id of the range that holds the head. */

@@ -89,6 +89,19 @@ describe('stored bytes', { timeout: 60_000 }, () => {
     expect(outcomes.filter(({ status }) => status === 'fulfilled')).toHaveLength(5)
   })
 
+  test('the dedup marks of expired records still count against the quota', async () => {
+    const tenant = await tenantWith('marks', { streamBytesMax: 50 * KIB })
+    await resolve(createStream(tenant, 0, '#', { retentionMs: 1_000 }))
+    for (const i of range(10)) {
+      const client = await clientOf(tenant, i, { id: String(i).padEnd(200, 'x'), ...PERSISTENT_SESSION })
+      expect((await resolve(client.publish('t', '', { qos: 2 }))).code).toBe(0)
+    }
+    await it.world.run(4_000)
+    const used = it.up.reduce((sum, { node }) => sum + node!.quotas.usage(tenant).streamBytes, 0)
+    expect(streamBytes(tenant)).toBe(0)
+    expect(used).toBeGreaterThan(10 * 200)
+  })
+
   test('a stream whose retention is below the quota is never refused', async () => {
     const tenant = await tenantWith('steady', { streamBytesMax: MIB })
     await resolve(createStream(tenant, 0, '#', { retentionBytes: 700 * KIB }))

@@ -533,9 +533,7 @@ export class Router {
     const isLogged = message.qos > 0 || this.#parts.settings.of(tenant).queueQos0
     const reserved = message.qos > 0 ? bytes : 0
     const mustPause = reserved > 0 && use.totals.persistentSessionBytes.reserve(reserved)
-    const stored = isLogged
-      ? waiter.storing(this.#backlog, tenant, copies, message.payload.length, mustPause)
-      : null
+    const stored = isLogged ? waiter.storing(this.#backlog, tenant, copies, message.payload.length, mustPause) : null
     const { receipts } = this.#parts
     // A QoS 0 copy for a persistent session is forwarded to the client's node, and the publisher's acknowledgement
     // waits for that node's confirmation. An `early` acknowledgement, sent before the message is on disk, does not
